@@ -92,7 +92,7 @@ class IngestorSettings(_Base):
     tick_records: Literal["single", "batched"] = "single"
     """Ticks in the log: one record each, or up to 100 (format 3; upgrade the log's readers first)."""
     native_ticks: bool = True
-    """Let the accelerator, if installed, parse and publish trades that arrive in order."""
+    """Let the accelerator, if installed, parse and publish the trades, quotes and book updates that arrive in order."""
     gap_wait_ms: int = Field(default=50, ge=0, le=60_000)
     """How long later trades wait for a missing trade id before a gap is declared."""
     hole_hold_ms: int = Field(default=50, ge=0, le=60_000)

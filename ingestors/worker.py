@@ -183,7 +183,7 @@ class Worker:
             return await self._live.run(
                 request,
                 live_progress,
-                lambda: self._engine.holds(key, self._clock.monotonic_ns()),
+                partial(self._engine.lease_end_ns, key),
                 partial(self._engine.is_confirmed, key),
             )
         return await self._runner.run(request, progress, lambda text: self._engine.on_notice(key, text))

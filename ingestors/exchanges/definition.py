@@ -84,8 +84,7 @@ class ConsecutiveIds(NamedTuple):
     """The ordering of trades whose ids count up by one: a missing id is a gap, which ``filler`` fetches.
 
     Attributes:
-        dialect: the accelerator's parser for these messages, if it has one.
-        symbol_of: how those messages name a market.
+        dialect, symbol_of: aliases of those of :class:`LiveSide`.
     """
 
     filler: LiveFiller
@@ -166,6 +165,8 @@ class LiveSide(NamedTuple):
         feed: names the exchange's channel on the status page.
         advice: what else helps if the host blocks this location.
         sends_changes_only: a new subscription gets no present state, so a quiet market sends nothing at all.
+        dialect: the accelerator's parser for these messages, if it has one.
+        symbol_of: how those messages name a market.
     """
 
     url_setting: str
@@ -175,6 +176,8 @@ class LiveSide(NamedTuple):
     headers: Mapping[str, str] | None = None
     advice: str = ""
     sends_changes_only: bool = False
+    dialect: str = ""
+    symbol_of: Callable[[Listing], str] = attrgetter("native_symbol")
 
 
 @dataclass(frozen=True)

@@ -23,7 +23,12 @@ _AHEAD_NS_MAX = 600 * 10**9
 
 
 class BookDriver:
-    """One book. ``resubscribe`` makes the exchange start the ticker again."""
+    """One book.
+
+    Args:
+        resubscribe: makes the exchange start the ticker again.
+        on_fetched: called when a fetch has ended, however.
+    """
 
     def __init__(
         self,
@@ -32,7 +37,9 @@ class BookDriver:
         sync: BookSync,
         shared: FeedDependencies,
         resubscribe: Callable[[], None],
+        on_fetched: Callable[[], None] = lambda: None,
     ) -> None:
+        self._on_fetched = on_fetched
         scale = Scale.of(listing)
         self._listing, self._sync, self._shared, self._resubscribe = listing, sync, shared, resubscribe
         self.engine = BookEngine(
@@ -104,3 +111,4 @@ class BookDriver:
             self.engine.on_fetched(snapshot)
         finally:
             self._is_requesting = False
+            self._on_fetched()

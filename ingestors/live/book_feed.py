@@ -10,15 +10,16 @@ import structlog
 
 from ingestors.engine.feeds.commands import FeedPhase
 from ingestors.engine.feeds.records import FeedRecords
-from ingestors.engine.feeds.values import Refused, SocketEvent
+from ingestors.engine.feeds.values import Carried, Refused, SocketEvent
 from ingestors.engine.values import Listing
 from ingestors.exchanges.definition import BookSync
 from ingestors.live.book_driver import BookDriver
 from ingestors.live.feed import Feed, FeedDependencies
+from ingestors.live.lanes import Lane
 from ingestors.live.log_batch import LogBatch
-from relay.protocol.books.journal import BookJournal
+from relay.protocol.books.journal import BookJournal, RunState
 from relay.protocol.kinds.registry import BOOK
-from relay.protocol.topics import SNAPSHOT_MARK, market_topic
+from relay.protocol.topics import SNAPSHOT_MARK
 from relay.protocol.v1.book_pb2 import BookUpdate
 
 __all__ = ["BookFeed"]
@@ -51,9 +52,10 @@ class BookFeed(Feed):
         records: FeedRecords,
         shared: FeedDependencies,
         resubscribe: Callable[[], None],
+        *,
+        lane: Lane | None = None,
     ) -> None:
-        super().__init__(listing, records, shared)
-        self._topic = market_topic(records.ticker, BOOK.name).encode()
+        super().__init__(listing, records, shared, lane=lane)
         self._batch = LogBatch(shared.forwarder, self._log_topic, self._key, BOOK.type_id)
         self._journal = BookJournal(
             records.ticker,
@@ -63,20 +65,27 @@ class BookFeed(Feed):
             attempt=records.attempt,
             amount_unit=self._amount_unit(),
         )
-        self._driver = BookDriver(listing, self._journal, sync, shared, resubscribe)
+        self._driver = BookDriver(listing, self._journal, sync, shared, resubscribe, self._wake)
         self._depths: dict[bytes, _Depth] = {}
         self._joiners: dict[bytes, None] = {}
         self._joiners_due_ns = self._counted = 0
         self._is_stopped = False
 
     def on_event(self, event: SocketEvent) -> None:
+        self._leave_lane()
         if type(event) is Refused:
             self._on_fault(event)
+        elif type(event) is Carried:
+            self.proof = event.proof
         self._driver.on_event(event)
         if self._depths:
             self._send_depths(self._shared.monotonic_ns())
+        self.rests_while = None
+        self._enter_lane()
 
     def on_subscription(self, topic: bytes, *, is_on: bool) -> None:
+        self._leave_lane()
+        self.rests_while = None
         if not is_on:
             self._joiners.pop(topic, None)
             self._depths.pop(topic, None)
@@ -87,6 +96,7 @@ class BookFeed(Feed):
             self._depths[topic] = _Depth(levels, interval_ms * 1_000_000)
 
     def on_timer(self, now_ns: int) -> None:
+        self._leave_lane()
         self._check(now_ns)
         self._driver.on_timer(self._status)
         if self._depths:
@@ -94,14 +104,29 @@ class BookFeed(Feed):
         if self._joiners and now_ns >= self._joiners_due_ns:
             self._joiners_due_ns = now_ns + _JOINERS_NS
             self._answer_joiners()
+        engine = self._driver.engine
+        # Thousands of books may wait for their snapshots, and the heartbeat looks after those.
+        is_due = (engine.has_deadline and not engine.is_fetching) or self._depths or self._joiners
+        self.rests_while = None if is_due else self.proof.doubt
+        self._enter_lane()
+
+    def flush(self) -> bool:
+        """Append the full records. The rest waits for the heartbeat, because only the sink reads them."""
+        if self._open_lane is not None:
+            self._drain(self._open_lane)
+        return False
 
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
+        self._leave_lane()
+        if self._driver.engine.has_deadline:
+            self.rests_while = None
         self._check(self._shared.monotonic_ns())
         if wall_ns:
             self._driver.engine.prove_quiet(wall_ns)
         super().on_alive(wall_ns, lag_ns=lag_ns)
 
     def heartbeat(self) -> None:
+        self._leave_lane()
         journal, counters = self._journal, self._shared.counters
         self._batch.flush()
         if self._batch.dropped and not self._shared.forwarder.is_crowded:
@@ -113,6 +138,9 @@ class BookFeed(Feed):
             journal.checkpoint()
         counters.add("live.book.messages", self.emitted - self._counted)
         self._counted, self.newest_ns = self.emitted, journal.time_ns
+        self._enter_lane()
+        if self._shared.sink.knows_readers and not self._shared.sink.is_read(self._heartbeat_topic):
+            return
         self._heartbeat_of(
             self._phase(),
             last_number=journal.published or None,
@@ -122,6 +150,7 @@ class BookFeed(Feed):
         )
 
     def stop(self) -> None:
+        self._leave_lane()
         self._driver.stop()
         self._is_stopped = True
         self._send_depths(self._shared.monotonic_ns())
@@ -129,6 +158,36 @@ class BookFeed(Feed):
 
     def status(self) -> dict[str, Any]:
         return self._status_of(self._phase())
+
+    def _wake(self) -> None:
+        self.rests_while = None
+
+    def _open(self, lane: Lane) -> bool:
+        engine = self._driver.engine
+        levels = self._journal.levels
+        # A depth topic is sent after each update.
+        if levels is None or self._depths or (expected := engine.expected) is None:
+            return False
+        terms = self._terms(is_withheld=bool(self._journal.doubt))
+        ticker = self._records.ticker
+        return lane.native.open_book(lane.symbol, ticker, levels, engine.safe, self._next_stamp(), terms, expected)
+
+    def _drain(self, lane: Lane) -> bool:
+        if (run := lane.native.drain_book(lane.symbol)) is None:
+            return False
+        records, state, received_ns = run
+        taken = 0
+        for messages, count in records:
+            self._batch.add_framed(messages, count)
+            taken += count
+        self._driver.engine.advance(RunState._make(state), received_ns)
+        if self._driver.engine.has_deadline:
+            self.rests_while = None
+        if not self._journal.doubt:
+            self._shared.stamper.skip(self._topic, taken)
+            self._shared.counters.add("live.book.native", taken)
+            self.emitted += taken
+        return True
 
     def _phase(self) -> FeedPhase:
         if self._is_stopped:

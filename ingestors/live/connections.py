@@ -37,7 +37,7 @@ from ingestors.engine.outcomes import UNEXPLAINED_403_MAX, CallOutcome, OutcomeK
 from ingestors.engine.values import Listing
 from ingestors.exchanges.network import without_credentials
 from ingestors.live.backlog import FrameBacklog
-from ingestors.live.lanes import ExchangeLanes
+from ingestors.live.lanes import ExchangeLanes, SocketRead
 from ingestors.live.live_socket import LiveSocket, SocketBounds, open_socket
 from relay.errors import RelayError
 from relay.observability import Counters
@@ -202,22 +202,29 @@ class LiveConnections:
         )
 
     def _on_messages(self, number: int, messages: list[bytes], received_ns: int) -> None:
-        start = end = 0
-        if self._batched is not None and len(messages) > 1:
+        if self._batched is not None and self.lanes is None and len(messages) > 1:
             with self._batched():
                 for data in messages:
                     self._on_message(number, data, received_ns)
-            start = len(messages)
-        while start < len(messages):
-            if self.lanes is not None:
-                end, time_ns = self.lanes.publish(messages, start, received_ns, self._clock.wall_ns())
-                if end > start:
-                    self._backlog.discount(messages[start:end])
-                    self._plan.on_alive(number, received_ns, self._clock.monotonic_ns(), trade_ns=time_ns)
-            if end < len(messages):
-                self._on_message(number, messages[end], received_ns)
-            start = end = end + 1
+        else:
+            start = 0
+            while (start := self._offer(number, messages, start, received_ns)) < len(messages):
+                self._on_message(number, messages[start], received_ns)
+                start += 1
         self._counters.add(self._messages_name, len(messages))
+
+    def _offer(self, number: int, messages: list[bytes], start: int, received_ns: int) -> int:
+        """Offer the lanes the messages from an index on; return the index of the first that they decline."""
+        if self.lanes is None or start == len(messages):
+            return start
+        now_ns = self._clock.monotonic_ns()
+        current_from_ns = self._plan.on_alive(number, received_ns, now_ns)
+        read = SocketRead(received_ns, self._clock.wall_ns(), now_ns, number, current_from_ns)
+        end, time_ns = self.lanes.publish(messages, start, read)
+        if end > start:
+            self._backlog.discount(messages[start:end])
+            self._plan.on_taken(number, time_ns, received_ns, now_ns)
+        return end
 
     def _on_message(self, number: int, data: bytes, received_ns: int) -> None:
         try:

@@ -12,6 +12,7 @@ import structlog
 
 from ingestors.engine.feeds.commands import FeedPhase
 from ingestors.engine.feeds.market_end import end_of
+from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.records import FeedRecords
 from ingestors.engine.feeds.values import (
     BadTrade,
@@ -21,20 +22,28 @@ from ingestors.engine.feeds.values import (
 from ingestors.engine.slots.log_watermark import NOT_LOGGED, Logged
 from ingestors.engine.values import Listing, ListingStatus
 from ingestors.live.forwarder import LogForwarder
+from ingestors.live.lanes import Lane, Terms
 from ingestors.live.spill import LogEntry
 from relay.observability import Counters
 from relay.protocol.contracts import is_contract
 from relay.protocol.envelope import VERSION_FRAME
 from relay.protocol.kinds.registry import GAP, KINDS, TICK
+from relay.protocol.scaled import INT64_MAX
 from relay.protocol.stamps import Stamper
 from relay.protocol.topics import feed_name, heartbeat_topic, market_topic
 from relay.transport.sinks import TickSink
 
-__all__ = ["LISTING_CHECK_NS", "Feed", "FeedDependencies"]
+__all__ = ["LISTING_CHECK_NS", "Feed", "FeedDependencies", "for_ever"]
 
 LISTING_CHECK_NS = 60_000_000_000
 """After this long without a trade, the market list is asked whether the market is halted."""
 _LOG = structlog.get_logger(__name__)
+_NO_PROOF = ConnectionProof(0)
+
+
+def for_ever() -> int:
+    """Return the end of a lease that never ends."""
+    return INT64_MAX
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,13 +71,34 @@ class FeedDependencies:
 class Feed(ABC):
     """One attempt at a feed. Every method runs on the event loop and returns at once.
 
+    A feed with a lane leaves it before each call of its engine, and enters it again afterwards.
+
+    Args:
+        lease_end_ns: returns when the attempt's lease ends by the monotonic clock, for a feed that must end with it.
+
     Attributes:
+        proof: of the connection that carries its state, if it has a state.
+        rests_while: :meth:`on_timer` has nothing to do while the proof's doubt is this; None if it may have.
         refused: set when the exchange refuses the ticker for good.
         fault: why the ticker cannot be subscribed, for heartbeats and the status page.
         emitted, newest_ns: how many messages were published, and the newest one's exchange time.
     """
 
-    def __init__(self, listing: Listing, records: FeedRecords, shared: FeedDependencies) -> None:
+    def __init__(
+        self,
+        listing: Listing,
+        records: FeedRecords,
+        shared: FeedDependencies,
+        *,
+        lane: Lane | None = None,
+        lease_end_ns: Callable[[], int] = for_ever,
+    ) -> None:
+        self._lane = lane
+        self._open_lane: Lane | None = None
+        self._lease_end_ns = lease_end_ns
+        self._topic = market_topic(records.ticker, records.kind).encode()
+        self.proof = _NO_PROOF
+        self.rests_while: str | None = None
         self._listing, self._status, self._records, self._shared = listing, listing.status, records, shared
         self._key, self._log_topic = records.ticker.encode(), shared.topic_prefix + KINDS[records.kind].log_topic
         self._heartbeat_topic = heartbeat_topic(feed_name(records.ticker, records.kind)).encode()
@@ -114,6 +144,12 @@ class Feed(ABC):
     def on_subscription(self, topic: bytes, *, is_on: bool) -> None:  # noqa: B027
         """One of the feed's depth or snapshot topics has gained its first subscriber, or lost its last."""
 
+    def on_readers(self) -> None:
+        """The subscribers of its topic may have changed."""
+        if self._open_lane is not None:
+            self._leave_lane()
+            self._enter_lane()
+
     def on_acknowledged(self, entry: LogEntry) -> None:  # noqa: B027
         """The log has a record of this feed."""
 
@@ -136,6 +172,36 @@ class Feed(ABC):
         """Take what the exchange's market list says now."""
         self._listing = listing
         self._status = listing.status
+
+    def _is_leased(self) -> bool:
+        return self._shared.monotonic_ns() < self._lease_end_ns()
+
+    def _enter_lane(self) -> None:
+        """Let the accelerator take the next messages, if they need nothing but their turn."""
+        if self._lane is not None and self._open_lane is None and self._open(self._lane):
+            self._open_lane = self._lane
+
+    def _leave_lane(self) -> None:
+        """Bring the engine up to date, and put it in charge of the next message."""
+        if (lane := self._open_lane) is not None:
+            self._drain(lane)
+            lane.native.close(lane.symbol)
+            self._open_lane = None
+
+    @abstractmethod
+    def _open(self, lane: Lane) -> bool:
+        """Open the lane where the engine stands; return whether it is open."""
+
+    @abstractmethod
+    def _drain(self, lane: Lane) -> bool:
+        """Account for what the lane has taken since the last call; return whether there was any."""
+
+    def _terms(self, *, is_withheld: bool = False) -> Terms:
+        is_read = self._shared.sink.is_read(self._topic)
+        return Terms(is_read, self.proof.connection, self._lease_end_ns(), is_withheld)
+
+    def _next_stamp(self) -> int:
+        return self._shared.stamper.sequence(self._topic) + 1
 
     def _ended(self, exchange_ns: int) -> str:
         """Return why the market no longer exists, or an empty text."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 import structlog
@@ -28,12 +28,12 @@ from ingestors.engine.outcomes import ExchangeError, OutcomeKind
 from ingestors.engine.slots.log_watermark import Logged, LogWatermark
 from ingestors.engine.values import Listing
 from ingestors.exchanges.trade_paging import LiveFiller, not_shown
-from ingestors.live.feed import Feed, FeedDependencies
-from ingestors.live.lanes import TickerLane
+from ingestors.live.feed import Feed, FeedDependencies, for_ever
+from ingestors.live.lanes import Lane
 from ingestors.live.spill import LogEntry
 from relay.protocol.envelope import VERSION_FRAME
 from relay.protocol.id_series import series_base
-from relay.protocol.topics import market_topic
+from relay.protocol.scaled import INT64_MAX
 
 __all__ = ["FeedRuntime"]
 
@@ -48,7 +48,6 @@ class FeedRuntime(Feed):
         filler: fetches the trades of a gap. Without one, the engine's requests stay unanswered.
         watermark: begins where the engine resumed; without a number for a first attempt.
         settling_ns: how long REST may lack a trade that it will show later.
-        lane: publishes in-order trades natively. It is closed before every call of the engine, and reopened after.
     """
 
     def __init__(
@@ -61,15 +60,14 @@ class FeedRuntime(Feed):
         filler: LiveFiller | None,
         watermark: LogWatermark,
         settling_ns: int = 0,
-        lane: TickerLane | None = None,
+        lane: Lane | None = None,
+        lease_end_ns: Callable[[], int] = for_ever,
     ) -> None:
-        super().__init__(listing, records, shared)
+        super().__init__(listing, records, shared, lane=lane, lease_end_ns=lease_end_ns)
         self._engine, self._filler, self._watermark, self._settling_ns = engine, filler, watermark, settling_ns
-        # Lanes and tick batches imply that the quote amount is price x amount.
-        self._lane = lane if records.unit is None else None
-        self._open_lane: TickerLane | None = None
+        self._contract = None if records.unit is None else (*records.unit.scaled_size, records.unit.is_inverse)
+        # A tick batch implies that the quote amount is price x amount.
         self._batcher = TickBatcher(shared.stamper.epoch) if shared.is_batched and records.unit is None else None
-        self._tick_topic = market_topic(records.ticker, "tick").encode()
         self._dropped: tuple[TradeMark, TradeMark] | None = None
         self._fills: set[asyncio.Task[None]] = set()
 
@@ -101,7 +99,8 @@ class FeedRuntime(Feed):
                 self._execute(self._current().on_interrupted(LostCause.SILENCE, now_ns))
 
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
-        self._drain_lane()
+        if self._open_lane is not None:
+            self._drain(self._open_lane)
         self._engine.on_alive(wall_ns, self._shared.monotonic_ns())
         super().on_alive(wall_ns, lag_ns=lag_ns)
 
@@ -111,6 +110,7 @@ class FeedRuntime(Feed):
     def on_timer(self, now_ns: int) -> None:
         """Do what is due."""
         if not (self._engine.has_deadline or self._dropped) or self._engine.state is FeedPhase.DOWN:
+            self.rests_while = ""
             return
         self._declare_dropped()
         self._execute(self._current().on_timer(now_ns))
@@ -121,7 +121,7 @@ class FeedRuntime(Feed):
 
     def flush(self) -> bool:
         """Append the published trades that wait for the log; return whether there were any."""
-        return self._drain_lane() or self._flush_batcher()
+        return (self._open_lane is not None and self._drain(self._open_lane)) or self._flush_batcher()
 
     def on_acknowledged(self, entry: LogEntry) -> None:
         """The log has a record of this ticker."""
@@ -150,14 +150,23 @@ class FeedRuntime(Feed):
 
     def _current(self) -> FeedEngine:
         """Return the engine, brought up to date and in charge of the next trade."""
-        if self._open_lane is not None:
-            self._drain_lane()
-            self._open_lane.close()
-            self._open_lane = None
+        self._leave_lane()
         return self._engine
 
-    def _drain_lane(self) -> bool:
-        records = self._open_lane.drain(is_batched=self._shared.is_batched) if self._open_lane else None
+    def _open(self, lane: Lane) -> bool:
+        return self._open_after(lane, None)
+
+    def _open_after(self, lane: Lane, seen_until_ns: int | None) -> bool:
+        """With a time, the lane numbers the trades after it, and does not look at their ids."""
+        if self._engine.state is not FeedPhase.UP or not (number := self._engine.expected):
+            return False
+        if self._contract is not None and self._contract[0] > INT64_MAX:
+            return False
+        start = lane.symbol, self._records.ticker, lane.decimals, number, self._next_stamp()
+        return lane.native.open(*start, self._terms(), seen_until_ns, self._contract)
+
+    def _drain(self, lane: Lane) -> bool:
+        records = list(map(TradeRecord._make, lane.native.drain(lane.symbol, self._shared.is_batched)))
         if not records:
             return False
         # The batcher's trades were published before the lane opened.
@@ -167,7 +176,9 @@ class FeedRuntime(Feed):
             self._watermark.saw(record.last[0], record.newest_ns)
             self._log_trades(record)
         count = record.last[0] - records[0].first[0] + 1
-        self._shared.stamper.skip(self._tick_topic, count)
+        lane.newest[self._records.ticker] = record.last[0]
+        self._shared.stamper.skip(self._topic, count)
+        self._shared.counters.add("live.ticks", count)
         self._shared.counters.add("live.ticks.native", count)
         self.emitted += count
         self.newest_ns = max(self.newest_ns, *(one.newest_ns for one in records))
@@ -189,14 +200,13 @@ class FeedRuntime(Feed):
                 task = asyncio.get_running_loop().create_task(self._fill(command))
                 self._fills.add(task)
                 task.add_done_callback(self._fills.discard)
-        if self._lane is not None and self._engine.state is FeedPhase.UP and (number := self._engine.expected):
-            is_open = self._lane.open(number, self._shared.stamper.sequence(self._tick_topic) + 1)
-            self._open_lane = self._lane if is_open else None
+        self.rests_while = None
+        self._enter_lane()
 
     def _emit(self, command: Emit) -> None:
         if self._watermark.number is None:
             self._watermark.begin(command.trades[0].number - 1)
-        shared, topic, is_backfill = self._shared, self._tick_topic, command.is_backfill
+        shared, topic, is_backfill = self._shared, self._topic, command.is_backfill
         now_ns = shared.wall_ns()
         for trade in command.trades:
             stamped = shared.stamper.stamp(topic, self._records.tick(trade, is_backfill=is_backfill), now_ns=now_ns)
@@ -231,6 +241,7 @@ class FeedRuntime(Feed):
             self._shared.counters.add("live.ticks.dropped", last[0] - first[0] + 1)
             low, high = self._dropped or (first, last)
             self._dropped = min(low, first), max(high, last)
+            self.rests_while = None
 
     def _declare_dropped(self) -> None:
         """Say which trades the log lacks as soon as it takes records again, and fetch them."""

@@ -1,52 +1,76 @@
-"""Hands in-order trades to the accelerator, which parses and stamps a whole socket read at once (decision 0070)."""
+"""Hands messages that arrive in order to the accelerator, which takes a whole socket read at once (decision 0070)."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import structlog
 
-from ingestors.engine.feeds.tick_batcher import TradeRecord
 from ingestors.engine.values import Listing
 from ingestors.exchanges.trade_parsing import Scale
 from relay.observability import Counters
 from relay.transport.sinks import TickSink
 
-__all__ = ["ExchangeLanes", "TickerLane"]
+if TYPE_CHECKING:
+    from relay_accel._ticks import IngestLanes
+
+__all__ = ["ExchangeLanes", "Lane", "SocketRead", "Terms"]
 
 _LOG = structlog.get_logger(__name__)
 
 
-class TickerLane(NamedTuple):
-    """One ticker's lane. While it is open, it owns the next trade id and the next stamp."""
+class Terms(NamedTuple):
+    """Under which a lane takes messages.
 
-    lanes: ExchangeLanes
+    Attributes:
+        is_read: its topic has a subscriber.
+        connection: the number of the only connection that counts; 0 for all.
+        lease_end_ns: by the monotonic clock.
+        is_withheld: the feed's state is in doubt, so its messages are not published.
+    """
+
+    is_read: bool
+    connection: int
+    lease_end_ns: int
+    is_withheld: bool
+
+
+class SocketRead(NamedTuple):
+    """What holds for the messages of one read.
+
+    Attributes:
+        received_ns, published_ns: by the wall clock.
+        now_ns: by the monotonic clock.
+        current_from_ns: see :meth:`~ingestors.engine.feeds.proof.ConnectionProof.current_from_ns`.
+    """
+
+    received_ns: int
+    published_ns: int
+    now_ns: int = 0
+    connection: int = 0
+    current_from_ns: int = 0
+
+
+class Lane(NamedTuple):
+    """One feed's lane. While it is open, it owns the feed's next number and its next stamp.
+
+    Attributes:
+        decimals: the fewest of prices and of amounts.
+        newest: the last drained trade id of each ticker, until the connections' watchdog collects it.
+    """
+
+    native: IngestLanes
     symbol: str
-    scale: Scale
-
-    def open(self, number: int, sequence: int) -> bool:
-        """Let the accelerator take trades from this id on; return whether it does."""
-        decimals = self.scale.price_decimals, self.scale.amount_decimals
-        return self.lanes.native.open(self.symbol, self.scale.ticker, decimals, number, sequence)
-
-    def drain(self, *, is_batched: bool) -> list[TradeRecord]:
-        """Return the log records of the trades that were published since the last call."""
-        records = list(map(TradeRecord._make, self.lanes.native.drain(self.symbol, is_batched)))
-        if records:
-            self.lanes.newest[self.scale.ticker] = records[-1].last[0]
-        return records
-
-    def close(self) -> None:
-        """Close it, after :meth:`drain`."""
-        self.lanes.native.close(self.symbol)
+    decimals: tuple[int, int]
+    newest: dict[str, int]
 
 
 class ExchangeLanes:
-    """The lanes of one exchange.
+    """The lanes of one exchange and kind.
 
     Attributes:
-        newest: the last drained trade id of each ticker, until the connections' watchdog collects it.
+        newest: as of :class:`Lane`.
 
     Raises:
         ImportError: the accelerator is not installed.
@@ -57,22 +81,24 @@ class ExchangeLanes:
     ) -> None:
         from relay_accel._ticks import IngestLanes
 
-        self.native = IngestLanes(dialect, epoch)
-        self._symbol_of, self._sink, self._counters = symbol_of, sink, counters
+        self._native = IngestLanes(dialect, epoch)
+        self._symbol_of = symbol_of
+        self._sink = sink
+        self._counters = counters
         self.newest: dict[str, int] = {}
 
-    def of(self, listing: Listing) -> TickerLane:
+    def of(self, listing: Listing) -> Lane:
         """Return a market's lane, closed."""
-        return TickerLane(self, self._symbol_of(listing), Scale.of(listing))
+        scale = Scale.of(listing)
+        return Lane(self._native, self._symbol_of(listing), (scale.price_decimals, scale.amount_decimals), self.newest)
 
-    def publish(self, messages: list[bytes], start: int, received_ns: int, now_ns: int) -> tuple[int, int]:
-        """Publish messages up to the first that needs Python; return its index, and the last trade's time."""
-        end, records, time_ns = self.native.take(messages, start, received_ns, now_ns)
+    def publish(self, messages: list[bytes], start: int, read: SocketRead) -> tuple[int, int]:
+        """Take messages up to the first that needs Python; return its index, and the newest exchange time or 0."""
+        end, records, time_ns = self._native.take(messages, start, *read, not self._sink.knows_readers)
         if count := len(records):
             try:
                 self._sink.publish_records(records)
-            except Exception:  # noqa: BLE001 - the lanes keep these ticks for the log, from which clients replay them
+            except Exception:  # noqa: BLE001 - the lanes keep these messages for the log
                 self._counters.add("live.publish.dropped", count)
-                _LOG.exception("live_publish_failed", ticks=count)
-            self._counters.add("live.ticks", count)
+                _LOG.exception("live_publish_failed", messages=count)
         return end, time_ns

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ingestors.live.forwarder import LogForwarder
 from ingestors.live.spill import LogEntry
-from relay.protocol.record_batch import record_batch
+from relay.protocol.record_batch import batch_head, framed
 
 __all__ = ["LogBatch"]
 
@@ -20,23 +20,37 @@ class LogBatch:
     """
 
     def __init__(self, forwarder: LogForwarder, topic: str, key: bytes, type_id: int) -> None:
-        self._forwarder, self._topic, self._key, self._type_id = forwarder, topic, key, type_id
-        self._bodies: list[bytes] = []
-        self._bytes = self.dropped = 0
+        self._forwarder = forwarder
+        self._topic = topic
+        self._key = key
+        self._head = batch_head(type_id)
+        self._parts: list[bytes] = []
+        self._count = 0
+        self._bytes = 0
+        self.dropped = 0
 
     def add(self, body: bytes) -> None:
         """Take a serialized message."""
-        self._bodies.append(body)
-        self._bytes += len(body)
-        if self._bytes >= _BYTES_MAX or len(self._bodies) == _MESSAGES_MAX:
+        self.add_framed(framed(body), 1)
+
+    def add_framed(self, messages: bytes, count: int) -> None:
+        """Take messages that fit one record, each after its length."""
+        if self._count + count > _MESSAGES_MAX:
+            self.flush()
+        self._parts.append(messages)
+        self._count += count
+        self._bytes += len(messages)
+        if self._bytes >= _BYTES_MAX or self._count == _MESSAGES_MAX:
             self.flush()
 
     def flush(self) -> bool:
         """Append what waits; return whether there was any."""
-        if not self._bodies:
+        if not self._parts:
             return False
-        bodies, self._bodies, self._bytes = self._bodies, [], 0
-        entry = LogEntry(self._topic, self._key, record_batch(self._type_id, bodies), 0, -1)
+        entry = LogEntry(self._topic, self._key, b"".join([self._head, *self._parts]), 0, -1)
         if self._forwarder.is_crowded or not self._forwarder.append(entry):
-            self.dropped += len(bodies)
+            self.dropped += self._count
+        self._parts = []
+        self._count = 0
+        self._bytes = 0
         return True

@@ -58,7 +58,7 @@ def open_live(
         jitter: returns a whole number of [0, n).
         deliver: gets the events of markets that are added without a consumer of their own.
         rules: bounds of the connection plan; those of the settings by default.
-        shared: lets the accelerator publish in-order trades.
+        shared: lets the accelerator take the messages that arrive in order.
         tap: wraps each connection's protocol, to see its messages.
 
     Raises:
@@ -81,10 +81,12 @@ def open_live(
             f"expected {name} to declare ConsecutiveIds or LocalNumbers for ticks and a sequencer for other "
             f"registered kinds, got {parts.ordering!r:.80} for {kind}"
         )
-    if shared is not None and ids is not None and ids.dialect and settings.native_ticks:
+    if ids is not None and ids.dialect:
+        parts = parts._replace(dialect=ids.dialect, symbol_of=ids.symbol_of)
+    if shared is not None and parts.dialect and settings.native_ticks:
         with suppress(ImportError):
             lanes = ExchangeLanes(
-                ids.dialect, ids.symbol_of, epoch=shared.stamper.epoch, sink=shared.sink, counters=counters
+                parts.dialect, parts.symbol_of, epoch=shared.stamper.epoch, sink=shared.sink, counters=counters
             )
     is_book = isinstance(parts.ordering, BookSync)
     bounds = SocketBounds(settings.socket_message_bytes_max, settings.socket_backlog_bytes_max)

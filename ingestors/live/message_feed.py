@@ -21,10 +21,12 @@ from ingestors.engine.feeds.values import (
     Stalled,
 )
 from ingestors.engine.values import Listing
-from ingestors.live.feed import Feed, FeedDependencies
+from ingestors.live.feed import Feed, FeedDependencies, for_ever
+from ingestors.live.lanes import Lane
 from ingestors.live.log_batch import LogBatch
 from relay.protocol.kinds.registry import KINDS, QUOTE
-from relay.protocol.topics import SNAPSHOT_MARK, market_topic
+from relay.protocol.topics import SNAPSHOT_MARK
+from relay.protocol.v1.book_pb2 import Quote
 
 __all__ = ["MessageFeed"]
 
@@ -34,7 +36,7 @@ _LOG = structlog.get_logger(__name__)
 class MessageFeed(Feed):
     """Drives a :class:`MessageEngine`; ``resubscribe`` makes the exchange start the ticker again.
 
-    Nothing is published once ``is_leased`` is false, because the next attempt may publish the same messages.
+    Nothing is published once the lease has ended, because the next attempt may publish the same messages.
     """
 
     def __init__(
@@ -44,19 +46,22 @@ class MessageFeed(Feed):
         records: FeedRecords,
         shared: FeedDependencies,
         resubscribe: Callable[[], None],
-        is_leased: Callable[[], bool] = lambda: True,
+        *,
+        lane: Lane | None = None,
+        lease_end_ns: Callable[[], int] = for_ever,
     ) -> None:
-        super().__init__(listing, records, shared)
+        super().__init__(listing, records, shared, lane=lane, lease_end_ns=lease_end_ns)
         self._engine, self._resubscribe, self._kind = engine, resubscribe, KINDS[records.kind]
-        self._topic, self._type_id = market_topic(records.ticker, records.kind).encode(), bytes([self._kind.type_id])
+        self._type_id = bytes([self._kind.type_id])
         self._batch = LogBatch(shared.forwarder, self._log_topic, self._key, self._kind.type_id)
-        self._current, self._is_leased = b"", is_leased
+        self._current = b""
         self._unit = self._amount_unit() if self._kind is QUOTE else ""
         self._told = engine.state
         if self._kind.has_state:
             engine.follow_state()
 
     def on_event(self, event: SocketEvent) -> None:
+        self._leave_lane()
         match event:
             case Messages() if not self._is_leased():
                 self._interrupt()
@@ -65,6 +70,7 @@ class MessageFeed(Feed):
             case Connected():
                 self._engine.on_connected()
             case Carried(_, proof):
+                self.proof = proof
                 if self._engine.on_carried(proof):
                     self._current = b""
             case Disconnected() | Stalled():
@@ -76,9 +82,12 @@ class MessageFeed(Feed):
                 self._resubscribe()
             case Refused():
                 self._on_fault(event)
+        self.rests_while = None
+        self._enter_lane()
 
     def on_timer(self, now_ns: int) -> None:
         self._check(now_ns)
+        self.rests_while = self.proof.doubt
 
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
         self._check(self._shared.monotonic_ns())
@@ -93,6 +102,8 @@ class MessageFeed(Feed):
             self._shared.sink.publish(topic, self._current)
 
     def flush(self) -> bool:
+        if self._open_lane is not None:
+            self._drain(self._open_lane)
         was_waiting = self._batch.flush()
         if self._batch.dropped:
             self._shared.counters.add(f"live.{self._kind.name}.dropped", self._batch.dropped)
@@ -127,11 +138,42 @@ class MessageFeed(Feed):
         engine = self._engine
         if not self._kind.has_state or engine.state is FeedPhase.DOWN:
             return
+        self._leave_lane()
         self._send(engine.check(now_ns, self._shared.wall_ns(), self._ended(engine.exchange_ns)))
+        self._enter_lane()
         if engine.state is not self._told:
             self.heartbeat()
 
+    def _open(self, lane: Lane) -> bool:
+        if (expected := self._engine.expected) is None:
+            return False
+        terms = self._terms(is_withheld=bool(self._engine.doubt))
+        ticker = self._records.ticker
+        return lane.native.open_quotes(
+            lane.symbol, ticker, lane.decimals, self._unit, self._next_stamp(), terms, expected
+        )
+
+    def _drain(self, lane: Lane) -> bool:
+        if (run := lane.native.drain_quotes(lane.symbol)) is None:
+            return False
+        records, published, body, published_ns, newest_ns, leads = run
+        for messages, count in records:
+            self._batch.add_framed(messages, count)
+        last = Quote.FromString(body)
+        last.amount_unit = ""
+        self._engine.advance(last, newest_ns, leads)
+        self.newest_ns = self._engine.newest_ns
+        if published:
+            stamper = self._shared.stamper
+            stamper.skip(self._topic, published - 1)
+            self._current = stamper.stamp(self._topic, self._type_id + body, now_ns=published_ns)
+            self._shared.counters.add("live.quote.messages", published)
+            self._shared.counters.add("live.quote.native", published)
+            self.emitted += published
+        return True
+
     def _interrupt(self, state: FeedPhase = FeedPhase.CONNECTING) -> None:
+        self._leave_lane()
         self._engine.on_interrupted(state)
         self._current = b""
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 import structlog
@@ -25,6 +25,7 @@ from ingestors.engine.feeds.values import (
 from ingestors.engine.outcomes import ExchangeError
 from ingestors.exchanges.definition import LocalNumbers
 from ingestors.live.feed_runtime import FeedRuntime
+from ingestors.live.lanes import Lane
 from relay.protocol.backoff import backoff_ns
 from relay.protocol.v1 import work_pb2
 
@@ -49,16 +50,14 @@ def takeover_wait_ns(asked: work_pb2.RealtimeParams, *, ended_epoch: int) -> int
 class NumberedFeed(FeedRuntime):
     """Takes the arguments of :class:`FeedRuntime`. Its engine must be set to fill no gap.
 
-    Args:
-        is_leased: whether the attempt's lease still holds. The next attempt gives the same trades other numbers, so
-            this is asked before each publication: a paused process reads its sockets before a timer can end its jobs.
+    The next attempt gives the same trades other numbers, so the lease is checked before each publication: a paused
+    process reads its sockets before a timer can end its jobs.
     """
 
-    def __init__(
-        self, ordering: LocalNumbers, numbering: LocalNumbering, is_leased: Callable[[], bool], **arguments: Any
-    ) -> None:
+    def __init__(self, ordering: LocalNumbers, numbering: LocalNumbering, **arguments: Any) -> None:
         super().__init__(filler=None, **arguments)
-        self._ordering, self._numbering, self._is_leased = ordering, numbering, is_leased
+        self._ordering = ordering
+        self._numbering = numbering
         self._fetch: asyncio.Task[None] | None = None
         self._due_ns = self._held_ns = self._failures = 0
 
@@ -80,12 +79,34 @@ class NumberedFeed(FeedRuntime):
         if is_due and self._fetch is None:
             self._fetch = asyncio.get_running_loop().create_task(self._fetch_recent())
         super().on_timer(now_ns)
+        if self._numbering.is_holding:
+            self.rests_while = None
 
     def stop(self) -> None:
         self._cancel_fetch()
         super().stop()
 
     def on_event(self, event: SocketEvent) -> None:
+        self._leave_lane()
+        self._on_event(event)
+        self.rests_while = None
+        self._enter_lane()
+
+    def _open(self, lane: Lane) -> bool:
+        if self._numbering.next_number != self._engine.expected:
+            return False
+        return self._open_after(lane, self._numbering.seen_until_ns)
+
+    def _drain(self, lane: Lane) -> bool:
+        ids = lane.native.trade_ids(lane.symbol)
+        if not super()._drain(lane):
+            return False
+        self._numbering.advance(ids, self.newest_ns)
+        # REST names the newest trade of a silent market by its time.
+        lane.newest[self._records.ticker] = self.newest_ns // 1_000
+        return True
+
+    def _on_event(self, event: SocketEvent) -> None:
         numbering, now_ns = self._numbering, self._shared.monotonic_ns()
         if isinstance(event, Trades):
             if not event.is_snapshot:
@@ -120,6 +141,7 @@ class NumberedFeed(FeedRuntime):
         self._failures += 1
 
     def _bridged(self, recent: Sequence[LiveTrade]) -> Bridge:
+        self._leave_lane()
         if (bridge := self._numbering.bridge(recent)) is Bridge.COMPLETE:
             self._cancel_fetch()
             missed, held = self._numbering.resume(recent)
@@ -131,6 +153,7 @@ class NumberedFeed(FeedRuntime):
         return bridge
 
     def _restart(self) -> None:
+        self._leave_lane()
         self._cancel_fetch()
         self._publish_trades(self._numbering.restart())
 

@@ -26,7 +26,7 @@ from ingestors.exchanges.registry import segment_name
 from ingestors.live.book_feed import BookFeed
 from ingestors.live.book_quote_feed import BookQuoteFeed
 from ingestors.live.connections import LiveConnections
-from ingestors.live.feed import LISTING_CHECK_NS, Feed, FeedDependencies
+from ingestors.live.feed import LISTING_CHECK_NS, Feed, FeedDependencies, for_ever
 from ingestors.live.feed_runtime import FeedRuntime
 from ingestors.live.message_feed import MessageFeed
 from ingestors.live.numbered_feed import NumberedFeed, takeover_wait_ns
@@ -167,13 +167,13 @@ class LiveService:
         self,
         request: work_pb2.DataRequest,
         progress: LiveProgress,
-        is_leased: Callable[[], bool] = lambda: True,
+        lease_end_ns: Callable[[], int] = for_ever,
         is_confirmed: Callable[[], bool] = lambda: True,
     ) -> JobResult:
         """Run one live attempt until it is cancelled or the exchange refuses the ticker.
 
         Args:
-            is_leased, is_confirmed: of the attempt's lease. Messages without ids of their own wait for both.
+            lease_end_ns, is_confirmed: of the attempt's lease. Messages without ids of their own wait for both.
 
         Raises:
             RelayError: the ticker is unknown, or the exchange cannot be asked.
@@ -199,7 +199,7 @@ class LiveService:
                 await self._clock.sleep_ns(takeover_wait_ns(request.realtime, ended_epoch=self._ended_epoch))
                 while not is_confirmed():
                     await self._clock.sleep_ns(_BUSY_TURN_NS)
-            feed = self._feeds[name] = self._new_feed(listing, market, request, is_leased)
+            feed = self._feeds[name] = self._new_feed(listing, market, request, lease_end_ns)
             result = await self._serve(name, feed, listing, market, progress)
         except RelayError as error:
             self._note_failure(name, error.code, str(error))
@@ -268,21 +268,24 @@ class LiveService:
         self._shared.forwarder.close()
 
     def _new_feed(
-        self, listing: Listing, market: LiveMarket, request: work_pb2.DataRequest, is_leased: Callable[[], bool]
+        self, listing: Listing, market: LiveMarket, request: work_pb2.DataRequest, lease_end_ns: Callable[[], int]
     ) -> Feed:
         kind = request.realtime.kind or TICK.name
         unit = None if listing.unit.is_base else listing.unit
         records = FeedRecords(request.ticker, self._source_id, self._shared.stamper.epoch, request.attempt, kind, unit)
         resubscribe, quiet_ns = partial(market.connections.resubscribe, request.ticker), self._rules.quiet_ns
+        lane = market.connections.lanes.of(listing) if market.connections.lanes else None
         if isinstance(market.ordering, BookSync):
             if kind == BOOK.name:
-                return BookFeed(listing, market.ordering, records, self._shared, resubscribe)
+                return BookFeed(listing, market.ordering, records, self._shared, resubscribe, lane=lane)
             return BookQuoteFeed(listing, market.ordering, records, self._shared, resubscribe, quiet_ns=quiet_ns)
         if not isinstance(market.ordering, ConsecutiveIds | LocalNumbers):
             engine = MessageEngine(market.ordering, quiet_ns=quiet_ns, sends_changes_only=market.sends_changes_only)
             if isinstance(market.ordering, SteadyState):
                 return StateFeed(listing, engine, records, self._shared, resubscribe, state=market.ordering)
-            return MessageFeed(listing, engine, records, self._shared, resubscribe, is_leased)
+            return MessageFeed(
+                listing, engine, records, self._shared, resubscribe, lane=lane, lease_end_ns=lease_end_ns
+            )
         text = request.realtime.resume_after_trade_id
         resume_after = int(text) if text.isascii() and text.isdigit() else None
         resumed_ns = request.realtime.resume_after_time
@@ -306,7 +309,8 @@ class LiveService:
             return NumberedFeed(
                 market.ordering,
                 LocalNumbering(resume_after, resumed_ns),
-                is_leased,
+                lane=lane,
+                lease_end_ns=lease_end_ns,
                 listing=listing,
                 engine=new_engine(rules=rules),
                 records=records,
@@ -326,7 +330,7 @@ class LiveService:
             shared=self._shared,
             filler=market.ordering.filler,
             settling_ns=market.settling_ns,
-            lane=market.connections.lanes.of(listing) if market.connections.lanes else None,
+            lane=lane,
             watermark=watermark,
         )
 
@@ -374,6 +378,8 @@ class LiveService:
                             self._shared.counters.add("live.turns.failed")
                             _LOG.exception("live_turn_failed")
                 await asyncio.sleep(0)
+            ages_ms = [feed.age_ms for feed in self._feeds.values()]
+            self._shared.counters.set("live.data_age_ms.max", max(ages_ms, default=0))
 
     def _until_ns(self, period_ns: int, phase_ns: int = 0) -> int:
         """Return the time to the next point of a grid on the wall clock. Timers may fire a little early."""
@@ -381,18 +387,29 @@ class LiveService:
 
     def _turn(self, now_ns: int) -> None:
         self._shared.sink.turn(now_ns)
-        for topic, is_on in self._shared.sink.take_subscriptions():
+        if changes := self._shared.sink.take_subscriptions():
+            self._on_readers({topic for topic, _ in changes})
+        for topic, is_on in changes:
             self._on_subscription(topic, is_on=is_on)
         feeds = tuple(self._feeds.values())
-        for feed in feeds:
+        for feed in [one for one in feeds if one.rests_while != one.proof.doubt]:
             feed.on_timer(now_ns)
         if now_ns >= self._flush_due_ns or not self._shared.is_batched:
             flushed = sum(feed.flush() for feed in feeds)
             self._flush_due_ns = now_ns + flushed // _FLUSHED_TICKERS_MAX * _FLUSH_EVERY_NS
             self._flush_due_ns += self._until_ns(_FLUSH_EVERY_NS, _FLUSH_PHASE_NS) - _BUSY_TURN_NS
         self._shared.counters.set("live.tickers", len(feeds))
-        self._shared.counters.set("live.data_age_ms.max", max((feed.age_ms for feed in feeds), default=0))
         self._shared.forwarder.turn()
+
+    def _on_readers(self, topics: set[bytes]) -> None:
+        """Tell the feeds whose topics may begin with one of these."""
+        names = {
+            feed_name(topic.partition(b"|")[0].decode(errors="replace"), kind) for topic in topics for kind in KINDS
+        }
+        if wide := tuple(topic for topic in topics if b"|" not in topic):
+            names.update(name for name in self._feeds if name.encode().startswith(wide))
+        for name in names & self._feeds.keys():
+            self._feeds[name].on_readers()
 
     def _on_subscription(self, topic: bytes, *, is_on: bool) -> None:
         """Tell a feed of its depth and snapshot topics. They are remembered, because they come before its job does."""

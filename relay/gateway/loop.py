@@ -388,9 +388,16 @@ class GatewayLoop:
                 case Broadcast(topic, on, is_sbe):
                     self._switch(topic, on=on, is_sbe=is_sbe)
                 case Upstream(topic, on, is_for_manager):
-                    sockets = (self.published,) if is_for_manager else (self.published, self.fast_path)
-                    for socket in sockets:
-                        (subscribe if on else unsubscribe)(socket, topic)
+                    self._subscribe_upstream(topic, on=on, is_for_manager=is_for_manager)
+
+    def _subscribe_upstream(self, topic: bytes, *, on: bool, is_for_manager: bool) -> None:
+        change = subscribe if on else unsubscribe
+        change(self.published, topic)
+        if is_for_manager:
+            return
+        change(self.fast_path, topic)
+        if self._rings is not None:
+            self._rings.on_subscribed(topic, is_on=on)
 
     def _send_to_manager(self, frames: Sequence[bytes], otherwise: Command) -> None:
         if self._managers.send(frames):

@@ -19,6 +19,7 @@ from relay.manager.workers import WorkerPool
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.registry import GAP, KINDS
 from relay.protocol.periods import NANOSECONDS
+from relay.protocol.record_batch import RECORD_BATCH_PREFIX
 from relay.protocol.tick_batch import BATCH_PREFIX, ROWS_MAX
 from relay.protocol.v1 import request_pb2
 
@@ -36,6 +37,7 @@ _CLOCK_SLACK_NS = 60 * NANOSECONDS
 """An exchange's clock may run ahead of ours by less than this, so a record may be older than its trade."""
 _OPEN_END = 2**62
 """The last sequence of a probe, whose ``published_after`` is far too early."""
+_BATCHES = BATCH_PREFIX, RECORD_BATCH_PREFIX
 _STEP_RECORDS = 20_000
 """Each step connects to the log again, which takes as long as reading thousands of records."""
 _BATCH_STEP_RECORDS = 5_000
@@ -223,12 +225,12 @@ def _scan(
         for record in records:
             if record.key in keys:
                 by_key[record.key].append((record.position.offset, record.value))
-                scanned[record.key] += 10 if record.value.startswith(BATCH_PREFIX) else 1
+                scanned[record.key] += 10 if record.value.startswith(_BATCHES) else 1
         for collector, key in pending.items():
             collector.take(by_key[key])
         if len(records) < step:
             return
-        step = _BATCH_STEP_RECORDS if any(one.value.startswith(BATCH_PREFIX) for one in records) else _STEP_RECORDS
+        step = _BATCH_STEP_RECORDS if any(one.value.startswith(_BATCHES) for one in records) else _STEP_RECORDS
         from_offset, from_time_ns = records[-1].position.offset + 1, None
         for collector, key in list(pending.items()):
             if (

@@ -58,15 +58,22 @@ class AmountUnit:
             return sized
         return _WIDE.divide(sized, price).quantize(_STEP, context=_WIDE)
 
+    @property
+    def scaled_size(self) -> tuple[int, int]:
+        """Units and decimals of :attr:`size`."""
+        numerator, denominator = self.size.as_integer_ratio()
+        decimals = 0 if denominator == 1 else decimals_needed((self.size,))
+        return numerator * 10**decimals // denominator, decimals
+
     def scaled_quote(self, price: int, price_decimals: int, amount: int, amount_decimals: int) -> tuple[int, int]:
         """Return units and decimals of a trade's quote amount.
 
         One that needs over 63 bits or 18 decimals is rounded half to even: readers take price x amount for an absent
         one, which is far off for these markets.
         """
-        numerator, denominator = self.size.as_integer_ratio()
-        size_decimals = 0 if denominator == 1 else decimals_needed((self.size,))
-        exact, decimals = amount * numerator * 10**size_decimals // denominator, amount_decimals + size_decimals
+        size, size_decimals = self.scaled_size
+        exact = amount * size
+        decimals = amount_decimals + size_decimals
         if not self.is_inverse:
             exact, decimals = exact * price, decimals + price_decimals
         units, cut = exact, 0

@@ -15,14 +15,41 @@ from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import EnvelopeError, decode_body
 from relay.protocol.registry import Channel
 
-__all__ = ["RECORD_BATCH_PREFIX", "batch_messages", "record_batch"]
+__all__ = ["RECORD_BATCH_PREFIX", "batch_bodies", "batch_head", "batch_messages", "framed", "record_batch"]
 
 RECORD_BATCH_PREFIX = b"\x04"
 
 
+def batch_head(type_id: int) -> bytes:
+    """Return how a batch of a type begins."""
+    return RECORD_BATCH_PREFIX + bytes([type_id])
+
+
+def framed(body: bytes) -> bytes:
+    """Return a serialized message as it stands in a batch."""
+    return len(body).to_bytes(4, "little") + body
+
+
 def record_batch(type_id: int, bodies: Sequence[bytes]) -> bytes:
     """Return the log record of serialized messages."""
-    return b"".join([RECORD_BATCH_PREFIX, bytes([type_id]), *(len(one).to_bytes(4, "little") + one for one in bodies)])
+    return b"".join([batch_head(type_id), *map(framed, bodies)])
+
+
+def batch_bodies(value: bytes) -> Iterator[bytes]:
+    """Yield the serialized messages of a record batch.
+
+    Raises:
+        EnvelopeError: at the first one that is cut short.
+    """
+    end = 2
+    while True:
+        start = end + 4
+        end = start + int.from_bytes(value[end:start], "little")
+        if end > len(value):
+            raise EnvelopeError(RejectReason.UNDECODABLE, f"expected a batch of {end} bytes, got {len(value)}")
+        yield value[start:end]
+        if end == len(value):
+            return
 
 
 def batch_messages(value: bytes) -> Iterator[Message]:
@@ -31,12 +58,5 @@ def batch_messages(value: bytes) -> Iterator[Message]:
     Raises:
         EnvelopeError: at the first one that is cut short or cannot be decoded.
     """
-    type_id, end = value[1:2], 2
-    while True:
-        start = end + 4
-        end = start + int.from_bytes(value[end:start], "little")
-        if end > len(value):
-            raise EnvelopeError(RejectReason.UNDECODABLE, f"expected a batch of {end} bytes, got {len(value)}")
-        yield decode_body(type_id + value[start:end], Channel.EVENT_LOG)[1]
-        if end == len(value):
-            return
+    for body in batch_bodies(value):
+        yield decode_body(value[1:2] + body, Channel.EVENT_LOG)[1]

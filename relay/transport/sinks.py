@@ -11,7 +11,7 @@ import structlog
 
 from relay.observability import Counters
 from relay.protocol.envelope import VERSION_FRAME
-from relay.protocol.topics import RING_TOPIC, SNAPSHOT_MARK
+from relay.protocol.topics import RING_TOPIC
 from relay.transport import (
     ConnectionWatch,
     Context,
@@ -26,6 +26,7 @@ from relay.transport import (
 )
 from relay.transport.broadcast import record_of
 from relay.transport.forwarder import open_forwarder
+from relay.transport.readers import Readers
 
 if TYPE_CHECKING:
     from relay_accel import Batch
@@ -43,6 +44,13 @@ _LOG = structlog.get_logger(__name__)
 class TickSink(Protocol):
     """The fast path. Never blocks and never waits for the event log."""
 
+    @property
+    def knows_readers(self) -> bool:
+        """Whether :meth:`is_read` is certain now, so that other topics need not be published."""
+
+    def is_read(self, topic: bytes) -> bool:
+        """Return whether a topic is known to have a subscriber."""
+
     def publish(self, topic: bytes, body: bytes) -> None:
         """Publish a stamped message: type id and serialised protobuf."""
 
@@ -56,7 +64,7 @@ class TickSink(Protocol):
         """Look after the transport; called every few milliseconds with the monotonic time."""
 
     def take_subscriptions(self) -> list[tuple[bytes, bool]]:
-        """Return the depth and snapshot topics whose subscriptions have changed, and whether each still has one."""
+        """Return the topics whose subscriptions have changed, and whether each still has one."""
 
     def close(self) -> None:
         """Release the transport."""
@@ -103,7 +111,16 @@ class PublisherSink:
             self.close()
             raise
 
+    @property
+    def knows_readers(self) -> bool:
+        return all(link.knows_readers for link in self._links)
+
+    def is_read(self, topic: bytes) -> bool:
+        return any(link.subscribed.reads(topic) for link in self._links)
+
     def publish(self, topic: bytes, body: bytes) -> None:
+        if not self.is_read(topic) and self.knows_readers:
+            return
         if self._batch is not None:
             self._batch.append(record_of(topic, body))
             return
@@ -162,7 +179,7 @@ class _Link:
         self._offered: list[bytes] = []
         self._waiting: deque[Batch | list[bytes]] = deque()
         self._waiting_count, self._waiting_max = 0, limits.send_queue_max
-        self.subscribed: set[bytes] = set()
+        self.subscribed = Readers()
         self.changed: set[bytes] = set()
         self._socket = open_socket(context, SocketKind.XPUB, limits=limits, server="gateway")
         try:
@@ -175,6 +192,11 @@ class _Link:
     def has_ring(self) -> bool:
         """Whether messages go through shared memory."""
         return self._ring is not None and self._ring.is_read
+
+    @property
+    def knows_readers(self) -> bool:
+        """Whether all of the relay's subscriptions have arrived. Only a ring's beacon shows that."""
+        return self._ring is not None and self._ring.has_subscribed(self.subscribed)
 
     def publish(self, topic: bytes, body: bytes) -> None:
         """Send by the ring, or through the socket where there is none."""
@@ -241,10 +263,10 @@ class _Link:
         """Take what the relay subscribes, and look after both ways."""
         while (frames := receive(self._socket)) is not None:
             topic, is_on = frames[0][1:], frames[0][:1] == b"\x01"
+            self.subscribed.switch(topic, is_on=is_on)
             if len(frames) == 1 and topic.startswith(RING_TOPIC):
                 self._announced(topic, is_on=is_on)
-            elif SNAPSHOT_MARK in topic or b"|depth:" in topic:
-                (self.subscribed.add if is_on else self.subscribed.discard)(topic)
+            else:
                 self.changed.add(topic)
         if self._ring is not None and (is_due or not self._ring.is_read) and not self._ring.poll():
             self._forget(self._ring_topic)

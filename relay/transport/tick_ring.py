@@ -4,6 +4,9 @@ A relay that can share memory makes a beacon, a segment that is named by its epo
 its publishers. An ingestor that sees the subscription, and finds the beacon in its own folder, makes a channel for that
 relay. The relay finds the channel by its name and reads it. The subscription ends with the connection, and with it the
 channel.
+
+A ring does not filter as a socket does, so the ingestor leaves out what the relay has not subscribed. Subscriptions
+take a moment to arrive. So the beacon shows their digest, and while the ingestor's differs, it writes everything.
 """
 
 from __future__ import annotations
@@ -17,6 +20,7 @@ from relay.errors import RetryableError
 from relay.protocol.topics import RING_TOPIC
 from relay.transport.broadcast import ClientBroadcast, record_of, split_record
 from relay.transport.forwarder import open_forwarder
+from relay.transport.readers import Readers
 from relay.transport.segments import BEACON_PREFIX, CHANNEL_PREFIX, RING_TERM_BYTES, Places, remove_stale
 from relay.transport.sockets import Socket
 from relay.transport.topic_gate import TopicGate
@@ -26,6 +30,8 @@ if TYPE_CHECKING:
 
 __all__ = ["RingReader", "RingReceiver", "RingWriter"]
 
+_DIGEST = 1_000, "digest of subscriptions"
+"""Type and label of the beacon's counter."""
 _NUMBERS = itertools.count()
 _SLEEP_MS = {0: 0, 2: 1}
 _GONE_NS = 10_000_000_000
@@ -54,7 +60,7 @@ class RingWriter:
 
             place: Places = {"directory": folder or None}
             epoch = topic.removeprefix(RING_TOPIC).decode("ascii")
-            relay_accel.Counters.open(BEACON_PREFIX + epoch, **place)
+            self._digest = relay_accel.Counters.open(BEACON_PREFIX + epoch, **place).find(*_DIGEST)
             name = f"{CHANNEL_PREFIX}{epoch}.{writer_epoch:x}-{next(_NUMBERS)}"
             self._channel = relay_accel.Channel.create(name, RING_TERM_BYTES, replace_stale=True, **place)
             self._producer = self._channel.producer()
@@ -68,6 +74,10 @@ class RingWriter:
     def is_read(self) -> bool:
         """Whether the relay has begun to read."""
         return self._is_read
+
+    def has_subscribed(self, readers: Readers) -> bool:
+        """Return whether the relay reads this ring, and has exactly these subscriptions. An older one does not say."""
+        return self._is_read and self._digest is not None and self._digest.get() == readers.digest
 
     def offer(self, topic: bytes, body: bytes) -> bool:
         """Write a message; False when the relay does not read yet, or is too far behind."""
@@ -169,6 +179,15 @@ class RingReceiver:
             self._beacon = relay_accel.Counters.create(BEACON_PREFIX + self._epoch, 1, pre_fault=False, **self._place)
         except relay_accel.AccelError as error:
             raise LookupError(f"{error} ({error.code})") from error
+        self._digest = self._beacon.allocate(*_DIGEST)
+        self._subscribed = Readers()
+        self.on_subscribed(self.topic, is_on=True)
+
+    def on_subscribed(self, topic: bytes, *, is_on: bool) -> None:
+        """The relay has subscribed a topic at its publishers, or ended that."""
+        self._subscribed.switch(topic, is_on=is_on)
+        if self._digest is not None:
+            self._digest.set(self._subscribed.digest)
 
     @property
     def topic(self) -> bytes:

@@ -11,6 +11,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.eventlog import LogRecord
+from relay.protocol.record_batch import RECORD_BATCH_PREFIX
 from relay.protocol.tick_batch import BATCH_PREFIX, HEADER, ROW
 
 __all__ = [
@@ -125,8 +126,12 @@ def quarantine_row(record: RawRecord, reason: str, error: Exception, *, seen_at_
 
 
 def ticks_in(records: pa.Table) -> int:
-    """Return the rows of the tick batches among records, plus one for every other record."""
+    """Return the rows of the tick batches among records, plus one for every other record.
+
+    A record batch counts as the tick batch of its size, which takes about as much memory and time.
+    """
     values = records["value"]
-    sizes = pc.binary_length(values).filter(pc.starts_with(values, BATCH_PREFIX))
+    is_batch = pc.or_(pc.starts_with(values, BATCH_PREFIX), pc.starts_with(values, RECORD_BATCH_PREFIX))
+    sizes = pc.binary_length(values).filter(is_batch)
     rows = ((pc.sum(sizes).as_py() or 0) - HEADER.size * len(sizes)) // ROW.size
     return int(len(records) + max(0, rows - len(sizes)))

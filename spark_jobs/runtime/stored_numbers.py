@@ -8,6 +8,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from relay.protocol.kinds.storage import stored_numbers
 from relay.tables.schema import STORED_NUMBER
 
 __all__ = ["stored_numbers_of_text", "stored_numbers_of_units"]
@@ -32,20 +33,14 @@ def stored_numbers_of_units(units: Sequence[int | None], decimals: Sequence[int]
     is_there = numbers.is_valid().to_numpy(zero_copy_only=False)
     whole = numbers.fill_null(0).to_numpy()
     scales = np.asarray(decimals, dtype=np.int64)
-    result = pa.nulls(len(numbers), STORED_NUMBER)
-    for scale in pc.unique(scales[is_there]).to_pylist():
-        if scale > _UNITS_DECIMALS_MAX:
-            raise ValueError(f"expected 0 to {_UNITS_DECIMALS_MAX} decimals, got {scale}")
-        chosen = is_there & (scales == scale)
-        # A decimal128 is a 16-byte little-endian integer: widening int64 to it needs no arithmetic, only the sign.
-        words = np.empty((len(numbers), 2), dtype=np.int64)
-        words[:, 0] = np.where(chosen, whole, 0)
-        words[:, 1] = words[:, 0] >> 63
-        widened = pa.Array.from_buffers(pa.decimal128(38, scale), len(numbers), [None, pa.py_buffer(words)])
-        # Nineteen digits and eighteen zeros always fit, so only dropping decimals needs Arrow's slow check.
-        stored = widened.cast(STORED_NUMBER, safe=scale > STORED_NUMBER.scale)
-        result = stored if chosen.all() else pc.if_else(pa.array(chosen), stored, result)
-    return result
+    excess = np.where(is_there, scales, 0) - STORED_NUMBER.scale
+    if len(excess) and excess.max() > 0:
+        if scales[is_there].max() > _UNITS_DECIMALS_MAX:
+            raise ValueError(f"expected 0 to {_UNITS_DECIMALS_MAX} decimals, got {scales[is_there].max()}")
+        whole, rest = np.divmod(whole, 10 ** np.maximum(excess, 0))
+        if rest.any():
+            raise ValueError(f"expected numbers that are exact at {STORED_NUMBER.scale} decimals")
+    return stored_numbers(whole, np.minimum(excess, 0) + STORED_NUMBER.scale, ~is_there)
 
 
 def stored_numbers_of_text(texts: Sequence[str]) -> pa.Array:

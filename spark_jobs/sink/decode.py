@@ -19,9 +19,10 @@ from relay.protocol.v1 import market_pb2
 from relay.tables.schema import QUARANTINE_COLUMNS
 from relay.tables.spans import latest_spans, span_row, spans_table
 from spark_jobs.runtime.records import RawRecord, quarantine_row, records_of
+from spark_jobs.sink.record_batches import take_record_batches
 from spark_jobs.ticks.batch_columns import slices
 from spark_jobs.ticks.checks import AHEAD_NS_MAX, TICK_TIME_NS_MIN, check_ticker, messages_of, trade_number
-from spark_jobs.ticks.decode import TickRows
+from spark_jobs.ticks.decode import TickRows, ticks_of_columns
 
 __all__ = ["Decoded", "decode_records"]
 
@@ -42,10 +43,10 @@ def decode_records(records: pa.Table, kinds: Sequence[Kind], *, seen_at_us: int)
     """Decode the records of a log topic that carries ``kinds``. Invalid ones go to quarantine, with the reason."""
     batch = _Batch(kinds)
     for part in slices(records):
-        for record in records_of(part if batch.ticks is None else batch.ticks.take_batches(part)):
+        for record in records_of(batch.take_batches(part)):
             if (error := batch.add(record)) is not None:
                 batch.unfit[record.partition, record.offset] = record, error
-    tables = {kind.storage.table: batch.rows[kind.message].table() for kind in kinds}
+    tables = {kind.storage.table: batch.table(kind) for kind in kinds}
     quarantine = [
         quarantine_row(record, str(_reason(error)), error, seen_at_us=seen_at_us)
         for _, (record, error) in sorted(batch.unfit.items())
@@ -123,6 +124,12 @@ class _SeriesRows:
 
 class _Batch:
     def __init__(self, kinds: Sequence[Kind]) -> None:
+        self._by_columns = {
+            kind: ticks_of_columns if kind is TICK else kind.storage.columns_table
+            for kind in kinds
+            if kind is TICK or kind.storage.to_columns is not None
+        }
+        self._tables: dict[Kind, list[pa.Table]] = {kind: [] for kind in kinds}
         self.ticks = TickRows() if TICK in kinds else None
         self.unfit: _Unfit = {}
         self.rows: dict[type[Message], Any] = {
@@ -131,6 +138,19 @@ class _Batch:
         if self.ticks is not None:
             self.rows[TICK.message] = self.ticks
         self.spans: dict[tuple[str, str, str, int], dict[str, Any]] = {}
+
+    def take_batches(self, records: pa.Table) -> pa.Table:
+        """Take the records that can be decoded by column; return the others."""
+        if self.ticks is not None:
+            records = self.ticks.take_batches(records)
+        for kind, to_table in self._by_columns.items():
+            tables, records = take_record_batches(records, kind, to_table)
+            self._tables[kind] += tables
+        return records
+
+    def table(self, kind: Kind) -> pa.Table:
+        """Return a kind's rows."""
+        return pa.concat_tables([self.rows[kind.message].table(), *self._tables[kind]])
 
     def add(self, record: RawRecord) -> Exception | None:
         """Return what is wrong with a record. The valid ticks of a batch are added despite an invalid one."""

@@ -8,6 +8,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from relay.protocol.message_columns import MessageColumns
 from relay.protocol.scaled import STORED_DECIMALS
 from relay.protocol.sources import API
 from relay.protocol.tick_batch import BACKFILL, TAKER_BUY
@@ -18,7 +19,7 @@ from spark_jobs.runtime.stored_numbers import stored_numbers_of_units
 from spark_jobs.ticks.batch_columns import BatchColumns, batch_columns
 from spark_jobs.ticks.checks import check_tick, quote_of
 
-__all__ = ["TickRows", "ticks_table"]
+__all__ = ["TickRows", "ticks_of_columns", "ticks_table"]
 
 _TICK_NAMES = (
     "ticker",
@@ -63,6 +64,35 @@ class TickRows:
         """Return the rows."""
         values = zip(*self._rows, strict=True) if self._rows else ((),) * len(_TICK_NAMES)
         return pa.concat_tables([ticks_table(dict(zip(_TICK_NAMES, values, strict=True))), *self._tables])
+
+
+def ticks_of_columns(ticks: MessageColumns, given: dict[str, Any]) -> pa.Table:
+    """Return the rows of ticks whose times are checked. ``given`` holds their tickers and log positions.
+
+    Raises:
+        ValueError: one fails a check of :func:`~spark_jobs.ticks.checks.check_tick`.
+    """
+    values: dict[str, Any] = {name: ticks.numbers(name) for name in (*_TICK_NAMES[3:7], "quote_decimals")}
+    ids = ticks.texts("trade_id")
+    is_numbered = not ids.null_count and pc.all(pc.ascii_is_decimal(ids)).as_py()
+    if not is_numbered or pc.max(pc.binary_length(ids)).as_py() > 18:
+        raise ValueError("expected numeric trade ids")
+    decimals = max(values["price_decimals"].max(), values["amount_decimals"].max())
+    if min(values["price"].min(), values["amount"].min()) <= 0 or decimals > STORED_DECIMALS:
+        raise ValueError(f"expected prices and amounts above zero, with at most {STORED_DECIMALS} decimals")
+    has_quote = ticks.has("quote_amount") & ticks.has("quote_decimals") & (values["quote_decimals"] <= STORED_DECIMALS)
+    values |= {
+        "trade_number": ids.cast(pa.int64()),
+        "time_ns": ticks.numbers("timestamp"),
+        "quote_amount": pa.array(ticks.numbers("quote_amount"), mask=~has_quote),
+        "taker_buy": ticks.numbers("taker_buy") != 0,
+        "backfill": ticks.numbers("backfill") != 0,
+        "received_ns": ticks.numbers("received_at"),
+        "sequence": pa.array(ticks.numbers("sequence"), mask=~ticks.has("sequence")),
+        "exchange_trade_id": ticks.texts("exchange_trade_id"),
+        "is_block": pa.array(ticks.numbers("flags.is_block_trade") != 0, mask=~ticks.has("flags")),
+    }
+    return ticks_table(values | given)
 
 
 def _batch_values(records: pa.Table, columns: BatchColumns) -> dict[str, Any]:

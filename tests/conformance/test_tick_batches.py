@@ -16,6 +16,7 @@ from relay.manager.recent_scans import RecentScans
 from relay.manager.repairs import replay
 from relay.protocol.envelope import encode_record
 from relay.protocol.kinds.registry import TICK
+from relay.protocol.record_batch import record_batch as record_batch_of
 from relay.protocol.tick_batch import BATCH_PREFIX, HEADER, ROW, TickRow, batch_rows, tick_of_row
 from relay.protocol.topics import parse_market_topic
 from relay.protocol.v1 import market_pb2
@@ -191,6 +192,31 @@ def test_a_repair_by_batches_delivers_what_one_by_ticks_does(seed):
         batcher = Batcher(TICK, is_scaled=is_scaled)
         batcher.add(items)
         assert batcher.flush() == record_batch(expected[0], is_scaled=is_scaled)
+
+
+def test_a_repair_from_record_batches_gives_each_tick_once_however_it_is_paged():
+    rows, _ = consecutive(random.Random(1), is_plain=True)
+    ticks = [tick_of_row(TICKERS[0], EPOCH, row) for row in rows]
+    log = MemoryEventLog()
+    log.ensure_topics(platform_topics(prefix="", partitions=1, retention_hours=1))
+    for start in range(0, 1_000, 100):
+        value = record_batch_of(TICK.type_id, [one.SerializeToString() for one in ticks[start : start + 100]])
+        log.append(TICK_TOPIC, key=TICKERS[0].encode(), value=value)
+    out = []
+    feed = TickFeed(f"{TICKERS[0]}|tick", rules=FeedRules(), out=out, counters=FeedCounters(), is_scaled=False)
+    feed.take(ticks[0], 0)
+    feed.take(ticks[-1], 0)
+
+    def ask(request):
+        answer = Future()
+        request.limit = 130
+        answer.set_result(replay(log, TICK_TOPIC, read_replay(request)))
+        return answer
+
+    requests = RepairRequests(ask, lambda _: None, lambda _: None)
+    while question := feed.next_question(10**9):
+        requests.ask([(feed, question)], room=100_000, now_ns=0)
+    assert sorted(int(one.trade_id) for one in out if isinstance(one, Tick)) == list(range(1, 1_001))
 
 
 def test_a_recent_scan_answers_only_what_it_holds_in_full():

@@ -277,6 +277,11 @@ class _Sink:
         self._world = world
         self._process = process
 
+    knows_readers = False
+
+    def is_read(self, topic):
+        return True
+
     def publish(self, topic, body):
         if not self._process.is_dead:
             self._world.on_published(topic, body, self._process)

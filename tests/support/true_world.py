@@ -175,6 +175,11 @@ class TrueWorld:
         messages = self._rows[kind.name, ticker]
         return kind.storage.series_table(messages, [0] * len(messages), [0] * len(messages))
 
+    knows_readers = False
+
+    def is_read(self, topic):
+        return True
+
     def publish(self, topic, body):
         """The fast path."""
         message = (

@@ -67,7 +67,7 @@ impl PriceLevels {
     /// The text cannot be read, or a limit is exceeded.
     pub fn apply_json(&mut self, bids: &[u8], asks: Option<&[u8]>, depth: usize) -> Result<bool, Fault> {
         let plain = || Some([pairs::read(bids, self.decimals)?, pairs::read(asks?, self.decimals)?]);
-        let (mut changes, decimals) = match plain() {
+        let (changes, decimals) = match plain() {
             Some(changes) => (changes, self.decimals),
             None => self.scanned(bids, asks)?,
         };
@@ -76,6 +76,16 @@ impl PriceLevels {
         if is_rescaled {
             self.rescale(decimals)?;
         }
+        self.apply_changes(changes, depth)?;
+        Ok(is_rescaled)
+    }
+
+    /// Applies bids and asks that have this book's decimals, then cuts to `depth` unless that is 0.
+    ///
+    /// # Errors
+    /// The book would grow too large.
+    pub fn apply_changes(&mut self, mut changes: [Vec<Level>; 2], depth: usize) -> Result<(), Fault> {
+        self.check_room([&changes[0], &changes[1]])?;
         for (side, changes) in changes.iter_mut().enumerate() {
             normalize(side, changes);
             let levels = &mut self.sides[side];
@@ -86,7 +96,7 @@ impl PriceLevels {
             }
         }
         self.changes = changes;
-        Ok(is_rescaled)
+        Ok(())
     }
 
     /// Applies the levels of a serialized `BookUpdate`, which has this book's decimals.

@@ -6,6 +6,8 @@ mod scan;
 mod wire;
 
 pub use levels::{Level, PriceLevels, Rows};
+pub use pairs::read_pairs;
+pub use wire::PART_LEVELS_MAX;
 
 /// Decimals of a stored number.
 pub const DECIMALS_MAX: u32 = 18;

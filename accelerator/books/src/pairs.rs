@@ -4,32 +4,60 @@
 
 use super::LEVELS_MAX;
 use super::levels::Level;
-use super::scan::POWERS;
+use super::scan::{Number, POWERS};
 
 const ONES: u64 = u64::MAX / 255;
 
-/// Returns the levels in units of `decimals`, or `None` for another layout or a number that needs more of them.
+/// Returns the levels that are all of `text`; see [`read_pairs`].
 pub(super) fn read(text: &[u8], decimals: (u32, u32)) -> Option<Vec<Level>> {
-    if matches!(text, b"" | b"[]") {
+    if text.is_empty() {
         return Some(Vec::new());
+    }
+    let (levels, rest) = read_pairs(text, decimals)?;
+    rest.is_empty().then_some(levels)
+}
+
+/// Returns the levels at the start of a text in units of `decimals`, and the text after them.
+///
+/// Counts may follow a level's amount. `None` for another layout, or a number that needs more decimals.
+pub fn read_pairs(text: &[u8], decimals: (u32, u32)) -> Option<(Vec<Level>, &[u8])> {
+    if let Some(rest) = text.strip_prefix(b"[]") {
+        return Some((Vec::new(), rest));
     }
     let mut rest = text.strip_prefix(b"[[\"")?;
     let mut levels = Vec::with_capacity((text.len() / 16).min(1024));
     while levels.len() < LEVELS_MAX {
         let (price, after) = units(rest, decimals.0 as usize)?;
-        let (amount, after) = units(after.strip_prefix(b"\",\"")?, decimals.1 as usize)?;
+        let (amount, mut after) = units(after.strip_prefix(b"\",\"")?, decimals.1 as usize)?;
         levels.push((price, amount));
+        while let Some(count) = after.strip_prefix(b"\",\"") {
+            after = &count[digits(count)?.1..];
+        }
         match after.strip_prefix(b"\"],[\"") {
             Some(next) => rest = next,
-            None => return (after == b"\"]]").then_some(levels),
+            None => return Some((levels, after.strip_prefix(b"\"]]")?)),
         }
     }
     None
 }
 
-/// Returns the number at the start, of up to eight digits on either side of the point, and the text after it.
+/// Returns the number at the start, which a quotation mark ends, and the text from that mark on.
 #[inline]
 fn units(text: &[u8], decimals: usize) -> Option<(i64, &[u8])> {
+    short_units(text, decimals).filter(|(_, rest)| rest.starts_with(b"\"")).or_else(|| long_units(text, decimals))
+}
+
+/// Coins of a tiny price have amounts and prices of more than eight digits.
+#[cold]
+fn long_units(text: &[u8], decimals: usize) -> Option<(i64, &[u8])> {
+    let (number, rest) = text.split_at(text.iter().position(|byte| *byte == b'"')?);
+    let number = Number::parse(number).ok().filter(|number| number.decimals() as usize <= decimals)?;
+    Some((number.units(decimals as u32).ok()?, rest))
+}
+
+/// Returns the number at the start, of up to eight digits on either side of the point, and the text after it.
+#[inline]
+fn short_units(text: &[u8], decimals: usize) -> Option<(i64, &[u8])> {
     let (whole, count) = digits(text)?;
     let units = value(whole << (64 - 8 * count)).checked_mul(POWERS[decimals])?;
     let [b'.', rest @ ..] = &text[count..] else { return Some((units, &text[count..])) };

@@ -40,7 +40,7 @@ impl Number {
         power.and_then(|power| self.digits.checked_mul(*power)).ok_or(TOO_WIDE)
     }
 
-    fn parse(text: &[u8]) -> Result<Self, Fault> {
+    pub(super) fn parse(text: &[u8]) -> Result<Self, Fault> {
         if text.len() > NUMBER_LENGTH_MAX || !text.first().is_some_and(u8::is_ascii_digit) {
             return Err(NO_NUMBER);
         }

@@ -4,8 +4,8 @@ use relay_accel_codec::market::protobuf::{DELIMITED, Reader, VARINT, put_tag, pu
 
 use super::levels::{Level, Sides};
 
-/// At up to 19 bytes each, they keep a message below 64 KiB.
-const PART_LEVELS_MAX: usize = 3_000;
+/// Levels in one message. At up to 19 bytes each, they keep it below 64 KiB.
+pub const PART_LEVELS_MAX: usize = 3_000;
 
 /// Returns at least one part. The sides are best first.
 pub(super) fn encode(decimals: (u32, u32), sides: &Sides) -> Vec<Vec<u8>> {

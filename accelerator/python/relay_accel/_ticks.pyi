@@ -1,28 +1,83 @@
-"""The platform's lanes for ticks that arrive in order (docs/decisions/0070). Not a public interface."""
+"""The platform's lanes for messages that arrive in order (docs/decisions/0070). Not a public interface."""
 
 from collections.abc import Sequence
-from typing import Self, final
+from typing import Any, Self, TypeAlias, final
 
 from relay_accel._native import Batch
 
-__all__ = ["IngestLanes", "ReceiveLanes", "columns"]
+__all__ = ["IngestLanes", "ReceiveLanes", "columns", "record_fields", "run_fields"]
+
+_Pair: TypeAlias = tuple[int, int]
+_Terms: TypeAlias = tuple[bool, int, int, bool]
+_Framed: TypeAlias = tuple[bytes, int]
+_RunState: TypeAlias = tuple[int, int, int, int, int, int, int, int, _Pair]
+_Field: TypeAlias = tuple[int | None, int, str, int]
 
 @final
 class IngestLanes:
-    """Parses, orders and stamps the trades of one exchange."""
+    """Parses, orders and stamps the messages of one exchange and kind.
+
+    Each ``open`` returns whether the lane was opened. Its ``sequence`` is that of the next stamp.
+    """
 
     def __new__(cls, dialect: str, epoch: int) -> Self: ...
-    def open(self, symbol: str, ticker: str, decimals: tuple[int, int], number: int, sequence: int) -> bool:
-        """Accept a symbol's trades from this id and stamp on; return whether the lane was opened."""
+    def open(
+        self,
+        symbol: str,
+        ticker: str,
+        decimals: _Pair,
+        number: int,
+        sequence: int,
+        terms: _Terms = ...,
+        seen_until_ns: int | None = None,
+        contract: tuple[int, int, bool] | None = None,
+    ) -> bool:
+        """Accept a symbol's trades from this id on; with ``seen_until_ns``, number the later ones from it."""
+
+    def open_quotes(
+        self,
+        symbol: str,
+        ticker: str,
+        decimals: _Pair,
+        amount_unit: str,
+        sequence: int,
+        terms: _Terms,
+        start: tuple[int, int | None, int | None, int, _Pair | None],
+    ) -> bool:
+        """Accept a symbol's next quotes."""
+
+    def open_book(
+        self, symbol: str, ticker: str, levels: Any, safe: _Pair, sequence: int, terms: _Terms, start: _RunState
+    ) -> bool:
+        """Accept a symbol's next deltas, and apply them to ``levels``, the accelerator's ``PriceLevels``."""
 
     def close(self, symbol: str) -> None:
         """Close a drained lane."""
 
-    def take(self, messages: list[bytes], start: int, received_ns: int, published_ns: int) -> tuple[int, Batch, int]:
-        """Return the index of the first declined message, the ring records before it, and the last trade's time."""
+    def take(
+        self,
+        messages: list[bytes],
+        start: int,
+        received_ns: int,
+        published_ns: int,
+        now_ns: int = 0,
+        connection: int = 0,
+        current_from_ns: int = 0,
+        publishes_all: bool = True,
+    ) -> tuple[int, Batch, int]:
+        """Return the index of the first declined message, the ring records before it, and their newest time."""
 
-    def drain(self, symbol: str, is_batched: bool) -> list[tuple[bytes, tuple[int, int], tuple[int, int], int]]:
+    def trade_ids(self, symbol: str) -> list[str]:
+        """Return the exchange's ids of the locally numbered trades that :meth:`drain` will return."""
+
+    def drain(self, symbol: str, is_batched: bool) -> list[tuple[bytes, _Pair, _Pair, int]]:
         """Return new log records: value, id and time of the first and of the last trade, and the highest time."""
+
+    def drain_quotes(self, symbol: str) -> tuple[list[_Framed], int, bytes, int, int, _Pair | None] | None:
+        """Return new rows, the count of stamps, the last quote and its stamp's time, the highest time, the leads."""
+
+    def drain_book(self, symbol: str) -> tuple[list[_Framed], _RunState, int] | None:
+        """Return new rows, where the run stands, and the last time of receipt."""
 
 @final
 class ReceiveLanes:
@@ -42,3 +97,14 @@ class ReceiveLanes:
 
 def columns(runs: Sequence[Batch], is_scaled: bool) -> list[tuple[str, list[bytes | None]]]:
     """Return accepted ticks as the buffers of Arrow arrays, by column name."""
+
+def record_fields(
+    fields: Sequence[_Field], type_id: int, keys: Sequence[bytes], values: Sequence[bytes]
+) -> tuple[list[int], list[list[bytes]]]:
+    """Return how many messages each record batch gave, 0 if it was declined, and each field's buffers.
+
+    A field is its parent's index, its number, its kind and its limit. Buffers are presence, ends, numbers and text.
+    """
+
+def run_fields(fields: Sequence[_Field], runs: Sequence[Batch]) -> list[list[bytes]] | None:
+    """Return the same buffers of serialized messages; None if one is declined."""

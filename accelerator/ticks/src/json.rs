@@ -1,4 +1,6 @@
-//! The subset of JSON that trade messages use: no whitespace, escapes, signs or exponents. `None` means "not this subset".
+//! The subset of JSON that the exchanges' messages use: no whitespace, escapes or exponents. `None` means "not this subset".
+
+use relay_accel_books::{Level, read_pairs};
 
 use super::DECIMALS_MAX;
 
@@ -31,31 +33,69 @@ impl<'a> Value<'a> {
 pub(super) struct Scanner<'a>(pub(super) &'a [u8]);
 
 impl<'a> Scanner<'a> {
+    #[inline]
     pub(super) fn expect(&mut self, literal: &[u8]) -> Option<()> {
         self.0 = self.0.strip_prefix(literal)?;
         Some(())
     }
 
+    #[inline]
     pub(super) fn text(&mut self) -> Option<&'a [u8]> {
         self.expect(b"\"")?;
-        let text = self.take_while(|byte| !matches!(byte, b'"' | b'\\' | ..0x20));
+        let start = self.0;
+        self.take_while(|byte| !matches!(byte, b'"' | b'\\' | ..0x20 | 0x80..));
+        if self.0.first().is_some_and(|byte| *byte >= 0x80) {
+            std::str::from_utf8(self.take_while(|byte| !matches!(byte, b'"' | b'\\' | ..0x20))).ok()?;
+        }
+        let text = &start[..start.len() - self.0.len()];
         self.expect(b"\"").map(|()| text)
+    }
+
+    /// Reads a list of price levels in units of `decimals`.
+    pub(super) fn levels(&mut self, decimals: (u32, u32)) -> Option<Vec<Level>> {
+        let (levels, rest) = read_pairs(self.0, decimals)?;
+        self.0 = rest;
+        Some(levels)
+    }
+
+    /// Reads a list that is not empty.
+    pub(super) fn items(&mut self, mut item: impl FnMut(&mut Self) -> Option<()>) -> Option<()> {
+        self.expect(b"[")?;
+        loop {
+            item(self)?;
+            if self.expect(b",").is_none() {
+                return self.expect(b"]");
+            }
+        }
     }
 
     /// Reads an object whose values are all scalars.
     pub(super) fn object(&mut self, mut field: impl FnMut(&[u8], Value<'a>) -> Option<()>) -> Option<()> {
+        self.members(|key, json| field(key, json.value()?))
+    }
+
+    /// Reads an object. `member` gets each key, and reads its value.
+    pub(super) fn members(&mut self, mut member: impl FnMut(&[u8], &mut Self) -> Option<()>) -> Option<()> {
         self.expect(b"{")?;
         loop {
             let key = self.text()?;
             self.expect(b":")?;
-            field(key, self.value()?)?;
+            member(key, self)?;
             if self.expect(b",").is_none() {
                 return self.expect(b"}");
             }
         }
     }
 
-    fn value(&mut self) -> Option<Value<'a>> {
+    /// Passes over a scalar, which may be a negative number.
+    pub(super) fn skip(&mut self) -> Option<()> {
+        let is_negative = self.expect(b"-").is_some();
+        let value = self.value()?;
+        (!is_negative || value.number().is_some()).then_some(())
+    }
+
+    /// Reads a scalar that is not negative.
+    pub(super) fn value(&mut self) -> Option<Value<'a>> {
         let start = self.0;
         match start {
             [b'"', ..] => self.text().map(Value::Text),

@@ -2,7 +2,8 @@
 
 use super::DECIMALS_MAX;
 use super::json::integer;
-use relay_accel_codec::market::protobuf::{DELIMITED, Reader, VARINT, put_tag, put_varint};
+use super::wire::{implicit, put_digits, put_numbers, put_stamp, put_text, short_field};
+use relay_accel_codec::market::protobuf::{DELIMITED, Reader, VARINT};
 
 /// Everything but the ticker. Decimal numbers are units and decimals.
 #[derive(Clone, Copy, Default)]
@@ -14,6 +15,7 @@ pub(super) struct Tick {
     pub(super) quote: (Option<i64>, u8),
     pub(super) taker_buy: bool,
     pub(super) sequence: Option<i64>,
+    pub(super) is_block: Option<bool>,
     pub(super) received_ns: i64,
     pub(super) epoch: u64,
     pub(super) topic_sequence: u64,
@@ -22,26 +24,30 @@ pub(super) struct Tick {
 
 impl Tick {
     /// Appends the same bytes as Python: fields in order, then the stamp.
-    pub(super) fn encode(&self, ticker: &[u8], out: &mut Vec<u8>) {
+    pub(super) fn encode(&self, ticker: &[u8], exchange_id: &[u8], out: &mut Vec<u8>) {
         short_field(1, out, |out| put_digits(self.number as u64, out));
-        put_tag(2, DELIMITED, out);
-        put_varint(ticker.len() as u64, out);
-        out.extend_from_slice(ticker);
-        let fields = [
+        put_text(2, ticker, out);
+        let trade = [
             (3, implicit(self.time_ns)),
             (4, implicit(self.price.0)),
             (5, implicit(self.amount.0)),
             (6, self.quote.0),
             (7, implicit(self.taker_buy)),
             (9, self.sequence),
+        ];
+        put_numbers(trade, out);
+        if let Some(is_block) = self.is_block {
+            short_field(10, out, |out| put_numbers([(2, implicit(is_block))], out));
+        }
+        let rest = [
             (11, implicit(self.received_ns)),
             (12, implicit(self.price.1)),
             (13, implicit(self.amount.1)),
             (16, self.quote.0.map(|_| self.quote.1.into())),
         ];
-        put_numbers(fields, out);
-        let stamp = [(1, self.epoch as i64), (2, self.topic_sequence as i64), (3, self.published_ns)];
-        short_field(15, out, |out| put_numbers(stamp.map(|(number, value)| (number, implicit(value))), out));
+        put_numbers(rest, out);
+        put_text(17, exchange_id, out);
+        put_stamp(self.epoch, self.topic_sequence, self.published_ns, out);
     }
 
     /// Appends its row of a tick batch (`proto/spec/0030-tick-batches.md`).
@@ -94,34 +100,4 @@ impl Tick {
         }
         Some(())
     }
-}
-
-/// Protobuf omits a zero unless the field is `optional`.
-fn implicit(value: impl Into<i64>) -> Option<i64> {
-    Some(value.into()).filter(|value| *value != 0)
-}
-
-fn put_numbers<const N: usize>(fields: [(u32, Option<i64>); N], out: &mut Vec<u8>) {
-    for (number, value) in fields {
-        if let Some(value) = value {
-            put_tag(number, VARINT, out);
-            put_varint(value as u64, out);
-        }
-    }
-}
-
-/// A delimited field of fewer than 128 bytes.
-fn short_field(number: u32, out: &mut Vec<u8>, content: impl FnOnce(&mut Vec<u8>)) {
-    put_tag(number, DELIMITED, out);
-    out.push(0);
-    let start = out.len();
-    content(out);
-    out[start - 1] = (out.len() - start) as u8;
-}
-
-fn put_digits(value: u64, out: &mut Vec<u8>) {
-    if value >= 10 {
-        put_digits(value / 10, out);
-    }
-    out.push(b'0' + (value % 10) as u8);
 }

@@ -46,6 +46,7 @@ from ingestors.engine.feeds.values import (
 )
 from ingestors.engine.outcomes import CallOutcome, OutcomeKind
 from ingestors.engine.values import Listing
+from relay.protocol.scaled import INT64_MAX
 
 __all__ = ["ConnectionPlan"]
 
@@ -153,13 +154,24 @@ class ConnectionPlan:
                 commands += [Refused(ticker, outcome.code, outcome.message), *self._drop(ticker, is_refused=True)]
         return commands
 
-    def on_alive(self, number: int, received_ns: int, now_ns: int, *, trade_ns: int = 0) -> None:
-        """A frame without a message came, or trades that a lane has taken, the last of time ``trade_ns``."""
+    def on_alive(self, number: int, received_ns: int, now_ns: int) -> int:
+        """A frame came. Return the earliest exchange time at which a state in it is current; 0 if none is proved."""
         connection = self._connections.get(number)
-        if connection is not None:
-            connection.on_frame(received_ns, now_ns)
-            if trade_ns:
-                connection.trade_ns, connection.transit_ns = now_ns, received_ns - trade_ns
+        if connection is None:
+            return INT64_MAX
+        connection.on_frame(received_ns, now_ns)
+        return 0 if connection.proof is None else connection.proof.current_from_ns(now_ns)
+
+    def on_taken(self, number: int, time_ns: int, received_ns: int, now_ns: int) -> None:
+        """Lanes have taken messages after :meth:`on_alive`. ``time_ns`` is their newest exchange time, or 0."""
+        connection = self._connections.get(number)
+        if connection is None:
+            return
+        if connection.proof is not None:
+            connection.proof.on_data(time_ns, received_ns, now_ns)
+        if time_ns and not connection.has_states:
+            connection.trade_ns = now_ns
+            connection.transit_ns = received_ns - time_ns
 
     def on_pong(self, number: int, ping_number: int, received_ns: int, now_ns: int) -> None:
         """The answer to a ping came."""
@@ -217,6 +229,9 @@ class ConnectionPlan:
         for connection in tuple(self._connections.values()):
             if connection.number not in self._connections:
                 continue
+            if connection.proof is not None:
+                # Feeds at rest look only at the result.
+                connection.proof.check(now_ns)
             if connection.phase is ConnectionPhase.OPEN:
                 commands += connection.send_due(now_ns) if is_behind else self._maintain(connection, now_ns)
             elif connection.due_ns <= now_ns:

@@ -92,6 +92,7 @@ class ConnectionState:
         end_ns: replaced from then on.
         retire_ns: closed from then on.
         proof: that its messages are current, if it carries a state.
+        has_states: it has delivered quotes or the like, whose time may be that of a change long ago.
     """
 
     number: int
@@ -115,6 +116,7 @@ class ConnectionState:
     end_ns: int | None = None
     retire_ns: int | None = None
     proof: ConnectionProof | None = None
+    has_states: bool = False
     _begun: set[str] = field(default_factory=set)
     _outbox: deque[bytes] = field(default_factory=deque)
     _is_rejected: bool = False
@@ -130,7 +132,7 @@ class ConnectionState:
         self.phase = ConnectionPhase.OPEN
         self.opened_ns = self.active_ns = now_ns
         self.fresh = list(self.listings.values())
-        self.proof = ConnectionProof(now_ns) if needs_proof else None
+        self.proof = ConnectionProof(now_ns, self.number) if needs_proof else None
 
     def on_frame(self, received_ns: int, now_ns: int) -> None:
         """A frame came."""
@@ -161,6 +163,7 @@ class ConnectionState:
         """Quotes or other states came. One that the exchange has not dated has its time of receipt."""
         if self.proof is None:
             return
+        self.has_states = True
         for message in event.messages:
             time_ns = 0 if message.timestamp == message.received_at else message.timestamp
             self.proof.on_data(time_ns, message.received_at, now_ns, is_first=event.ticker not in self._begun)

@@ -17,7 +17,7 @@ from enum import Enum
 from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.values import BookChange
 from relay.protocol.backoff import backoff_ns
-from relay.protocol.books.journal import BookJournal
+from relay.protocol.books.journal import BookJournal, RunState
 from relay.protocol.books.levels import UNBOUNDED, PriceLevels, narrowed
 from relay.protocol.books.validity import CROSSED
 from relay.protocol.scaled import INT64_MAX
@@ -55,6 +55,9 @@ class BookEngine:
         decimals: of prices and amounts, at least.
         is_fetched: snapshots come by REST.
         count: called with the name of a counter.
+
+    Attributes:
+        safe: the lowest best bid and the highest best ask that need no new snapshot.
     """
 
     def __init__(
@@ -75,7 +78,7 @@ class BookEngine:
         self._ended = ""
         journal.may_cross = False
         self._first_sequence: int | None = None
-        self._safe = 0, INT64_MAX
+        self.safe = 0, INT64_MAX
 
     @property
     def has_deadline(self) -> bool:
@@ -83,9 +86,29 @@ class BookEngine:
         return self.journal.levels is None or self._wants_refresh or self.journal.crossed_ns > 0
 
     @property
+    def is_fetching(self) -> bool:
+        """Whether it waits for the answer to :attr:`BookAction.FETCH`."""
+        return self._is_fetching
+
+    @property
     def exchange_ns(self) -> int:
         """The exchange's present time as far as the connection shows it; 0 if it does not."""
         return 0 if self._proof is None else self._proof.exchange_ns
+
+    @property
+    def expected(self) -> RunState | None:
+        """What a lane may take from the proof's connection; None while the next delta has other effects."""
+        if self.has_deadline or self._is_fetching or self._fetched is not None or self._first_sequence is None:
+            return None
+        if self._proof is None or self._proof.connection != self._connection:
+            return None
+        return self.journal.run_state
+
+    def advance(self, state: RunState, received_ns: int) -> None:
+        """Account for deltas that were as :attr:`expected`. Only the last may have left :attr:`safe`, or crossed."""
+        self.journal.follow(state, received_ns)
+        if self.journal.levels is not None:
+            self._watch(self.journal.levels, was_crossed=False)
 
     def on_carried(self, proof: ConnectionProof) -> None:
         """The book follows this connection from now on."""
@@ -321,7 +344,7 @@ class BookEngine:
     def _set_safe(self, levels: PriceLevels) -> None:
         """A new snapshot is due when a best price has used up half of its distance to the snapshot's edge."""
         (bid, _, ask, _), (low, high) = levels.best(), self.journal.bounds
-        self._safe = 0 if low is None else (bid + low) // 2, INT64_MAX if high is None else (ask + high + 1) // 2
+        self.safe = 0 if low is None else (bid + low) // 2, INT64_MAX if high is None else (ask + high + 1) // 2
 
     def _watch(self, levels: PriceLevels, *, was_crossed: bool) -> None:
         bid, _, ask, ask_amount = levels.best()
@@ -329,7 +352,7 @@ class BookEngine:
             ask = INT64_MAX
         if self.journal.crossed_ns and not was_crossed:
             self._count("crossed")
-        if bid < self._safe[0] or ask > self._safe[1]:
+        if bid < self.safe[0] or ask > self.safe[1]:
             self._wants_refresh = self._is_fetched
 
     def _forget_deltas(self) -> None:

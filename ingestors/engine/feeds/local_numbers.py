@@ -36,6 +36,9 @@ class LocalNumbering:
 
     Args:
         resume_after, resumed_ns: number and time of the last trade that earlier attempts settled.
+
+    Attributes:
+        seen_until_ns: the highest time of a trade that it has seen. A later trade is no repeat.
     """
 
     def __init__(self, resume_after: int | None = None, resumed_ns: int = 0) -> None:
@@ -45,6 +48,12 @@ class LocalNumbering:
         self._seen: OrderedDict[str, None] = OrderedDict()
         self._held: list[LiveTrade] = []
         self.is_interrupted = False
+        self.seen_until_ns = 0
+
+    @property
+    def next_number(self) -> int:
+        """The number that a new live trade would simply get; -1 if it would begin a run, or be held."""
+        return -1 if self._last is None or self.is_interrupted else self._number + 1
 
     @property
     def is_holding(self) -> bool:
@@ -57,6 +66,17 @@ class LocalNumbering:
             return self._numbered(trades)
         self._held += [trade for trade in trades if trade.native_id not in self._seen]
         return []
+
+    def advance(self, ids: Sequence[str], last_ns: int) -> None:
+        """Account for new trades that were numbered from :attr:`next_number` on, the last of them at this time."""
+        if self._last is None:
+            raise ValueError("expected a run to continue")
+        self._number += len(ids)
+        self._last = replace(self._last, number=self._number, time_ns=last_ns, native_id=ids[-1])
+        self.seen_until_ns = last_ns
+        self._seen.update(dict.fromkeys(ids[-_REMEMBERED_MAX:]))
+        for _ in range(len(self._seen) - _REMEMBERED_MAX):
+            self._seen.popitem(last=False)
 
     def on_repeated(self, trades: Sequence[LiveTrade]) -> list[LiveTrade]:
         """Take trades that a subscription begins with. Before a run, an earlier attempt may have published them."""
@@ -113,5 +133,6 @@ class LocalNumbering:
     def _remember(self, trades: Iterable[LiveTrade]) -> None:
         for trade in trades:
             self._seen[trade.native_id] = None
+            self.seen_until_ns = max(self.seen_until_ns, trade.time_ns)
             if len(self._seen) > _REMEMBERED_MAX:
                 self._seen.popitem(last=False)

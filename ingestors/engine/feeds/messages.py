@@ -10,17 +10,33 @@ has dated it; one that has only its time of receipt ends the run.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from ingestors.engine.feeds.commands import FeedPhase
-from ingestors.engine.feeds.ordering import OutOfSequence, Sequencer
+from ingestors.engine.feeds.ordering import Latest, OutOfSequence, Rising, Sequencer
 from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.quiet import QuietTime
 from relay.protocol.books.validity import STEP_NS, TimestampCheck
 
-__all__ = ["MessageEngine"]
+__all__ = ["MessageEngine", "NextState"]
 
 _WAITING = "waiting for the exchange's first message since the subscription"
+
+
+class NextState(NamedTuple):
+    """Which message would simply be numbered, and stored.
+
+    Attributes:
+        number: of the last message; 0 if its run has ended.
+        after_sequence, after_ns: the message must be above those that are given.
+        leads: see :attr:`~relay.protocol.books.validity.TimestampCheck.leads`.
+    """
+
+    number: int
+    after_sequence: int | None
+    after_ns: int | None
+    newest_ns: int
+    leads: tuple[int, int] | None
 
 
 class MessageEngine:
@@ -85,6 +101,34 @@ class MessageEngine:
     def exchange_ns(self) -> int:
         """The exchange's present time as far as the connection shows it; 0 if it does not."""
         return 0 if self._proof is None else self._proof.exchange_ns
+
+    @property
+    def expected(self) -> NextState | None:
+        """What a lane may take; None while the next message has other effects."""
+        sequencer = self._sequencer
+        if self._timestamps is None or not isinstance(sequencer, Latest | Rising):
+            return None
+        if not self.is_subscribed or self._is_waiting or self._suspects or self._timestamps.is_suspect:
+            return None
+        number = (self.last_number or 0) if self._is_unbroken else 0
+        return NextState(number, *sequencer.after, self.newest_ns, self._timestamps.leads)
+
+    def advance(self, last: Any, newest_ns: int, leads: tuple[int, int] | None) -> None:
+        """Account for messages that were as :attr:`expected`. ``last`` is without an amount unit."""
+        number = last.number
+        last.number = 0
+        self._sequencer.take(last)
+        last.number = number
+        if number:
+            self.last_number = number
+            self.newest_ns = newest_ns
+            self._quiet.on_live(last.timestamp, last.received_at)
+        else:
+            self.break_run()
+        if self.doubt:
+            self._withheld = last
+        if self._timestamps is not None and leads is not None:
+            self._timestamps.follow(leads)
 
     def follow_state(self) -> None:
         """Its kind has a state: each message replaces the one before, so their timestamps must be in order."""

@@ -37,6 +37,11 @@ class Latest:
         self._time_ns = 0
         self._seen: set[bytes] = set()
 
+    @property
+    def after(self) -> tuple[int | None, int | None]:
+        """A message is new if its sequence and its time are above these."""
+        return None, self._time_ns
+
     def take(self, message: Any) -> Sequence[Any]:
         if message.timestamp < self._time_ns - _STEP_BACK_NS:
             # Dropping it, and all that follow it, would leave an old state standing.
@@ -57,6 +62,11 @@ class Rising:
 
     def __init__(self) -> None:
         self._sequence = self._received_ns = -1
+
+    @property
+    def after(self) -> tuple[int | None, int | None]:
+        """As of :class:`Latest`."""
+        return self._sequence, None
 
     def take(self, message: Any) -> Sequence[Any]:
         if message.sequence > self._sequence:

@@ -13,6 +13,8 @@ from __future__ import annotations
 
 from collections import deque
 
+from relay.protocol.scaled import INT64_MAX
+
 __all__ = ["LATE", "SILENT", "ConnectionProof"]
 
 _SECOND_NS = 10**9
@@ -50,6 +52,11 @@ class _Transits:
         self._older_count = 0
         self.delay_ns = 0
         self.measured_ns: int | None = None
+
+    @property
+    def usual_ns(self) -> int | None:
+        """The transit without a delay, once it is known."""
+        return self._usual_ns
 
     @property
     def recent_ns(self) -> int | None:
@@ -98,9 +105,11 @@ class ConnectionProof:
 
     Attributes:
         doubt: why its messages may not be the present state; empty while they are.
+        connection: its number.
     """
 
-    def __init__(self, now_ns: int) -> None:
+    def __init__(self, now_ns: int, connection: int = 0) -> None:
+        self.connection = connection
         self.doubt = ""
         self._transits = _Transits()
         self._frame_ns = now_ns
@@ -131,6 +140,13 @@ class ConnectionProof:
         """Return how far its timestamps are ahead of the wall clock on arrival; None before the first one."""
         transit_ns = self._transits.recent_ns
         return None if transit_ns is None else now_ns - transit_ns - wall_ns
+
+    def current_from_ns(self, now_ns: int) -> int:
+        """Return the earliest exchange time that a message may have now without a doubt; in doubt there is none."""
+        if self.doubt:
+            return INT64_MAX
+        usual_ns = self._transits.usual_ns
+        return 0 if usual_ns is None else now_ns - usual_ns - _DOUBT_NS + 1
 
     def on_frame(self, now_ns: int) -> None:
         """A frame of any kind is being processed."""

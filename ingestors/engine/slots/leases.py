@@ -108,9 +108,9 @@ class SlotEngine:
         """Whether no new job is taken."""
         return self._drain is not None
 
-    def holds(self, key: JobKey, now_ns: int) -> bool:
-        """Return whether an attempt's lease holds. Once it has ended, it never does again."""
-        return (job := self._jobs.get(key)) is not None and now_ns < job.lease_until_ns
+    def lease_end_ns(self, key: JobKey) -> int:
+        """Return when an attempt's lease ends unless it is renewed. Once it has ended, it never is."""
+        return 0 if (job := self._jobs.get(key)) is None else job.lease_until_ns
 
     def is_confirmed(self, key: JobKey) -> bool:
         """Return whether the broker is known to count an attempt's lease at least as long as this process does."""

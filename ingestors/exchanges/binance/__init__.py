@@ -73,9 +73,10 @@ def _open_ticks(context: AdapterContext[BinanceSettings], host: HostClient) -> L
         return LiveSide(
             "socket_url",
             lambda: BinanceProtocol(stream=stream),
-            ConsecutiveIds(filler, f"binance {stream}"),
+            ConsecutiveIds(filler),
             f"json {stream}",
             advice=_socket_advice(context),
+            dialect=f"binance {stream}",
         )
     return LiveSide(
         "sbe_socket_url", sbe_protocol(stream), ConsecutiveIds(filler), f"sbe {stream}", api_key_headers(own)
@@ -84,13 +85,26 @@ def _open_ticks(context: AdapterContext[BinanceSettings], host: HostClient) -> L
 
 def _open_books(context: AdapterContext[BinanceSettings], host: HostClient) -> LiveSide:
     fetch = partial(fetch_snapshot, host, context.clock, context.config.own.book_depth)
-    return LiveSide("socket_url", BinanceBookProtocol, BookSync(fetch), "json depth", advice=_socket_advice(context))
+    return LiveSide(
+        "socket_url",
+        BinanceBookProtocol,
+        BookSync(fetch),
+        "json depth",
+        advice=_socket_advice(context),
+        dialect="binance depth",
+    )
 
 
 def _open_quotes(context: AdapterContext[BinanceSettings], _host: HostClient) -> LiveSide:
     advice = _socket_advice(context)
     return LiveSide(
-        "socket_url", BinanceQuoteProtocol, Rising, "json bookTicker", advice=advice, sends_changes_only=True
+        "socket_url",
+        BinanceQuoteProtocol,
+        Rising,
+        "json bookTicker",
+        advice=advice,
+        sends_changes_only=True,
+        dialect="binance bookTicker",
     )
 
 

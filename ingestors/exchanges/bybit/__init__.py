@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
+from operator import attrgetter
 from typing import ClassVar
 
 from ingestors.engine.feeds.ordering import Distinct, Merged, Rising
@@ -52,12 +53,20 @@ class BybitSettings(CcxtSettings):
 
 
 _BOOKS = {"standard": BybitBooks, "fast": BybitFastBooks}
+_PARSED_NATIVELY = (BybitTrades, BybitQuotes, BybitBooks, BybitFastBooks)
 _OPEN_REST = rest_through_ccxt(BybitAdapter, coded_errors(lambda body: body.get("retCode"), _ERRORS))
 
 
 def _of_category(category: str) -> ExchangeDefinition[BybitSettings]:
     def side(protocol: type[BybitProtocol], ordering: Ordering) -> LiveSide:
-        return LiveSide("socket_url", partial(protocol, category), ordering, f"json {protocol.topic}")
+        return LiveSide(
+            "socket_url",
+            partial(protocol, category),
+            ordering,
+            f"json {protocol.topic}",
+            dialect=f"bybit {protocol.topic}" if protocol in _PARSED_NATIVELY else "",
+            symbol_of=attrgetter("socket_symbol"),
+        )
 
     spot = ExchangeDefinition(
         BybitSettings,

@@ -41,7 +41,9 @@ def _open_ticks(context: AdapterContext[CoinbaseSettings], host: HostClient) -> 
         return LiveSide(
             "advanced_socket_url", CoinbaseAdvancedProtocol, ConsecutiveIds(CoinbaseAdvancedFiller(host, clock=clock))
         )
-    return LiveSide("socket_url", CoinbaseProtocol, ConsecutiveIds(CoinbaseFiller(host, clock=clock), "coinbase"))
+    return LiveSide(
+        "socket_url", CoinbaseProtocol, ConsecutiveIds(CoinbaseFiller(host, clock=clock)), dialect="coinbase"
+    )
 
 
 def _open_books(context: AdapterContext[CoinbaseSettings], _host: HostClient) -> LiveSide:

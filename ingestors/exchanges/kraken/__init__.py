@@ -32,7 +32,7 @@ def _open_rest(context: AdapterContext[KrakenSettings]) -> RestSide:
 
 def _open_ticks(context: AdapterContext[KrakenSettings], host: HostClient) -> LiveSide:
     filler = KrakenFiller(host, clock=context.clock)
-    return LiveSide("socket_url", KrakenProtocol, ConsecutiveIds(filler, "kraken", socket_symbol))
+    return LiveSide("socket_url", KrakenProtocol, ConsecutiveIds(filler), dialect="kraken", symbol_of=socket_symbol)
 
 
 def _open_books(context: AdapterContext[KrakenSettings], _host: HostClient) -> LiveSide:

@@ -4,19 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
+from operator import attrgetter
 from typing import ClassVar
 
 from ingestors.engine.feeds.ordering import Distinct, Latest, Merged
 from ingestors.engine.outcomes import OutcomeKind
 from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.ccxt.with_sockets import coded_errors, rest_through_ccxt
-from ingestors.exchanges.definition import BookSync, ConsecutiveIds, ExchangeDefinition, LiveSide
+from ingestors.exchanges.definition import BookSync, ConsecutiveIds, ExchangeDefinition, LiveSide, Ordering
 from ingestors.exchanges.okx.archive import ARCHIVED
 from ingestors.exchanges.okx.derivatives import OkxDerivatives, OkxLiquidations
 from ingestors.exchanges.okx.fills import OkxFiller
 from ingestors.exchanges.okx.past import PAST
 from ingestors.exchanges.okx.rest import OkxAdapter
-from ingestors.exchanges.okx.socket import OkxBooks, OkxQuotes, OkxTrades
+from ingestors.exchanges.okx.socket import OkxBooks, OkxProtocol, OkxQuotes, OkxTrades
 
 __all__ = ["DEFINITION", "OkxSettings"]
 
@@ -46,15 +47,20 @@ class OkxSettings(CcxtSettings):
     """WebSocket URL of single trades."""
 
 
+def _side(url_setting: str, protocol: type[OkxProtocol], ordering: Ordering, feed: str) -> LiveSide:
+    dialect = f"okx {protocol.channel}"
+    return LiveSide(url_setting, protocol, ordering, feed, dialect=dialect, symbol_of=attrgetter("socket_symbol"))
+
+
 _SPOT = ExchangeDefinition(
     OkxSettings,
     rest_through_ccxt(OkxAdapter, coded_errors(lambda body: body.get("code"), _ERRORS)),
     live={
-        "tick": lambda context, host: LiveSide(
-            "trades_socket_url", OkxTrades, ConsecutiveIds(OkxFiller(host, clock=context.clock))
+        "tick": lambda context, host: _side(
+            "trades_socket_url", OkxTrades, ConsecutiveIds(OkxFiller(host, clock=context.clock)), "json trade"
         ),
-        "book": lambda _context, _host: LiveSide("socket_url", OkxBooks, BookSync(), "json books"),
-        "quote": lambda _context, _host: LiveSide("socket_url", OkxQuotes, Latest, "json bbo-tbt"),
+        "book": lambda _context, _host: _side("socket_url", OkxBooks, BookSync(), "json books"),
+        "quote": lambda _context, _host: _side("socket_url", OkxQuotes, Latest, "json bbo-tbt"),
     },
     past=ARCHIVED,
 )

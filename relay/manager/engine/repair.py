@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import islice
 from typing import Any
 
 from google.protobuf.message import DecodeError
@@ -13,6 +14,7 @@ from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import VERSION
 from relay.protocol.kinds.registry import KINDS
+from relay.protocol.record_batch import batch_bodies, batch_head
 from relay.protocol.registry import Channel, MessageType, channel_types
 from relay.protocol.tick_batch import (
     BACKFILL,
@@ -41,6 +43,7 @@ _ID_OF = {
 }
 _DIGITS_MAX = 18
 _TICK_HEAD = bytes((VERSION, MessageType.TICK))
+_TICK_RECORDS = batch_head(_TICK_HEAD[1])
 _STATUS = request_pb2.ReplayResponse
 _TRIGGER_PREFIX = "CEP:"
 
@@ -221,6 +224,9 @@ class RepairCollector:
         """Yield offset, row, number and value. Of a tick batch only the wanted rows are encoded."""
         wanted, ticker = self._wanted, self._wanted.key.decode()
         for offset, value in records:
+            if wanted.topic.kind == "tick" and value.startswith(_TICK_RECORDS):
+                yield from self._ticks_of(offset, value)
+                continue
             if wanted.topic.kind != "tick" or not value.startswith(BATCH_PREFIX):
                 yield offset, 0, self._number(offset, value), value
                 continue
@@ -232,6 +238,13 @@ class RepairCollector:
                     if offset * ROWS_MAX + index >= wanted.cursor and self._is_row_asked(row):
                         body = tick_of_row(ticker, epoch, row).SerializeToString()
                         yield offset, index, self._row_number(row), _TICK_HEAD + body
+
+    def _ticks_of(self, offset: int, value: bytes) -> Iterator[tuple[int, int, int | None, bytes]]:
+        """Yield the same of a record batch, each of whose ticks is answered as a record of its own."""
+        with suppress(PeerError):
+            for index, body in enumerate(islice(batch_bodies(value), ROWS_MAX)):
+                if offset * ROWS_MAX + index >= self._wanted.cursor:
+                    yield offset, index, self._number(offset, _TICK_HEAD + body), _TICK_HEAD + body
 
     def _is_batch_asked(self, value: bytes, epoch: int) -> bool:
         """Numbers ascend within a batch, so its ends decide."""

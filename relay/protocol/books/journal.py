@@ -9,13 +9,14 @@ Live feeds, captures and files all write through it, so it applies the rules of 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from typing import NamedTuple
 
 from relay.protocol.books.levels import UNBOUNDED, Bounds, PriceLevels, cut, narrowed
 from relay.protocol.books.validity import CROSSED, CROSSED_NS, MISDATED, STEP_NS, TimestampCheck, is_crossed
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.v1.book_pb2 import BookUpdate
 
-__all__ = ["CHECKPOINT_NS", "QUIET_NS", "BookJournal"]
+__all__ = ["CHECKPOINT_NS", "QUIET_NS", "BookJournal", "RunState"]
 
 CHECKPOINT_NS = 300 * 10**9
 QUIET_NS = 5 * 10**9
@@ -25,6 +26,29 @@ _CHECKPOINT_RATIO = 10
 """Deltas may grow to this many times the bytes of the book, which bounds both the overhead and the work of a read."""
 _CHECKPOINT_BYTES_MIN = 1_000
 _REASON_LENGTH_MAX = 500
+
+
+class RunState(NamedTuple):
+    """Where a run stands, for a writer of deltas that need nothing but their own row.
+
+    Attributes:
+        sequence: the exchange's.
+        number, row_ns: of the last row.
+        time_ns: of the last update. The next one is at most a step before it, and after ``quiet_ns``.
+        checkpoint_ns: from this time on, a checkpoint comes first.
+        room_bytes: a checkpoint follows the delta that exceeds them.
+        leads: see :attr:`~relay.protocol.books.validity.TimestampCheck.leads`.
+    """
+
+    depth: int
+    sequence: int
+    number: int
+    row_ns: int
+    time_ns: int
+    quiet_ns: int
+    checkpoint_ns: int
+    room_bytes: int
+    leads: tuple[int, int]
 
 
 class BookJournal:
@@ -80,6 +104,30 @@ class BookJournal:
     def is_dated(self) -> bool:
         """Whether :attr:`time_ns` is by the exchange's clock."""
         return not self._undated
+
+    @property
+    def run_state(self) -> RunState | None:
+        """None while the next delta has other effects than its row."""
+        leads = self._timestamps.leads
+        if self.levels is None or self.sequence is None or leads is None:
+            return None
+        if self._undated or self._held is not None or self.crossed_ns:
+            return None
+        times = self._row_ns, self.time_ns, self._quiet_ns, self._whole_ns + CHECKPOINT_NS
+        return RunState(self.depth, self.sequence, self._number, *times, self._room_bytes, leads)
+
+    def follow(self, state: RunState, received_ns: int) -> None:
+        """Account for deltas after :attr:`run_state` that were applied to :attr:`levels`, published and stored."""
+        self.sequence = state.sequence
+        self._number = self.published = state.number
+        self._row_ns = self.time_ns = state.row_ns
+        self.received_ns = received_ns
+        self._room_bytes = state.room_bytes
+        self._timestamps.follow(state.leads)
+        if self.levels is not None:
+            self._stays_crossed(self.levels, received_ns)
+        if self._room_bytes < 0:
+            self.checkpoint()
 
     def snapshot(
         self,

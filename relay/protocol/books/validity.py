@@ -61,6 +61,18 @@ class TimestampCheck:
         self.is_suspect = False
         self.shown_lead_ns: int | None = None
 
+    @property
+    def leads(self) -> tuple[int, int] | None:
+        """The longest lead that two messages in a row have had, and the last one; None while more than that counts.
+
+        A next lead of at most the longer one plus :data:`STEP_NS` is not suspect.
+        """
+        return None if self.is_suspect or self._count < _FIRST_MESSAGES else (self._lead_ns, self._previous_ns)
+
+    def follow(self, leads: tuple[int, int]) -> None:
+        """Take :attr:`leads` as they are after messages that were not suspect."""
+        self._lead_ns, self._previous_ns = leads
+
     def latest_ns(self, received_ns: int) -> int:
         """Return the latest exchange time at which a message that was received then can have been sent."""
         return received_ns + self._with_shown(max(self._lead_ns, self._previous_ns))

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import pyarrow as pa
+
+if TYPE_CHECKING:
+    from relay.protocol.message_columns import MessageColumns
 
 __all__ = [
     "LOG_POSITION",
@@ -42,13 +45,30 @@ def stored_numbers(units: Any, decimals: Any, is_null: Any) -> pa.Array:
     Raises:
         ValueError: there are more than 18 decimals.
     """
-    import pyarrow.compute as pc
+    import numpy as np
 
     if len(units) and decimals.max() > STORED_NUMBER.scale:
         raise ValueError(f"expected at most {STORED_NUMBER.scale} decimals, got {decimals.max()}")
-    whole, factors = pa.array(units, pa.int64(), mask=is_null), pa.array(10 ** (STORED_NUMBER.scale - decimals))
-    product = pc.multiply(whole.cast(pa.decimal256(19, 0)), factors.cast(pa.decimal256(19, 0)))
-    return product.cast(pa.decimal128(38, 0)).view(STORED_NUMBER)
+    whole = np.asarray(units, np.int64)
+    factors = (10 ** np.arange(STORED_NUMBER.scale, -1, -1))[decimals]
+    # A decimal128 is two little-endian words. Arrow's own multiplication takes ten times as long.
+    words = np.empty((len(whole), 2), np.int64)
+    words[:, 0] = whole * factors
+    words[:, 1] = _high_words(whole, factors)
+    validity = None if is_null is None or not is_null.any() else pa.array(~is_null).buffers()[1]
+    return pa.Array.from_buffers(STORED_NUMBER, len(whole), [validity, pa.py_buffer(words)])
+
+
+def _high_words(numbers: Any, factors: Any) -> Any:
+    """Return the upper 64 bits of products, by halves of 32 bits. The factors are from 1 to 10^18."""
+    half = (1 << 32) - 1
+    high = numbers >> 32
+    low = numbers & half
+    factor_high = factors >> 32
+    factor_low = factors & half
+    carry = ((low * factor_low) >> 32) & half
+    middle = high * factor_low + carry
+    return high * factor_high + (middle >> 32) + (((middle & half) + low * factor_high) >> 32)
 
 
 def _by_columns(_: Any) -> Any:
@@ -73,7 +93,7 @@ class Storage:
     number: str = ""
     to_row: Callable[[Any], dict[str, Any]] = _by_columns
     to_fields: Callable[[Mapping[str, Any]], dict[str, Any]] = _by_columns
-    to_columns: Callable[[Sequence[Any]], dict[str, Any]] | None = None
+    to_columns: Callable[[MessageColumns], dict[str, Any]] | None = None
 
     @property
     def number_columns(self) -> pa.Schema:
@@ -91,25 +111,38 @@ class Storage:
         Raises:
             ValueError: one of them is invalid, or fits no column.
         """
+        from relay.protocol.message_columns import OfMessages
+
         if not messages:
             return self.columns.empty_table()
-        times = [one.timestamp for one in messages]
-        columns = {
+        given: dict[str, Any] = {
             "ticker": [one.ticker for one in messages],
-            "number": [one.number for one in messages],
-            "time": [time_ns // 1000 for time_ns in times],
-            "time_ns": times,
-            "received_ns": [one.received_at for one in messages],
             "log_partition": partitions,
             "log_offset": offsets,
-            **{column.name: pa.nulls(len(messages), column.type) for column in SOURCE_COLUMNS},
         }
+        if self.to_columns is None:
+            rows = list(map(self.to_row, messages))
+            given = {name: [row.get(name) for row in rows] for name in self.columns.names} | given
+        return self.columns_table(OfMessages(messages), given)
+
+    def columns_table(self, fields: MessageColumns, given: Mapping[str, Any]) -> pa.Table:
+        """Return the same of the messages' columns. ``given`` holds their tickers and log positions.
+
+        Raises:
+            ValueError: one of them is invalid, or fits no column.
+        """
         try:
+            times = fields.numbers("timestamp")
+            columns = {
+                **given,
+                "number": fields.numbers("number"),
+                "time": pa.array(times // 1000, STORED_TIME),
+                "time_ns": times,
+                "received_ns": fields.numbers("received_at"),
+                **{column.name: pa.nulls(len(times), column.type) for column in SOURCE_COLUMNS},
+            }
             if self.to_columns is not None:
-                columns |= self.to_columns(messages)
-            else:
-                rows = list(map(self.to_row, messages))
-                columns |= {name: [row.get(name) for row in rows] for name in self.columns.names if name not in columns}
+                columns |= self.to_columns(fields)
             return pa.Table.from_pydict(columns, self.columns)
         except (pa.ArrowException, OverflowError) as error:
             raise ValueError(f"expected values that fit the columns of market.{self.table}: {error}") from error
@@ -126,7 +159,7 @@ def series(
     *,
     to_row: Callable[[Any], dict[str, Any]],
     to_fields: Callable[[Mapping[str, Any]], dict[str, Any]],
-    to_columns: Callable[[Sequence[Any]], dict[str, Any]] | None = None,
+    to_columns: Callable[[MessageColumns], dict[str, Any]] | None = None,
 ) -> Storage:
     """Return the storage of a kind with the common fields: their columns come first, then its own."""
     common = [

@@ -106,6 +106,24 @@ def test_a_ring_is_taken_by_itself_and_carries_the_very_messages(gateway: Gatewa
     wait_until(lambda: gateway.counters()["fast_path.by_ring"] == 10_000, what="the relay's count")
 
 
+def test_what_nobody_reads_is_not_written_and_the_first_subscriber_misses_nothing(gateway, ingestor) -> None:
+    wait_until(lambda: ingestor.has_ring() and ingestor.sink.knows_readers, what="the relay's subscriptions")
+    ingestor.send(100)
+    assert ingestor.by_ring() == 0
+    # The ingestor takes no turn, so the subscription has not arrived there.
+    reader = subscriber(gateway)
+    ingestor.send(100)
+    assert numbers(reader, 100) == list(range(101, 201))
+    reader.close(0)
+    ingestor.turn()
+    wait_until(
+        lambda: ingestor.has_ring() and ingestor.sink.knows_readers and not ingestor.sink.is_read(BTC),
+        what="the end of the subscription",
+    )
+    ingestor.send(100)
+    assert ingestor.by_ring() == 100
+
+
 def test_a_message_alone_wakes_a_relay_that_sleeps(gateway: Gateway, ingestor: Ingestor) -> None:
     reader = subscriber(gateway)
     wait_until(ingestor.has_ring, what="the ring to be read")

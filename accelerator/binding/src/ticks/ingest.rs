@@ -1,57 +1,173 @@
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList};
-use relay_accel_ticks::{self as ticks, Dialect, LaneStart};
+use relay_accel_ticks::{
+    self as ticks, BookLane, BookStart, BySymbol, ContractSize, Dialect, Framed, Leads, Outlet, QuoteLane, QuoteStart,
+    Read, RingRecords, TradeLane, TradeStart,
+};
 
 use crate::batch::Batch;
+use crate::books::PriceLevels;
 
 type LogRecord = (Vec<u8>, (i64, i64), (i64, i64), i64);
+type Pair = (i64, i64);
+/// `Terms` of `ingestors/live/lanes.py`.
+type Terms = (bool, u64, i64, bool);
+/// `QuoteStart` of `ingestors/engine/feeds/messages.py`.
+type QuoteNumbers = (i64, Option<i64>, Option<i64>, i64, Option<Pair>);
+type QuoteRun = (Vec<Framed>, u64, Vec<u8>, i64, i64, Option<Pair>);
+/// `RunState` of `relay/protocol/books/journal.py`.
+type BookNumbers = (usize, i64, i64, i64, i64, i64, i64, i64, Pair);
+
+/// Trades with consecutive ids need no lease and no proof, and may come on any connection.
+const ALWAYS: Terms = (true, 0, i64::MAX, false);
 
 #[pyclass(module = "relay_accel._ticks")]
-pub(super) struct IngestLanes(ticks::IngestLanes);
+pub(super) struct IngestLanes {
+    lanes: ticks::IngestLanes,
+    epoch: u64,
+}
 
 #[pymethods]
+#[allow(clippy::too_many_arguments, reason = "a lane is opened for every feed and second, and tuples are the cheapest")]
 impl IngestLanes {
     #[new]
     fn new(dialect: &str, epoch: u64) -> PyResult<Self> {
-        let dialect = match dialect {
-            "binance trade" => Dialect::Binance,
-            "binance aggTrade" => Dialect::BinanceAggregate,
-            "coinbase" => Dialect::Coinbase,
-            "kraken" => Dialect::Kraken,
-            other => return Err(PyValueError::new_err(format!("expected a dialect with a parser, got {other:?}"))),
-        };
-        Ok(Self(ticks::IngestLanes::new(dialect, epoch)))
+        let unknown = || PyValueError::new_err(format!("expected a dialect with a parser, got {dialect:?}"));
+        Ok(Self { lanes: ticks::IngestLanes::new(Dialect::named(dialect).ok_or_else(unknown)?), epoch })
     }
 
-    fn open(&mut self, symbol: &str, ticker: String, decimals: (u8, u8), number: u64, sequence: u64) -> bool {
-        i64::try_from(number)
-            .is_ok_and(|number| self.0.open(symbol.as_bytes(), LaneStart { ticker, decimals, number, sequence }))
+    #[pyo3(signature = (symbol, ticker, decimals, number, sequence, terms=ALWAYS, seen_until_ns=None, contract=None))]
+    fn open(
+        &mut self,
+        symbol: &str,
+        ticker: String,
+        decimals: (u8, u8),
+        number: u64,
+        sequence: u64,
+        terms: Terms,
+        seen_until_ns: Option<i64>,
+        contract: Option<(i64, u8, bool)>,
+    ) -> bool {
+        let outlet = self.outlet(ticker, sequence, terms);
+        let (ticks::IngestLanes::Trades(_, lanes), Ok(number)) = (&mut self.lanes, i64::try_from(number)) else {
+            return false;
+        };
+        let contract =
+            contract.map(|(units, decimals, is_inverse)| ContractSize { size: (units, decimals), is_inverse });
+        insert(lanes, symbol, TradeLane::new(outlet, TradeStart { decimals, number, seen_until_ns, contract }))
+    }
+
+    fn open_quotes(
+        &mut self,
+        symbol: &str,
+        ticker: String,
+        decimals: (u8, u8),
+        amount_unit: String,
+        sequence: u64,
+        terms: Terms,
+        start: QuoteNumbers,
+    ) -> bool {
+        let outlet = self.outlet(ticker, sequence, terms);
+        let ticks::IngestLanes::Quotes(_, lanes) = &mut self.lanes else { return false };
+        let (number, after_sequence, after_ns, newest_ns, leads) = start;
+        let leads = leads.map(leads_of);
+        let next = QuoteStart { decimals, amount_unit, number, after_sequence, after_ns, newest_ns, leads };
+        insert(lanes, symbol, QuoteLane::new(outlet, next))
+    }
+
+    fn open_book(
+        &mut self,
+        symbol: &str,
+        ticker: String,
+        levels: &PriceLevels,
+        safe: Pair,
+        sequence: u64,
+        terms: Terms,
+        start: BookNumbers,
+    ) -> bool {
+        let outlet = self.outlet(ticker, sequence, terms);
+        let ticks::IngestLanes::Books(_, lanes) = &mut self.lanes else { return false };
+        let (depth, sequence, number, row_ns, time_ns, quiet_ns, checkpoint_ns, room_bytes, leads) = start;
+        let leads = leads_of(leads);
+        let next =
+            BookStart { depth, sequence, number, row_ns, time_ns, quiet_ns, checkpoint_ns, room_bytes, safe, leads };
+        insert(lanes, symbol, BookLane::new(outlet, levels.0.clone(), next))
     }
 
     fn close(&mut self, symbol: &str) {
-        self.0.close(symbol.as_bytes());
+        self.lanes.close(symbol.as_bytes());
     }
 
+    #[pyo3(signature = (messages, start, received_ns, published_ns, now_ns=0, connection=0, current_from_ns=0, publishes_all=true))]
     fn take(
         &mut self,
         messages: &Bound<'_, PyList>,
         start: usize,
         received_ns: i64,
         published_ns: i64,
+        now_ns: i64,
+        connection: u64,
+        current_from_ns: i64,
+        publishes_all: bool,
     ) -> PyResult<(usize, Batch, i64)> {
-        let (mut bytes, mut ends, mut index) = (Vec::with_capacity(512), Vec::new(), start);
-        for message in messages.iter().skip(start) {
-            if !self.0.take(message.cast::<PyBytes>()?.as_bytes(), (received_ns, published_ns), &mut bytes, &mut ends) {
-                break;
-            }
+        let read = Read { received_ns, published_ns, now_ns, connection, current_from_ns, publishes_all };
+        let mut out = RingRecords::default();
+        let mut index = start;
+        let mut newest_ns = 0;
+        while index < messages.len() {
+            let message = messages.get_item(index)?;
+            let Some(time_ns) = self.lanes.take(message.cast::<PyBytes>()?.as_bytes(), &read, &mut out) else { break };
+            newest_ns = newest_ns.max(time_ns);
             index += 1;
         }
-        Ok((index, Batch::of_parts(bytes, ends), self.0.time_ns))
+        Ok((index, Batch::of_parts(out.bytes, out.ends), newest_ns))
+    }
+
+    fn trade_ids(&self, symbol: &str) -> Vec<String> {
+        let ticks::IngestLanes::Trades(_, lanes) = &self.lanes else { return Vec::new() };
+        let ids = lanes.get(symbol.as_bytes()).map_or(&[][..], TradeLane::ids);
+        ids.iter().map(|id| String::from_utf8_lossy(id).into_owned()).collect()
     }
 
     fn drain(&mut self, symbol: &str, is_batched: bool) -> Vec<LogRecord> {
-        let records = self.0.drain(symbol.as_bytes(), is_batched).into_iter();
-        records.map(|one| (one.value, one.first, one.last, one.newest_ns)).collect()
+        let ticks::IngestLanes::Trades(_, lanes) = &mut self.lanes else { return Vec::new() };
+        let records = lanes.get_mut(symbol.as_bytes()).map(|lane| lane.drain(is_batched)).unwrap_or_default();
+        records.into_iter().map(|one| (one.value, one.first, one.last, one.newest_ns)).collect()
     }
+
+    fn drain_quotes(&mut self, symbol: &str) -> Option<QuoteRun> {
+        let ticks::IngestLanes::Quotes(_, lanes) = &mut self.lanes else { return None };
+        let run = lanes.get_mut(symbol.as_bytes())?.drain()?;
+        Some((run.records, run.published, run.last, run.published_ns, run.newest_ns, run.leads.map(pair_of)))
+    }
+
+    fn drain_book(&mut self, symbol: &str) -> Option<(Vec<Framed>, BookNumbers, i64)> {
+        let ticks::IngestLanes::Books(_, lanes) = &mut self.lanes else { return None };
+        let run = lanes.get_mut(symbol.as_bytes())?.drain()?;
+        let BookStart { depth, sequence, number, row_ns, time_ns, quiet_ns, checkpoint_ns, room_bytes, .. } = run.next;
+        let leads = pair_of(run.next.leads);
+        let numbers = (depth, sequence, number, row_ns, time_ns, quiet_ns, checkpoint_ns, room_bytes, leads);
+        Some((run.records, numbers, run.received_ns))
+    }
+}
+
+impl IngestLanes {
+    fn outlet(&self, ticker: String, sequence: u64, terms: Terms) -> Outlet {
+        let (is_read, connection, lease_end_ns, is_withheld) = terms;
+        Outlet { ticker, epoch: self.epoch, sequence, is_read, connection, lease_end_ns, is_withheld }
+    }
+}
+
+/// Returns false if the symbol has a lane.
+fn insert<Lane>(lanes: &mut BySymbol<Lane>, symbol: &str, lane: Lane) -> bool {
+    !lanes.contains_key(symbol.as_bytes()) && lanes.insert(symbol.as_bytes().into(), lane).is_none()
+}
+
+fn leads_of((known_ns, previous_ns): Pair) -> Leads {
+    Leads { known_ns, previous_ns }
+}
+
+fn pair_of(leads: Leads) -> Pair {
+    (leads.known_ns, leads.previous_ns)
 }

@@ -1,5 +1,6 @@
-//! `relay_accel._ticks`: the lanes of `relay_accel_codec::ticks`, documented in `_ticks.pyi`.
+//! `relay_accel._ticks`: the lanes of `relay_accel_ticks`, documented in `_ticks.pyi`.
 
+mod fields;
 mod ingest;
 mod receive;
 
@@ -10,6 +11,8 @@ pub(crate) fn register(parent: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<ingest::IngestLanes>()?;
     module.add_class::<receive::ReceiveLanes>()?;
     module.add_function(wrap_pyfunction!(receive::columns, &module)?)?;
+    module.add_function(wrap_pyfunction!(fields::record_fields, &module)?)?;
+    module.add_function(wrap_pyfunction!(fields::run_fields, &module)?)?;
     parent.py().import("sys")?.getattr("modules")?.set_item("relay_accel._ticks", &module)?;
     parent.add("_ticks", module)
 }

@@ -46,15 +46,20 @@ def _is_listed(config: ExchangeConfig[BinanceSettings]) -> bool:
 
 
 def _open_ticks(context: _Context, host: HostClient) -> LiveSide:
-    ids = ConsecutiveIds(UsdmFiller(host, clock=context.clock), "binance aggTrade")
-    return LiveSide(_URL, UsdmTrades, ids, "json aggTrade")
+    ids = ConsecutiveIds(UsdmFiller(host, clock=context.clock))
+    return LiveSide(_URL, UsdmTrades, ids, "json aggTrade", dialect="binance aggTrade")
 
 
 def _open_books(context: _Context, host: HostClient) -> LiveSide:
     fetch = partial(fetch_snapshot, host, context.clock, context.config.own.book_depth)
     if context.config.own.book_channel == "fast":
-        return LiveSide(_URL, UsdmFastBooks, BookSync(fetch), "json depth@0ms")
-    return LiveSide(_URL, UsdmBooks, BookSync(fetch), "json depth")
+        return LiveSide(_URL, UsdmFastBooks, BookSync(fetch), "json depth@0ms", dialect="binance usdm depth")
+    return LiveSide(_URL, UsdmBooks, BookSync(fetch), "json depth", dialect="binance usdm depth")
+
+
+def _open_quotes(_context: _Context, _host: HostClient) -> LiveSide:
+    dialect = "binance usdm bookTicker"
+    return LiveSide(_URL, UsdmQuotes, Rising, "json bookTicker", sends_changes_only=True, dialect=dialect)
 
 
 def _open_derivatives(context: _Context, host: HostClient) -> LiveSide:
@@ -67,7 +72,7 @@ USDM = ExchangeDefinition(
     live={
         "tick": _open_ticks,
         "book": _open_books,
-        "quote": lambda _context, _host: LiveSide(_URL, UsdmQuotes, Rising, "json bookTicker", sends_changes_only=True),
+        "quote": _open_quotes,
         "derivative": _open_derivatives,
         "liquidation": lambda _context, _host: LiveSide(_URL, UsdmLiquidations, Distinct, "json forceOrder"),
     },

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from itertools import accumulate, pairwise
-from operator import attrgetter
 from typing import Any
 
 import numpy as np
 import pyarrow as pa
 
 from relay.protocol.kinds.storage import required, series
-from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS
+from relay.protocol.message_columns import MessageColumns
+from relay.protocol.scaled import STORED_DECIMALS
 from relay.protocol.v1.book_pb2 import BookUpdate
 
 __all__ = ["LEVEL_COLUMNS", "STORAGE"]
@@ -36,35 +36,24 @@ _OWN = (
 )
 
 
-def _to_columns(messages: Sequence[BookUpdate]) -> dict[str, Any]:
-    columns: dict[str, Any] = {name: [getattr(one, name) for one in messages] for name in _PLAIN}
-    columns |= {name: [getattr(one, name) if one.HasField(name) else None for one in messages] for name in _OPTIONAL}
-    columns |= {"kind": [_KINDS.get(one.kind) for one in messages], "reason": [one.reason or None for one in messages]}
-    if None in columns["kind"] or max(columns["price_decimals"] + columns["amount_decimals"]) > STORED_DECIMALS:
+def _to_columns(updates: MessageColumns) -> dict[str, Any]:
+    columns: dict[str, Any] = {name: updates.numbers(name) for name in _PLAIN}
+    kinds = updates.numbers("kind")
+    decimals = max(columns["price_decimals"].max(), columns["amount_decimals"].max())
+    if kinds.min() < 0 or kinds.max() >= len(_KINDS) or decimals > STORED_DECIMALS:
         raise ValueError(f"expected a known kind of update with at most {STORED_DECIMALS} decimals")
-    # Merging joins the lists, so that no level becomes a Python object.
-    merged = BookUpdate()
-    for one in messages:
-        merged.MergeFrom(one)
+    columns |= {name: pa.array(updates.numbers(name), mask=~updates.has(name)) for name in _OPTIONAL}
+    columns["more"] = columns["more"] != 0
+    columns["kind"] = pa.array([_KINDS[number] for number in range(len(_KINDS))]).take(kinds)
+    columns["reason"] = updates.texts("reason")
     for side in ("bid", "ask"):
-        offsets, steps = _lists(messages, merged, f"{side}_prices")
-        others, amounts = _lists(messages, merged, f"{side}_amounts")
-        # The sums may wrap around, but their differences within a row do not.
-        sums = np.concatenate(([0], np.cumsum(steps)))
-        prices = sums[1:] - np.repeat(sums[offsets[:-1]], np.diff(offsets))
+        offsets, prices = updates.lists(f"{side}_prices")
+        others, amounts = updates.lists(f"{side}_amounts")
         if not np.array_equal(offsets, others) or (prices < 0).any():
             raise ValueError("expected an amount for each price, and no price below zero")
         for name, values in (("prices", prices), ("amounts", amounts)):
             columns[f"{side}_{name}"] = pa.ListArray.from_arrays(pa.array(offsets, pa.int32()), values, _LEVELS)
     return columns
-
-
-def _lists(messages: Sequence[BookUpdate], merged: BookUpdate, name: str) -> tuple[Any, Any]:
-    lengths = np.fromiter(map(len, map(attrgetter(name), messages)), np.int64, len(messages))
-    values = np.asarray(getattr(merged, name))
-    if len(values) and values.max() > INT64_MAX:
-        raise ValueError(f"expected amounts of at most {INT64_MAX} units")
-    return np.append(0, np.cumsum(lengths)), values.astype(np.int64)
 
 
 def _to_row(message: BookUpdate) -> dict[str, Any]:

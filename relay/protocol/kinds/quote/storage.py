@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any
 
-import numpy as np
 import pyarrow as pa
 
 from relay.protocol.kinds.quote import KIND
 from relay.protocol.kinds.quote.value import QUOTE_NUMBERS, Quote
 from relay.protocol.kinds.storage import STORED_NUMBER, series, stored_numbers
+from relay.protocol.message_columns import MessageColumns
 from relay.protocol.scaled import decimals_needed, to_scaled
 from relay.protocol.v1 import book_pb2
 
@@ -22,14 +22,13 @@ def _to_row(message: book_pb2.Quote) -> dict[str, Any]:
     return {name: getattr(quote, name) for name in (*QUOTE_NUMBERS, "sequence")}
 
 
-def _to_columns(messages: Sequence[book_pb2.Quote]) -> dict[str, Any]:
-    def column(name: str) -> Any:
-        return np.array([getattr(one, name) for one in messages], np.int64)
-
-    columns: dict[str, Any] = {"sequence": [one.sequence if one.HasField("sequence") else None for one in messages]}
-    price_decimals, amount_decimals = column("price_decimals"), column("amount_decimals")
+def _to_columns(quotes: MessageColumns) -> dict[str, Any]:
+    columns: dict[str, Any] = {"sequence": pa.array(quotes.numbers("sequence"), mask=~quotes.has("sequence"))}
+    price_decimals = quotes.numbers("price_decimals")
+    amount_decimals = quotes.numbers("amount_decimals")
     for side in ("bid", "ask"):
-        prices, amounts = column(f"{side}_price"), column(f"{side}_amount")
+        prices = quotes.numbers(f"{side}_price")
+        amounts = quotes.numbers(f"{side}_amount")
         if min(prices.min(), amounts.min()) < 0:
             raise ValueError("expected no price or amount below zero")
         columns[f"{side}_price"] = stored_numbers(prices, price_decimals, amounts == 0)

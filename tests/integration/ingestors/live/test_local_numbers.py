@@ -13,6 +13,7 @@ from ingestors.exchanges.ccxt.stream import CcxtStream
 from ingestors.exchanges.definition import ExchangeDefinition
 from ingestors.exchanges.exchange import open_exchange
 from ingestors.live.factory import open_live_service
+from ingestors.live.feed import for_ever
 from ingestors.settings import IngestorSettings
 from ingestors.simulation.server import SimulatedExchange
 from ingestors.simulation.socket_faults import SocketFault, SocketFaultKind
@@ -34,7 +35,7 @@ BYBIT = "BTC/USDT:USDT.BYBIT"
 
 
 @asynccontextmanager
-async def attempt(server, log, folder, ticker, *, epoch, is_leased=lambda: True, **realtime):
+async def attempt(server, log, folder, ticker, *, epoch, lease_end_ns=for_ever, **realtime):
     """Run the live side of an ingestor with one feed."""
     name, context = ticker.rpartition(".")[2], new_context()
     relay = f"ipc://{folder.parent}/none"
@@ -44,7 +45,7 @@ async def attempt(server, log, folder, ticker, *, epoch, is_leased=lambda: True,
     live = open_live_service(settings, {name: exchange}, context=context, log=log, source_id="a", epoch=epoch, **shared)
     live.start()
     request = work_pb2.DataRequest(ticker=ticker, attempt=epoch, realtime=realtime)
-    job = asyncio.create_task(live.run(request, lambda *_: None, is_leased))
+    job = asyncio.create_task(live.run(request, lambda *_: None, lease_end_ns))
     try:
         yield live
     finally:
@@ -87,7 +88,7 @@ async def test_an_attempt_that_nobody_stops_and_its_successor_publish_no_trade_t
     async with SimulatedExchange() as server:
         server.drive("bybit", "BTC/USDT:USDT", 100)
         async with attempt(
-            server, log, tmp_path / "a", BYBIT, epoch=1, is_leased=lambda: time.monotonic() < lease_ends[0]
+            server, log, tmp_path / "a", BYBIT, epoch=1, lease_end_ns=lambda: int(min(lease_ends[0], 1e9) * 1e9)
         ):
             await flow(log, BYBIT)
             lease_ends[0] = time.monotonic() + 1
@@ -113,7 +114,7 @@ async def test_nor_do_they_publish_a_liquidation_twice(tmp_path):
     async with SimulatedExchange() as server:
         server.drive("bybit", "BTC/USDT:USDT", 100)
         async with attempt(
-            server, log, tmp_path / "a", BYBIT, epoch=1, is_leased=lambda: time.monotonic() < lease_ends[0], **kind
+            server, log, tmp_path / "a", BYBIT, epoch=1, lease_end_ns=lambda: int(min(lease_ends[0], 1e9) * 1e9), **kind
         ):
             await eventually(liquidations, what="a liquidation")
             lease_ends[0], resumed_ns = time.monotonic() + 0.5, time.time_ns() + 1_600_000_000

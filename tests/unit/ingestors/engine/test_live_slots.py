@@ -36,9 +36,9 @@ def test_a_lease_ends_without_the_timer_and_no_late_ping_renews_it():
     engine = live_engine(1)
     engine.on_message(_request(_offers(engine.on_timer(0))[0], type=LIVE), 0)
     engine.on_timer(5 * S), engine.on_timer(10 * S)
-    assert (engine.holds(KEY, 15 * S - 1), engine.holds(KEY, 15 * S)) == (True, False)
+    assert (engine.lease_end_ns(KEY) > 15 * S - 1, engine.lease_end_ns(KEY) > 15 * S) == (True, False)
     engine.on_message(_ping(), 16 * S)
-    assert not engine.holds(KEY, 16 * S)
+    assert engine.lease_end_ns(KEY) <= 16 * S
 
 
 @pytest.mark.parametrize("is_timer_first", [False, True])
@@ -49,7 +49,7 @@ def test_a_request_that_waited_during_a_pause_has_used_up_its_lease(pause_s, hol
     if is_timer_first:
         engine.on_timer(pause_s * S)
     engine.on_message(_request(offer, type=LIVE), pause_s * S)
-    assert (engine.holds(KEY, pause_s * S), engine.holds(KEY, 15 * S)) == (holds, False)
+    assert (engine.lease_end_ns(KEY) > pause_s * S, engine.lease_end_ns(KEY) > 15 * S) == (holds, False)
 
 
 def test_an_attempt_waits_for_the_leases_of_processes_that_may_be_alive():
@@ -71,7 +71,7 @@ def test_a_request_for_an_offer_made_after_a_pause_has_its_whole_lease():
     engine.on_message(_request(_offers(engine.on_timer(0))[0], type=LIVE), 0)
     [offer] = _offers(engine.on_timer(90 * S))
     engine.on_message(_request(offer, attempt=2, type=LIVE), 90 * S + 1)
-    assert engine.holds(JobKey("a", 2), 104 * S)
+    assert engine.lease_end_ns(JobKey("a", 2)) > 104 * S
 
 
 def test_only_the_answer_to_its_own_heartbeat_renews_a_lease():
@@ -83,10 +83,14 @@ def test_only_the_answer_to_its_own_heartbeat_renews_a_lease():
     for seconds in range(12):
         engine.on_timer(seconds * S)
         engine.on_message(of_an_offer, seconds * S)
-    assert (engine.is_confirmed(KEY), engine.holds(KEY, 15 * S)) == (False, False)
+    assert (engine.is_confirmed(KEY), engine.lease_end_ns(KEY) > 15 * S) == (False, False)
     renewed = work_pb2.RenewedLease(job_id=KEY.job_id, attempt=KEY.attempt, sent_at=5 * S)
     engine.on_message(work_pb2.BrokerPing(broker_epoch=1, names_leases=True, renewed=renewed), 12 * S)
-    assert (engine.is_confirmed(KEY), engine.holds(KEY, 20 * S - 1), engine.holds(KEY, 20 * S)) == (True, True, False)
+    assert (engine.is_confirmed(KEY), engine.lease_end_ns(KEY) > 20 * S - 1, engine.lease_end_ns(KEY) > 20 * S) == (
+        True,
+        True,
+        False,
+    )
 
 
 def test_the_first_logged_trade_is_reported_at_once_and_later_ones_in_their_turn():

@@ -1,0 +1,67 @@
+//! The ingestor's lanes: parse, check the order, stamp, and collect for the log.
+
+mod books;
+mod leads;
+mod log_batch;
+mod outlet;
+mod quotes;
+mod trades;
+
+use std::collections::HashMap;
+
+pub use books::{BookLane, BookRun, BookStart, SharedLevels};
+pub use leads::Leads;
+pub use log_batch::Framed;
+pub use outlet::{Outlet, Read, RingRecords};
+pub use quotes::{QuoteLane, QuoteRun, QuoteStart};
+pub use trades::{ContractSize, LogRecord, TradeLane, TradeStart};
+
+use super::exchanges::{Dialect, LevelDialect, TradeDialect};
+
+/// Open lanes by the exchange's own symbols.
+pub type BySymbol<Lane> = HashMap<Box<[u8]>, Lane>;
+
+/// The lanes of one channel of an exchange.
+pub enum IngestLanes {
+    /// Of the kind `tick`.
+    Trades(TradeDialect, BySymbol<TradeLane>),
+    /// Of the kind `quote`.
+    Quotes(LevelDialect, BySymbol<QuoteLane>),
+    /// Of the kind `book`.
+    Books(LevelDialect, BySymbol<BookLane>),
+}
+
+impl IngestLanes {
+    /// Returns a channel without lanes.
+    pub fn new(dialect: Dialect) -> Self {
+        match dialect {
+            Dialect::Trades(dialect) => Self::Trades(dialect, HashMap::new()),
+            Dialect::Quotes(dialect) => Self::Quotes(dialect, HashMap::new()),
+            Dialect::Books(dialect) => Self::Books(dialect, HashMap::new()),
+        }
+    }
+
+    /// Closes a lane, which must have been drained.
+    pub fn close(&mut self, symbol: &[u8]) {
+        match self {
+            Self::Trades(_, lanes) => drop(lanes.remove(symbol)),
+            Self::Quotes(_, lanes) => drop(lanes.remove(symbol)),
+            Self::Books(_, lanes) => drop(lanes.remove(symbol)),
+        }
+    }
+
+    /// Accepts all of a message or nothing. Returns its newest exchange time, 0 if it has none; `None` if declined.
+    pub fn take(&mut self, message: &[u8], read: &Read, out: &mut RingRecords) -> Option<i64> {
+        match self {
+            Self::Trades(dialect, lanes) => trades::take(*dialect, lanes, message, read, out),
+            Self::Quotes(dialect, lanes) => {
+                let quote = dialect.quote(message)?;
+                lanes.get_mut(quote.symbol)?.take(&quote, read, out)
+            }
+            Self::Books(dialect, lanes) => {
+                let delta = dialect.delta(message, &|symbol| lanes.get(symbol).map(BookLane::decimals))?;
+                lanes.get_mut(delta.symbol)?.take(delta, read, out)
+            }
+        }
+    }
+}

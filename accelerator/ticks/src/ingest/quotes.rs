@@ -1,0 +1,146 @@
+//! The lane of a ticker's quotes. It continues a run of `ingestors/engine/feeds/messages.py`.
+
+use super::leads::{Leads, STEP_NS};
+use super::log_batch::{Framed, LogBatch};
+use super::outlet::{Outlet, Read, RingRecords};
+use crate::QUOTE_TYPE;
+use crate::exchanges::{Best, Update};
+use crate::json::scaled;
+use crate::wire::{implicit, put_numbers, put_text};
+
+const TOPIC: (&[u8], u8) = (b"|quote", QUOTE_TYPE);
+
+/// Which quote may come next.
+pub struct QuoteStart {
+    /// The fewest decimals of prices and of amounts.
+    pub decimals: (u8, u8),
+    /// As published quotes name it.
+    pub amount_unit: String,
+    /// The last quote's number; 0 if its run has ended.
+    pub number: i64,
+    /// The next quote's sequence is above this, if quotes are ordered by sequence.
+    pub after_sequence: Option<i64>,
+    /// The next quote's time is after this, if quotes are ordered by time.
+    pub after_ns: Option<i64>,
+    /// The highest time so far.
+    pub newest_ns: i64,
+    /// `None` while the exchange has dated too few quotes.
+    pub leads: Option<Leads>,
+}
+
+/// What a lane has accepted since it was last drained.
+pub struct QuoteRun {
+    /// For the log.
+    pub records: Vec<Framed>,
+    /// How many were stamped.
+    pub published: u64,
+    /// The last one, without a stamp.
+    pub last: Vec<u8>,
+    /// When it was stamped.
+    pub published_ns: i64,
+    /// The highest time so far.
+    pub newest_ns: i64,
+    /// After the last one.
+    pub leads: Option<Leads>,
+}
+
+/// An open lane.
+pub struct QuoteLane {
+    outlet: Outlet,
+    next: QuoteStart,
+    batch: LogBatch,
+    last: Vec<u8>,
+    published_ns: i64,
+    drained_sequence: u64,
+}
+
+impl QuoteLane {
+    /// Opens it.
+    pub fn new(outlet: Outlet, next: QuoteStart) -> Self {
+        let drained_sequence = outlet.sequence;
+        Self { outlet, next, batch: LogBatch::default(), last: Vec::new(), published_ns: 0, drained_sequence }
+    }
+
+    /// Returns what it has accepted since the last call, if anything.
+    pub fn drain(&mut self) -> Option<QuoteRun> {
+        if self.last.is_empty() {
+            return None;
+        }
+        let published = self.outlet.sequence - self.drained_sequence;
+        self.drained_sequence = self.outlet.sequence;
+        Some(QuoteRun {
+            records: self.batch.drain(),
+            published,
+            last: std::mem::take(&mut self.last),
+            published_ns: self.published_ns,
+            newest_ns: self.next.newest_ns,
+            leads: self.next.leads,
+        })
+    }
+
+    pub(super) fn take(&mut self, quote: &Update<'_, Best<'_>>, read: &Read, out: &mut RingRecords) -> Option<i64> {
+        let time_ns = quote.time_ns.unwrap_or(read.received_ns);
+        // A withheld quote that has only its time of receipt belongs to no run.
+        let is_numbered = quote.time_ns.is_some() || !self.outlet.is_withheld;
+        if !self.outlet.admits_state(read, quote.time_ns) || !self.follows(quote, time_ns, read) {
+            return None;
+        }
+        if is_numbered && (self.next.number == 0 || time_ns < self.next.newest_ns - STEP_NS) {
+            return None;
+        }
+        let next = &mut self.next;
+        let (bid_price, ask_price, price_decimals) = both(quote.bids.0, quote.asks.0, next.decimals.0)?;
+        let (bid_amount, ask_amount, amount_decimals) = both(quote.bids.1, quote.asks.1, next.decimals.1)?;
+        next.after_sequence = next.after_sequence.map(|_| quote.sequence);
+        next.after_ns = next.after_ns.map(|_| time_ns);
+        if let (Some(leads), Some(_)) = (&mut next.leads, quote.time_ns) {
+            leads.take(time_ns - read.received_ns);
+        }
+        next.number = if is_numbered { next.number + 1 } else { 0 };
+        let fields = [
+            (2, implicit(time_ns)),
+            (3, implicit(read.received_ns)),
+            (4, implicit(next.number)),
+            (5, Some(quote.sequence)),
+            (6, implicit(price_decimals)),
+            (7, implicit(amount_decimals)),
+            (8, Some(bid_price)),
+            (9, Some(bid_amount)),
+            (10, Some(ask_price)),
+            (11, Some(ask_amount)),
+        ];
+        self.last.clear();
+        put_text(1, self.outlet.ticker.as_bytes(), &mut self.last);
+        put_numbers(fields, &mut self.last);
+        if !self.outlet.is_withheld {
+            put_text(12, next.amount_unit.as_bytes(), &mut self.last);
+            self.outlet.publish_body(TOPIC, &self.last, read, out);
+            self.published_ns = read.published_ns;
+        }
+        if is_numbered {
+            next.newest_ns = next.newest_ns.max(time_ns);
+            self.batch.add(&self.last);
+        }
+        Some(quote.time_ns.unwrap_or(0))
+    }
+
+    fn follows(&self, quote: &Update<'_, Best<'_>>, time_ns: i64, read: &Read) -> bool {
+        let next = &self.next;
+        let lead_ns = time_ns - read.received_ns;
+        // Python takes a quote without a lead for an undated one.
+        let is_timely =
+            quote.time_ns.is_none() || (lead_ns != 0 && next.leads.is_some_and(|all| all.is_usual(lead_ns)));
+        is_timely
+            && next.after_sequence.is_none_or(|sequence| quote.sequence > sequence)
+            && next.after_ns.is_none_or(|after_ns| time_ns > after_ns)
+            && !self.batch.is_full()
+    }
+}
+
+/// Returns two numbers in units of the decimals that both need, and those decimals.
+fn both(bid: &[u8], ask: &[u8], decimals_min: u8) -> Option<(i64, i64, u8)> {
+    let (bid_units, bid_decimals) = scaled(bid, decimals_min)?;
+    let (ask_units, decimals) = scaled(ask, bid_decimals)?;
+    let bid_units = bid_units.checked_mul(10i64.pow((decimals - bid_decimals).into()))?;
+    Some((bid_units, ask_units, decimals))
+}

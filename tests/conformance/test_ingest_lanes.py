@@ -1,0 +1,308 @@
+"""With the accelerator's lanes and without: the same messages give the same publications and log records."""
+
+import asyncio
+import random
+import re
+from decimal import Decimal
+
+import pytest
+
+from ingestors.engine.feeds.values import BookChange
+from relay.protocol.contracts import AmountUnit
+from relay.protocol.topics import snapshot_topic
+from relay.protocol.v1 import book_pb2, market_pb2
+from tests.support import lane_frames
+from tests.support.lane_ingestor import Ingestor
+
+pytest.importorskip("relay_accel._native")
+
+MS = 10**6
+SPOT, PERPETUAL = "BTC/USD.", "BTC/USD:USD."
+FEEDS = {
+    "binance trade": (SPOT + "BINANCE", "tick", {}),
+    "binance aggTrade": (PERPETUAL + "BINANCE", "tick", {}),
+    "coinbase": (SPOT + "COINBASE", "tick", {}),
+    "kraken": (SPOT + "KRAKEN", "tick", {}),
+    "okx trades": (SPOT + "OKX", "tick", {}),
+    "okx contracts": (PERPETUAL + "OKX", "tick", {"unit": AmountUnit(Decimal("0.01"))}),
+    "okx inverse": ("BTC/USD:BTC.OKX", "tick", {"unit": AmountUnit(Decimal(100), is_inverse=True)}),
+    "bybit trades": (SPOT + "BYBIT", "tick", {}),
+    "binance quotes": (SPOT + "BINANCE", "quote", {}),
+    "usdm quotes": (PERPETUAL + "BINANCE", "quote", {}),
+    "okx quotes": (PERPETUAL + "OKX", "quote", {"unit": AmountUnit(Decimal("0.01"))}),
+    "bybit quotes": (SPOT + "BYBIT", "quote", {}),
+    "binance book": (SPOT + "BINANCE", "book", {}),
+    "usdm book": (PERPETUAL + "BINANCE", "book", {}),
+    "okx book": (SPOT + "OKX", "book", {}),
+    "bybit book": (SPOT + "BYBIT", "book", {}),
+    "bybit fast book": (PERPETUAL + "BYBIT", "book", {"own": {"book_channel": "fast"}}),
+}
+ODD_NUMBERS = ("0", "0.0", "1e-7", "-1", ".5", "5.", "007", "92233720368547758.08", "0." + "0" * 18 + "1", "9" * 13)
+TRADE_TIME = rb'"T":\d*'
+NONCE = "0e2d5c0a-8f4b-4a57-9d1e-3c6b7a8f9e01"
+
+
+class Exchange:
+    """One market, which is calm until ``is_stormy``."""
+
+    def __init__(self, name, seed, **how):
+        ticker, self.kind, more = FEEDS[name]
+        self.chance = random.Random(seed)
+        self.ingestor = Ingestor(ticker, self.kind, exchange=self, **more, **how)
+        self.number = 100
+        self.middle = 6_000_000
+        self.sides = [{self.middle + sign * at: "1" for at in range(1, 60)} for sign in (-1, 1)]
+        self.late_ns = 0
+        self.is_stormy = False
+        self.sent = []
+        # A trade with such an id is repeated only with the time of its original.
+        self.has_local_numbers = name == "bybit trades"
+
+    def happens(self, share):
+        return self.is_stormy and self.chance.random() < share
+
+    def decimal(self):
+        if self.happens(0.004):
+            return self.chance.choice(ODD_NUMBERS)
+        decimals_max = 9 if self.is_stormy and self.kind != "book" else 4
+        return f"{self.chance.uniform(1, 9e4):.{self.chance.randint(0, decimals_max)}f}"
+
+    def time_us(self):
+        wrong_ns = self.chance.choice([-5_000, -900, 900, 1_500, 700_000]) * MS if self.happens(0.004) else 0
+        return (self.ingestor.wall_ns() - 20 * MS - self.late_ns + wrong_ns) // 1000
+
+    def message(self):
+        dialect = self.ingestor.dialect
+        if self.happens(0.004) and not self.has_local_numbers:
+            self.number += self.chance.choice([-2, -1, 1, 3])
+        if self.kind == "tick":
+            count = 1 if dialect.startswith(("binance", "coinbase")) else self.chance.randint(1, 3)
+            numbers = range(self.number + 1, self.number + 1 + count)
+            rows = [(number, self.decimal(), self.decimal(), self.chance.choice(["buy", "sell"])) for number in numbers]
+            self.number += count
+            return lane_frames.trades(dialect, rows, self.time_us())
+        self.number += 1
+        sides = [[[self.decimal(), self.decimal()]] for _ in "ba"] if self.kind == "quote" else self.changes()
+        return lane_frames.levels(dialect, self.number, *sides, self.time_us())
+
+    def changes(self):
+        """The price wanders, and now and then the book is crossed until the next delta."""
+        if self.is_stormy:
+            self.middle += self.chance.randint(-2, 2) + 6 * self.happens(0.02)
+        is_crossed = self.happens(0.01)
+        found = []
+        for sign, side in zip((-1, 1), self.sides, strict=True):
+            changes = {price: "0" for price in side if sign * (price - self.middle) <= 0}
+            for _ in range(self.chance.randrange(12)):
+                changes[self.middle + sign * self.chance.randint(1, 80)] = self.chance.choice(["0.0", self.decimal()])
+            changes[self.middle + sign * (-1 if is_crossed else 1)] = "1"
+            side.update(changes)
+            found.append([[f"{price / 100:.2f}", amount] for price, amount in changes.items()])
+        return found
+
+    def whole_book(self):
+        is_level = lambda amount: amount not in ODD_NUMBERS  # noqa: E731
+        return [[[f"{p / 100:.2f}", a] for p, a in side.items() if is_level(a)] for side in self.sides]
+
+    async def snapshot(self, listing):
+        bids, asks = map(lane_frames.compact, self.whole_book())
+        time_ns = self.time_us() * 1000 if listing.ticker.settle else 0
+        received_ns = self.ingestor.wall_ns()
+        return BookChange(str(listing.ticker), bids, asks, time_ns, received_ns, True, self.number, limit=30)
+
+    async def recent(self, _listing):
+        return []
+
+    def damaged(self, data):
+        at = self.chance.randrange(len(data))
+        noise = bytes(self.chance.choices(b'019.,:"{}[]\\ -eTZ\xff\x00', k=self.chance.randrange(2)))
+        damaged = data[:at] + noise + data[at + self.chance.randrange(2) :]
+        is_redated = self.has_local_numbers and re.findall(TRADE_TIME, damaged) != re.findall(TRADE_TIME, data)
+        return data if is_redated else damaged
+
+    async def wait(self, duration_ns, *, answers=True):
+        for _ in range(max(1, duration_ns // (250 * MS))):
+            self.ingestor.now_ns += min(duration_ns, 250 * MS)
+            self.ingestor.turn(answers=answers)
+            for _ in range(3):
+                await asyncio.sleep(0)
+
+    async def step(self):
+        ingestor = self.ingestor
+        await self.wait(30 * MS)
+        is_streamed = self.kind == "book" and not ingestor.dialect.startswith("binance")
+        if is_streamed and ingestor.feed.status()["state"] == "CONNECTING":
+            whole = lane_frames.levels(
+                ingestor.dialect, self.number, *self.whole_book(), self.time_us(), is_snapshot=True
+            )
+            ingestor.receive(whole)
+        self.sent.append(self.message())
+        if self.happens(0.01):
+            ingestor.receive(self.damaged(self.sent[-1]))
+        ingestor.receive(self.sent[-1])
+        if self.happens(0.01):
+            ingestor.receive(self.chance.choice(self.sent[-3:]))
+        if self.chance.random() < 0.05:
+            self.chance.choice([ingestor.heartbeat, ingestor.feed.flush])()
+
+    async def trouble(self):
+        ingestor = self.ingestor
+        if self.happens(0.003):
+            self.late_ns = self.chance.choice([1_500, 2_740, 4_000]) * MS
+            await self.wait(self.late_ns, answers=False)
+        self.late_ns = max(0, self.late_ns - 40 * MS)
+        if self.happens(0.002):
+            await self.wait(self.chance.choice([12_000, 12_000, 310_000]) * MS)
+            ingestor.heartbeat()
+        if self.happens(0.001):
+            ingestor.connections._on_ended("cut", ingestor.connections.number, [], 0)
+            await self.wait(2_000 * MS)
+        if self.happens(0.005) and self.kind != "tick":
+            ingestor.feed.on_subscription(snapshot_topic(f"{ingestor.ticker}|{self.kind}", NONCE).encode(), is_on=True)
+
+
+async def play(name, seed, steps=2_000, **how):
+    exchange = Exchange(name, seed, **how)
+    for step in range(steps):
+        exchange.is_stormy = step > 300
+        await exchange.trouble()
+        await exchange.step()
+    exchange.ingestor.feed.stop()
+    return exchange.ingestor
+
+
+def native_share(ingestor):
+    counted = sum(ingestor.counters.get(f"live.{kind}.native") for kind in ("ticks", "quote", "book"))
+    return counted / ingestor.feed.emitted
+
+
+@pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.soak) for n in range(1, 40))])
+@pytest.mark.parametrize("name", FEEDS)
+def test_every_combination_publishes_and_logs_the_same(name, seed):
+    expected = asyncio.run(play(name, seed, is_native=False, is_batched=False))
+    others = [(True, True), (True, False), (False, True)] if FEEDS[name][1] == "tick" else [(True, True)]
+    for is_native, is_batched in others:
+        found = asyncio.run(play(name, seed, is_native=is_native, is_batched=is_batched))
+        assert found.published == expected.published
+        assert found.logged == expected.logged
+        assert found.feed.logged.trade_id == expected.feed.logged.trade_id
+        assert found.feed.emitted == expected.feed.emitted > 250
+        assert (native_share(found) > 0.1) == is_native
+
+
+def after_calm(name, scenario, **how):
+    """Run a scenario on a feed whose lane is open."""
+
+    async def run():
+        exchange = Exchange(name, 0, **{"is_native": True} | how)
+        for _ in range(60):
+            await exchange.step()
+        exchange.ingestor.heartbeat()
+        return await scenario(exchange, exchange.ingestor)
+
+    return asyncio.run(run())
+
+
+def data_of(messages):
+    return [one for one in messages if not isinstance(one, market_pb2.Heartbeat | market_pb2.Gap)]
+
+
+@pytest.mark.parametrize("name", FEEDS)
+def test_a_calm_feed_needs_python_for_next_to_no_message(name):
+    async def scenario(exchange, ingestor):
+        for _ in range(200):
+            await exchange.wait(30 * MS)
+            messages = []
+            for _ in range(5):
+                ingestor.now_ns += MS
+                messages.append(exchange.message())
+            ingestor.receive(*messages)
+        ingestor.heartbeat()
+        return ingestor
+
+    found = after_calm(name, scenario)
+    assert found.published == after_calm(name, scenario, is_native=False).published
+    assert native_share(found) > 0.9
+
+
+@pytest.mark.parametrize("name", ["binance trade", "binance quotes", "okx book"])
+def test_a_topic_that_nobody_reads_is_logged_and_not_published(name):
+    async def scenario(exchange, ingestor):
+        ingestor.has_readers = False
+        ingestor.feed.on_readers()
+        counts = []
+        # While the relay's subscriptions are on their way, any topic may have a reader.
+        for ingestor.knows_readers in (True, False):
+            before = len(ingestor.published)
+            for _ in range(10):
+                ingestor.now_ns += MS
+                ingestor.receive(exchange.message())
+            counts.append(len(ingestor.published) - before)
+        before = len(data_of(ingestor.logged))
+        ingestor.heartbeat()
+        rows = data_of(ingestor.logged)[before:]
+        return counts, sum(getattr(row, "kind", 0) == 0 for row in rows)
+
+    assert after_calm(name, scenario) == ([0, 10], 20)
+
+
+@pytest.mark.parametrize("name", ["bybit trades", "binance quotes"])
+def test_a_lane_without_the_exchanges_numbers_ends_with_its_lease(name):
+    async def scenario(exchange, ingestor):
+        ingestor.lease_end_ns = ingestor.now_ns + 5 * MS
+        ingestor.feed.on_readers()
+        before = len(ingestor.published)
+        ingestor.now_ns += 5 * MS
+        ingestor.receive(exchange.message())
+        return len(ingestor.published) - before
+
+    assert after_calm(name, scenario) == 0
+
+
+@pytest.mark.parametrize("name", ["usdm quotes", "usdm book"])
+def test_late_states_are_stored_by_the_lane_and_not_published(name):
+    """Otherwise an ingestor that has fallen behind would get slower, and never catch up."""
+
+    async def scenario(exchange, ingestor):
+        exchange.late_ns = 4_000 * MS
+        await exchange.wait(exchange.late_ns)
+        await exchange.step()
+        await exchange.step()
+        ingestor.heartbeat()
+        published = len(ingestor.published)
+        logged = len(data_of(ingestor.logged))
+        ingestor.connections._on_message = lambda *_: pytest.fail("the lane declined")
+        ingestor.receive(*(exchange.message() for _ in range(5)))
+        assert len(ingestor.published) == published
+        ingestor.heartbeat()
+        return data_of(ingestor.logged)[logged:]
+
+    rows = after_calm(name, scenario)
+    assert len(rows) == 5
+    assert all(isinstance(row, book_pb2.Quote | book_pb2.BookUpdate) for row in rows)
+
+
+@pytest.mark.parametrize("is_native", [False, True])
+def test_a_heartbeat_names_the_time_of_the_newest_published_tick(is_native):
+    async def scenario(_exchange, ingestor):
+        return ingestor.logged
+
+    logged = after_calm("coinbase", scenario, is_native=is_native)
+    assert logged[-1].last_trade_time == max(tick.timestamp for tick in data_of(logged))
+
+
+def test_ticks_are_logged_once_when_the_fast_path_fails():
+    def fail(_records):
+        raise OSError("the ring is damaged")
+
+    async def scenario(exchange, ingestor):
+        ingestor.publish_records = fail
+        for _ in range(20):
+            await exchange.step()
+        ingestor.heartbeat()
+        return ingestor
+
+    ingestor = after_calm("coinbase", scenario)
+    ticks = data_of(ingestor.logged)
+    assert [(tick.stamp.topic_sequence, int(tick.trade_id)) for tick in ticks] == [*enumerate(range(101, 181), 1)]
+    assert ingestor.counters.get("live.publish.dropped") == 20
