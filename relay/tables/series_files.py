@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import NamedTuple
 
 import pyarrow as pa
@@ -18,14 +19,16 @@ from pyiceberg.manifest import DataFile
 from pyiceberg.table import DataScan, Table
 from pyiceberg.table.metadata import TableMetadata
 
+from relay.protocol.kinds.registry import KINDS
 from relay.protocol.kinds.storage import Storage
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.times import TIME_NS_MAX
 from relay.tables.catalog import storage_errors
 from relay.tables.data_files import write_files
-from relay.tables.deleted import admitted
+from relay.tables.deleted import KIND_OF_TABLE, admitted
 from relay.tables.filters import ticks_filter
+from relay.tables.late_rows import without_twins
 from relay.tables.schema import TABLE_COLUMNS, TICKS_TABLE, fitted
 from relay.tables.series_snapshot import SeriesSnapshot
 
@@ -70,13 +73,19 @@ class SeriesFileWriter:
         io = load_file_io(self.properties, self.metadata.location)
         return SeriesSnapshot(Table((self.name,), self.metadata, "", io, NoopCatalog("none")), storage)
 
-    def write(self, rows: pa.Table) -> SeriesFiles:
+    def write(self, rows: pa.Table, *, late_before_ns: int = 0) -> SeriesFiles:
         """Write the rows that the table does not hold, each once.
+
+        Args:
+            late_before_ns: a file may have given a feed's earlier rows under other numbers.
 
         Raises:
             RetryableError: the warehouse is unavailable.
         """
         rows = admitted(self.name, rows, self.metadata.properties, fetched_ns=self.fetched_ns)
+        if late_before_ns:
+            kind = KINDS[KIND_OF_TABLE[self.name]]
+            rows = without_twins(rows, kind, partial(self.snapshot, kind.storage), before_ns=late_before_ns)
         if len(rows) == 0:
             return SeriesFiles([], {})
         with storage_errors(f"writing files into {self.metadata.location}"):
@@ -108,7 +117,7 @@ class SeriesFileWriter:
         # Every row is looked up, but only near its own time. That says nothing about a ticker's highest number.
         unknown = dict.fromkeys(written.highest, INT64_MAX)
         again = replace(self, highest=unknown, fetched_ns=written.fetched_ns)
-        return again.write(pa.concat_tables(parts))
+        return again.write(pa.concat_tables(parts), late_before_ns=0 if written.fetched_ns else TIME_NS_MAX)
 
     def _stored_keys(self, rows: pa.Table, io: FileIO) -> pa.Table:
         """Live ids ascend, so only backfills, repeats and a ticker's first rows after a start need a scan."""

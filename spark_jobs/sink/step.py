@@ -16,6 +16,9 @@ from spark_jobs.sink.holes import IdRun, id_runs
 
 __all__ = ["SinkParameters", "SinkResult", "sink_step"]
 
+_LATE_NS = 60 * 10**9
+"""No file has newer rows: a day's file appears later than this, and a fill leaves the last five minutes alone."""
+
 
 class SinkParameters(NamedTuple):
     """The topic's kinds, the writer and log offsets of each series by table, and the time of quarantine rows."""
@@ -44,8 +47,9 @@ class SinkResult(NamedTuple):
 def sink_step(state: bytes, parameters: SinkParameters, records: pa.Table) -> tuple[bytes, SinkResult]:
     """Write a shard's new rows. The files of a task that fails are orphans, which maintenance removes."""
     decoded = decode_records(records, parameters.kinds, seen_at_us=parameters.seen_at_us)
+    late_before_ns = parameters.seen_at_us * 1_000 - _LATE_NS
     written = {
-        name: (writer.write(stored.fresh(decoded.rows[name])), len(decoded.rows[name]))
+        name: (writer.write(stored.fresh(decoded.rows[name]), late_before_ns=late_before_ns), len(decoded.rows[name]))
         for name, (writer, stored) in parameters.series.items()
     }
     runs = id_runs(decoded.rows[TICKS_TABLE]) if TICKS_TABLE in written else []

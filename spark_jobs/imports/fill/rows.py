@@ -16,7 +16,7 @@ from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, union
 from relay.protocol.times import format_ns
 from relay.tables.hole_fills import FreeNumbers
-from spark_jobs.imports.fill.matching import Matches, has_exchange_ids, is_local, match_rows
+from relay.tables.matching import Matches, has_exchange_ids, is_local, match_rows
 from spark_jobs.imports.fill.task import FillTask, UnfitError, places_in
 
 __all__ = ["RowFill"]

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import reduce
 from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.files.rows import any_of
 from relay.protocol.evidence import LOCAL_NUMBERS
 from relay.protocol.kinds.form import identity_of, own_columns
 from relay.protocol.kinds.kind import Kind
@@ -49,7 +49,7 @@ def match_rows(kind: Kind, offered: pa.Table, stored: pa.Table) -> Matches:
     ours, theirs = _keys(kind, values, stored, offered)
     at = pc.index_in(theirs, ours)
     twins = stored.select(values).take(at)
-    differs = any_of(pc.not_equal(twins[name], offered[name]) for name in values)
+    differs = reduce(pc.or_kleene, (pc.not_equal(twins[name], offered[name]) for name in values)).fill_null(False)
     return Matches(np.array(at.is_valid()), np.array(differs), np.array(pc.is_in(ours, theirs)))
 
 
