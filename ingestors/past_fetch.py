@@ -107,7 +107,11 @@ class PastFetch:
                 self._log.notify(plan.cost)
                 lack = await plan.run()
             except PeerError as error:
-                failures.append(error)
+                if lack and error.code == ErrorCode.UNSUPPORTED_PERIOD:
+                    # An API that does not reach so far back has not failed, and must not hide the archive's reason.
+                    lack = lack._replace(text=f"{lack.text}; {error}")
+                else:
+                    failures.append(error)
             if lack and lack.expected_ns and (self._awaited is None or lack.expected_ns < self._awaited.expected_ns):
                 self._awaited = lack
         # A source that failed may have what the later ones lack, so its failure is the reason.

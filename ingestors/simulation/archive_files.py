@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import zipfile
+import zlib
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 
@@ -90,4 +91,4 @@ def zipped(name: str, content: bytes) -> bytes:
 
 def file_answer(content: bytes) -> RestResponse:
     """Return a file."""
-    return RestResponse(200, content, content_type="application/octet-stream")
+    return RestResponse(200, content, {"ETag": f'"{zlib.crc32(content)}"'}, content_type="application/octet-stream")

@@ -36,6 +36,7 @@ _BLOCK_BYTES = 2**20
 _LINE_BYTES_MAX = 16 * 2**20
 _TOPIC = re.compile(rb'\s*\{[^\n]*?"topic": ?"orderbook\.(\d{1,4})\.([^"]+)"')
 _INSTRUMENT = re.compile(rb'\s*\{(?=[^\n]*"action": ?"(?:snapshot|update)")(?![^\n]*"arg")[^\n]*?"instId": ?"([^"]+)"')
+_REMEMBERED_LINES = 100_000
 _NO_LEVELS = msgspec.Raw(b"[]")
 
 _Update = tuple[str, bool, int, int, int | None, msgspec.Raw, msgspec.Raw]
@@ -137,6 +138,8 @@ class BookMessages:
         self.layout = f"{exchange.lower()}-books"
         self.counts: Counter[str] = Counter()
         self._journal = BookJournal(str(ticker), store=store)
+        self._recent: set[int] = set()
+        self._earlier: set[int] = set()
 
     @property
     def time_ns(self) -> int:
@@ -165,7 +168,9 @@ class BookMessages:
             raise ValueError("another market, or an impossible number")
         journal = self._journal
         levels = journal.levels
-        if is_snapshot:
+        if sequence is None and self._is_repeated(line, time_ns):
+            self.counts["repeated updates, skipped"] += 1
+        elif is_snapshot:
             self._replace(bytes(bids), bytes(asks), time_ns, sent_ns, sequence)
         elif levels is None:
             self.counts["updates without a known book, skipped"] += 1
@@ -179,6 +184,17 @@ class BookMessages:
             self.counts["repeated updates, skipped"] += 1
         else:
             self._lose("a missing update")
+
+    def _is_repeated(self, line: bytes, time_ns: int) -> bool:
+        """Without sequence numbers, only its text shows that an old line has come before."""
+        key = hash(line)
+        if time_ns < self._journal.time_ns and (key in self._recent or key in self._earlier):
+            return True
+        if len(self._recent) == _REMEMBERED_LINES:
+            self._earlier = self._recent
+            self._recent = set()
+        self._recent.add(key)
+        return False
 
     def _replace(self, bids: bytes, asks: bytes, time_ns: int, sent_ns: int, sequence: int | None) -> None:
         journal = self._journal

@@ -20,6 +20,7 @@ RATIO_MAX: Final = 200
 """Market data compresses about tenfold."""
 _RATIO_FROM_BYTES = 16 * 2**20
 _HEAD_BYTES = 256 * 1024
+_BLOCK_BYTES = 2**20
 
 
 class FileContent:
@@ -71,8 +72,15 @@ class FileContent:
             elif self.compression == "zip":
                 inner = stack.enter_context(_only_member(stack.enter_context(zipfile.ZipFile(file))))
             if self._is_tar:
-                inner = stack.enter_context(_TarMember(stack.enter_context(tarfile.open(fileobj=inner, mode="r:"))))
+                archive = stack.enter_context(tarfile.open(fileobj=inner, mode="r:"))
+                inner = stack.enter_context(_TarMember(archive, inner))
             yield io.BufferedReader(_Counted(self, file, inner))
+
+    def verify(self) -> None:
+        """Read to the end, where a packed file has its checksum. It raises as any read does."""
+        with self.open() as stream:
+            while stream.read(_BLOCK_BYTES):
+                pass
 
     def count(self, *, stored: int, produced: int) -> None:
         """Note the progress of a read, and refuse a file that expands beyond the limits."""
@@ -101,7 +109,8 @@ class _Counted(io.RawIOBase):
 class _TarMember(io.RawIOBase):
     """The only file of a tar archive. Only its end shows whether there is another."""
 
-    def __init__(self, archive: tarfile.TarFile) -> None:
+    def __init__(self, archive: tarfile.TarFile, unpacked: IO[bytes]) -> None:
+        self._unpacked = unpacked
         self._members = (one for one in archive if one.isfile() and PurePosixPath(one.name).name[:1] != ".")
         first = next(self._members, None)
         self._text: Any = io.BytesIO() if first is None else archive.extractfile(first)
@@ -114,6 +123,9 @@ class _TarMember(io.RawIOBase):
             raise EOFError(str(error)) from error
         if other is not None:
             raise SettingsError(f"expected one file in the tar archive, found also {other.name!r}; unpack it first")
+        if not count:
+            # The tar archive ends before its padding does, and gzip's checksum comes after that.
+            self._unpacked.read(_BLOCK_BYTES)
         return count
 
 

@@ -56,6 +56,16 @@ def test_every_read_of_books_fetches_what_is_missing(served, tmp_path):
         assert client.book_updates(TICKER, fetch=True, **span).status == "OK"
         with pytest.raises(BookUnavailableError, match="It could not be fetched: NO_DATA: BYBIT's archive should have"):
             client.book(TICKER, at=format_ns(time.time_ns() - SECOND_NS), fetch=True)
+        earlier = {"start": format_ns(MIDNIGHT - 115 * SECOND_NS), "end": format_ns(MIDNIGHT - 110 * SECOND_NS)}
+        batches = client.book_batches(TICKER, fetch=True, **earlier)
+        assert (batches.warning, batches.to_reader().read_all()["is_valid"].to_pylist()) == ("", [True] * 5)
+        assert "archive should have" in client.book_batches(TICKER, last="5s", fetch=True).warning
+        later = {"start": format_ns(MIDNIGHT - 40 * SECOND_NS), "end": format_ns(MIDNIGHT - 35 * SECOND_NS)}
+        *_, last = client.replay(f"{TICKER}|book", fetch=True, books=True, **later)
+        levels = [list(map(tuple, side)) for side in (last.bids, last.asks)]
+        assert tuple(levels) == step_levels(true.state(true.position_at(MIDNIGHT - 35 * SECOND_NS - 1)), 200)
+    shown = served.command("book", TICKER, "--at", format_ns(MIDNIGHT + 70 * SECOND_NS), "--fetch")
+    assert (shown.returncode, "spread" in shown.stdout) == (0, True), shown.stderr
     bounds = "--start", span["start"], "--end", span["end"]
     output = "--format", "tardis", "--output", str(tmp_path / "books.csv.gz")
     assert "updates have no time of receipt" in served.command("export", f"{TICKER}|book", *bounds, *output).stderr

@@ -59,6 +59,7 @@ def _open_books(context: AdapterContext[Any], _rest: RestSide) -> list[PastSourc
         first_ns=parse_iso_ns("2023-01-01T00:00:00Z"),
         delay_ns=HOUR_NS // 2,
         reach_ns=(0, _OVERHANG_NS),
+        is_noted=True,
     )
     return [source]
 

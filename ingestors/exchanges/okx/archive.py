@@ -121,7 +121,8 @@ def _open_trades(context: AdapterContext[Any], rest: RestSide) -> list[PastSourc
 def _open_books(context: AdapterContext[Any], rest: RestSide) -> list[PastSource]:
     if _SWITCH not in context.config.public_data:
         return [SwitchedOff("books", switch_advice(_SWITCH, "Its public archive has them as daily files"))]
-    return [_source(context, rest, _BOOKS)("books", "books:BookFiles", files=_book_files, delay_ns=HOUR_NS)]
+    source = _source(context, rest, _BOOKS)
+    return [source("books", "books:BookFiles", files=_book_files, delay_ns=HOUR_NS, is_noted=True)]
 
 
 def open_funding_files(context: AdapterContext[Any], rest: RestSide) -> list[PastSource]:

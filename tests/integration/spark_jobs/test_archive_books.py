@@ -1,5 +1,7 @@
 """Books from the files of public archives go only into missing time, and equal the exchange's."""
 
+import io
+import tarfile
 from collections import Counter
 
 import pyarrow.compute as pc
@@ -16,6 +18,7 @@ from spark_jobs.imports.job import ImportRequest, run_import
 from tests.support.archives import DAY, MIDNIGHT, ArchiveLake, S, unzipped
 
 BYBIT = "BTC/USDT:USDT.BYBIT"
+OKX = "BTC/USDT:USDT.OKX"
 STEP = S // 10
 AROUND = Range(MIDNIGHT - 8 * S, MIDNIGHT + 9 * S)
 EARLY = Range(MIDNIGHT + 2 * S, MIDNIGHT + 9 * S)
@@ -116,6 +119,67 @@ def test_a_damaged_file_stores_nothing_and_is_named(lake, change):
     result = lake.fetch_missing(BYBIT, "book", EARLY)
     assert "has a damaged file 2026-03-0" in result.message
     assert (len(lake.rows(BYBIT, "book")), lake.proved_of(BYBIT, "book")) == (0, [])
+
+
+def tarred(lines):
+    text = b"\n".join(lines)
+    member = tarfile.TarInfo("books.data")
+    member.size = len(text)
+    packed = io.BytesIO()
+    with tarfile.open(fileobj=packed, mode="w:gz", compresslevel=1) as archive:
+        archive.addfile(member, io.BytesIO(text))
+    return packed.getvalue()
+
+
+def untarred(packed):
+    with tarfile.open(fileobj=io.BytesIO(packed)) as archive:
+        return archive.extractfile(archive.next()).read().splitlines()
+
+
+def test_repeated_lines_without_sequence_numbers_are_taken_once(lake):
+    lake.change = lambda _, packed: tarred([*untarred(packed)[:40], *untarred(packed)[33:35], *untarred(packed)[40:]])
+    lake.fetch_missing(OKX, "book", EARLY)
+    lake.check_books(OKX, steps(EARLY))
+
+
+@pytest.mark.parametrize("ticker", [BYBIT, OKX])
+def test_a_wrong_checksum_behind_the_wanted_time_keeps_all_of_a_file_out(lake, tmp_path, ticker):
+    paths = []
+
+    def with_other_checksum(name, packed):
+        lines = unzipped(packed) if ticker == BYBIT else untarred(packed)
+        # The fetch has passed its range long before these lines end.
+        lines += lines[-1:] * (3 * 2**20 // len(lines[-1]))
+        whole = archive_files.zipped("books.data", b"\n".join(lines)) if ticker == BYBIT else tarred(lines)
+        checksum = whole[14:18] if ticker == BYBIT else whole[-8:-4]
+        paths.append(tmp_path / name)
+        paths[-1].write_bytes(whole.replace(checksum, bytes(4)))
+        return paths[-1].read_bytes()
+
+    lake.change = with_other_checksum
+    assert "CRC" in lake.fetch_missing(ticker, "book", EARLY).message
+    with pytest.raises(SettingsError, match=r"is damaged: .*CRC"):
+        run_import(ImportRequest(paths[:1], parse_ticker(ticker)), lake.settings.tables())
+    assert len(lake.rows(ticker, "book")) == 0
+
+
+def test_a_file_that_was_read_in_vain_is_downloaded_again_only_if_it_has_changed(lake, monkeypatch):
+    """Each fetch has a new ingestor, as after a restart."""
+    names = []
+    late = Range(MIDNIGHT + 40 * S, MIDNIGHT + 41 * S)
+
+    def without_a_line(name, packed):
+        names.append(name)
+        return with_lines(lambda lines: [*lines[:40], *lines[41:]])(name, packed)
+
+    lake.change = without_a_line
+    first = lake.fetch_missing(BYBIT, "book", late)
+    again = lake.fetch_missing(BYBIT, "book", late)
+    assert (again.code, again.message, len(names)) == ("NO_DATA", first.message, 1)
+    lake.change = None
+    monkeypatch.setattr(archive_files, "_DETAILED_NS", 12 * S)
+    lake.fetch_missing(BYBIT, "book", late)
+    assert lake.missing(BYBIT, "book", late) == []
 
 
 def test_a_day_that_has_not_ended_is_expected_after_it(lake):

@@ -8,11 +8,15 @@ import pytest
 
 from ingestors.simulation.archive_files import zipped
 from ingestors.simulation.faults import FaultKind, HttpFault
+from relay.protocol.envelope import encode_record
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range
+from relay.protocol.v1.market_pb2 import Tick
 from relay.protocol.v1.work_pb2 import DataRequest
 from relay.tables.bulk import BulkWriter
+from spark_jobs.run import STREAMING_JOBS
 from tests.support.archives import DAY, MIDNIGHT, ArchiveLake, S, unzipped
+from tests.support.stream_jobs import DrivenJob
 
 LINEAR, INVERSE, SPOT = "BTC/USDT:USDT.BYBIT", "BTC/USD:BTC.BYBIT", "BTC/USDT.BYBIT"
 AROUND = Range(MIDNIGHT - 3_600 * S, MIDNIGHT + 3_600 * S)
@@ -63,6 +67,26 @@ def test_recorded_trades_are_not_doubled_and_the_holes_between_them_close(lake, 
     assert lake.proved_of(ticker, "tick") == [EARLY]
     rows = lake.rows(ticker, "tick")
     assert (rows["fetched_from"].null_count, pc.count_distinct(rows["trade_number"]).as_py()) == (30, len(rows))
+
+
+@pytest.mark.parametrize("ticker", [LINEAR, SPOT])
+def test_recorded_trades_that_wait_in_the_log_during_a_fetch_are_not_doubled(lake, tmp_path, ticker):
+    other = ArchiveLake(tmp_path / "other")
+    other.fetch_missing(ticker, "tick", AROUND)
+    recorded = other.rows(ticker, "tick").to_pylist()[20:]
+    # The log has some records twice.
+    for number, row in [*enumerate(recorded), *enumerate(recorded[:5])]:
+        tick = Tick(ticker=ticker, timestamp=row["time_ns"], taker_buy=row["taker_buy"], received_at=row["time_ns"] + 9)
+        tick.trade_id = str(recorded[0]["time_ns"] // 1_000 + number)
+        tick.exchange_trade_id = row["exchange_trade_id"] or f"spot-{number}"
+        tick.price = int(row["price"].scaleb(8))
+        tick.amount = int(row["amount"].scaleb(8))
+        tick.price_decimals = tick.amount_decimals = 8
+        lake.log.append(TICK.log_topic, key=ticker.encode(), value=encode_record(tick))
+    lake.fetch_missing(ticker, "tick", Range(AROUND.start_ns, MIDNIGHT))
+    DrivenJob(lambda: STREAMING_JOBS["ticks"](lake.context())).turn()
+    assert lake.stored_trades(ticker) == lake.true_trades(AROUND)
+    assert lake.rows(ticker, "tick")["fetched_from"].null_count == len(lake.true_trades(EARLY))
 
 
 @pytest.mark.parametrize(
@@ -127,6 +151,14 @@ def test_the_api_supplies_the_ids_that_a_file_lacks(lake):
     assert lake.stored_trades(ticker) == lake.true_trades(span)
     assert lake.rows(ticker, "tick")["fetched_from"].to_pylist().count("api") == 1
     assert lake.proved_of(ticker, "tick") == [span]
+
+
+def test_an_api_that_does_not_reach_so_far_back_does_not_hide_the_archives_reason(lake):
+    lake.change = lambda *_: b"<html>"
+    result = lake.fetch_missing("BTC/USDT.OKX", "tick", Range(OLD, OLD + 60 * S))
+    assert (result.success, result.code) == (True, "NO_DATA")
+    assert result.message.startswith("OKX's archive has a damaged file BTC-USDT-trades-")
+    assert result.message.endswith("it keeps three months of trades")
 
 
 def test_deribits_unsorted_answers_with_strays_and_holes_give_every_trade_once(lake):

@@ -112,6 +112,7 @@ class BookBatches:
     Attributes:
         schema: of every batch: the columns of :class:`BookSamples`.
         unknown: the tickers that were left out, because they are neither listed nor stored.
+        warning: why a fetch has left something missing.
     """
 
     tickers: tuple[str, ...]
@@ -119,6 +120,7 @@ class BookBatches:
     schema: pa.Schema
     unknown: tuple[str, ...]
     _batches: Callable[[], Iterator[pa.RecordBatch]]
+    warning: str = ""
 
     def __iter__(self) -> Iterator[pa.RecordBatch]:
         return self._batches()
@@ -180,16 +182,18 @@ def read_book_batches(
     names = yield from _names(context, tickers, sampling, timeout_s)
     sources: list[_Source] = []
     unknown: dict[str, PeerError] = {}
+    warnings: list[str] = []
     for name in names:
         with noting_unknown(name, unknown):
-            yield from sampling.fetched(context, name, timeout_s)
+            if warning := (yield from sampling.fetched(context, name, timeout_s)):
+                warnings.append(f"{name}: {warning}")
             source = yield from _source(context, name, sampling, timeout_s)
             yield from check_readable(context, source.ticker, timeout_s=timeout_s)
             sources.append(source)
     left_out = _left_out(unknown, names)
     schema = sample_table(sources[0].read, "", (), sampling.depth, sources[0].order).schema
     kept = tuple(source.ticker for source in sources)
-    return BookBatches(kept, sampling.span, schema, left_out, partial(_batches, sources, sampling))
+    return BookBatches(kept, sampling.span, schema, left_out, partial(_batches, sources, sampling), "; ".join(warnings))
 
 
 def _order(amount: object, value: object, *, is_in_base: bool) -> OrderSize | None:

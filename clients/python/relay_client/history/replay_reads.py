@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -38,6 +39,7 @@ if TYPE_CHECKING:
 
 __all__ = ["ReplayClock", "ReplayReads", "StoredTrack", "Track"]
 
+_LOG = logging.getLogger(__name__)
 ReplayClock = Literal["exchange", "receipt"]
 T = TypeVar("T", covariant=True)  # noqa: PLC0105
 
@@ -121,7 +123,9 @@ class ReplayReads:
             kind, tickers = checked_kind(name), [str(one.ticker) for one in self._topics if one.kind == name]
             if self._fetch and kind in (TICK, BOOK):
                 for one in tickers:
-                    yield from fetch_rows(context, one, kind, self._span, timeout_s=timeout_s)
+                    fetched = yield from fetch_rows(context, one, kind, self._span, timeout_s=timeout_s)
+                    if fetched.warning:
+                        _LOG.warning("%s|%s was not fetched in full: %s", one, name, fetched.warning)
             reports = yield from read_reports(context, kind, tickers, self._span, timeout_s=timeout_s)
             reply = yield from context.located(timeout_s=timeout_s)
             pages = UpdatePages(context, reply) if kind is BOOK else RecordPages(context, reply, kind)

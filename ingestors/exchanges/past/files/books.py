@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from ingestors.engine.history.past_books import BookRecords
@@ -27,12 +28,15 @@ class BookFiles:
         self._task = task
 
     async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> None:  # noqa: ARG002 - rows prove the time
-        """Follow the book from the file's start to the last wanted time. What precedes any damage is kept."""
+        """Follow the book from the file's start to the last wanted time. Of a file that is cut, the start is kept."""
         listing = self._task.listing
         records = BookRecords(str(listing.ticker), wanted)
         try:
             content = await asyncio.to_thread(FileContent, path)
             book = BookMessages(content, listing.ticker, records.add, symbol=listing.exchange_id)
+            # Damaged bytes may still unpack to valid lines, and stored rows never change. So the checksum comes first.
+            with suppress(EOFError):
+                await asyncio.to_thread(content.verify)
         except UNPACKING_ERRORS as error:
             raise ArchiveError(str(error)) from error
         damage = await self._follow(content, book, records, wanted[-1].end_ns + CROSSED_NS)

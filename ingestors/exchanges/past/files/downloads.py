@@ -18,6 +18,7 @@ import httpx
 from ingestors.exchanges.archives import ArchiveError
 from ingestors.exchanges.http import transport_for
 from ingestors.exchanges.network import USER_AGENT, describe_failure
+from ingestors.exchanges.past.files.unproved import UnprovedNotes
 from ingestors.exchanges.proxy import proxy_for
 from ingestors.exchanges.settings import ExchangeConfig
 from relay.errors import PeerError
@@ -29,6 +30,7 @@ __all__ = ["AbsentFileError", "Download", "Downloads", "name_of"]
 _FILE_BYTES_MAX = 32 * 2**30
 _CHUNK_BYTES = 2**20
 _TRIES = 3
+_FIRST_BYTES = {"Range": "bytes=0-255"}
 _KEPT_SECONDS = 600
 _ABANDONED_SECONDS = 86_400
 
@@ -43,10 +45,15 @@ def name_of(url: str) -> str:
 
 
 class Download:
-    """A file in a folder of its own, which is removed when nobody holds this object any more."""
+    """A file in a folder of its own, which is removed when nobody holds this object any more.
+
+    Attributes:
+        version: its ``ETag``; empty if the host sends none.
+    """
 
     def __init__(self, url: str, parent: Path) -> None:
         self.url = url
+        self.version = ""
         self.path = Path(tempfile.mkdtemp(dir=parent)) / name_of(url)
         weakref.finalize(self, shutil.rmtree, self.path.parent, ignore_errors=True)
 
@@ -68,6 +75,7 @@ class Downloads:
         has_checksums: bool = False,
     ) -> None:
         self._folder = config.download_folder / "downloads"
+        self.unproved = UnprovedNotes(config.download_folder / "unproved")
         self._proxy_url = config.proxy_url
         self._counters = counters
         self._transport = transport
@@ -116,6 +124,15 @@ class Downloads:
         except httpx.HTTPError as error:
             raise self._unreachable(error, url) from error
 
+    async def version_of(self, url: str) -> str:
+        """Return a file's present ``ETag``, with one small request. It raises as :meth:`get` does."""
+        try:
+            async with self._client(url) as http, http.stream("GET", url, headers=_FIRST_BYTES) as response:
+                _check_status(response)
+                return str(response.headers.get("ETag", ""))
+        except httpx.HTTPError as error:
+            raise self._unreachable(error, url) from error
+
     def _client(self, url: str) -> httpx.AsyncClient:
         transport = self._transport or transport_for(url, self._proxy_url)
         # Positions in a file must be those of the bytes that are sent.
@@ -136,7 +153,7 @@ class Downloads:
     async def _save(self, http: httpx.AsyncClient, download: Download) -> None:
         stated = await _first_bytes(http, f"{download.url}.CHECKSUM") if self._has_checksums else None
         with download.path.open("w+b") as target:
-            await _copy(http, download.url, target)
+            download.version = await _copy(http, download.url, target)
             if stated is None:
                 return
             target.seek(0)
@@ -145,8 +162,8 @@ class Downloads:
             raise ArchiveError("its checksum differs")
 
 
-async def _copy(http: httpx.AsyncClient, url: str, target: IO[bytes]) -> None:
-    """A broken connection goes on where it stopped, if the host proves that the file is still the same."""
+async def _copy(http: httpx.AsyncClient, url: str, target: IO[bytes]) -> str:
+    """Return the file's version. A broken connection goes on where it stopped, if that is still the same."""
     version = ""
     for tries_left in reversed(range(_TRIES)):
         headers = {"Range": f"bytes={target.tell()}-", "If-Range": version} if version else {}
@@ -165,11 +182,12 @@ async def _copy(http: httpx.AsyncClient, url: str, target: IO[bytes]) -> None:
             if not tries_left:
                 raise
         else:
-            return
+            break
+    return version
 
 
 async def _first_bytes(http: httpx.AsyncClient, url: str) -> bytes:
-    async with http.stream("GET", url, headers={"Range": "bytes=0-255"}) as response:
+    async with http.stream("GET", url, headers=_FIRST_BYTES) as response:
         _check_status(response)
         async for chunk in response.aiter_bytes(256):
             return chunk

@@ -11,6 +11,7 @@ from importlib import import_module
 from itertools import pairwise
 from pathlib import Path
 from typing import Protocol
+from urllib.parse import urlsplit
 
 import structlog
 
@@ -68,6 +69,7 @@ class FileSource:
         reach_ns: how far from its own time a file may still have wanted rows, or the neighbors that prove them.
         is_newest_first: its reader takes the files in that order.
         api_ns: how far back a later source reaches. There a file is taken only if ``worth_ns`` of it are wanted.
+        is_noted: what a file proves depends on no other file, so one that was read in vain is not downloaded again.
     """
 
     name: str
@@ -81,6 +83,7 @@ class FileSource:
     is_newest_first: bool = True
     api_ns: int = 0
     worth_ns: int = HOUR_NS
+    is_noted: bool = False
     locate: Callable[[PastTask, ArchiveFile], Awaitable[str]] | None = None
 
     async def plan(self, task: PastTask, ranges: Sequence[Range]) -> PastPlan:
@@ -176,8 +179,7 @@ class _Fetch:
         url = file.path
         try:
             url = await source.url_of(self._task, file)
-            download = await source.downloads.get(url)
-            await reader.read(download.path, file.span, wanted)
+            await self._take(reader, file, url, wanted)
         except AbsentFileError:
             if any([await self._read(reader, part) for part in file.parts]):
                 return True
@@ -189,6 +191,21 @@ class _Fetch:
             _LOG.warning("archive_file_skipped", file=name, reason=reason)
             self._faults.append((file, f"has a damaged file {name} ({reason})"))
         return True
+
+    async def _take(self, reader: FileReader, file: ArchiveFile, url: str, wanted: Sequence[Range]) -> None:
+        source = self._source
+        notes = source.downloads.unproved
+        key = urlsplit(url).path
+        version = await asyncio.to_thread(notes.version_lacking, key, wanted)
+        if version and version == await source.downloads.version_of(url):
+            return
+        if version:
+            source.downloads.forget(url)
+        download = await source.downloads.get(url)
+        await reader.read(download.path, file.span, wanted)
+        unproved = intersect(source.reach_of(file), self._missing)
+        if source.is_noted and download.version and unproved:
+            await asyncio.to_thread(notes.add, key, download.version, unproved)
 
     async def _on_record(self, record: PastRows) -> None:
         record.source = self._source.name
@@ -204,7 +221,9 @@ class _Fetch:
         due = [file.span.end_ns + source.delay_ns for file in awaited]
         expected_ns = min((one for one in due if one > self._now_ns - _PATIENCE_NS), default=0)
         if faults:
-            return Lack(ErrorCode.NO_DATA, f"{archive} {faults[-1][1]}", expected_ns)
+            others = len({file.span for file, _ in faults}) - 1
+            more = f"; {others} more absent or damaged" if others else ""
+            return Lack(ErrorCode.NO_DATA, f"{archive} {faults[-1][1]}{more}", expected_ns)
         if unfinished:
             text = f"{archive} should have {name_of(unfinished[0].path)} at about {format_ns(expected_ns)}"
             return Lack(ErrorCode.NO_DATA, text, expected_ns)

@@ -1,0 +1,55 @@
+"""Notes on disk which time a file was read for in vain.
+
+The manager forgets its lost holes at a restart. Without these notes each would cost the download of its day again.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+
+from relay import __version__
+from relay.protocol.ranges import Range, subtract, union
+
+__all__ = ["UnprovedNotes"]
+
+
+class _Note(msgspec.Struct):
+    version: str
+    ranges: list[tuple[int, int]]
+
+
+class UnprovedNotes:
+    """One small file for each such file of an archive. A note that is lost or damaged only costs a download."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+
+    def version_lacking(self, name: str, wanted: Sequence[Range]) -> str:
+        """Return the version of a file that proves none of the wanted time; empty if none is known."""
+        note = self._read(name)
+        lacking = [Range(*one) for one in note.ranges]
+        return "" if any(subtract(one, lacking) for one in wanted) else note.version
+
+    def add(self, name: str, version: str, unproved: Sequence[Range]) -> None:
+        """Note what a version of a file does not prove."""
+        before = self._read(name)
+        kept = [Range(*one) for one in before.ranges] if before.version == version else []
+        note = _Note(version, [(one.start_ns, one.end_ns) for one in union([*kept, *unproved])])
+        with suppress(OSError):
+            self._folder.mkdir(parents=True, exist_ok=True)
+            self._path_of(name).write_bytes(msgspec.json.encode(note))
+
+    def _read(self, name: str) -> _Note:
+        try:
+            return msgspec.json.decode(self._path_of(name).read_bytes(), type=_Note)
+        except (OSError, ValueError):
+            return _Note("", [])
+
+    def _path_of(self, name: str) -> Path:
+        """Another release may get more out of the same file."""
+        return self._folder / f"{hashlib.sha256(f'{__version__} {name}'.encode()).hexdigest()[:32]}.json"
