@@ -8,6 +8,8 @@ import pytest
 
 from ingestors.simulation.archive_files import zipped
 from ingestors.simulation.faults import FaultKind, HttpFault
+from relay.errors import PeerError
+from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import encode_record
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range
@@ -153,7 +155,12 @@ def test_the_api_supplies_the_ids_that_a_file_lacks(lake):
     assert lake.proved_of(ticker, "tick") == [span]
 
 
-def test_an_api_that_does_not_reach_so_far_back_does_not_hide_the_archives_reason(lake):
+def test_an_api_that_does_not_reach_so_far_back_does_not_hide_the_archives_reason(lake, monkeypatch):
+    async def too_old(*_):
+        raise PeerError("it keeps three months of trades", code=ErrorCode.UNSUPPORTED_PERIOD)
+
+    # The stand-in's API keeps all trades.
+    monkeypatch.setattr("ingestors.exchanges.past.trades.PastSide.plan", too_old)
     lake.change = lambda *_: b"<html>"
     result = lake.fetch_missing("BTC/USDT.OKX", "tick", Range(OLD, OLD + 60 * S))
     assert (result.success, result.code) == (True, "NO_DATA")
