@@ -93,6 +93,9 @@ class Converter:
         for role in sorted(roles):
             self._step(batch, role, partial(self._column, role))
         batch.columns = {"taker_buy" if role in SIDES else role: one for role, one in batch.columns.items()}
+        if (received := batch.columns.pop("received_us", None)) is not None:
+            # A file that must have this column repeats the exchange's time where it knows no other.
+            batch.columns["received_ns"] = pc.if_else(pc.equal(received, batch.columns["time"]), None, received)
         needed = [*REQUIRED[self.kind][1:], *(() if self.keeps_empty else roles & {"volume"})]
         if self.kind == "bars":
             batch.skip(_is_partial_bar(batch.columns, needed), PARTIAL_BARS)
@@ -136,6 +139,8 @@ class Converter:
             return to_flags(text, *self.side_words, f"; --buy or another role ({', '.join(SIDES)}) may fit")
         if role in ("is_final", "incomplete", "is_provisional", "is_block", "backfill"):
             return to_flags(text, *SIDES["taker_buy"])
+        if role == "received_us":
+            return _receipts_ns(text)
         if role == "exchange_trade_id":
             return unguarded(text)
         if role in ("id", "received_ns", "sequence", "trades", "period_seconds", "price_decimals", "amount_decimals"):
@@ -159,6 +164,13 @@ def is_text(cells: pa.Array) -> bool:
 def refuse_nulls(role: str, rows: _Columns) -> None:
     """Raise for the rows without a value in a role."""
     refuse(rows[role].is_null(), rows[role], "a value")
+
+
+def _receipts_ns(cells: pa.Array) -> pa.Array:
+    """A cell that is no time in microseconds becomes null, because the trade is of use without it."""
+    text = cells.cast(pa.string())
+    micros = pc.if_else(pc.match_substring_regex(text, r"^[1-3][0-9]{15}$"), text, None)
+    return pc.multiply(micros.cast(pa.int64()), 1_000)
 
 
 def _is_partial_bar(rows: _Columns, needed: Iterable[str]) -> pa.Array:

@@ -30,6 +30,7 @@ _ALIASES = {
     "exchange_trade_id": "exchangetradeid trdmatchid execid",
     "is_block": "isblock isblocktrade blocktrade",
     "received_ns": "receivedns",
+    "received_us": "localtimestamp",
     "backfill": "backfill",
     "sequence": "sequence",
     "open": "open openprice priceopen o",
@@ -107,7 +108,9 @@ LAYOUTS: Final = (
     Layout("metatrader", "time,clock,open,high,low,close,volume"),
     Layout("binance-stream-trades", "id=t,time=T,price=p,amount=q,buyer_maker=m"),
     Layout("coinbase-trades", "id=trade_id,time=time,price=price,amount=size,maker_side=side"),
-    Layout("tardis-trades", "symbol=symbol,time=timestamp,-=local_timestamp,side=side,price=price,amount=amount"),
+    Layout(
+        "tardis-trades", "symbol=symbol,time=timestamp,received_us=local_timestamp,side=side,price=price,amount=amount"
+    ),
     Layout("binance-bookticker", "sequence,bid_price,bid_amount,ask_price,ask_amount,time,-", kind="quote"),
     Layout("binance-fundingrate", "time,interval_hours,rate", kind="funding"),
     Layout("freqtrade-funding", "time,rate,-,-,-,-", kind="funding"),
