@@ -38,7 +38,7 @@ def checked_markouts(given: Sequence[SpanLike]) -> dict[str, int]:
 
 def _markout(given: SpanLike) -> tuple[str, int]:
     """Return its column and its offset."""
-    if isinstance(given, timedelta):
+    if isinstance(given, timedelta) and not given % timedelta(milliseconds=1):
         milliseconds = given // timedelta(milliseconds=1)
         given = f"{milliseconds}ms" if milliseconds % 1_000 else f"{milliseconds // 1_000}s"
     text = given.strip() if isinstance(given, str) else ""
@@ -46,6 +46,7 @@ def _markout(given: SpanLike) -> tuple[str, int]:
         offset_ns = checked_every(text.removeprefix("-"))
     except SettingsError:
         raise SettingsError(
-            f"markouts: expected spans such as 100ms, 1s, 5m or -1s, got {given!a:.80}", code=ErrorCode.INVALID_TIME
+            f"markouts: expected whole milliseconds or more, such as 100ms, 1s, 5m or -1s, got {given!a:.80}",
+            code=ErrorCode.INVALID_TIME,
         ) from None
     return f"mid_{text}", -offset_ns if text.startswith("-") else offset_ns

@@ -7,7 +7,15 @@ import re
 from relay.protocol.contracts import AmountUnit
 from relay.protocol.tickers import Ticker
 
-__all__ = ["AGGREGATE_MARK", "EXCHANGES_WITH_VENUES", "has_aggregate_ids", "market_of_venue", "usual_unit", "venue_of"]
+__all__ = [
+    "AGGREGATE_MARK",
+    "EXCHANGES_WITH_VENUES",
+    "has_aggregate_ids",
+    "is_inverse_future",
+    "market_of_venue",
+    "usual_unit",
+    "venue_of",
+]
 
 _VENUES = {
     "binance": ("BINANCE", False),
@@ -43,8 +51,13 @@ def usual_unit(ticker: Ticker) -> AmountUnit | None:
     is_inverse = ticker.settle_asset == ticker.base
     if ticker.exchange == "OKX" or (is_inverse and ticker.exchange not in ("BYBIT", "DERIBIT")):
         return None
+    return AmountUnit(is_inverse=is_inverse_future(ticker))
+
+
+def is_inverse_future(ticker: Ticker) -> bool:
+    """Return whether a market's amounts are fixed in the quote asset. Those of an inverse option are not."""
     is_option = (ticker.settle or "").count("-") > 1
-    return AmountUnit(is_inverse=is_inverse and not is_option)
+    return ticker.settle_asset == ticker.base and not is_option
 
 
 def venue_of(ticker: Ticker) -> str:

@@ -18,6 +18,8 @@ import pyarrow as pa
 
 from relay.protocol.kinds.storage import STORED_NUMBER, STORED_TIME
 from relay.protocol.ranges import Range
+from relay.protocol.tickers import parse_ticker
+from relay.protocol.venues import is_inverse_future
 from relay.tables.decimal_columns import as_scaled
 from relay.tables.trade_sums import joined_sums, stored_bars, trade_sums, trade_values
 
@@ -57,19 +59,19 @@ def sized_bars(
         missing: the time that is not proved to be stored in full, ascending and apart.
     """
     holes = _Holes(missing)
+    is_inverse = is_inverse_future(parse_ticker(ticker))
     open_bar: pa.Table | None = None
     needed = size
     for page in pages:
         trades = page.combine_chunks()
-        times = trades["time_ns"].to_numpy()
-        cuts = holes.cuts(times, None if open_bar is None else open_bar["last_ns"][0].as_py())
+        cuts = holes.cuts(trades["time_ns"].to_numpy(), trades["trade_number"].to_numpy(), open_bar)
         if open_bar is not None and cuts[:1] == [0]:
             yield _finished(ticker, open_bar, [_HOLE], holes)
             open_bar = None
             needed = size
         ends, reasons, needed = _ends(_totals(trades, by), [cut for cut in cuts if cut], size, needed)
         firsts = np.array([0, *(end for end in ends if end < len(trades))], np.int64)
-        sums = _sums(trades, firsts)
+        sums = _sums(trades, firsts, is_inverse=is_inverse)
         if open_bar is not None:
             sums = _with_first_part(open_bar, sums)
         if ends:
@@ -87,12 +89,21 @@ class _Holes:
         self._starts = np.array([one.start_ns for one in missing], np.int64)
         self._ends = np.array([one.end_ns for one in missing], np.int64)
         self._restarts = np.unique(np.concatenate([self._starts + 1, self._ends - 1]))
+        self._edges = np.unique(np.concatenate([self._starts, self._ends - 1]))
 
-    def cuts(self, times: _Ints, before_ns: int | None) -> list[int]:
+    def cuts(self, times: _Ints, numbers: _Ints, open_bar: pa.Table | None) -> list[int]:
         """Return the indices of the first trades in and after each hole."""
-        after_ns = times[0] if before_ns is None else before_ns
+        after_ns = times[0] if open_bar is None else open_bar["last_ns"][0].as_py()
         first, end = self._restarts.searchsorted([after_ns, times[-1]], "right")
-        return [int(index) for index in np.unique(times.searchsorted(self._restarts[first:end]))]
+        edges = self._edges[slice(*self._edges.searchsorted([times[0], times[-1] + 1]))]
+        # Only the ids tell where the missing trades lie among those of one timestamp.
+        at_edges = map(np.arange, times.searchsorted(edges) + 1, times.searchsorted(edges, "right"))
+        places = np.unique(np.concatenate([times.searchsorted(self._restarts[first:end]), *at_edges]))
+        number_before = -1 if open_bar is None else open_bar["last_number"][0].as_py()
+        before = np.where(places > 0, numbers[places - 1], number_before)
+        is_next = (before >= 0) & (numbers[places] == before + 1)
+        is_same_time = (places > 0) & (times[places] == times[places - 1])
+        return [int(place) for place in places[~is_next & ~(is_same_time & (before < 0))]]
 
     def begins_from(self, time_ns: int) -> bool:
         return bool(len(self._ends) and self._ends[-1] > time_ns + 1)
@@ -170,18 +181,21 @@ def _ends(totals: _Totals, cuts: Sequence[int], size: Decimal, needed: Decimal) 
     return ends, reasons, _EXACT.subtract(size if ends else needed, totals.number(values[-1] - base))
 
 
-def _sums(trades: pa.Table, firsts: _Ints) -> pa.Table:
-    amounts = _rough(trades["amount"].chunk(0))
-    weighted = np.add.reduceat(_rough(trades["price"].chunk(0)) * amounts, firsts) / 10**STORED_NUMBER.scale
-    sums = trade_sums(trades, firsts).append_column("weighted", pa.array(weighted))
-    return sums.append_column("weight", pa.array(np.add.reduceat(amounts, firsts)))
+def _sums(trades: pa.Table, firsts: _Ints, *, is_inverse: bool) -> pa.Table:
+    """VWAP weighs each price by the base asset, which an inverse contract's amount does not count."""
+    prices = _rough(trades["price"].chunk(0))
+    weights = _rough(trades["amount"].chunk(0))
+    if is_inverse:
+        weights = np.divide(weights, prices, out=np.zeros_like(weights), where=prices != 0)
+    sums = trade_sums(trades, firsts).append_column("weighted", pa.array(np.add.reduceat(prices * weights, firsts)))
+    return sums.append_column("weight", pa.array(np.add.reduceat(weights, firsts)))
 
 
 def _rough(numbers: pa.Array) -> npt.NDArray[np.float64]:
-    """Return the unscaled integers of decimals. The last bit may be wrong, as it is after any sum of floats."""
+    """Return decimals as floats. The last bit may be wrong, as it is after any sum of floats."""
     words = np.frombuffer(numbers.buffers()[1], np.int64, 2 * len(numbers), 16 * numbers.offset)
     low = words[0::2]
-    return np.asarray((words[1::2] + (low < 0)) * 2.0**64 + low)
+    return np.asarray(((words[1::2] + (low < 0)) * 2.0**64 + low) / 10.0**STORED_NUMBER.scale)
 
 
 def _with_first_part(open_bar: pa.Table, sums: pa.Table) -> pa.Table:

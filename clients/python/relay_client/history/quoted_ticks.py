@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
@@ -16,6 +16,7 @@ from relay.protocol.research_arguments import checked_markouts
 from relay.protocol.time_arguments import SpanLike
 from relay_client.common.arguments import flag, items
 from relay_client.common.flow import Flow, call
+from relay_client.history.lasting_proofs import Proof
 from relay_client.history.record_pages import RecordPages
 from relay_client.history.stored_batches import StoredBatches
 from relay_client.history.stored_ticks import StoredTicks
@@ -25,7 +26,7 @@ from relay_client.ticker_lists import ByTicker
 if TYPE_CHECKING:
     import pyarrow as pa
 
-    from relay.tables.quote_joins import QuoteJoin
+    from relay.tables.quote_joins import QuoteJoin, ReadQuotes
     from relay_client.connection.context import ClientContext
 
 __all__ = ["Markouts", "checked_join", "quoted_batches", "quoted_ticks"]
@@ -72,13 +73,14 @@ def quoted_batches(
             f"expected trades for with_quote and markouts, got {batches.topic}; name only the ticker",
             code=ErrorCode.INVALID_TOPIC,
         )
-    add = yield from _adder(context, ticker, batches.span, join, timeout_s)
+    read, proof = yield from _stored_quotes(context, ticker, join.quote_span(batches.span), timeout_s)
+    add = partial(_joined, join=join, read=read, proof=proof)
     return batches.mapped(add, pa.schema([*batches.schema, *join.columns]))
 
 
 def _quoted(context: ClientContext, ticks: StoredTicks, join: QuoteJoin, timeout_s: float | None) -> Flow[StoredTicks]:
-    add = yield from _adder(context, ticks.ticker, ticks.span, join, timeout_s)
-    rows = yield from call(partial(add, ticks.to_arrow()))
+    read, proof = yield from _stored_quotes(context, ticks.ticker, join.quote_span(ticks.span), timeout_s)
+    rows = yield from call(partial(_joined, ticks.to_arrow(), join=join, read=read, proof=proof))
     warnings = [ticks.warning] if ticks.warning else []
     if without := rows["quote_clock"].null_count:
         warnings.append(
@@ -88,12 +90,24 @@ def _quoted(context: ClientContext, ticks: StoredTicks, join: QuoteJoin, timeout
     return replace(ticks, _rows=rows, warning="; ".join(warnings))
 
 
-def _adder(
-    context: ClientContext, ticker: str, span: Range, join: QuoteJoin, timeout_s: float | None
-) -> Flow[Callable[[pa.Table], pa.Table]]:
+def _stored_quotes(
+    context: ClientContext, ticker: str, span: Range, timeout_s: float | None
+) -> Flow[tuple[ReadQuotes, Proof]]:
+    report = (yield from read_reports(context, QUOTE, [ticker], span, timeout_s=timeout_s))[ticker]
+    reply = yield from context.located(timeout_s=timeout_s)
+    proof = Proof(context, reply, QUOTE, ticker, subtract(report.span, report.missing_ranges))
+    return partial(RecordPages(context, reply, QUOTE).before, ticker), proof
+
+
+def _joined(trades: pa.Table, *, join: QuoteJoin, read: ReadQuotes, proof: Proof) -> pa.Table:
     from relay.tables.quote_joins import QuoteLookup
 
-    report = (yield from read_reports(context, QUOTE, [ticker], join.quote_span(span), timeout_s=timeout_s))[ticker]
-    pages = RecordPages(context, (yield from context.located(timeout_s=timeout_s)), QUOTE)
-    quotes = QuoteLookup(partial(pages.before, ticker), subtract(report.span, report.missing_ranges))
-    return partial(join.apply, quotes=quotes)
+    rows = join.apply(trades, QuoteLookup(read, proof.proved))
+    if not len(trades):
+        return rows
+    times = trades["time_ns"]
+    needed = join.quote_span(Range(times[0].as_py(), times[-1].as_py() + 1))
+    if not (lost := proof.lost(needed)):
+        return rows
+    left = subtract(needed, [*subtract(needed, proof.proved), *lost])
+    return join.apply(trades, QuoteLookup(read, left))

@@ -8,11 +8,12 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from relay.protocol.kinds.registry import TICK
-from relay.protocol.ranges import Range, describe
+from relay.protocol.ranges import Range, describe, subtract
 from relay.protocol.research_arguments import checked_size
 from relay_client.common.arguments import check_choice, checked_ticker
 from relay_client.common.flow import Flow, call, run_async
 from relay_client.common.frames import Tabular
+from relay_client.history.lasting_proofs import Proof
 from relay_client.history.record_pages import RecordPages
 from relay_client.history.tick_flows import check_reported, read_reports
 
@@ -85,10 +86,12 @@ def read_trade_bars(
     ticker = checked_ticker(ticker)
     report = (yield from read_reports(context, TICK, [ticker], span, timeout_s=timeout_s))[ticker]
     yield from check_reported(context, report, timeout_s=timeout_s)
-    pages = RecordPages(context, (yield from context.located(timeout_s=timeout_s)), TICK)
+    reply = yield from context.located(timeout_s=timeout_s)
+    pages = RecordPages(context, reply, TICK)
+    proof = Proof(context, reply, TICK, ticker, subtract(report.span, report.missing_ranges))
 
     def tables() -> Iterator[pa.Table]:
-        trades = pages.each(ticker, report.span, TRADE_COLUMNS)
+        trades = proof.checked(pages.each(ticker, report.span, TRADE_COLUMNS), report.span.end_ns)
         return sized_bars(ticker, trades, by=by, size=exact, missing=report.missing_ranges)
 
     return TradeBars(ticker, span, report.missing_ranges, tables)

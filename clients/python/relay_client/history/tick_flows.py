@@ -39,6 +39,7 @@ __all__ = [
     "read_records",
     "read_reports",
     "read_ticks",
+    "reports_of",
     "upheld",
 ]
 
@@ -132,7 +133,7 @@ def read_reports(
 ) -> Flow[dict[str, Completeness]]:
     """Read the completeness of each ticker, mostly from file statistics."""
     context.session.check_usable()
-    read = partial(_reports, kind=kind, tickers=tickers, span=span, now_ns=time.time_ns())
+    read = partial(reports_of, kind=kind, tickers=tickers, span=span, now_ns=time.time_ns())
     return context.read(read, timeout_s=timeout_s)
 
 
@@ -176,7 +177,7 @@ def _read_rows(
 
     if limit is None:
         return read_measured(tables, kind, ticker, span, now_ns=now_ns)
-    report, pages = _reports(tables, kind, [ticker], span, now_ns=now_ns)[ticker], []
+    report, pages = reports_of(tables, kind, [ticker], span, now_ns=now_ns)[ticker], []
     while span and limit > 0:
         rows, end_ns = tables.read_page(kind, ticker, within=span, rows=min(max(limit, _CACHED_ROWS), 2**31))
         pages.append(rows.slice(0, limit))
@@ -184,9 +185,10 @@ def _read_rows(
     return report, pa.concat_tables(pages) if pages else kind.storage.columns.empty_table()
 
 
-def _reports(
+def reports_of(
     tables: Tables, kind: Kind, tickers: Sequence[str], span: Range, *, now_ns: int
 ) -> dict[str, Completeness]:
+    """Return the completeness of each ticker."""
     claims, snapshot, found = _claims(tables, kind, tickers, span, now_ns), tables.snapshot(kind), {}
     for ticker, report in claims.items():
         if snapshot is None:

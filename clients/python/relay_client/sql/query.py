@@ -53,6 +53,8 @@ def read_sql(
             f"expected a query of at most {_QUERY_CHARACTERS_MAX:,} characters, got {len(query):,}; pass long lists "
             "as parameters"
         )
+    if isinstance(parameters, str | bytes) or not isinstance(parameters, Iterable | None):
+        raise SettingsError(f"expected parameters as a list or a dictionary, got {parameters!a:.80}; put it in a list")
     if on_progress is not None:
         callback("on_progress", on_progress)
     given = [tickers] if isinstance(tickers, str) else items("tickers", tickers)

@@ -19,6 +19,7 @@ from relay.tables.port import StoredSeries
 from relay.tables.quote_joins import ProvedTime
 from relay_client.common.flow import run
 from relay_client.history.inventory import read_inventory
+from relay_client.history.lasting_proofs import Proof
 from relay_client.history.record_pages import PAGE_ROWS, RecordPages
 from relay_client.history.stored_batches import read_batches
 from relay_client.live.tick_player import stored_topics
@@ -120,10 +121,11 @@ class RowStream:
             [topic] = stored_topics(f"{series.ticker}|{BARS}:{series.period_seconds}")
             times: dict[str, Any] = {"start": span.start_ns, "end": span.end_ns, "last": None, "unit": "ns"}
             return iter(run(read_batches(context, topic, **times, timeout_s=timeout_s)))
-        pages = RecordPages(context, run(context.located(timeout_s=timeout_s)), self._kind)
+        reply = run(context.located(timeout_s=timeout_s))
+        pages = RecordPages(context, reply, self._kind)
         names = [name for name in self.schema.names[1:] if name not in VALIDITY_COLUMNS.names]
         if len(names) < len(self.schema) - 1:
-            return _with_validity(pages, series, span, names)
+            return _with_validity(pages, Proof(context, reply, self._kind, series.ticker, series.covered), span, names)
         if not names:
             return self._counted(self._kind, series.ticker, span)
         return pages.each(series.ticker, span, names)
@@ -140,9 +142,9 @@ class RowStream:
             yield pa.table({"none": pa.nulls(min(PAGE_ROWS, count - start))})
 
 
-def _with_validity(pages: RecordPages, series: StoredSeries, span: Range, names: Sequence[str]) -> Iterator[pa.Table]:
+def _with_validity(pages: RecordPages, proof: Proof, span: Range, names: Sequence[str]) -> Iterator[pa.Table]:
     """Each page waits for the next one, whose first quote ends the validity of its last."""
-    proved = ProvedTime(series.covered)
+    proved = ProvedTime(proof.proved)
 
     def finished(quotes: pa.Table, next_ns: int) -> pa.Table:
         times = quotes["time_ns"].to_numpy()
@@ -151,11 +153,11 @@ def _with_validity(pages: RecordPages, series: StoredSeries, span: Range, names:
         return quotes.append_column("valid_until_ns", pa.array(until_ns))
 
     waiting = None
-    for page in pages.each(series.ticker, span, sorted({*names, "time_ns"})):
+    for page in proof.checked(pages.each(proof.ticker, span, sorted({*names, "time_ns", "number"})), span.end_ns):
         if waiting is not None:
             yield finished(waiting, page["time_ns"][0].as_py())
         waiting = page
     if waiting is not None:
         end_ns = int(proved.end_after(waiting["time_ns"][-1:].to_numpy())[0])
-        later = pages.each(series.ticker, Range(span.end_ns, max(span.end_ns, end_ns)), ["time_ns"], rows=1)
+        later = pages.each(proof.ticker, Range(span.end_ns, max(span.end_ns, end_ns)), ["time_ns"], rows=1)
         yield finished(waiting, next((page["time_ns"][0].as_py() for page in later), end_ns))
