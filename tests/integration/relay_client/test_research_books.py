@@ -7,6 +7,7 @@ from fractions import Fraction
 from statistics import mean
 
 import pandas as pd
+import polars as pl
 import pyarrow as pa
 import pytest
 
@@ -111,6 +112,8 @@ def test_times_may_come_from_a_frame(client):
     index = pd.to_datetime(times, utc=True)
     for given in (index, index.to_series(), pa.array(index), [one.isoformat() for one in index]):
         assert client.book_samples(SPOT, at=given).to_arrow()["time_ns"].to_pylist() == times
+    just_before = pl.Series([times[1] - 1]).cast(pl.Datetime("ns", "UTC"))
+    assert client.book_samples(SPOT, at=just_before).to_arrow()["time_ns"].to_pylist() == [times[1] - 1]
     assert len(client.book_samples(SPOT, at=index[0])) == 1
     assert len(client.book_samples(SPOT, at=[], cost_value=1).to_df()) == 0
 

@@ -207,7 +207,13 @@ def _order(amount: object, value: object, *, is_in_base: bool) -> OrderSize | No
 def _times(at: SampleTimes, unit: TimeUnit | None) -> Sequence[int]:
     import pyarrow as pa
 
-    given = at.to_pylist() if isinstance(at, pa.Array | pa.ChunkedArray) else at
+    # Iterating a series of Polars would drop the nanoseconds.
+    given: Any = at.to_arrow() if hasattr(at, "to_arrow") else at
+    if isinstance(given, pa.Array | pa.ChunkedArray):
+        if pa.types.is_timestamp(given.type) and given.type.tz:
+            unit = given.type.unit
+            given = given.cast(pa.int64())
+        given = given.to_pylist()
     several: Iterable[Any] = given if isinstance(given, Iterable) and not isinstance(given, str | bytes) else [given]
     return array("q", (parse_time_ns(one, unit=unit, what="at") for one in several))
 
