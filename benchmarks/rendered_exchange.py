@@ -27,12 +27,12 @@ from aiohttp import web
 
 from benchmarks.processes import endpoint, running, wait_for
 
-__all__ = ["RenderedExchange", "Server", "rendered_exchange", "serve"]
+__all__ = ["DIGITS", "RenderedExchange", "Server", "rendered_exchange", "serve"]
 
 _FIRST_ID, _FRAMES = 10**11, 4_000
 _PAUSE_S = 0.001
 """Trades that are due within this time leave in one write."""
-_DIGITS = np.frombuffer(b"".join(b"%04d" % n for n in range(10_000)), np.uint32)
+DIGITS = np.frombuffer(b"".join(b"%04d" % n for n in range(10_000)), np.uint32)
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +81,7 @@ class _Frames:
         rows = self._rows[first % self.count_max :][: len(times_us)]
         ids = _FIRST_ID + np.arange(first, self._rendered) // self.streams
         for at, numbers, groups in ((self._id_at, ids, 3), (self._time_at, times_us, 4)):
-            digits = _DIGITS[numbers[:, None] // 10_000 ** np.arange(groups - 1, -1, -1) % 10_000]
+            digits = DIGITS[numbers[:, None] // 10_000 ** np.arange(groups - 1, -1, -1) % 10_000]
             rows[:, at : at + 4 * groups] = digits.view(np.uint8)
         return rows
 

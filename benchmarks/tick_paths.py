@@ -27,6 +27,7 @@ class TickPath(ExitStack):
 
     Attributes:
         processes: by name; each counts with its children.
+        address: where a consumer connects.
     """
 
     def __init__(self, tickers: int, exchange: str = "benchmarks.rendered_exchange") -> None:
@@ -34,34 +35,47 @@ class TickPath(ExitStack):
         self._folder = Path(self.enter_context(tempfile.TemporaryDirectory()))
         self.exchange = self.enter_context(rendered_exchange(tickers, self._folder, exchange))
         self.processes: dict[str, psutil.Process] = {}
+        self.data_folder = self._folder / "data"
+        self._ingestor_port = ""
         self._url = f"ws://127.0.0.1:{self.exchange.port}"
-        self._address, self._jobs_port, self._release = f"{self._url}/ws", "", dict[str, str]()
+        self.address, self._jobs_port, self._release = f"{self._url}/ws", "", dict[str, str]()
 
     def start_platform(
-        self, release: Mapping[str, str] | None = None, *, spark_workers: int = 0, more: Mapping[str, str] | None = None
+        self,
+        release: Mapping[str, str] | None = None,
+        *,
+        spark_workers: int = 0,
+        more: Mapping[str, str] | None = None,
+        slots: int | None = 0,
     ) -> None:
-        """Run ``relay up``: this checkout's, or that which an environment selects."""
+        """Run ``relay up``: this checkout's, or that which an environment selects.
+
+        Args:
+            slots: for live feeds; 0 for one for each market, None for the default.
+        """
         self._release = dict(release or {})
         settings = {
             "RELAY_UP_EXCHANGES": '["BINANCE"]',
             "RELAY_INGESTOR_BINANCE_BASE_URL": f"http://127.0.0.1:{self.exchange.port}",
             "RELAY_INGESTOR_BINANCE_SOCKET_URL": self._url,
-            "RELAY_INGESTOR_OTHER_REALTIME_SLOTS": str(len(self.exchange.symbols)),
             **(more or {}),
         }
+        if slots is not None:
+            settings["RELAY_INGESTOR_OTHER_REALTIME_SLOTS"] = str(slots or len(self.exchange.symbols))
         settings |= {"RELAY_UP_SPARK_WORKERS": str(spark_workers)} if spark_workers else {}
-        ports = self.enter_context(running_platform(self._folder / "data", release=self._release, settings=settings))
-        self._address = f"{ports['request']},{ports['subscribe']}"
+        ports = self.enter_context(running_platform(self.data_folder, release=self._release, settings=settings))
+        self.address = f"{ports['request']},{ports['subscribe']}"
         self._jobs_port = ports["history_status"]
-        parts = (read_state(self._folder / "data") or {})["parts"]
+        self._ingestor_port = ports["ingestor_status"]
+        parts = (read_state(self.data_folder) or {})["parts"]
         self.processes |= {p["name"]: psutil.Process(p["pid"]) for p in parts if p["pid"] and p["name"] != "simulation"}
 
     def start_proxy(self) -> None:
         """Run a plain consumer that publishes through libzmq's proxy."""
-        incoming, self._address = endpoint(), endpoint()
+        incoming, self.address = endpoint(), endpoint()
         streams = "/".join(f"{symbol.replace('/', '').lower()}@trade" for symbol in self.exchange.symbols)
         feed = [sys.executable, "-m", "benchmarks.plain_feed", f"{self._url}/stream?streams={streams}", incoming]
-        self.processes["gateway"] = self.enter_context(peer("proxy", incoming, self._address, folder=self._folder))
+        self.processes["gateway"] = self.enter_context(peer("proxy", incoming, self.address, folder=self._folder))
         self.processes["ingestor"] = self.enter_context(running(feed, log=self._folder / "feed.log"))
 
     @contextmanager
@@ -69,7 +83,7 @@ class TickPath(ExitStack):
         """Run one of :mod:`benchmarks.tick_consumers`."""
         script = Path(__file__).with_name("tick_consumers.py")
         with subprocess.Popen(
-            [sys.executable, "-P", script, kind, self._address, *self.exchange.symbols],
+            [sys.executable, "-P", script, kind, self.address, *self.exchange.symbols],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
@@ -90,6 +104,10 @@ class TickPath(ExitStack):
     def job_counters(self) -> Mapping[str, int] | None:
         """Return the counters of the Spark jobs; None on a path that stores nothing."""
         return status_of(self._jobs_port).get("counters", {}) if self._jobs_port else None
+
+    def ingestor_counters(self) -> Mapping[str, int]:
+        """Return the counters of the platform's ingestor."""
+        return dict(status_of(self._ingestor_port).get("counters", {}))
 
     def cpu_seconds(self) -> dict[str, float]:
         """Return the CPU time of each process."""

@@ -79,7 +79,7 @@ class IngestorSettings(_Base):
 
     realtime_slots: dict[ExchangeName, SlotCount] = Field(default_factory=dict)
     """Concurrent feeds, by exchange. Each kind of a ticker is one feed; they share connections."""
-    other_realtime_slots: SlotCount = 200
+    other_realtime_slots: SlotCount = 10_000
     """Concurrent feeds for an exchange that ``realtime_slots`` does not name."""
     relay_endpoints: tuple[str, ...] = ("tcp://127.0.0.1:5556",)
     """Fast-path endpoints of the gateways; each gets every tick."""

@@ -252,8 +252,8 @@ class Examination:
             await heard.listen(market.connections, listing, duration_ns=listen_ns)
             return judge_stream(heard, side.ordering, offset_ns=self._offset_ns)
 
-        async def parsers(ids: ConsecutiveIds) -> Verdict:
-            return compare_native(heard, ids, listing)
+        async def parsers() -> Verdict:
+            return compare_native(heard, side, listing)
 
         if isinstance(side.ordering, LocalNumbers):
             # The few recent trades must be from the time of the stream, so they are fetched while it runs.
@@ -272,5 +272,5 @@ class Examination:
             await self._found.check(f"{kind} snapshot", fetch_book(side.ordering.fetch, listing))
         if isinstance(ids := side.ordering, ConsecutiveIds):
             await self._found.check(f"{kind} refetch", refetch(heard.trades(), ids.filler, listing, self._clock))
-            if ids.dialect:
-                await self._found.check(f"{kind} parsers", parsers(ids))
+            if side.native_parser[0]:
+                await self._found.check(f"{kind} parsers", parsers())

@@ -16,7 +16,7 @@ from ingestors.engine.feeds.records import FeedRecords
 from ingestors.engine.feeds.values import BadTrade, BookChange, LiveTrade, Messages, Trades
 from ingestors.engine.outcomes import ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
-from ingestors.exchanges.definition import BookSync, ConsecutiveIds, LocalNumbers, Ordering
+from ingestors.exchanges.definition import BookSync, ConsecutiveIds, LiveSide, LocalNumbers, Ordering
 from ingestors.exchanges.trade_paging import LiveFiller
 from ingestors.exchanges.trade_parsing import Scale
 from relay.protocol.books.journal import BookJournal
@@ -125,13 +125,16 @@ def compare_recent(heard: Listener, recent: Sequence[LiveTrade]) -> Verdict:
     return ok(f"{len(shared)} recent trades equal the stream's")
 
 
-def compare_native(heard: Listener, ids: ConsecutiveIds, listing: Listing) -> Verdict:
+def compare_native(heard: Listener, side: LiveSide, listing: Listing) -> Verdict:
     """Give each message of live trades to the accelerator too, and compare the ticks of both parsers."""
     try:
         from relay_accel._ticks import IngestLanes
     except ImportError:
         return ok("the accelerator is not installed, so only the Python parser is used")
-    lanes, symbol, scale = IngestLanes(ids.dialect, 1), ids.symbol_of(listing), Scale.of(listing)
+    dialect, symbol_of = side.native_parser
+    lanes = IngestLanes(dialect, 1)
+    symbol = symbol_of(listing)
+    scale = Scale.of(listing)
     records, equal, total = FeedRecords(scale.ticker, "", 1, 1), 0, 0
     for data, received_ns, events in heard.frames:
         trades = [

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from operator import attrgetter
-from typing import Any, Generic, NamedTuple, Protocol
+from typing import Any, Generic, NamedTuple, Protocol, cast
 
 import httpx
 
@@ -178,6 +178,13 @@ class LiveSide(NamedTuple):
     sends_changes_only: bool = False
     dialect: str = ""
     symbol_of: Callable[[Listing], str] = attrgetter("native_symbol")
+
+    @property
+    def native_parser(self) -> tuple[str, Callable[[Listing], str]]:
+        """``dialect`` and ``symbol_of``, wherever they are declared."""
+        has_alias = isinstance(self.ordering, ConsecutiveIds) and self.ordering.dialect
+        owner = cast("ConsecutiveIds", self.ordering) if has_alias else self
+        return owner.dialect, owner.symbol_of
 
 
 @dataclass(frozen=True)

@@ -81,13 +81,10 @@ def open_live(
             f"expected {name} to declare ConsecutiveIds or LocalNumbers for ticks and a sequencer for other "
             f"registered kinds, got {parts.ordering!r:.80} for {kind}"
         )
-    if ids is not None and ids.dialect:
-        parts = parts._replace(dialect=ids.dialect, symbol_of=ids.symbol_of)
-    if shared is not None and parts.dialect and settings.native_ticks:
+    dialect, symbol_of = parts.native_parser
+    if shared is not None and dialect and settings.native_ticks:
         with suppress(ImportError):
-            lanes = ExchangeLanes(
-                parts.dialect, parts.symbol_of, epoch=shared.stamper.epoch, sink=shared.sink, counters=counters
-            )
+            lanes = ExchangeLanes(dialect, symbol_of, epoch=shared.stamper.epoch, sink=shared.sink, counters=counters)
     is_book = isinstance(parts.ordering, BookSync)
     bounds = SocketBounds(settings.socket_message_bytes_max, settings.socket_backlog_bytes_max)
     make_protocol = parts.make_protocol

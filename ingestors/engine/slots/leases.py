@@ -341,6 +341,7 @@ class SlotEngine:
             ingestor_epoch=self._ingestor_epoch,
             slot_id=slot.slot_id,
             offer_sequence=slot.offer_sequence,
+            slot_count=self._slots.count_like(slot),
         )
 
     def _reject(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import dataclass, field
 from itertools import islice
 
 from ingestors.engine.slots.job_state import ExchangeSlots, JobKey, WorkerSlot
@@ -14,8 +15,19 @@ LIVE_OFFERS_MAX = 8
 """Free live slots of an exchange that are kept on offer. Each that is taken makes room for the next."""
 
 
+@dataclass(slots=True)
+class _Alike:
+    """The slots of one exchange and type, by number."""
+
+    wanted: int = 0
+    free: dict[int, WorkerSlot] = field(default_factory=dict)
+    busy: dict[int, WorkerSlot] = field(default_factory=dict)
+
+
 class SlotTable:
     """Slots by number; a number is never used for another exchange.
+
+    Live slots are made as they are needed, so that thousands of free ones cost nothing.
 
     Args:
         slots: how many of which exchange.
@@ -23,7 +35,7 @@ class SlotTable:
 
     def __init__(self, slots: Iterable[ExchangeSlots]) -> None:
         self._slots: dict[int, WorkerSlot] = {}
-        self._kinds: dict[tuple[str, bool], list[WorkerSlot]] = {}
+        self._kinds: dict[tuple[str, bool], _Alike] = {}
         self._released: dict[int, WorkerSlot] = {}
         self._next_slot_id = 0
         self._parked_until_ns: dict[str, int] = {}
@@ -33,7 +45,11 @@ class SlotTable:
     @property
     def free(self) -> int:
         """How many carry no job."""
-        return sum(slot.job is None for slot in self._slots.values())
+        return sum(alike.wanted - len(alike.busy) for alike in self._kinds.values())
+
+    def count_like(self, slot: WorkerSlot) -> int:
+        """Return how many slots of this one's exchange and type there are, busy or free."""
+        return self._alike(slot).wanted
 
     def takeable(self, slot_id: int, offer_sequence: int) -> WorkerSlot | None:
         """Return the free slot that made this very offer, or None."""
@@ -45,6 +61,8 @@ class SlotTable:
     def take(self, slot: WorkerSlot, job: JobKey) -> None:
         """Give a job to a free slot."""
         slot.job = job
+        alike = self._alike(slot)
+        alike.busy[slot.slot_id] = alike.free.pop(slot.slot_id)
         self._released.pop(slot.slot_id, None)
 
     def release(self, slot_id: int) -> None:
@@ -56,6 +74,9 @@ class SlotTable:
             del self._slots[slot_id]
             return
         slot.renew()
+        alike = self._alike(slot)
+        alike.busy.pop(slot_id, None)
+        alike.free[slot_id] = slot
         self._released[slot_id] = slot
 
     def park(self, exchange: str, until_ns: int) -> None:
@@ -83,9 +104,9 @@ class SlotTable:
                 if slot.exchange == exchange and slot.job is None:
                     slot.renew()
         offered = dict(self._released)
-        for (_, is_realtime), slots in self._kinds.items():
-            free = islice((slot for slot in slots if slot.job is None), LIVE_OFFERS_MAX if is_realtime else None)
-            offered.update((slot.slot_id, slot) for slot in free)
+        for (exchange, is_realtime), alike in self._kinds.items():
+            self._make_slots(exchange, is_realtime=is_realtime)
+            offered.update(islice(alike.free.items(), LIVE_OFFERS_MAX if is_realtime else None))
         due = [
             slot
             for slot in offered.values()
@@ -105,16 +126,28 @@ class SlotTable:
         self._resize(wanted.exchange, wanted.historical_slots, is_realtime=False)
         self._resize(wanted.exchange, wanted.realtime_slots, is_realtime=True)
 
+    def _alike(self, slot: WorkerSlot) -> _Alike:
+        return self._kinds[slot.exchange, slot.is_realtime]
+
     def _resize(self, exchange: str, count: int, *, is_realtime: bool) -> None:
-        alike = self._kinds.setdefault((exchange, is_realtime), [])
-        for _ in range(count - len(alike)):
-            alike.append(slot := WorkerSlot(self._next_slot_id, exchange, is_realtime))
-            self._slots[slot.slot_id] = slot
-            self._next_slot_id += 1
-        for slot in sorted(alike, key=lambda slot: slot.job is not None)[: len(alike) - count]:
-            alike.remove(slot)
+        alike = self._kinds.setdefault((exchange, is_realtime), _Alike())
+        alike.wanted = count
+        self._make_slots(exchange, is_realtime=is_realtime)
+        slots = [*alike.free.values(), *alike.busy.values()]
+        for slot in slots[: max(0, len(slots) - count)]:
             if slot.job is None:
+                del alike.free[slot.slot_id]
                 del self._slots[slot.slot_id]
                 self._released.pop(slot.slot_id, None)
             else:
+                del alike.busy[slot.slot_id]
                 slot.is_retired = True
+
+    def _make_slots(self, exchange: str, *, is_realtime: bool) -> None:
+        alike = self._kinds[exchange, is_realtime]
+        free = alike.wanted - len(alike.busy)
+        for _ in range((min(free, LIVE_OFFERS_MAX) if is_realtime else free) - len(alike.free)):
+            slot = WorkerSlot(self._next_slot_id, exchange, is_realtime)
+            self._slots[slot.slot_id] = slot
+            alike.free[slot.slot_id] = slot
+            self._next_slot_id += 1

@@ -42,7 +42,7 @@ class BrokerLimits:
     repeat_ns: int = 5_000_000_000
     offer_ttl_ns: int = 16_000_000_000
     spent_ttl_ns: int = 3_600_000_000_000
-    slots_max: int = 20_000
+    slots_max: int = 100_000
     resends_max: int = 2
     mute_park_ns: int = 60_000_000_000
     park_max_ns: int = 3 * 86_400_000_000_000

@@ -104,6 +104,7 @@ class SlotBoard:
         self._slots: dict[SlotKey, Slot] = {}
         # Ingestors offer hundreds of live slots, which a turn of the loop must not go through.
         self._free: dict[tuple[str, int], dict[SlotKey, Slot]] = {}
+        self._counts: dict[tuple[str, str, int], int] = {}
         self._quiet_since_ns = 0
         self._parked: dict[tuple[str, str], int] = {}
 
@@ -120,7 +121,16 @@ class SlotBoard:
     def counts(self, slot_type: int) -> Counter[str]:
         """Return how many slots of a type each exchange has, in any state."""
         offers = (slot.assignment for slot in self._slots.values())
-        return Counter(offer.exchange for offer in offers if offer.slot_type == slot_type)
+        known = Counter((offer.ingestor_id, offer.exchange, offer.slot_type) for offer in offers)
+        counts = Counter[str]()
+        for (ingestor_id, exchange, its_type), count in known.items():
+            if its_type == slot_type:
+                counts[exchange] += max(count, self._counts.get((ingestor_id, exchange, its_type), 0))
+        return counts
+
+    def set_count(self, offer: Assignment, count: int) -> None:
+        """Take how many slots like this one its ingestor has, including those that it has not offered yet."""
+        self._counts[offer.ingestor_id, offer.exchange, offer.slot_type] = count
 
     def put(self, slot: Slot) -> None:
         """Set a slot."""
@@ -186,5 +196,8 @@ class SlotBoard:
         silent = [s for s in self if s.state in ttl and now_ns - s.active_ns > ttl[s.state]]
         for slot in silent:
             self.drop(slot.key)
+        if silent:
+            known = {(slot.assignment.ingestor_id, *slot.kind) for slot in self}
+            self._counts = {key: count for key, count in self._counts.items() if key in known}
         self._quiet_since_ns = min((s.active_ns for s in self if s.state in ttl), default=now_ns)
         return silent

@@ -130,6 +130,8 @@ class WorkEngine:
     def _offered(self, message: work_pb2.WorkerReady, route: Route, *, now_ns: int) -> list[Command]:
         offer = offer_of(message)
         result = self._broker.offered(offer, route, now_ns=now_ns, takes_over=message.takes_over)
+        if result.accepted:
+            self._broker.slots.set_count(offer, message.slot_count)
         commands: list[Command] = []
         if result.accepted and offer.exchange not in self._exchanges:
             self._exchanges.add(offer.exchange)

@@ -1,0 +1,241 @@
+"""A stand-in for Binance that plays :mod:`benchmarks.real_mix`. Frames are rendered once, and then only patched.
+
+``python -m benchmarks.mixed_exchange PORT MARKETS``. ``GET /rate/N`` sets the messages a second, and
+``/api/v3/kinds/tick,quote`` which kinds play while the rate is 0. ``/api/v3/truth`` says what has been sent. A message
+carries the time at which it was due, and none is dropped, so a consumer that holds the sender up is charged for it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import re
+import socket
+import sys
+import threading
+import time
+from collections import Counter, deque
+from typing import Any
+
+import numpy as np
+from aiohttp import web
+
+from benchmarks.real_mix import FIRST_NUMBER, STREAMS, Message, real_mix, text_of
+from benchmarks.rendered_exchange import DIGITS, Server, serve
+
+__all__: list[str] = []
+
+_PAUSE_S = 0.001
+_STEP_MAX = 4_000
+"""Messages in one round of writes."""
+_TIME = 10**15
+_NUMBERS = re.compile(rb'"[tuU]":(%d)' % FIRST_NUMBER)
+_TIMES = re.compile(rb'"[ET]":(%d)' % _TIME)
+Array = np.ndarray[Any, Any]
+
+
+def _frame(opcode: int, payload: bytes) -> bytes:
+    size = len(payload)
+    if size < 126:
+        return bytes([0x80 | opcode, size]) + payload
+    length = b"\x7e" + size.to_bytes(2) if size < 2**16 else b"\x7f" + size.to_bytes(8)
+    return bytes([0x80 | opcode]) + length + payload
+
+
+class _Track:
+    """The messages of one kind. A position counts them through all cycles."""
+
+    def __init__(self, messages: list[Message]) -> None:
+        self.messages = messages
+        self.at_s = np.array([one.at_s for one in messages])
+        self.markets = np.array([one.market for one in messages])
+        seen = Counter[int]()
+        ranks = []
+        for one in messages:
+            seen[one.market] += 1
+            ranks.append(seen[one.market])
+        self._ranks = np.array(ranks)
+        self._totals = np.array([seen[one.market] for one in messages])
+        self._checksums = np.cumsum([0, *(one.checksum for one in messages)])
+        self.position = 0
+
+    def numbers(self, cycle: int, indexes: Array) -> Array:
+        """Return the ids or sequences of messages."""
+        return FIRST_NUMBER + cycle * self._totals[indexes] + self._ranks[indexes]  # type: ignore[no-any-return]
+
+    def truth(self) -> list[int]:
+        """Return the count and the checksum of all that was sent."""
+        cycles, index = divmod(self.position, len(self.messages))
+        return [self.position, cycles * int(self._checksums[-1]) + int(self._checksums[index])]
+
+
+class _Frames:
+    """A connection's share of a track."""
+
+    def __init__(self, track: _Track, markets: set[int]) -> None:
+        self._track = track
+        self._indexes = np.flatnonzero(np.isin(track.markets, list(markets)))
+        frames = [_frame(1, text_of(track.messages[index], FIRST_NUMBER, _TIME)) for index in self._indexes]
+        self._starts = np.cumsum([0, *map(len, frames)])
+        self._bytes = bytearray().join([*frames, bytes(4)])
+        # Four digits at any offset are one element of this view.
+        self._words: Array = np.ndarray((len(self._bytes) - 3,), np.uint32, self._bytes, strides=(1,))
+        self._number_places = self._places(frames, _NUMBERS)
+        self._time_places = self._places(frames, _TIMES)
+
+    def render(self, cycle: int, first: int, times_us: Array) -> memoryview:
+        """Return the frames among the track's messages from an index on, which are due at these times."""
+        start, end = np.searchsorted(self._indexes, (first, first + len(times_us)))
+        indexes = self._indexes[start:end]
+        self._patch(self._number_places[start:end], self._track.numbers(cycle, indexes), 3)
+        self._patch(self._time_places[start:end], times_us[indexes - first], 4)
+        return memoryview(self._bytes)[self._starts[start] : self._starts[end]]
+
+    def _places(self, frames: list[bytes], pattern: re.Pattern[bytes]) -> Array:
+        within = np.array([[match.start(1) for match in pattern.finditer(frame)] for frame in frames], np.int64)
+        return within + self._starts[:-1, None] if len(frames) else within
+
+    def _patch(self, places: Array, numbers: Array, groups: int) -> None:
+        if places.size:
+            digits = DIGITS[numbers[:, None] // 10_000 ** np.arange(groups - 1, -1, -1) % 10_000]
+            self._words[places[:, :, None] + 4 * np.arange(groups)] = digits[:, None, :]
+
+
+class _Connection:
+    """Only the sending thread writes to it, so that no answer lands inside a frame."""
+
+    def __init__(self, peer: socket.socket) -> None:
+        self.peer = peer
+        self.answers: deque[bytes] = deque()
+        self.markets: dict[str, set[int]] = {}
+        self.frames: dict[str, _Frames] = {}
+
+    def send(self, data: bytes | memoryview) -> None:
+        """Write, unless the consumer has gone."""
+        with contextlib.suppress(OSError):
+            self.peer.sendall(data)
+
+
+class _Mixed(Server):
+    def __init__(self, tickers: int) -> None:
+        super().__init__(tickers)
+        mix = real_mix(tickers)
+        self._book = mix.book
+        self._tracks = {kind: _Track([one for one in mix.messages if one.kind == kind]) for kind in STREAMS}
+        self._cycle_s = mix.messages[-1].at_s + _PAUSE_S
+        self._kinds = list(STREAMS)
+        self._connections: list[_Connection] = []
+        self._behind_s = 0.0
+        self._snapshots = 0
+        threading.Thread(target=self._send_all, daemon=True).start()
+
+    async def rest(self, request: web.Request) -> web.Response:
+        name = request.match_info["name"]
+        if name == "exchangeInfo":
+            limit = {"rateLimitType": "REQUEST_WEIGHT", "interval": "MINUTE", "limit": 600_000}
+            return web.json_response(json.loads((await super().rest(request)).text or "") | {"rateLimits": [limit]})
+        if name.startswith("kinds/"):
+            self._kinds = name.partition("/")[2].split(",")
+            self._render()
+        if name == "truth":
+            streams = sum(len(markets) for one in self._connections for markets in one.markets.values())
+            sent = {kind: track.truth() for kind, track in self._tracks.items()}
+            status = {"streams": streams, "snapshots": self._snapshots, "behind_s": self._behind_s}
+            return web.json_response({"sent": sent, **status})
+        if name == "depth":
+            return web.json_response(self._snapshot(int(request.query["symbol"][1:5])))
+        return await super().rest(request)
+
+    async def stream(self, request: web.Request) -> web.WebSocketResponse:
+        websocket = web.WebSocketResponse(compress=False, autoping=False)
+        await websocket.prepare(request)
+        connection = _Connection(socket.socket(fileno=os.dup(request.get_extra_info("socket").fileno())))
+        connection.peer.settimeout(600)
+        self._connections = [*self._connections, connection]
+        kinds = {stream: kind for kind, stream in STREAMS.items()}
+        async for message in websocket:
+            if message.type is web.WSMsgType.PING:
+                connection.answers.append(_frame(10, message.data))
+            elif message.type is web.WSMsgType.TEXT:
+                asked = json.loads(message.data)
+                for name in asked["params"] if asked["method"] == "SUBSCRIBE" else ():
+                    kind = kinds[name.partition("@")[2]]
+                    connection.markets.setdefault(kind, set()).add(int(name[1:5]))
+                    connection.frames.pop(kind, None)
+                connection.answers.append(_frame(1, json.dumps({"result": None, "id": asked["id"]}).encode()))
+        self._connections = [one for one in self._connections if one is not connection]
+        connection.peer.close()
+        return websocket
+
+    def _snapshot(self, market: int) -> dict[str, Any]:
+        self._snapshots += 1
+        track = self._tracks["book"]
+        cycles, index = divmod(track.position, len(track.messages))
+        own = np.flatnonzero(track.markets == market)
+        played = [track.messages[at].fields for at in own[own < index]]
+        sides = []
+        for name, levels in zip("ba", self._book, strict=True):
+            side = dict([*levels, *(level for delta in played for level in delta[name])])
+            sides.append(sorted((one for one in side.items() if float(one[1])), key=lambda one: float(one[0])))
+        number = FIRST_NUMBER + cycles * len(own) + len(played)
+        return {"lastUpdateId": number, "bids": sides[0][::-1], "asks": sides[1]}
+
+    def _render(self) -> None:
+        for connection in self._connections:
+            for kind in connection.markets.keys() - connection.frames.keys():
+                connection.frames[kind] = _Frames(self._tracks[kind], connection.markets[kind])
+
+    def _send_all(self) -> None:
+        while True:
+            self._answer()
+            if self._rate:
+                self._follow_schedule(self._rate)
+            else:
+                time.sleep(5 * _PAUSE_S)
+
+    def _answer(self) -> None:
+        for connection in self._connections:
+            while connection.answers:
+                connection.send(connection.answers.popleft())
+
+    def _follow_schedule(self, rate: int) -> None:
+        """Play the recording so much faster that its kinds have this rate on average."""
+        tracks = {kind: self._tracks[kind] for kind in self._kinds}
+        speed = rate * self._cycle_s / sum(len(track.messages) for track in tracks.values())
+        self._render()
+        began = time.time()
+        origins = {kind: began - self._next_s(track) / speed for kind, track in tracks.items()}
+        while self._rate == rate:
+            self._answer()
+            now = time.time()
+            due = min(origins[kind] + self._next_s(track) / speed for kind, track in tracks.items())
+            self._behind_s = now - due
+            until = min(now, due + _STEP_MAX / rate)
+            for kind, track in tracks.items():
+                self._send_due(kind, track, origins[kind], speed, until)
+            if until == now:
+                time.sleep(_PAUSE_S)
+        self._behind_s = 0.0
+
+    def _next_s(self, track: _Track) -> float:
+        cycle, index = divmod(track.position, len(track.messages))
+        return cycle * self._cycle_s + float(track.at_s[index])
+
+    def _send_due(self, kind: str, track: _Track, origin: float, speed: float, until: float) -> None:
+        cycle, first = divmod(track.position, len(track.messages))
+        start = origin + cycle * self._cycle_s / speed
+        end = int(np.searchsorted(track.at_s, (until - start) * speed, side="right"))
+        if end <= first:
+            return
+        times_us = ((start + track.at_s[first:end] / speed) * 1e6).astype(np.int64)
+        for connection in self._connections:
+            if (frames := connection.frames.get(kind)) and (data := frames.render(cycle, first, times_us)):
+                connection.send(data)
+        track.position += end - first
+        self._sent += end - first
+
+
+if __name__ == "__main__":
+    asyncio.run(serve(int(sys.argv[1]), _Mixed(int(sys.argv[2]))))

@@ -1,0 +1,167 @@
+"""``relay up`` that records the mixed exchange, and trials of what it sustains."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+import time
+import urllib.request
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+import duckdb
+from pyiceberg.catalog.sql import SqlCatalog
+
+from benchmarks.processes import RELAY, wait_for
+from benchmarks.real_mix import STREAMS
+from benchmarks.tick_paths import TickPath
+
+__all__ = ["RecorderPath", "Trial"]
+
+_TABLES = {"tick": "ticks", "quote": "quotes", "book": "books"}
+_ROWS = {
+    "tick": "SELECT DISTINCT ticker, trade_number, amount * 100000000 AS units FROM rows",
+    "quote": "SELECT DISTINCT ticker, sequence, bid_amount * 100000000 AS units FROM rows",
+    "book": "SELECT DISTINCT ticker, sequence, list_sum(bid_amounts) * (10 ** (8 - amount_decimals))::BIGINT AS units "
+    "FROM rows WHERE upper(kind) = 'DELTA'",
+}
+"""Each message once: a quiet market's last quote is stored again."""
+_LAG_MAX_S = {"exchange": 1.0, "ingestor": 2.0, "archive": 12.0}
+"""The archive commits every five seconds, which may take as long again."""
+_GROWTH_MAX_S = 2.5
+_STALLED_S = 20
+
+
+class Trial(NamedTuple):
+    """What happened at one rate.
+
+    Attributes:
+        failure: empty if the rate was sustained.
+        cpu_us: for each message, by process.
+        is_whole: all rows have reached the tables in the end.
+    """
+
+    rate: int
+    failure: str
+    cpu_us: dict[str, float]
+    memory_mib: dict[str, int]
+    is_whole: bool
+
+
+class RecorderPath(TickPath):
+    """Records every kind of every market. No client is connected."""
+
+    def __init__(self, markets: int) -> None:
+        super().__init__(markets, "benchmarks.mixed_exchange")
+        self._kinds: Sequence[str] = tuple(STREAMS)
+
+    def start(self, release: Mapping[str, str] | None = None) -> None:
+        """Return once every feed is subscribed and every book has its snapshot. A release is given enough slots."""
+        markets = len(self.exchange.symbols)
+        self.start_platform(release, slots=len(STREAMS) * markets if release else None)
+        request_port, subscribe_port = self.address.split(",")
+        command = [*RELAY, "record", "add", "*.BINANCE", *(f"--kind={kind}" for kind in STREAMS)]
+        command += [f"--request-port={request_port}", f"--subscribe-port={subscribe_port}"]
+        subprocess.run(command, env=os.environ | dict(release or {}), check=True, stdout=subprocess.DEVNULL)
+
+        def is_subscribed() -> bool:
+            time.sleep(0.5)
+            truth = self._ask("truth")
+            return bool(truth["streams"] >= len(STREAMS) * markets and truth["snapshots"] >= markets)
+
+        wait_for(is_subscribed, what="the subscriptions and snapshots", within_s=900)
+        time.sleep(3)
+
+    def play(self, kinds: Sequence[str]) -> None:
+        """Choose the kinds that the exchange sends."""
+        self._kinds = kinds
+        self._ask(f"kinds/{','.join(kinds)}")
+
+    def trial(self, rate: int, seconds: int, *, is_checked: bool = False, may_lag: bool = False) -> Trial:
+        """Offer a rate until the time is over or a part lags, and let the platform catch up afterwards.
+
+        Args:
+            is_checked: compare the tables with what was sent, by count and checksum.
+        """
+        before = self._ask("truth")["sent"]
+        began_ns = time.time_ns()
+        stored = self._stored()
+        cpu = self.cpu_seconds()
+        sent = self.exchange.set_rate(rate)
+        failure = self._watch(rate, seconds, stored, may_lag=may_lag)
+        count = max(1, self.exchange.set_rate(0) - sent)
+        memory_mib = self.memory_mib()
+        cpu_us = {part: round((used - cpu[part]) * 1e6 / count, 2) for part, used in self.cpu_seconds().items()}
+        if missing := self._catch_up(sent, stored):
+            failure = f"{failure} ({missing:,} rows are missing)".strip()
+        elif is_checked and not failure:
+            failure = self._difference(before, began_ns)
+        return Trial(rate, failure, cpu_us, memory_mib, not missing)
+
+    def _watch(self, rate: int, seconds: int, stored: int, *, may_lag: bool) -> str:
+        began = time.monotonic()
+        archive_lags = []
+        while time.monotonic() - began < seconds:
+            time.sleep(1)
+            lags = {
+                "exchange": self._ask("truth")["behind_s"],
+                "ingestor": self.ingestor_counters().get("live.data_age_ms.max", 0) / 1000,
+                "archive": time.monotonic() - began - (self._stored() - stored) / rate,
+            }
+            archive_lags.append(lags["archive"])
+            lagging = [part for part, lag in lags.items() if lag > _LAG_MAX_S[part]]
+            if lagging and not may_lag:
+                return " ".join(f"{part} lags" for part in lagging)
+        # The lag is a saw tooth, so its low points are compared: the last ten seconds with the second ten.
+        if len(archive_lags) >= 30 and min(archive_lags[-10:]) > min(archive_lags[10:20]) + _GROWTH_MAX_S:
+            return "the archive's lag grows"
+        return ""
+
+    def _catch_up(self, sent: int, stored: int) -> int:
+        """Return how many rows the tables lack once they make no progress."""
+        last = None
+        moved_at = time.monotonic()
+        while True:
+            time.sleep(0.5)
+            missing = self.exchange.set_rate(0) - sent - (self._stored() - stored)
+            if missing <= 0:
+                return 0
+            if last is None or missing < last - len(STREAMS) * len(self.exchange.symbols):
+                last = missing
+                moved_at = time.monotonic()
+            elif time.monotonic() - moved_at > _STALLED_S:
+                return missing
+
+    def _difference(self, before: Mapping[str, list[int]], since_ns: int) -> str:
+        """Checkpoints and quiet rows count as stored rows too, so the last messages may still be on their way."""
+        after = self._ask("truth")["sent"]
+        expected = {kind: tuple(b - a for a, b in zip(before[kind], after[kind], strict=True)) for kind in self._kinds}
+        for _ in range(3):
+            time.sleep(6)
+            found = {kind: self._count_and_checksum(kind, since_ns) for kind in self._kinds}
+            if found == expected:
+                return ""
+        sys.stderr.write(f"expected {expected}, found {found}\n")
+        return "the tables differ from what was sent"
+
+    def _count_and_checksum(self, kind: str, since_ns: int) -> tuple[int, int]:
+        catalog = SqlCatalog("lake", uri=f"sqlite:///{self.data_folder}/catalog.db")
+        [namespace] = catalog.list_namespaces()
+        files = [task.file.file_path for task in catalog.load_table((*namespace, _TABLES[kind])).scan().plan_files()]
+        with duckdb.connect() as connection:
+            connection.read_parquet([name.removeprefix("file://") for name in files]).create_view("stored")
+            query = f"""
+                WITH rows AS (FROM stored WHERE received_ns >= {since_ns})
+                SELECT count(*), sum(units)::HUGEINT FROM ({_ROWS[kind]})"""
+            count, checksum = connection.execute(query).fetchone() or (0, 0)
+        return count, checksum or 0
+
+    def _stored(self) -> int:
+        counters = self.job_counters() or {}
+        return sum(counters.get(f"{_TABLES[kind]}.rows", 0) for kind in self._kinds)
+
+    def _ask(self, name: str) -> Any:
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.exchange.port}/api/v3/{name}", timeout=120) as answer:
+            return json.load(answer)
