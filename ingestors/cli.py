@@ -6,6 +6,7 @@ import asyncio
 import random
 import signal
 import socket
+from functools import partial
 from pathlib import Path
 
 import click
@@ -19,6 +20,7 @@ from ingestors.engine.slots.leases import SlotEngine
 from ingestors.exchanges.exchange import open_exchange
 from ingestors.job_runner import JobRunner
 from ingestors.live.factory import live_slots, open_live_service
+from ingestors.neighbors import share_address
 from ingestors.settings import IngestorSettings
 from ingestors.worker import Worker
 from relay.config import load_settings
@@ -58,7 +60,8 @@ def command(
 ) -> None:
     """Fetch history, symbols and live trades from exchanges and write them to the event log.
 
-    Runs jobs from the manager until SIGTERM, then gives running jobs a short time to finish.
+    Runs jobs from the manager until SIGTERM. It then keeps each feed until another ingestor has it working, and gives
+    other jobs a short time to finish. A second signal stops it at once.
     Exit code 0 after a clean stop, 2 when the settings are wrong.
     """
     overrides = {
@@ -142,12 +145,20 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
         disk=settings.spill_path,
     )
     loop = asyncio.get_running_loop()
+    stop = partial(
+        worker.stop, within_ns=settings.drain_seconds * NANOSECONDS, handover_ns=settings.handover_seconds * NANOSECONDS
+    )
     for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, lambda: worker.stop(within_ns=settings.drain_seconds * NANOSECONDS))
+        loop.add_signal_handler(number, stop)
+    # The supervisor sends these two during relay restart.
+    loop.add_signal_handler(signal.SIGUSR1, engine.keep_leases)
+    loop.add_signal_handler(signal.SIGUSR2, partial(stop, may_stay=True))
+    sharing = asyncio.create_task(share_address(settings.address_folder, ingestor_id, exchanges, clock=clock))
     _LOG.info("ingestor_started", ingestor_id=ingestor_id, exchanges=list(exchanges), status_port=status.port)
     try:
         await worker.run(context, settings.broker_endpoint, message_bytes_max=settings.message_bytes_max)
     finally:
+        sharing.cancel()
         status.close()
         await live.close()
         for exchange in exchanges.values():

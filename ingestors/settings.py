@@ -139,6 +139,10 @@ class IngestorSettings(_Base):
 
     drain_seconds: int = Field(default=3, ge=0, le=3_600)
     """How long running jobs may continue after SIGTERM before they return to the manager."""
+    handover_seconds: int = Field(default=90, ge=0, le=86_400)
+    """How long feeds wait for another ingestor after SIGTERM, plus the time for their snapshots; 0 stops at once."""
+    address_folder: Path | None = None
+    """Ingestors of one machine that name the same folder share the exchanges' limits for their address."""
     status_hosts: tuple[str, ...] = ()
     """Further ``Host`` names that the status endpoint answers to when it is bound to loopback."""
     status_address: str = "127.0.0.1"

@@ -16,10 +16,12 @@ from ingestors.engine.slots.job_state import (
     Exit,
     JobKey,
     JobResult,
+    Release,
     SendToBroker,
     SetRateLimit,
     SlotCommand,
     StartJob,
+    TakeOver,
 )
 from ingestors.engine.slots.leases import LIVE_TYPES, SlotEngine
 from ingestors.engine.slots.log_watermark import Logged
@@ -51,6 +53,9 @@ _UNSENT_MAX = 50_000
 _FAREWELL_MS = 1_000
 _FIRST_CHECK_SECONDS = 2
 _SILENCE_NS = 15_000_000_000
+_PROGRESS_NS = 5_000_000_000
+_SPILL_NS = 30_000_000_000
+"""How long it waits for the log after a handover. What is left stays on disk for the next start."""
 
 
 class Worker:
@@ -86,14 +91,31 @@ class Worker:
         self._jobs: dict[JobKey, asyncio.Task[JobResult]] = {}
         self._is_over = False
         self._refusal = ""
+        self._is_hurried = False
+        self._progress_ns = 0
         self._silent = asyncio.Event()
         self._reconnect = ReconnectTimer(_SILENCE_NS)
         self._leader = LeaderTracker(_SILENCE_NS)
 
-    def stop(self, *, within_ns: int) -> None:
-        """Take no more jobs, end within this time, then return from :meth:`run`; call from the loop's thread."""
-        _LOG.info("drain_started", running_jobs=len(self._engine.running))
-        self._execute(self._engine.drain(self._clock.monotonic_ns(), within_ns=within_ns))
+    def stop(self, *, within_ns: int, handover_ns: int = 0, may_stay: bool = False) -> None:
+        """Take no more jobs, end, then return from :meth:`run`; call from the loop's thread.
+
+        Args:
+            within_ns: for the jobs that are no feeds.
+            handover_ns: how long feeds wait for another ingestor, beyond the time for the snapshots of their books.
+                A second call ends that wait.
+            may_stay: if feeds are left after that time, go on as if it had never been called.
+        """
+        now_ns = self._clock.monotonic_ns()
+        if self._engine.is_draining:
+            self._is_hurried = True
+            if self._engine.handover(now_ns) is not None:
+                self._execute(self._engine.drain(now_ns, within_ns=within_ns))
+        else:
+            _LOG.info("drain_started", running_jobs=len(self._engine.running))
+            if handover_ns and self._live is not None:
+                handover_ns += self._live.snapshots_ns()
+            self._execute(self._engine.leave(now_ns, handover_ns=handover_ns, within_ns=within_ns, may_stay=may_stay))
         self._changed.set()
 
     async def run(self, context: Context, endpoint: str, *, message_bytes_max: int) -> None:
@@ -118,6 +140,7 @@ class Worker:
             await self._cancel_jobs()
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._outbox.join(), _FAREWELL_MS / 1_000)
+            await self._empty_spill()
         finally:
             for pump in pumps:
                 pump.cancel()
@@ -130,6 +153,8 @@ class Worker:
         return {
             "ready": self._engine.broker_epoch is not None and not self._engine.is_draining and not self._refusal,
             **({"warnings": [self._refusal]} if self._refusal else {}),
+            **({"handover": progress} if (progress := self._handover_progress()) else {}),
+            "handovers_given_up": self._engine.counts.handovers_given_up,
             "broker_epoch": self._engine.broker_epoch,
             "free_slots": self._counters.get("slots.free"),
             "running_jobs": self._counters.get("jobs.running"),
@@ -139,12 +164,31 @@ class Worker:
             "exchanges": {name: x.adapter.capabilities.fidelity.value for name, x in self._exchanges.items()},
         }
 
+    def _handover_progress(self) -> str:
+        if (handover := self._engine.handover(self._clock.monotonic_ns())) is None:
+            return ""
+        left, wait_ns = handover
+        if not left:
+            return "all feeds are handed over"
+        return f"{left} feeds left to hand over, for at most {wait_ns // 10**9} s more"
+
+    async def _empty_spill(self) -> None:
+        """The successors go on from where its feeds have ended, so they do not fetch what is still in its spill."""
+        if self._live is None or not self._engine.counts.handed_over:
+            return
+        until_ns = self._clock.monotonic_ns() + _SPILL_NS
+        while self._live.has_unlogged and not self._is_hurried and self._clock.monotonic_ns() < until_ns:  # noqa: ASYNC110
+            await asyncio.sleep(_TICK_SECONDS)
+
     async def _turn(self) -> None:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_TICK_SECONDS):
                 await self._changed.wait()
         self._changed.clear()
         self._execute(self._engine.on_timer(self._clock.monotonic_ns()))
+        if self._clock.monotonic_ns() >= self._progress_ns and (progress := self._handover_progress()):
+            self._progress_ns = self._clock.monotonic_ns() + _PROGRESS_NS
+            _LOG.info("handover_progressed", progress=progress, advice="a second signal stops at once")
         self._counters.set("slots.free", self._engine.free_slots)
         self._counters.set("jobs.running", len(self._engine.running))
         self._counters.set("jobs.started", self._engine.counts.started)
@@ -163,6 +207,10 @@ class Worker:
                 task.add_done_callback(partial(self._on_job_done, command.key, command.request.ticker))
             elif isinstance(command, CancelJob):
                 self._cancel(command)
+            elif isinstance(command, Release) and self._live is not None:
+                self._live.release(command.key, command.successor, command.from_ns)
+            elif isinstance(command, TakeOver) and self._live is not None:
+                self._live.take_over(command.key, command.feed, command.cut)
             elif isinstance(command, SetRateLimit):
                 self._set_rate_limit(command)
             elif isinstance(command, Exit):
@@ -176,6 +224,8 @@ class Worker:
             self._engine.on_progress(key, rows=ticks, last_event_ns=newest_ns, logged=logged)
             if self._live is not None:
                 self._engine.on_notice(key, self._live.problem(request), log_error=self._live.log_error(request))
+                if request.realtime.is_shadow:
+                    self._engine.on_holding(key, self._live.holds_from(key))
 
         if (exchange := self._exchanges.get(request.ticker.rpartition(".")[2])) is not None:
             exchange.learn_from(request)

@@ -41,6 +41,9 @@ class HostBudget:
 
     Args:
         limits: until the host reports its own.
+
+    Attributes:
+        sharers: the processes at this address. They split the rate, unless the host reports what all have used.
     """
 
     def __init__(self, limits: BudgetLimits, *, jitter: Jitter) -> None:
@@ -58,6 +61,7 @@ class HostBudget:
         self._used: tuple[int, int] | None = None
         self._minute_end_ns: int | None = None
         self._minute_weight = 0
+        self.sharers = 1
 
     @property
     def limits(self) -> BudgetLimits:
@@ -80,10 +84,10 @@ class HostBudget:
         allowed = self._limits.weight_per_minute - self._limits.weight_per_minute // _MARGIN_SHARE
         if self._minute_end_ns is not None and self._minute_weight and self._minute_weight + weight > allowed:
             pause_ns = max(pause_ns, self._minute_end_ns - now_ns)
-        lacking = min(weight, self._limits.burst_weight) * MINUTE_NS - self._tokens
+        lacking = min(weight, self._burst()) * MINUTE_NS - self._tokens
         if lacking <= 0:
             return pause_ns
-        return max(pause_ns, -(-lacking // self._limits.weight_per_minute))
+        return max(pause_ns, -(-lacking // self._rate()))
 
     def take(self, weight: int, now_ns: int) -> None:
         """Spend the weight of a request that goes now."""
@@ -141,6 +145,15 @@ class HostBudget:
         """Return how long the host's ban still lasts, 0 when there is none."""
         return max(0, self._banned_until_ns - now_ns)
 
+    def _rate(self) -> int:
+        return self._share_of(self._limits.weight_per_minute)
+
+    def _burst(self) -> int:
+        return self._share_of(self._limits.burst_weight)
+
+    def _share_of(self, weight: int) -> int:
+        return weight if self._used is not None else max(1, weight // self.sharers)
+
     def _count_minute(self, used_weight: int, *, end_ns: int) -> None:
         ahead_ns = MINUTE_NS if self._minute_end_ns is None else end_ns - self._minute_end_ns
         if ahead_ns > MINUTE_NS // 2:
@@ -156,7 +169,5 @@ class HostBudget:
         if self._refilled_ns is None:
             self._refilled_ns = now_ns
         elapsed_ns = max(0, now_ns - self._refilled_ns)
-        self._tokens = min(
-            self._tokens + elapsed_ns * self._limits.weight_per_minute, self._limits.burst_weight * MINUTE_NS
-        )
+        self._tokens = min(self._tokens + elapsed_ns * self._rate(), self._burst() * MINUTE_NS)
         self._refilled_ns = max(self._refilled_ns, now_ns)

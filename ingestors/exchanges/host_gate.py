@@ -33,6 +33,8 @@ class HostGate:
         self._name, self._clock, self._counters, self._setting = name.lower(), clock, counters, setting
         self._queue, self._background_queue = asyncio.Lock(), asyncio.Lock()
         self._background_due_ns = 0
+        self.background_pause_ns = 0
+        """The longest pause that a background request has called for."""
         self._unexplained = Counter[str]()
         self.budget = budget
         self.host, self.url = name, ""
@@ -97,6 +99,7 @@ class HostGate:
             if (wait_ns := self._background_due_ns - self._clock.monotonic_ns()) > 0:
                 await self._clock.sleep_ns(wait_ns)
             interval_ns = _BACKGROUND_SHARE * weight * MINUTE_NS // self.budget.limits.weight_per_minute
+            self.background_pause_ns = max(self.background_pause_ns, interval_ns)
             self._background_due_ns = self._clock.monotonic_ns() + interval_ns
 
 

@@ -10,6 +10,7 @@ import structlog
 
 from ingestors.engine.feeds.commands import FeedPhase
 from ingestors.engine.feeds.records import FeedRecords
+from ingestors.engine.feeds.shadow_book import HeldBook
 from ingestors.engine.feeds.values import Carried, Refused, SocketEvent
 from ingestors.engine.values import Listing
 from ingestors.exchanges.definition import BookSync
@@ -21,6 +22,7 @@ from relay.protocol.books.journal import BookJournal, RunState
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.topics import SNAPSHOT_MARK
 from relay.protocol.v1.book_pb2 import BookUpdate
+from relay.protocol.v1.work_pb2 import FeedCut
 
 __all__ = ["BookFeed"]
 
@@ -59,7 +61,7 @@ class BookFeed(Feed):
         self._batch = LogBatch(shared.forwarder, self._log_topic, self._key, BOOK.type_id)
         self._journal = BookJournal(
             records.ticker,
-            store=self._batch.add,
+            store=self._store,
             publish=self._on_update,
             first_number=lambda _: shared.wall_ns() // 1000,
             attempt=records.attempt,
@@ -70,6 +72,32 @@ class BookFeed(Feed):
         self._joiners: dict[bytes, None] = {}
         self._joiners_due_ns = self._counted = 0
         self._is_stopped = False
+        self._held: HeldBook | None = None
+        self._cut: FeedCut | None = None
+        """The predecessor's, until the held rows have followed it."""
+
+    @property
+    def holds_from(self) -> int | None:
+        return self._held.from_ns if self._held is not None and self._phase() is FeedPhase.UP else None
+
+    @property
+    def interruptions(self) -> int:
+        return self._journal.runs + (self._journal.levels is None)
+
+    def has_reached(self, from_ns: int) -> bool:
+        return self._held is None and self._journal.is_settled and self._journal.last_row[1] >= from_ns
+
+    def hold(self) -> None:
+        super().hold()
+        self._held = HeldBook(attempt=self._records.attempt, amount_unit=self._amount_unit())
+
+    def take_over(self, cut: FeedCut) -> None:
+        self._cut = cut
+        if self._held is not None and self._journal.is_settled:
+            self._journal.renumber(self._held.align(cut))
+        self._follow_cut(cut)
+        self.is_shadow = False
+        self._journal.announce()
 
     def on_event(self, event: SocketEvent) -> None:
         self._leave_lane()
@@ -78,6 +106,8 @@ class BookFeed(Feed):
         elif type(event) is Carried:
             self.proof = event.proof
         self._driver.on_event(event)
+        if self._cut is not None:
+            self._follow_cut(self._cut)
         if self._depths:
             self._send_depths(self._shared.monotonic_ns())
         self.rests_while = None
@@ -101,7 +131,7 @@ class BookFeed(Feed):
         self._driver.on_timer(self._status)
         if self._depths:
             self._send_depths(now_ns)
-        if self._joiners and now_ns >= self._joiners_due_ns:
+        if self._joiners and not self.is_shadow and now_ns >= self._joiners_due_ns:
             self._joiners_due_ns = now_ns + _JOINERS_NS
             self._answer_joiners()
         engine = self._driver.engine
@@ -128,6 +158,8 @@ class BookFeed(Feed):
     def heartbeat(self) -> None:
         self._leave_lane()
         journal, counters = self._journal, self._shared.counters
+        if self._cut is not None:
+            self._follow_cut(self._cut)
         self._batch.flush()
         if self._batch.dropped and not self._shared.forwarder.is_crowded:
             counters.add("live.book.dropped", self._batch.dropped)
@@ -162,11 +194,41 @@ class BookFeed(Feed):
     def _wake(self) -> None:
         self.rests_while = None
 
+    def _store(self, body: bytes) -> None:
+        if self._held is not None:
+            self._held.add(body)
+        elif not self.is_shadow:
+            self._batch.add(body)
+
+    def _follow_cut(self, cut: FeedCut) -> None:
+        """Store the held rows as soon as they reach past the predecessor's."""
+        journal = self._journal
+        if self._held is None or not journal.is_settled or (found := self._held.after(cut)) is None:
+            return
+        bodies, offset = found
+        self._held = self._cut = None
+        for body in bodies:
+            self._batch.add(body)
+        journal.renumber(offset)
+        if journal.last_row[0] < journal.published:
+            # Subscribers compare their last number with that of heartbeats, until a snapshot.
+            journal.announce()
+
+    def _position(self, *, is_proved: bool) -> FeedCut:  # noqa: ARG002 - its rows prove their own time
+        self._batch.flush()
+        journal = self._journal
+        if self._cut is not None:
+            return self._cut
+        number, time_ns = journal.last_row
+        if not journal.is_settled:
+            return FeedCut(number=number, time=journal.received_ns)
+        return FeedCut(is_whole=journal.levels is not None, number=number, time=time_ns)
+
     def _open(self, lane: Lane) -> bool:
         engine = self._driver.engine
         levels = self._journal.levels
         # A depth topic is sent after each update.
-        if levels is None or self._depths or (expected := engine.expected) is None:
+        if levels is None or self._depths or self._held is not None or (expected := engine.expected) is None:
             return False
         terms = self._terms(is_withheld=bool(self._journal.doubt))
         ticker = self._records.ticker
@@ -204,6 +266,8 @@ class BookFeed(Feed):
         return "" if state is FeedPhase.UP else self.fault or self._journal.reason or self._journal.doubt
 
     def _on_update(self, body: bytes) -> None:
+        if self.is_shadow:
+            return
         self.emitted += 1
         self._publish(self._topic, _TYPE_ID + body)
         if self._journal.levels is None:

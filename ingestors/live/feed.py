@@ -31,6 +31,7 @@ from relay.protocol.kinds.registry import GAP, KINDS, TICK
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.stamps import Stamper
 from relay.protocol.topics import feed_name, heartbeat_topic, market_topic
+from relay.protocol.v1.work_pb2 import FeedCut
 from relay.transport.sinks import TickSink
 
 __all__ = ["LISTING_CHECK_NS", "Feed", "FeedDependencies", "for_ever"]
@@ -79,6 +80,7 @@ class Feed(ABC):
     Attributes:
         proof: of the connection that carries its state, if it has a state.
         rests_while: :meth:`on_timer` has nothing to do while the proof's doubt is this; None if it may have.
+        is_shadow: it publishes and logs nothing, from :meth:`hold` to :meth:`take_over`, and after :meth:`cut`.
         refused: set when the exchange refuses the ticker for good.
         fault: why the ticker cannot be subscribed, for heartbeats and the status page.
         emitted, newest_ns: how many messages were published, and the newest one's exchange time.
@@ -108,6 +110,7 @@ class Feed(ABC):
         self._started_ns = shared.wall_ns()
         self._exchange_ns = 0
         self.fault = ""
+        self.is_shadow = False
         self.age_ms = self.emitted = self.newest_ns = 0
 
     @property
@@ -130,6 +133,51 @@ class Feed(ABC):
     @abstractmethod
     def status(self) -> dict[str, Any]:
         """Return the feed's entry of the status page."""
+
+    @property
+    @abstractmethod
+    def holds_from(self) -> int | None:
+        """Of a shadow that works, the exchange time that its predecessor must reach, or 0; else None."""
+
+    @property
+    @abstractmethod
+    def interruptions(self) -> int:
+        """Of a shadow, a count that changes whenever it may have missed a message."""
+
+    @property
+    def is_interrupted(self) -> bool:
+        """Whether it receives nothing now, so that waiting would not let it pass its successor's start."""
+        return bool(self.status()["state"] == FeedPhase.CONNECTING.value)
+
+    @abstractmethod
+    def has_reached(self, from_ns: int) -> bool:
+        """Return whether a successor with this :attr:`holds_from` could go on from here."""
+
+    @abstractmethod
+    def take_over(self, cut: FeedCut) -> None:
+        """Publish and log what follows another attempt's cut, and go on as an ordinary feed."""
+
+    def hold(self) -> None:
+        """Begin as a shadow, which keeps its recent messages."""
+        self.is_shadow = True
+
+    def cut(self, *, is_proved: bool) -> FeedCut | None:
+        """End without a gap or a last heartbeat, and return where; None if the lease has ended.
+
+        Args:
+            is_proved: its connection has delivered everything up to a time when the successor was subscribed.
+        """
+        if not self._is_leased():
+            return None
+        self._leave_lane()
+        self.flush()
+        self.is_shadow = True
+        return self._position(is_proved=is_proved)
+
+    @property
+    def is_logged(self) -> bool:
+        """Whether the log is known to have all that it has published."""
+        return False
 
     def start(self) -> None:  # noqa: B027
         """Begin, before the first heartbeat."""
@@ -178,7 +226,7 @@ class Feed(ABC):
 
     def _enter_lane(self) -> None:
         """Let the accelerator take the next messages, if they need nothing but their turn."""
-        if self._lane is not None and self._open_lane is None and self._open(self._lane):
+        if self._lane is not None and self._open_lane is None and not self.is_shadow and self._open(self._lane):
             self._open_lane = self._lane
 
     def _leave_lane(self) -> None:
@@ -195,6 +243,10 @@ class Feed(ABC):
     @abstractmethod
     def _drain(self, lane: Lane) -> bool:
         """Account for what the lane has taken since the last call; return whether there was any."""
+
+    @abstractmethod
+    def _position(self, *, is_proved: bool) -> FeedCut:
+        """Return the result of :meth:`cut`."""
 
     def _terms(self, *, is_withheld: bool = False) -> Terms:
         is_read = self._shared.sink.is_read(self._topic)
@@ -258,10 +310,12 @@ class Feed(ABC):
             self.refused.set_result(event)
 
     def _publish(self, topic: bytes, body: bytes) -> bytes:
+        if self.is_shadow:
+            return body
         stamped = self._shared.stamper.stamp(topic, body, now_ns=self._shared.wall_ns())
         self._shared.sink.publish(topic, stamped)
         return stamped
 
     def _log(self, body: bytes, first: int = 0, last: int = -1, *, is_kept: bool = False) -> bool:
         entry = LogEntry(self._log_topic, self._key, VERSION_FRAME + body, first, last)
-        return self._shared.forwarder.append(entry, is_kept=is_kept)
+        return self.is_shadow or self._shared.forwarder.append(entry, is_kept=is_kept)

@@ -10,6 +10,7 @@ import structlog
 
 from ingestors.engine.feeds.commands import Emit, EmitGap, FeedCommand, FeedPhase, Fill, GapPhase
 from ingestors.engine.feeds.records import FeedRecords
+from ingestors.engine.feeds.shadow import Held
 from ingestors.engine.feeds.tick_batcher import TickBatcher, TradeRecord
 from ingestors.engine.feeds.trades import FeedEngine
 from ingestors.engine.feeds.values import (
@@ -34,6 +35,7 @@ from ingestors.live.spill import LogEntry
 from relay.protocol.envelope import VERSION_FRAME
 from relay.protocol.id_series import series_base
 from relay.protocol.scaled import INT64_MAX
+from relay.protocol.v1.work_pb2 import FeedCut
 
 __all__ = ["FeedRuntime"]
 
@@ -70,11 +72,42 @@ class FeedRuntime(Feed):
         self._batcher = TickBatcher(shared.stamper.epoch) if shared.is_batched and records.unit is None else None
         self._dropped: tuple[TradeMark, TradeMark] | None = None
         self._fills: set[asyncio.Task[None]] = set()
+        self._held: Held[Trades] | None = None
 
     @property
     def logged(self) -> Logged:
         """Up to where everything is in the log or given up."""
         return self._watermark.logged
+
+    @property
+    def holds_from(self) -> int | None:
+        return 0 if self._engine.state is FeedPhase.UP else None
+
+    @property
+    def interruptions(self) -> int:
+        return 0 if self._held is None else self._held.interruptions
+
+    @property
+    def is_logged(self) -> bool:
+        return self._watermark.number == self._engine.last_number
+
+    def has_reached(self, from_ns: int) -> bool:  # noqa: ARG002 - the successor finds its place by the ids
+        return not self._engine.is_filling and self._dropped is None
+
+    def hold(self) -> None:
+        super().hold()
+        self._held = Held()
+
+    def take_over(self, cut: FeedCut) -> None:
+        held = self._held or Held()
+        self._held = None
+        self.is_shadow = False
+        if cut.HasField("number"):
+            self._watermark = LogWatermark(cut.number, cut.time, cut.until)
+            now_ns = self._shared.monotonic_ns()
+            self._execute(self._engine.succeed(cut.number, cut.time, cut.until, now_ns, is_whole=cut.is_whole))
+        for event in held.take():
+            self.on_event(event)
 
     def start(self) -> None:
         """Begin, before the first heartbeat."""
@@ -83,6 +116,12 @@ class FeedRuntime(Feed):
     def on_event(self, event: SocketEvent) -> None:
         """Take what the ticker's socket delivered."""
         now_ns = self._shared.monotonic_ns()
+        if self._held is not None:
+            if isinstance(event, Trades):
+                self._held.add(event, now_ns)
+                return
+            if isinstance(event, Disconnected | Stalled | BadTrade):
+                self._held.clear()
         if isinstance(event, Trades):
             self._execute(self._current().on_trades(event.trades, now_ns, is_snapshot=event.is_snapshot))
             return
@@ -153,6 +192,15 @@ class FeedRuntime(Feed):
         self._leave_lane()
         return self._engine
 
+    def _position(self, *, is_proved: bool) -> FeedCut:
+        engine = self._engine
+        time_ns, until_ns = engine.times_ns
+        if not self.has_reached(0) and (logged := self.logged).trade_id:
+            # The successor fetches what is open, and repeats the trades behind that under the same ids.
+            return FeedCut(number=int(logged.trade_id), time=logged.time_ns, until=until_ns)
+        is_whole = is_proved and engine.state is FeedPhase.UP and not engine.open_gaps
+        return FeedCut(is_whole=is_whole, number=engine.last_number, time=time_ns, until=until_ns)
+
     def _open(self, lane: Lane) -> bool:
         return self._open_after(lane, None)
 
@@ -191,6 +239,8 @@ class FeedRuntime(Feed):
         return record is not None
 
     def _execute(self, commands: Iterable[FeedCommand]) -> None:
+        if self.is_shadow:
+            return
         for command in commands:
             if isinstance(command, Emit):
                 self._emit(command)

@@ -118,4 +118,7 @@ def open_live(
     )
     find = partial(exchange.markets.find, kind=kind)
     settling_ns = exchange.settling.trades_seconds * NANOSECONDS
-    return LiveMarket(connections, parts.ordering, find, parts.feed, settling_ns, parts.sends_changes_only)
+    market = LiveMarket(connections, parts.ordering, find, parts.feed, settling_ns, parts.sends_changes_only)
+    if isinstance(parts.ordering, BookSync) and parts.ordering.fetch is not None and (gate := exchange.gate):
+        return replace(market, snapshot_ns=lambda: gate.background_pause_ns)
+    return market

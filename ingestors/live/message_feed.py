@@ -10,6 +10,7 @@ import structlog
 from ingestors.engine.feeds.commands import FeedPhase
 from ingestors.engine.feeds.messages import MessageEngine
 from ingestors.engine.feeds.records import FeedRecords
+from ingestors.engine.feeds.shadow import Held
 from ingestors.engine.feeds.values import (
     BadTrade,
     Carried,
@@ -27,6 +28,7 @@ from ingestors.live.log_batch import LogBatch
 from relay.protocol.kinds.registry import KINDS, QUOTE
 from relay.protocol.topics import SNAPSHOT_MARK
 from relay.protocol.v1.book_pb2 import Quote
+from relay.protocol.v1.work_pb2 import FeedCut
 
 __all__ = ["MessageFeed"]
 
@@ -59,6 +61,29 @@ class MessageFeed(Feed):
         self._told = engine.state
         if self._kind.has_state:
             engine.follow_state()
+
+    @property
+    def holds_from(self) -> int | None:
+        return 0 if self._engine.health is FeedPhase.UP else None
+
+    @property
+    def interruptions(self) -> int:
+        return 0 if self._engine.held is None else self._engine.held.interruptions
+
+    def has_reached(self, from_ns: int) -> bool:  # noqa: ARG002 - the successor finds its place by the last message
+        return not self._engine.is_undecided and not self._engine.doubt
+
+    def hold(self) -> None:
+        super().hold()
+        self._engine.held = Held()
+
+    def take_over(self, cut: FeedCut) -> None:
+        self.is_shadow = False
+        last = self._kind.message.FromString(cut.last) if cut.last else None
+        self._send(self._engine.succeed(last, cut.until, self._shared.wall_ns(), is_whole=cut.is_whole))
+        if self._kind.has_state and not self._current and self._engine.is_unbroken:
+            self._current = self._type_id + cut.last
+        self.rests_while = None
 
     def on_event(self, event: SocketEvent) -> None:
         self._leave_lane()
@@ -144,6 +169,20 @@ class MessageFeed(Feed):
         if engine.state is not self._told:
             self.heartbeat()
 
+    def _position(self, *, is_proved: bool) -> FeedCut:
+        engine = self._engine
+        if (last := engine.last) is None:
+            return FeedCut()
+        if self._unit:
+            last.amount_unit = self._unit
+        return FeedCut(
+            is_whole=is_proved and engine.is_unbroken,
+            number=last.number,
+            time=last.timestamp,
+            until=engine.newest_ns,
+            last=last.SerializeToString(),
+        )
+
     def _open(self, lane: Lane) -> bool:
         if (expected := self._engine.expected) is None:
             return False
@@ -188,7 +227,7 @@ class MessageFeed(Feed):
             if self._kind.is_repaired and not self._log(self._current):
                 counters.add(f"{name}.dropped")
         rows = self._engine.take_rows()
-        if is_stored and not self._kind.is_repaired:
+        if is_stored and not self._kind.is_repaired and not self.is_shadow:
             for row in rows:
                 self._batch.add(row.SerializeToString())
         if ready:
@@ -199,6 +238,8 @@ class MessageFeed(Feed):
     def _on_messages(self, event: Messages, *, is_stored: bool = True) -> None:
         ready, fault = self._engine.on_messages(event.messages, self._shared.wall_ns())
         self._send(ready, is_stored=is_stored)
+        if not is_stored and self._engine.held is not None:
+            self._engine.held.clear()
         if fault:
             self._current = b""
             self._shared.counters.add(f"live.{self._kind.name}.resynchronized")

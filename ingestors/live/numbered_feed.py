@@ -75,7 +75,12 @@ class NumberedFeed(FeedRuntime):
         if self._numbering.is_holding and now_ns - self._held_ns >= _HOLD_MAX_NS:
             self._restart()
         # REST may lag by any time, so only a trade that the stream has delivered shows how far it must reach.
-        is_due = self._numbering.is_holding and self._engine.state is FeedPhase.UP and now_ns >= self._due_ns
+        is_due = (
+            not self.is_shadow
+            and self._numbering.is_holding
+            and self._engine.state is FeedPhase.UP
+            and now_ns >= self._due_ns
+        )
         if is_due and self._fetch is None:
             self._fetch = asyncio.get_running_loop().create_task(self._fetch_recent())
         super().on_timer(now_ns)
@@ -86,11 +91,33 @@ class NumberedFeed(FeedRuntime):
         self._cancel_fetch()
         super().stop()
 
+    def has_reached(self, from_ns: int) -> bool:
+        return super().has_reached(from_ns) and not self._numbering.is_holding
+
+    def take_over(self, cut: work_pb2.FeedCut) -> None:
+        self._numbering.succeed(cut.number, cut.time, cut.until, cut.last.decode().splitlines())
+        super().take_over(cut)
+
     def on_event(self, event: SocketEvent) -> None:
+        if self.is_shadow:
+            super().on_event(event)
+            return
         self._leave_lane()
         self._on_event(event)
         self.rests_while = None
         self._enter_lane()
+
+    def _position(self, *, is_proved: bool) -> work_pb2.FeedCut:
+        """It never goes back: the successor would give the same trades other numbers."""
+        self._cancel_fetch()
+        engine = self._engine
+        return work_pb2.FeedCut(
+            is_whole=is_proved and engine.state is FeedPhase.UP and not engine.open_gaps,
+            number=engine.last_number,
+            time=engine.times_ns[0],
+            until=max(engine.times_ns[0], self._numbering.seen_until_ns),
+            last="\n".join(self._numbering.last_ids).encode(),
+        )
 
     def _open(self, lane: Lane) -> bool:
         if self._numbering.next_number != self._engine.expected:

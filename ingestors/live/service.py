@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
@@ -18,7 +19,7 @@ from ingestors.engine.feeds.messages import MessageEngine
 from ingestors.engine.feeds.records import FeedRecords
 from ingestors.engine.feeds.trades import FeedEngine
 from ingestors.engine.feeds.values import TradeMark
-from ingestors.engine.slots.job_state import JobResult
+from ingestors.engine.slots.job_state import JobKey, JobResult
 from ingestors.engine.slots.log_watermark import Logged, LogWatermark
 from ingestors.engine.values import Listing, ListingStatus
 from ingestors.exchanges.definition import BookSync, ConsecutiveIds, LocalNumbers, Ordering, SteadyState, TradeStream
@@ -28,6 +29,7 @@ from ingestors.live.book_quote_feed import BookQuoteFeed
 from ingestors.live.connections import LiveConnections
 from ingestors.live.feed import LISTING_CHECK_NS, Feed, FeedDependencies, for_ever
 from ingestors.live.feed_runtime import FeedRuntime
+from ingestors.live.handover import Handover
 from ingestors.live.message_feed import MessageFeed
 from ingestors.live.numbered_feed import NumberedFeed, takeover_wait_ns
 from ingestors.live.spill import LogEntry
@@ -38,7 +40,7 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.feeds import feed_fault
 from relay.protocol.kinds.registry import BOOK, KINDS, LIQUIDATION, LOG_TOPICS, TICK
 from relay.protocol.recordings import FEED_STARTING
-from relay.protocol.topics import feed_name, feed_type_id
+from relay.protocol.topics import feed_name, feed_type_id, split_feed
 from relay.protocol.v1 import market_pb2, work_pb2
 
 __all__ = ["LiveMarket", "LiveProgress", "LiveService"]
@@ -56,6 +58,8 @@ _HEARTBEAT_PHASE_NS = 100_000_000
 _HEARTBEATS_AT_ONCE = 32
 _EARLY_NS = 5_000_000
 _FLUSH_NS = 2_000_000_000
+_CUT_FLUSH_NS = 500_000_000
+"""After a cut, subscribers wait for the successor, which starts only once the attempt has ended."""
 _CHECK_NS = 2_000_000_000
 _CLOCK_BEHIND_MAX_NS = 600_000_000_000
 """The archive refuses trades that are further ahead of the host's clock."""
@@ -73,6 +77,7 @@ class LiveMarket:
     Attributes:
         find: looks a listing up by ticker; raises ``RelayError`` when it is unknown or the exchange is unreachable.
         feed: how trades come and whose ids they have, such as ``sbe trade`` or ``json aggTrade``.
+        snapshot_ns: returns how much of the host's budget a book's snapshot takes, as time.
     """
 
     connections: LiveConnections | TradeStream
@@ -81,6 +86,7 @@ class LiveMarket:
     feed: str = "json trade"
     settling_ns: int = 0
     sends_changes_only: bool = False
+    snapshot_ns: Callable[[], int] = lambda: 0
 
 
 class LiveService:
@@ -109,6 +115,7 @@ class LiveService:
         self._numbered: dict[str, TradeMark] = {}
         self._attempts: dict[str, asyncio.Task[Any]] = {}
         self._heartbeats: dict[str, Callable[[], None]] = {}
+        self._handovers: dict[JobKey, Handover] = {}
         self._subscribed: dict[str, set[bytes]] = {}
         self._flush_due_ns = 0
         self._pump: asyncio.Task[None] | None = None
@@ -142,6 +149,43 @@ class LiveService:
         feed, ids = self._feeds.get(lost.ticker), (lost.from_trade_id, lost.to_trade_id)
         if isinstance(feed, FeedRuntime) and all(text.isascii() and text.isdigit() and len(text) <= 20 for text in ids):
             feed.refetch((int(ids[0]), lost.from_time), (int(ids[1]), lost.to_time))
+
+    def snapshots_ns(self) -> int:
+        """Return how long another ingestor needs for the snapshots of all books; hosts work side by side."""
+        by_market: Counter[str] = Counter()
+        for name, feed in self._feeds.items():
+            if isinstance(feed, BookFeed | BookQuoteFeed):
+                ticker, kind = split_feed(name)
+                by_market[feed_name(segment_name(ticker), kind)] += 1
+        return max((count * self._markets[name].snapshot_ns() for name, count in by_market.items()), default=0)
+
+    def holds_from(self, key: JobKey) -> int | None:
+        """Return what a shadow tells the manager once it works."""
+        return None if (handover := self._handovers.get(key)) is None else handover.holds_from
+
+    def release(self, key: JobKey, successor: int, from_ns: int) -> None:
+        """Let an attempt end at a cut for a successor; 0 takes that back."""
+        if (handover := self._handovers.get(key)) is not None:
+            handover.release(successor, from_ns)
+
+    def take_over(self, key: JobKey, name: str, cut: work_pb2.FeedCut) -> None:
+        """Let the shadow of a feed go on from its predecessor's cut."""
+        handover = self._handovers.get(key)
+        if handover is None or not handover.take_over(cut):
+            return
+        feed = self._feeds[name]
+        self._shared.counters.add("live.handovers.whole" if cut.is_whole else "live.handovers.broken")
+        for topic in self._subscribed.get(name, ()):
+            feed.on_subscription(topic, is_on=True)
+        # A subscriber drops its book at a heartbeat of a publisher whose snapshot it has not had.
+        feed.on_timer(self._clock.monotonic_ns())
+        self._heartbeats[name]()
+
+    @property
+    def has_unlogged(self) -> bool:
+        """Whether records wait for the log."""
+        forwarder = self._shared.forwarder
+        return not forwarder.is_straight or forwarder.outstanding > 0
 
     def problem(self, request: work_pb2.DataRequest) -> str:
         """Return why a job's feed receives nothing; empty if it is connected."""
@@ -200,12 +244,16 @@ class LiveService:
                 while not is_confirmed():
                     await self._clock.sleep_ns(_BUSY_TURN_NS)
             feed = self._feeds[name] = self._new_feed(listing, market, request, lease_end_ns)
-            result = await self._serve(name, feed, listing, market, progress)
+            if request.realtime.is_shadow:
+                feed.hold()
+            key = JobKey(request.job_id, request.attempt)
+            result = await self._serve(key, name, feed, listing, market, progress)
         except RelayError as error:
             self._note_failure(name, error.code, str(error))
             raise
         else:
-            self._note_failure(name, result.code, result.message)
+            if not feed.is_shadow:
+                self._note_failure(name, result.code, result.message)
             return result
         finally:
             # Nothing is awaited here: a repeated cancellation cannot leave the ticker occupied.
@@ -222,24 +270,30 @@ class LiveService:
         return {name: failure for name, failure in self._failures.copy().items() if failure[1] > since_ns}
 
     async def _serve(
-        self, name: str, feed: Feed, listing: Listing, market: LiveMarket, progress: LiveProgress
+        self, key: JobKey, name: str, feed: Feed, listing: Listing, market: LiveMarket, progress: LiveProgress
     ) -> JobResult:
         ticker, connections = str(listing.ticker), market.connections
+        handover = self._handovers[key] = Handover(feed, partial(connections.alive_ns, ticker), self._clock)
 
         def heartbeat() -> None:
             feed.on_alive(connections.alive_ns(ticker), lag_ns=connections.lag_ns(ticker))
             feed.fault = connections.fault(ticker)
             feed.heartbeat()
+            handover.check()
             progress(feed.emitted, feed.newest_ns, feed.logged)
 
         try:
             feed.start()
-            for topic in self._subscribed.get(name, ()):
-                feed.on_subscription(topic, is_on=True)
+            if not feed.is_shadow:
+                for topic in self._subscribed.get(name, ()):
+                    feed.on_subscription(topic, is_on=True)
             connections.add(listing, feed.on_event)
             heartbeat()
             self._heartbeats[name] = heartbeat
-            while not (await asyncio.wait([feed.refused], timeout=LISTING_CHECK_NS / 1e9))[0]:
+            ends: list[asyncio.Future[Any]] = [feed.refused, handover.ended]
+            while not (await asyncio.wait(ends, timeout=LISTING_CHECK_NS / 1e9, return_when=asyncio.FIRST_COMPLETED))[
+                0
+            ]:
                 if self._clock.wall_ns() - feed.newest_ns >= LISTING_CHECK_NS:
                     try:
                         feed.on_listing(await market.find(ticker))
@@ -247,8 +301,11 @@ class LiveService:
                         # Some exchanges drop a delisted market from their list. Its state must not stand for ever.
                         if error.code == ErrorCode.UNKNOWN_SYMBOL and not isinstance(feed, FeedRuntime):
                             feed.on_listing(replace(listing, status=ListingStatus.DELISTED))
+            if handover.ended.done():
+                return handover.ended.result()
             return JobResult(False, feed.emitted, feed.refused.result().code, feed.refused.result().text)
         finally:
+            del self._handovers[key]
             self._heartbeats.pop(name, None)
             connections.remove(ticker)
             feed.stop()
@@ -292,7 +349,7 @@ class LiveService:
         known_until_ns = request.realtime.resume_until_time
         # An attempt that loses its lease cannot tell the manager how far it came, and its trades are no gap.
         published = self._numbered.get(request.ticker)
-        if published is not None and published[0] > (resume_after or 0):
+        if published is not None and not request.realtime.is_shadow and published[0] > (resume_after or 0):
             resume_after, resumed_ns = published
             known_until_ns = resumed_ns
         until_ns = known_until_ns or self._clock.wall_ns() + _CLOCK_BEHIND_MAX_NS
@@ -336,10 +393,10 @@ class LiveService:
 
     async def _settle(self, feed: Feed, progress: LiveProgress) -> None:
         """Let the last records reach the log, as far as it takes them, so that the next attempt resumes behind them."""
-        deadline_ns = self._clock.monotonic_ns() + _FLUSH_NS
+        deadline_ns = self._clock.monotonic_ns() + (_CUT_FLUSH_NS if feed.is_shadow else _FLUSH_NS)
         while self._clock.monotonic_ns() < deadline_ns:
             self._shared.forwarder.turn()
-            if not self._shared.forwarder.outstanding:
+            if not self._shared.forwarder.outstanding or (feed.is_shadow and feed.is_logged):
                 break
             await self._clock.sleep_ns(_BUSY_TURN_NS)
         progress(feed.emitted, feed.newest_ns, feed.logged)
@@ -422,7 +479,7 @@ class LiveService:
         (topics.add if is_on else topics.discard)(topic)
         if not topics:
             del self._subscribed[name]
-        if (feed := self._feeds.get(name)) is not None:
+        if (feed := self._feeds.get(name)) is not None and not feed.is_shadow:
             feed.on_subscription(topic, is_on=is_on)
 
     async def _prepare(self) -> None:

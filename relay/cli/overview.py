@@ -33,6 +33,8 @@ OVERVIEW = {
     "Running the platform": {
         "up": "Run the whole platform on this machine.",
         "down": "Stop it.",
+        "restart": "Upgrade it, or change its settings, while feeds go on.",
+        "service": "Print a systemd unit for it.",
         "status": "Show each process's health, and the disk.",
         "doctor": "Check this machine, and the way to the exchanges.",
         "keys": "Manage who may use the platform.",

@@ -17,24 +17,32 @@ from typing import Any
 
 import psutil
 
+from relay.errors import RelayError, SettingsError
 from relay.supervisor.failure_reason import failure_reason
 from relay.supervisor.part import Part
 from relay.supervisor.restarts import RestartPolicy
 
-__all__ = ["Child", "get_json", "is_ready", "stop_all"]
+__all__ = ["Child", "check_can_start", "get_json", "how_ended", "is_ready", "stop_all"]
 
 _LOG_BYTES_MAX = 64 * 1024 * 1024
 _TAIL_BYTES = 256 * 1024
+_WRONG_SETTINGS = 2
+_START_ATTEMPTS = 2
 
 
 class Child:
-    """One part as it runs now."""
+    """One part as it runs now.
+
+    Attributes:
+        is_retiring: it was told to end, and is not started again.
+    """
 
     def __init__(self, part: Part, log: Path) -> None:
         self.part, self.log = part, log
         self.policy = RestartPolicy()
         self.start_at_s: float | None = 0.0
         self.ready = False
+        self.is_retiring = False
         self._log_start = 0
         self._process: subprocess.Popen[bytes] | None = None
 
@@ -58,6 +66,21 @@ class Child:
             )
         self.policy.started(now_s)
         self.start_at_s, self.ready = None, False
+
+    def renew(self, part: Part) -> None:
+        """Have it started as another part, with a clean record. Its process has ended."""
+        self.part = part
+        self.policy = RestartPolicy()
+        self.start_at_s = 0.0
+        self.is_retiring = False
+        self._process = None
+
+    def ask_to_stop(self) -> None:
+        """Ask the process to end without a handover."""
+        self.signal(signal.SIGTERM)
+        if self.part.hands_over:
+            # Another signal, because two of a kind may be delivered as one.
+            self.signal(signal.SIGINT)
 
     def rotate_log(self) -> None:
         """Put a large log aside. It is copied and truncated, because the process keeps it open for appending."""
@@ -101,6 +124,21 @@ class Child:
         except subprocess.TimeoutExpired:
             return False
         return True
+
+
+def check_can_start(child: Child) -> None:
+    """Give up on a part that has refused its settings, or has died again after a restart."""
+    code = child.exit_code()
+    if code is None or child.start_at_s is None:
+        return
+    if code == _WRONG_SETTINGS or child.policy.deaths >= _START_ATTEMPTS:
+        kind = SettingsError if code == _WRONG_SETTINGS else RelayError
+        raise kind(f"{child.part.name} cannot start ({how_ended(code)}): {child.failure_reason()}")
+
+
+def how_ended(code: int) -> str:
+    """Describe an exit code."""
+    return f"signal {-code}" if code < 0 else f"exit code {code}"
 
 
 def get_json(url: str, token: str = "") -> dict[str, Any]:
@@ -157,7 +195,7 @@ def stop_all(children: Iterable[Child], *, within_s: float) -> list[str]:
     for position, rank in enumerate(ranks, start=1):
         of_rank = [child for child in children if child.part.stop_rank == rank]
         for child in of_rank:
-            child.signal(signal.SIGTERM)
+            child.ask_to_stop()
         # The later ranks keep their share of the time.
         until_s = deadline_s - within_s * 0.2 * (len(ranks) - position)
         for child in of_rank:

@@ -1,4 +1,4 @@
-"""``relay up``, ``relay down`` and ``relay status``."""
+"""``relay up``, ``down``, ``restart``, ``status`` and ``service``."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import shlex
 import signal
 import subprocess
 import time
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import asdict
 from importlib.metadata import entry_points
 from pathlib import Path
@@ -23,7 +23,7 @@ from rich.markup import escape
 
 from relay.access.folder import KeysFolder
 from relay.config import load_settings
-from relay.errors import RetryableError, SettingsError
+from relay.errors import RelayError, RetryableError, SettingsError
 from relay.files.captures import captured_tickers, is_capture
 from relay.files.options import ReadOptions, read_options
 from relay.observability.console import table_console
@@ -32,10 +32,13 @@ from relay.protocol.periods import align_down_ns
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.times import format_ns, parse_iso_ns
 from relay.supervisor.children import get_json
-from relay.supervisor.data_folder import killed_parts, read_state
+from relay.supervisor.data_folder import RESTART_LEVEL, killed_parts, read_state
 from relay.supervisor.keys import status_token
 from relay.supervisor.own_command import own_command
 from relay.supervisor.plan import RELAY
+from relay.supervisor.replan import NEEDS_A_STOP
+from relay.supervisor.restart_requests import ask_for_restart
+from relay.supervisor.service import unit_text
 from relay.supervisor.settings import UpSettings
 from relay.supervisor.status_page import (
     describe_part,
@@ -48,10 +51,12 @@ from relay.supervisor.status_page import (
 )
 from relay.supervisor.supervise import Supervisor
 
-__all__ = ["down", "status", "up"]
+__all__ = ["down", "restart", "service", "status", "up"]
 
 _EXAMPLE_TICKERS = ("BTC/USD.KRAKEN", "BTC/USD.COINBASE", "BTC/USD:BTC.DERIBIT", "BTC/USDC:USDC.HYPERLIQUID")
 """Bitcoin's market where it is not BTC/USDT."""
+_OWN_VARIABLES = ("RELAY_CONFIG", "RELAY_CLIENT_")
+"""These say how a command finds the platform, so a restart does not pass them on."""
 _DATA = click.option("--data", "data_folder", type=click.Path(path_type=Path), help="Data folder.  [default: .data]")
 _CONFIG = click.option("--config", type=click.Path(path_type=Path), help="Settings file (TOML, table [up]).")
 
@@ -75,6 +80,7 @@ _CONFIG = click.option("--config", type=click.Path(path_type=Path), help="Settin
 @click.option("--seed", type=int, help="Seed of the simulated market.")
 @click.option("--spark-workers", type=int, metavar="N", help="Run the jobs on a Spark cluster of N one-core workers.")
 @click.option("--managers", type=int, metavar="N", help="Run a cluster of N managers; 3 survive the loss of one.")
+@click.option("--ingestors", type=int, metavar="N", help="Run N ingestors, which share the feeds.")
 @click.option("--listen", metavar="ADDRESS", help="Serve clients on this address, such as 0.0.0.0; needs keys.")
 @click.option("--once", is_flag=True, help="Exit after the first result.")
 @click.option("--no-first-request", is_flag=True, help="Only start the processes.")
@@ -105,7 +111,7 @@ def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: 
     def report(text: str) -> None:
         console.print(f"[dim]{time.monotonic() - started_s:6.1f} s[/dim]  {escape(text)}")
 
-    supervisor = Supervisor(settings, report)
+    supervisor = Supervisor(settings, report, overrides=overrides, config=config)
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: supervisor.request_stop())
     code = 0
@@ -150,6 +156,59 @@ def down(*, config: Path | None, **overrides: Any) -> None:
     if killed := killed_parts(settings.data_folder):
         text = f"had to kill {', '.join(killed)}, which did not stop in time (the setting up.stop_seconds)"
         click.echo(f"{text}; nothing is lost, but the next start has more to recover", err=True)
+
+
+@click.command("restart")
+@_DATA
+@_CONFIG
+def restart(*, config: Path | None, **overrides: Any) -> None:
+    """Replace the parts of a running ``relay up`` with the installed code and the current settings.
+
+    They are replaced one at a time, and feeds go on meanwhile. The options of ``relay up`` stay, its settings file is
+    read again, and the RELAY_ variables of this command are added to its own.
+
+    \b
+    Exit codes: 0 all replaced, 1 a new part failed or the platform is not running, 2 refused before any change.
+    """
+    settings = load_settings(UpSettings, overrides=overrides, config_file=config)
+    folder = settings.data_folder.resolve()
+    state = read_state(folder)
+    if state is None:
+        raise RelayError(
+            f"the platform is not running in {folder} (--data names another folder); start it with: {own_command()} up"
+        )
+    if not state["parts"]:
+        raise RetryableError(f"the relay up on {folder} is starting or stopping; try again")
+    if state.get("restart_level") != RESTART_LEVEL:
+        raise SettingsError(f"the running release cannot be replaced by this one part by part; {NEEDS_A_STOP}")
+    variables = {
+        name: value
+        for name, value in os.environ.items()
+        if name.startswith("RELAY_") and not name.startswith(_OWN_VARIABLES)
+    }
+    started_s = time.monotonic()
+    with closing(ask_for_restart(folder, state["pid"], variables)) as lines:
+        for text, exit_code in lines:
+            click.echo(f"{time.monotonic() - started_s:6.1f} s  {text}", err=bool(exit_code))
+            if exit_code is not None:
+                raise SystemExit(exit_code)
+
+
+@click.command("service", context_settings={"ignore_unknown_options": True})
+@_DATA
+@_CONFIG
+@click.option("--user", "is_user", is_flag=True, help="Print a unit for systemctl --user.")
+@click.argument("options", nargs=-1, type=click.UNPROCESSED)
+def service(*, config: Path | None, is_user: bool, options: tuple[str, ...], **overrides: Any) -> None:
+    """Print a systemd unit that runs ``relay up`` on this data folder. Its reload is ``relay restart``.
+
+    OPTIONS are passed on to ``relay up``, such as --live.
+    """
+    up.make_context("up", list(options))
+    if config is None and os.environ.get("RELAY_CONFIG"):
+        config = Path(os.environ["RELAY_CONFIG"])
+    settings = load_settings(UpSettings, overrides=overrides, config_file=config)
+    click.echo(unit_text(settings, config, options, is_user=is_user), nl=False)
 
 
 @click.command("status")

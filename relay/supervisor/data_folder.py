@@ -22,8 +22,18 @@ import psutil
 from relay.access.locks import lock_file
 from relay.errors import SettingsError
 
-__all__ = ["DataFolder", "check_data_folder", "killed_parts", "market_model_of", "read_state", "tick_records_of"]
+__all__ = [
+    "RESTART_LEVEL",
+    "DataFolder",
+    "check_data_folder",
+    "killed_parts",
+    "market_model_of",
+    "read_state",
+    "tick_records_of",
+]
 
+RESTART_LEVEL = 1
+"""Raise it with a release whose parts cannot run beside those before it, or that the older supervisor cannot start."""
 STATE_FILE, _LOCK_FILE = Path("run") / "state.json", Path("run") / "lock"
 _FOLDERS = ("logs", "run", "lake", "manager")
 _TICK_RECORDS_FILE = "tick-records"
@@ -94,7 +104,7 @@ class DataFolder:
             OSError: the disk is full or broken; readers still see the former text.
         """
         draft = (self.path / STATE_FILE).with_suffix(".draft")
-        draft.write_text(json.dumps({"pid": os.getpid(), "parts": parts}, indent=1))
+        draft.write_text(json.dumps({"pid": os.getpid(), "restart_level": RESTART_LEVEL, "parts": parts}, indent=1))
         draft.replace(self.path / STATE_FILE)
 
     def release(self, killed: Sequence[str] = ()) -> None:

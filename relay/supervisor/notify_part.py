@@ -16,7 +16,9 @@ __all__ = ["notify_part"]
 _HOST = "127.0.0.1"
 
 
-def notify_part(settings: UpSettings, keys: KeysFolder | None, config_file: Path) -> Part | None:
+def notify_part(
+    settings: UpSettings, keys: KeysFolder | None, config_file: Path, *, parent_pid: int | None = None
+) -> Part | None:
     """Return the part, or None without URLs. They are secrets, so they go into no file and no command line."""
     urls = settings.notify_urls.get_secret_value()
     if not urls.strip():
@@ -33,5 +35,5 @@ def notify_part(settings: UpSettings, keys: KeysFolder | None, config_file: Path
         environment["RELAY_NOTIFY_KEYS_FOLDER"] = str(keys.path)
     if settings.notify_key is not None:
         environment["RELAY_NOTIFY_KEY"] = str(settings.notify_key.resolve())
-    command = (*RELAY, "notify", "--parent-pid", str(os.getpid()))
+    command = (*RELAY, "notify", "--parent-pid", str(parent_pid or os.getpid()))
     return Part("notify", command, ready_url=f"http://{_HOST}:{port}/health", environment=environment)

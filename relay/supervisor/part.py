@@ -20,6 +20,8 @@ class Part:
         ready_port: TCP port that is open when the part is ready.
         environment: added to the supervisor's own.
         stop_rank: parts of a lower rank are stopped first.
+        hands_over: an ingestor. At one signal it hands its feeds over, and at a second it stops.
+        is_kept: a restart leaves it running.
     """
 
     name: str
@@ -28,8 +30,10 @@ class Part:
     ready_port: int = 0
     environment: Mapping[str, str] = field(default_factory=dict)
     stop_rank: int = 0
+    hands_over: bool = False
+    is_kept: bool = False
 
 
-def guarded(*command: str) -> tuple[str, ...]:
-    """Return a command line that ends the program when this process dies."""
-    return (sys.executable, "-m", "relay.supervisor.guard", str(os.getpid()), *command)
+def guarded(*command: str, parent_pid: int | None = None) -> tuple[str, ...]:
+    """Return a command line that ends the program when its parent, by default this process, dies."""
+    return (sys.executable, "-m", "relay.supervisor.guard", str(parent_pid or os.getpid()), *command)

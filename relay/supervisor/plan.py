@@ -33,10 +33,11 @@ def platform_parts(
     kafka: KafkaServer | None,
     cluster: LocalSparkCluster | None = None,
     config_file: Path,
+    parent_pid: int | None = None,
 ) -> list[Part]:
     """Return the parts in the order in which they are started. Without ``kafka``, the embedded log runs."""
     host, ports = settings.host, settings.ports
-    parent = ("--parent-pid", str(os.getpid()))
+    parent = ("--parent-pid", str(parent_pid or os.getpid()))
     shared = {
         "RELAY_CONFIG": str(config_file),
         "PYTHONUNBUFFERED": "1",
@@ -60,7 +61,7 @@ def platform_parts(
     parts = [
         Part(
             "kafka",
-            guarded(*kafka.command()),
+            guarded(*kafka.command(), parent_pid=parent_pid),
             ready_port=ports.kafka,
             environment=JAVA_ENVIRONMENT,
             stop_rank=2,
@@ -77,7 +78,7 @@ def platform_parts(
             )
             for one in local_managers(settings)
         ),
-        process("ingestor", "ingestor", status_port=ports.ingestor_status),
+        replace(process("ingestor", "ingestor", status_port=ports.ingestor_status), hands_over=True),
     ]
     if settings.reader:
         parts.append(process("reader", "reader", status_port=ports.reader_status, stop_rank=1))
@@ -89,9 +90,9 @@ def platform_parts(
         elif settings.replay_file is not None:
             simulation += ["--replay", str(settings.replay_file), "--ticker", settings.replay_ticker]
             simulation += settings.replay_options.arguments()
-        parts.append(
-            process("simulation", *simulation, status_port=ports.simulation, health="/control/health", stop_rank=1)
-        )
+        part = process("simulation", *simulation, status_port=ports.simulation, health="/control/health", stop_rank=1)
+        # It stands for the exchanges, whose connections a restart must not end.
+        parts.append(replace(part, is_kept=True))
     return parts
 
 
@@ -167,6 +168,7 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
             "relay_endpoints": [at(ports.fast_path)],
             "tick_records": tick_records_of(data),
             "spill_path": str(data / "ingestor" / "spill"),
+            "address_folder": str(data / "run" / "address"),
             "log_bootstrap_servers": bootstrap,
             "status_address": host,
             "status_port": ports.ingestor_status,

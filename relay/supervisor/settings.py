@@ -89,6 +89,7 @@ class UpSettings(ApplicationSettings):
     managers: int = Field(
         1, ge=1, le=7, description="run a cluster of managers, on ports from ports.manager_cluster up"
     )
+    ingestors: int = Field(1, ge=1, le=8, description="ingestors to run; those after the first take free status ports")
     spark_master: str = Field("local[2]", description="Spark master of the jobs, unless spark_workers is set")
     spark_workers: int = Field(0, ge=0, le=100, description="start a Spark cluster with this many one-core workers")
     spark_worker_mebibytes: int = Field(640, ge=512, le=262_144, description="Java heap of each worker's executor")

@@ -94,7 +94,7 @@ class LocalSparkCluster:
     def _part(self, name: str, role: str, port: int, *options: str) -> Part:
         address = ("--host", _HOST, "--port", str(port), "--webui-port", "0")
         command = guarded(sys.executable, "-m", __name__, role, *address, *options)
-        return Part(name, command, ready_port=port, environment=self.environment, stop_rank=1)
+        return Part(name, command, ready_port=port, environment=self.environment, stop_rank=1, is_kept=True)
 
 
 def _free_port() -> int:

@@ -3,43 +3,41 @@
 from __future__ import annotations
 
 import errno
+import os
 import signal
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Generator, Mapping
 from contextlib import suppress
 from pathlib import Path
-
-import tomlkit
+from typing import Any
+from urllib.parse import urlsplit
 
 from relay.errors import RelayError, RetryableError, SettingsError
 from relay.observability.disk import SAMPLE_EVERY_S, disk_state, note_free_space
 from relay.protocol.codes import ErrorCode
 from relay.supervisor.backup import remove_pins
-from relay.supervisor.children import Child, is_ready, stop_all
-from relay.supervisor.data_folder import DataFolder
+from relay.supervisor.children import Child, check_can_start, how_ended, is_ready, stop_all
+from relay.supervisor.data_folder import RESTART_LEVEL, DataFolder
 from relay.supervisor.data_source import claim_source
 from relay.supervisor.event_log import choose_event_log
-from relay.supervisor.jars_store import ensure_jars
-from relay.supervisor.java import find_java
-from relay.supervisor.kafka_server import KafkaServer
-from relay.supervisor.keys import apply_keys, log_logins, open_keys, status_token
+from relay.supervisor.ingestors import adopt_spills
+from relay.supervisor.keys import open_keys, status_token
+from relay.supervisor.layout import config_file_of, lay_out
 from relay.supervisor.managers import check_manager_count, cluster_ports
 from relay.supervisor.moved_tables import adopt_moved_tables
-from relay.supervisor.notify_part import notify_part
 from relay.supervisor.optional_ports import OPTIONAL_PORTS, with_free_ports
-from relay.supervisor.plan import archive_part, class_archive, part_settings, platform_parts
+from relay.supervisor.plan import archive_part
+from relay.supervisor.replacement import Replacement, new_layout
+from relay.supervisor.replan import fixed_settings
+from relay.supervisor.restart_requests import RestartRequest, forget_requests, next_request
 from relay.supervisor.settings import UpSettings
-from relay.supervisor.spark_cluster import LocalSparkCluster
 from relay.supervisor.status_page import query_errors
-from relay.supervisor.web_part import web_part
 from relay.transport.ports import port_holder
 
 __all__ = ["Supervisor"]
 
 Reporter = Callable[[str], None]
-_WRONG_SETTINGS = 2
-_START_ATTEMPTS = 2
 _LEFTOVERS_S = 15.0
 """Parts notice that their supervisor was killed, and end within this time."""
 
@@ -50,12 +48,26 @@ class Supervisor:
     Args:
         settings: what to run and where.
         report: receives progress messages.
+        overrides, config: from which the settings were read; a restart reads them again.
 
     Raises:
         SettingsError: another supervisor holds the folder, a port is taken, or Java is missing.
     """
 
-    def __init__(self, settings: UpSettings, report: Reporter) -> None:
+    def __init__(
+        self,
+        settings: UpSettings,
+        report: Reporter,
+        *,
+        overrides: Mapping[str, Any] | None = None,
+        config: Path | None = None,
+    ) -> None:
+        self._overrides = overrides or {}
+        self._config = config
+        self._environment: dict[str, str] = {}
+        self._fixed: dict[str, str] = {}
+        self._request: RestartRequest | None = None
+        self._restart: Generator[None] | None = None
         self._settings, self._reporter = settings, report
         self._stopping = threading.Event()
         self._data = DataFolder(settings.data_folder)
@@ -63,8 +75,8 @@ class Supervisor:
         self._is_state_due, self._disk_trouble = False, ""
         self._children: list[Child] = []
         self._archiving: Child | None = None
-        self._archive, self._can_archive = Path(), False
-        self.config_file = self._folder / "run" / "relay.toml"
+        self._archive = ""
+        self.config_file = config_file_of(settings)
         self.web_url = ""
 
     def prepare(self) -> None:
@@ -73,7 +85,7 @@ class Supervisor:
         ports, uses_kafka = settings.ports, settings.event_log == "kafka"
         deadline_s = time.monotonic() + (0.0 if self._data.was_stopped_cleanly else _LEFTOVERS_S)
         check_manager_count(settings)
-        keys = open_keys(settings)
+        open_keys(settings)
         needed = ports.model_dump(exclude=None if settings.spark_workers else {"spark_master"})
         for name in (
             "manager_cluster",
@@ -92,35 +104,15 @@ class Supervisor:
         adopt_moved_tables(settings.tables(), report=self._report)
         claim_source(settings, self._report)
         remove_pins(self._folder)
-        java = find_java()
-        groups = ("kafka", "spark") if uses_kafka else ("spark",)
-        jars = {group: ensure_jars(group, java, report=self._report) for group in groups}
-        self._archive, self._can_archive = class_archive(jars["spark"], java), java.can_archive
-        tables = part_settings(settings, jars=jars["spark"], archive=self._archive)
-        apply_keys(tables, settings, keys)
-        self.config_file.write_text(tomlkit.dumps(tables))
-        kafka = None
-        if uses_kafka:
-            kafka = KafkaServer(
-                java, jars["kafka"], self._folder / "kafka", ports.kafka, ports.kafka_controller, settings.host
-            )
-            kafka.prepare(log_logins(keys))
-        cluster = None
-        if settings.spark_workers:
-            cluster = LocalSparkCluster(
-                self._folder / "run" / "spark",
-                ports.spark_master,
-                settings.spark_workers,
-                settings.spark_worker_mebibytes,
-            )
-            cluster.prepare()
-        parts = platform_parts(settings, java=java, kafka=kafka, cluster=cluster, config_file=self.config_file)
-        if web := web_part(settings, parts, self.config_file, self._report):
-            parts.append(web)
-            self.web_url = web.ready_url.removesuffix("health")
-        if notify := notify_part(settings, keys, self.config_file):
-            parts.append(notify)
-        self._children = [Child(part, self._folder / "logs" / f"{part.name}.log") for part in parts]
+        adopt_spills(settings)
+        forget_requests(self._folder)
+        layout = lay_out(settings, self._report, parent_pid=os.getpid(), running={})
+        self.config_file.write_text(layout.config)
+        self._settings = settings
+        self._fixed = fixed_settings(settings)
+        self._archive = layout.class_archive
+        self.web_url = next((one.ready_url.removesuffix("health") for one in layout.parts if one.name == "web"), "")
+        self._children = [Child(part, self._folder / "logs" / f"{part.name}.log") for part in layout.parts]
 
     def start(self) -> None:
         """Start every part and wait until all are ready.
@@ -137,7 +129,7 @@ class Supervisor:
             self.poll()
             waiting = [child for child in self._children if not child.ready]
             for child in waiting:
-                _check_can_start(child)
+                check_can_start(child)
             if not waiting:
                 return
             if time.monotonic() > deadline_s:
@@ -165,6 +157,8 @@ class Supervisor:
                 self._is_state_due, self._disk_trouble = False, ""
 
     def _poll_child(self, child: Child, now_s: float) -> None:
+        if child.is_retiring:
+            return
         if child.start_at_s is not None:
             if now_s >= child.start_at_s:
                 child.start(now_s)
@@ -175,7 +169,7 @@ class Supervisor:
             child.start_at_s = child.policy.died(now_s)
             child.ready = False
             pause_s = child.start_at_s - now_s
-            self._report(f"{child.part.name} died ({_ended(code)}); restarting in {pause_s:.1f} s")
+            self._report(f"{child.part.name} died ({how_ended(code)}); restarting in {pause_s:.1f} s")
             self._is_state_due = True
         elif not child.ready and is_ready(child.part, child.pid):
             child.ready = True
@@ -186,7 +180,7 @@ class Supervisor:
 
     def archive_classes(self) -> None:
         """Once for each machine: let a low-priority process write the archive that makes the next starts faster."""
-        if not self._can_archive or self._archive.exists():
+        if not self._archive or Path(self._archive).exists():
             return
         part = archive_part(self.config_file)
         self._archiving = Child(part, self._folder / "logs" / f"{part.name}.log")
@@ -195,7 +189,8 @@ class Supervisor:
     def stay(self) -> None:
         """Supervise the parts until :meth:`request_stop`."""
         sampled_s = warned_s = float("-inf")
-        while not self._stopping.wait(0.25):
+        while not self._stopping.wait(0.25 if self._restart is None else 0.05):
+            self._continue_restart()
             self.poll()
             for child in self._children:
                 child.rotate_log()
@@ -206,6 +201,58 @@ class Supervisor:
                     if now_s - warned_s >= 86_400 and (warning := disk_state(self._folder, time.time()).warning):
                         warned_s = now_s
                         self._report(f"warning: {warning}")
+
+    def _continue_restart(self) -> None:
+        if self._restart is None and (request := next_request(self._folder)) is not None:
+            self._request = request
+            self._restart = self._restart_steps(request.environment)
+        if self._restart is None:
+            return
+        try:
+            next(self._restart)
+        except StopIteration:
+            self._end_restart("all parts have been replaced", 0)
+        except _RefusedError as error:
+            self._end_restart(str(error), 2)
+        except Exception as error:  # noqa: BLE001 - a restart that breaks must not stop the platform
+            self._end_restart(f"the restart has failed: {error}", 1)
+
+    def _restart_steps(self, variables: Mapping[str, str]) -> Generator[None]:
+        settings = self._settings
+        urls = {child.part.name: child.part.ready_url for child in self._children}
+        request = {
+            "level": RESTART_LEVEL,
+            "overrides": self._overrides,
+            "config": self._config,
+            "fixed": self._fixed,
+            "replay_speed": settings.replay_speed,
+            "ports": settings.ports.model_dump(),
+            "running": {name: urlsplit(url).port for name, url in urls.items() if url},
+        }
+        added = {**self._environment, **variables}
+        try:
+            layout, own = yield from new_layout(request, {**os.environ, **added})
+        except SettingsError as error:
+            raise _RefusedError(str(error)) from error
+        if changed := [
+            name for name, value in variables.items() if {**os.environ, **self._environment}.get(name) != value
+        ]:
+            self._report(f"from the command's environment: {', '.join(sorted(changed))}")
+        self._settings = settings = settings.model_copy(update=own)
+        replacement = Replacement(
+            self._children, settings, config_file=self.config_file, token=status_token(settings), report=self._report
+        )
+        yield from replacement.run(layout.with_environment(added))
+        self._environment = added
+
+    def _end_restart(self, text: str, exit_code: int) -> None:
+        request = self._request
+        self._request = self._restart = None
+        self._is_state_due = True
+        self.poll()
+        self._report(text)
+        if request is not None:
+            request.tell(text, exit_code)
 
     def request_stop(self) -> None:
         """End :meth:`start` and :meth:`stay`; safe from a signal handler."""
@@ -218,6 +265,8 @@ class Supervisor:
 
     def stop(self) -> None:
         """Stop all parts and release the folder."""
+        if self._restart is not None:
+            self._restart.close()
         if self._archiving is not None:
             self._archiving.signal(signal.SIGKILL, group=True)
         killed = stop_all(self._children, within_s=self._settings.stop_seconds)
@@ -241,6 +290,8 @@ class Supervisor:
         # The output may be a file on the full disk, which must not stop the supervisor.
         with suppress(OSError):
             self._reporter(text)
+        if self._request is not None:
+            self._request.tell(text)
 
     def _report_disk_error(self, error: OSError, consequence: str) -> None:
         """Report a disk error once, not at every poll."""
@@ -251,14 +302,8 @@ class Supervisor:
         self._disk_trouble = text
 
 
-def _check_can_start(child: Child) -> None:
-    """Give up on a part that has refused its settings, or has died again after a restart."""
-    code = child.exit_code()
-    if code is None or child.start_at_s is None:
-        return
-    if code == _WRONG_SETTINGS or child.policy.deaths >= _START_ATTEMPTS:
-        kind = SettingsError if code == _WRONG_SETTINGS else RelayError
-        raise kind(f"{child.part.name} cannot start ({_ended(code)}): {child.failure_reason()}")
+class _RefusedError(RelayError):
+    """A restart was refused before anything was touched."""
 
 
 def _described(child: Child) -> dict[str, object]:
@@ -270,7 +315,3 @@ def _described(child: Child) -> dict[str, object]:
         "deaths": child.policy.deaths,
         "log": str(child.log),
     }
-
-
-def _ended(code: int) -> str:
-    return f"signal {-code}" if code < 0 else f"exit code {code}"

@@ -19,9 +19,19 @@ _HOST = "127.0.0.1"
 
 
 def web_part(
-    settings: UpSettings, others: Sequence[Part], config_file: Path, report: Callable[[str], None]
+    settings: UpSettings,
+    others: Sequence[Part],
+    config_file: Path,
+    report: Callable[[str], None],
+    *,
+    parent_pid: int | None = None,
+    port: int | None = None,
 ) -> Part | None:
-    """Return the part, on a free port if its own is taken; None if it is turned off or not installed."""
+    """Return the part, on a free port if its own is taken; None if it is turned off or not installed.
+
+    Args:
+        port: of the page that runs already.
+    """
     if not settings.web:
         return None
     if not all(map(find_spec, ("relay_client", "fastapi", "uvicorn"))):
@@ -29,7 +39,7 @@ def web_part(
         return None
     try:
         is_ours = settings.ports.web in settings.ports.model_dump(exclude={"web"}).values()
-        port = _bind(0 if is_ours else settings.ports.web)
+        port = port or _bind(0 if is_ours else settings.ports.web)
     except OSError:
         port = _bind(0)
         report(f"port {settings.ports.web} is taken, so the web page uses {port}; RELAY_UP_PORTS__WEB sets another")
@@ -44,7 +54,7 @@ def web_part(
         environment["RELAY_WEB_LABEL"] = (
             f"Simulated, except {settings.replay_ticker}" if settings.replay_file else "Simulated data"
         )
-    command = (*RELAY, "web", "--address", _HOST, "--port", str(port), "--parent-pid", str(os.getpid()))
+    command = (*RELAY, "web", "--address", _HOST, "--port", str(port), "--parent-pid", str(parent_pid or os.getpid()))
     return Part("web", command, ready_url=f"http://{_HOST}:{port}/health", environment=environment)
 
 

@@ -133,8 +133,8 @@ class HealthAudit:
 class LiveBookAudit:
     """Each second, the last published book is at most three seconds behind the exchange's, or unavailable.
 
-    A paused or dead ingestor publishes nothing, and the SDK's own timer ends its books. A lost delta counts only once
-    the next one has been sent.
+    A paused or dead ingestor and a feed after its cut publish nothing, and the SDK's own timer ends their books.
+    A lost delta counts only once the next one has been sent.
 
     Attributes:
         right: how often a current book was found.
@@ -145,9 +145,12 @@ class LiveBookAudit:
         self.right = 0
         self._world = world
         self._shown = {}
+        self._heard_ns = {}
         world.scheduler.every(SECOND, self._sample)
 
     def on_published(self, topic, body, process):
+        if topic.endswith((b"|book", b"|state:book")):
+            self._heard_ns[topic.partition(b"|")[0].decode()] = self._world.scheduler.now
         if not topic.endswith(b"|book"):
             return
         update = BookUpdate.FromString(body[1:])
@@ -159,7 +162,8 @@ class LiveBookAudit:
 
     def _sample(self):
         for ticker, (sequence, process) in list(self._shown.items()):
-            if process.is_dead or process.is_paused:
+            is_silent = self._world.scheduler.now - self._heard_ns[ticker] >= _STALE_MAX
+            if process.is_dead or process.is_paused or is_silent:
                 del self._shown[ticker]
             else:
                 self._judge(ticker, sequence)

@@ -41,6 +41,7 @@ from tests.simulation.storage import LogClient
 from tests.support.store_memory import MemoryJobStore
 
 RECORDED_KINDS = ("tick", "book", "quote")
+HANDOVER = 90 * SECOND
 _SLOTS = 24
 
 
@@ -359,9 +360,9 @@ class Ingestor:
         )
         self.process.create_task(self._serve(self.process, live, self.worker, self.link))
 
-    def stop(self):
-        """As for SIGTERM."""
-        self.process.call_soon(partial(self.worker.stop, within_ns=5 * SECOND))
+    def stop(self, *, may_stay=False):
+        """As for SIGTERM, or for the signal of ``relay restart``."""
+        self.process.call_soon(partial(self.worker.stop, within_ns=5 * SECOND, handover_ns=HANDOVER, may_stay=may_stay))
 
     def kill(self):
         self.process.kill()

@@ -54,6 +54,7 @@ class World:
         self.faults = Faults(self)
         self.health = checks.HealthAudit(self)
         self.live_books = checks.LiveBookAudit(self)
+        self.subscribers = []
         self.digest = 0
 
     @property
@@ -84,6 +85,8 @@ class World:
     def on_published(self, topic, body, process):
         self.digest = zlib.crc32(body, self.digest)
         self.live_books.on_published(topic, body, process)
+        for subscriber in self.subscribers:
+            subscriber.on_published(topic, body)
 
     @contextmanager
     def running(self):

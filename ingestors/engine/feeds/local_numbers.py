@@ -10,15 +10,19 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Iterable, Sequence
 from enum import Enum
+from itertools import islice
 
 from msgspec.structs import replace
 
+from ingestors.engine.feeds.shadow import Seam
 from ingestors.engine.feeds.values import LiveTrade
 
 __all__ = ["Bridge", "LocalNumbering"]
 
 _REMEMBERED_MAX = 5_000
 """More than any exchange repeats or returns as recent trades."""
+_PASSED_ON_MAX = 200
+"""Ids for a successor, because REST may order the trades of the last moment differently than the stream."""
 
 
 class Bridge(Enum):
@@ -47,6 +51,8 @@ class LocalNumbering:
         self._began_ns = 0
         self._seen: OrderedDict[str, None] = OrderedDict()
         self._held: list[LiveTrade] = []
+        self._seam: Seam | None = None
+        self._behind: list[LiveTrade] = []
         self.is_interrupted = False
         self.seen_until_ns = 0
 
@@ -60,8 +66,32 @@ class LocalNumbering:
         """Whether live trades wait for :meth:`resume` or :meth:`restart`."""
         return bool(self._held)
 
+    @property
+    def last_ids(self) -> list[str]:
+        """The ids of the run's last trades, for a successor. The last is that of the last number."""
+        if self._last is None:
+            return []
+        return [*islice(reversed(self._seen), _PASSED_ON_MAX), self._last.native_id]
+
+    def succeed(self, number: int, time_ns: int, until_ns: int, ids: Sequence[str]) -> None:
+        """Before the first trade: go on after another attempt.
+
+        Its run goes on only once its last trade is found: in this attempt's stream, or else by a bridge.
+        """
+        self._number = number
+        self._floor_ns = self.seen_until_ns = until_ns
+        if not ids:
+            return
+        self._seen.update(dict.fromkeys(ids))
+        self._last = LiveTrade(number, time_ns, 0, 0, 0, 0, False, 0, native_id=ids[-1])
+        self._began_ns = time_ns
+        self._seam = Seam(until_ns, ids[-1])
+        self.is_interrupted = True
+
     def on_live(self, trades: Sequence[LiveTrade]) -> list[LiveTrade]:
         """Return the new trades with their numbers, or hold them during an interruption."""
+        if self._seam is not None:
+            trades = self._after_seam(self._seam, trades)
         if not self.is_interrupted:
             return self._numbered(trades)
         self._held += [trade for trade in trades if trade.native_id not in self._seen]
@@ -101,6 +131,7 @@ class LocalNumbering:
 
     def resume(self, recent: Sequence[LiveTrade]) -> tuple[list[LiveTrade], list[LiveTrade]]:
         """Go on with the run after a complete bridge. Return the missed trades, and those that were held."""
+        self._seam = None
         held, self._held, self.is_interrupted = self._held, [], False
         last_ns, first = self._last.time_ns if self._last else 0, held[0] if held else None
         ids = [trade.native_id for trade in recent]
@@ -116,6 +147,19 @@ class LocalNumbering:
         """End the run. Return the held trades as the start of the next."""
         held, self._held, self.is_interrupted, self._last = self._held, [], False, None
         return self._numbered(held)
+
+    def _after_seam(self, seam: Seam, trades: Sequence[LiveTrade]) -> list[LiveTrade]:
+        new: list[LiveTrade] = []
+        for trade in trades:
+            is_behind = not seam.is_passed and seam.is_behind(trade.time_ns, trade.native_id)
+            (self._behind if is_behind else new).append(trade)
+        if seam.is_matched:
+            self._remember(self._behind)
+            self.is_interrupted = False
+        if seam.is_passed:
+            self._seam = None
+            self._behind = []
+        return new
 
     def _numbered(self, trades: Iterable[LiveTrade]) -> list[LiveTrade]:
         numbered = []

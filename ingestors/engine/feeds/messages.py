@@ -16,6 +16,7 @@ from ingestors.engine.feeds.commands import FeedPhase
 from ingestors.engine.feeds.ordering import Latest, OutOfSequence, Rising, Sequencer
 from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.quiet import QuietTime
+from ingestors.engine.feeds.shadow import Held, Seam
 from relay.protocol.books.validity import STEP_NS, TimestampCheck
 
 __all__ = ["MessageEngine", "NextState"]
@@ -49,6 +50,8 @@ class MessageEngine:
         last_number, newest_ns: of the newest message.
         gap_count: runs that have ended.
         doubt: why the last published message may not be the present state.
+        last: the message of ``last_number``.
+        held: of a shadow, the ordered messages, which get no numbers before :meth:`succeed`.
     """
 
     def __init__(
@@ -68,6 +71,9 @@ class MessageEngine:
         self._withheld: Any = None
         self._ended = ""
         self._is_waiting = False
+        self._seam: Seam | None = None
+        self.held: Held[Any] | None = None
+        self.last: Any = None
         self.last_number: int | None = None
         self.newest_ns = self.gap_count = 0
         self.doubt = ""
@@ -98,6 +104,16 @@ class MessageEngine:
         return self._quiet.until_ns
 
     @property
+    def is_unbroken(self) -> bool:
+        """Whether the next message would continue the run, and all of it has been stored."""
+        return self._is_unbroken and not self._suspects and not self.doubt
+
+    @property
+    def is_undecided(self) -> bool:
+        """Whether the last message waits for the next to confirm its timestamp."""
+        return bool(self._suspects)
+
+    @property
     def exchange_ns(self) -> int:
         """The exchange's present time as far as the connection shows it; 0 if it does not."""
         return 0 if self._proof is None else self._proof.exchange_ns
@@ -106,7 +122,7 @@ class MessageEngine:
     def expected(self) -> NextState | None:
         """What a lane may take; None while the next message has other effects."""
         sequencer = self._sequencer
-        if self._timestamps is None or not isinstance(sequencer, Latest | Rising):
+        if self._timestamps is None or not isinstance(sequencer, Latest | Rising) or self._seam is not None:
             return None
         if not self.is_subscribed or self._is_waiting or self._suspects or self._timestamps.is_suspect:
             return None
@@ -120,6 +136,7 @@ class MessageEngine:
         self._sequencer.take(last)
         last.number = number
         if number:
+            self.last = last
             self.last_number = number
             self.newest_ns = newest_ns
             self._quiet.on_live(last.timestamp, last.received_at)
@@ -146,17 +163,43 @@ class MessageEngine:
             except OutOfSequence as error:
                 self.on_interrupted()
                 return ready, str(error) or "a message was out of sequence"
-            for one in ordered:
-                self._is_waiting = False
-                if self.doubt and not _is_dated(one):
-                    self.break_run()
-                else:
-                    self._number(one, wall_ns)
-                if self.doubt:
-                    self._withheld = one
-                else:
-                    ready.append(one)
+            if self.held is None:
+                ready += self._accepted(ordered, wall_ns)
+            else:
+                self._hold(self.held, ordered)
         return ready, ""
+
+    def succeed(self, last: Any, until_ns: int, wall_ns: int, *, is_whole: bool) -> list[Any]:
+        """End the shadow; return the held messages that follow another attempt's last one, which may be None.
+
+        Args:
+            until_ns: the highest timestamp of that attempt.
+            is_whole: it has missed nothing since, up to a time when this one was subscribed. Its run then goes on.
+        """
+        held = self.held or Held()
+        self.held = None
+        messages = held.take()
+        if last is None:
+            return self._accepted(messages, wall_ns)
+        is_sequenced = isinstance(self._sequencer, Rising)
+        until = last.sequence if is_sequenced else until_ns
+        self._seam = Seam(until, _identity(last))
+        self.last = last
+        self.last_number = last.number
+        self.newest_ns = until_ns
+        # The times at which two connections receive a message do not show which message it is.
+        is_placed = is_sequenced or _is_dated(last)
+        self._is_unbroken = is_whole and is_placed and (held.dropped is None or self._position(held.dropped) <= until)
+        if self._is_unbroken:
+            self._is_waiting = False
+            newest = messages[-1] if messages else last
+            self._quiet.on_live(newest.timestamp, newest.received_at)
+        ready = self._accepted(messages, wall_ns)
+        if self._timestamps is not None and messages and self.last is last and not self._is_unbroken:
+            # A new run begins with the present state, as that of any new attempt does.
+            self._seam = None
+            return self._accepted(messages[-1:], wall_ns)
+        return ready
 
     def take_rows(self) -> list[Any]:
         """Return the messages to store since the last call."""
@@ -197,6 +240,8 @@ class MessageEngine:
 
     def on_interrupted(self, state: FeedPhase = FeedPhase.CONNECTING) -> None:
         """Messages may be missed from here on."""
+        if self.held is not None:
+            self.held.clear()
         self._phase = state
         self._is_unbroken = False
         self._sequencer = self._make_sequencer()
@@ -213,6 +258,38 @@ class MessageEngine:
         """The connection has delivered everything that was sent before this local time."""
         if wall_ns > 0 and self._is_unbroken and not self.doubt:
             self._quiet.on_alive(wall_ns, margin_ns=self._margin_ns, newest_ns=self.newest_ns)
+
+    def _accepted(self, ordered: Sequence[Any], wall_ns: int) -> list[Any]:
+        ready = []
+        for one in ordered:
+            self._is_waiting = False
+            if self._seam is not None:
+                if self._seam.is_behind(self._position(one), _identity(one)):
+                    continue
+                self._seam = None
+            if self.doubt and not _is_dated(one):
+                self.break_run()
+            else:
+                self._number(one, wall_ns)
+            if self.doubt:
+                self._withheld = one
+            else:
+                ready.append(one)
+        return ready
+
+    def _hold(self, held: Held[Any], ordered: Sequence[Any]) -> None:
+        """A message whose time cannot be trusted counts as an interruption."""
+        for one in ordered:
+            self._is_waiting = False
+            is_suspect = self._timestamps is not None and self._timestamps.is_suspect
+            if is_suspect if _is_dated(one) else self.doubt:
+                held.clear()
+            else:
+                held.add(one, one.received_at)
+                self.newest_ns = max(self.newest_ns, one.timestamp)
+
+    def _position(self, message: Any) -> int:
+        return int(message.sequence if isinstance(self._sequencer, Rising) else message.timestamp)
 
     def _ordered(self, message: Any) -> Sequence[Any]:
         """Pass a message through the sequencer, which must not take a timestamp ahead of time for the newest."""
@@ -243,6 +320,7 @@ class MessageEngine:
             number = max(number + 1, wall_ns // 1000)
             self.gap_count += self.last_number is not None
         self.last_number = message.number = number
+        self.last = message
         self._is_unbroken = True
         # A row that is not stored leaves a hole in the numbers, so the time around it is missing.
         if self._timestamps is None:
@@ -259,6 +337,12 @@ class MessageEngine:
         self._rows.append(message)
         self.newest_ns = max(self.newest_ns, message.timestamp)
         self._quiet.on_live(message.timestamp, message.received_at)
+
+
+def _identity(message: Any) -> list[tuple[str, Any]]:
+    """Return what is the same in a message on every connection."""
+    own = ("number", "received_at", "amount_unit", "" if _is_dated(message) else "timestamp")
+    return [(field.name, value) for field, value in message.ListFields() if field.name not in own]
 
 
 def _is_dated(message: Any) -> bool:

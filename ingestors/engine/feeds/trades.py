@@ -113,6 +113,16 @@ class FeedEngine:
         return self._next if is_calm else None
 
     @property
+    def is_filling(self) -> bool:
+        """Whether trades below the newest one are still awaited."""
+        return bool(self._gaps or self._buffered)
+
+    @property
+    def times_ns(self) -> tuple[int, int]:
+        """The ``resumed_ns`` and ``until_ns`` of an attempt that goes on after :attr:`last_number`."""
+        return self._newest_ns, max(self._newest_ns, self._until_ns)
+
+    @property
     def has_deadline(self) -> bool:
         """Whether :meth:`on_timer` may have something to do."""
         return bool(self._buffered or self._gaps or self._latest or self._poll_due_ns is not None)
@@ -131,6 +141,19 @@ class FeedEngine:
     def start(self) -> list[FeedCommand]:
         """Begin; after another attempt the time between is a gap until shown otherwise."""
         return self._interrupt(LostCause.DISCONNECT) if self._has_started else []
+
+    def succeed(self, number: int, time_ns: int, until_ns: int, now_ns: int, *, is_whole: bool) -> list[FeedCommand]:
+        """Before the first trade: go on after another attempt. If that has missed nothing, there is no gap."""
+        self._has_started = True
+        self._next = number + 1
+        self._base = series_base(number)
+        self._newest_ns = time_ns
+        self._until_ns = until_ns
+        if is_whole:
+            return []
+        if self.state is FeedPhase.UP:
+            self._poll_due_ns = now_ns + self._rules.poll_ns
+        return self.start()
 
     def on_trades(self, trades: Sequence[LiveTrade], now_ns: int, *, is_snapshot: bool = False) -> list[FeedCommand]:
         """Take trades of the socket, in any order, repeats included. A snapshot's trades are past ones: backfill."""

@@ -16,11 +16,13 @@ __all__ = [
     "Exit",
     "JobKey",
     "JobResult",
+    "Release",
     "RunningJob",
     "SendToBroker",
     "SetRateLimit",
     "SlotCommand",
     "StartJob",
+    "TakeOver",
     "WorkerSlot",
 ]
 
@@ -35,7 +37,7 @@ class JobKey:
 
 @dataclass(frozen=True, slots=True)
 class JobResult:
-    """How an attempt ended."""
+    """How an attempt ended; with a ``cut``, for a successor."""
 
     success: bool
     rows: int = 0
@@ -43,6 +45,7 @@ class JobResult:
     message: str = ""
     bar: market_pb2.OHLC | None = None
     expected_ns: int = 0
+    cut: work_pb2.FeedCut | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +96,9 @@ class RunningJob:
         log_error: why the event log refuses a feed's records.
         has_news: the next heartbeat is due at once.
         is_confirmed: the broker has answered a heartbeat of it. The request alone may have been late.
+        feed: of a realtime job, its feed's name.
+        is_leaving: it goes on until another ingestor has the feed.
+        is_shadow, holds_from: it waits to take the feed over, and works once it has this time.
     """
 
     slot_id: int
@@ -110,6 +116,10 @@ class RunningJob:
     log_error: str = ""
     has_news: bool = False
     is_confirmed: bool = True
+    feed: str = ""
+    is_leaving: bool = False
+    is_shadow: bool = False
+    holds_from: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,6 +146,24 @@ class CancelJob:
 
 
 @dataclass(frozen=True, slots=True)
+class Release:
+    """Let a feed end at a cut once it has passed what its successor holds; without a successor, let it go on."""
+
+    key: JobKey
+    successor: int = 0
+    from_ns: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class TakeOver:
+    """Let a shadow go on from its predecessor's cut."""
+
+    key: JobKey
+    feed: str
+    cut: work_pb2.FeedCut
+
+
+@dataclass(frozen=True, slots=True)
 class SetRateLimit:
     """Change a host's budget."""
 
@@ -148,4 +176,4 @@ class Exit:
     """Nothing is left to do."""
 
 
-SlotCommand = SendToBroker | StartJob | CancelJob | SetRateLimit | Exit
+SlotCommand = SendToBroker | StartJob | CancelJob | Release | TakeOver | SetRateLimit | Exit

@@ -19,19 +19,23 @@ from ingestors.engine.slots.job_state import (
     Exit,
     JobKey,
     JobResult,
+    Release,
     RunningJob,
     SendToBroker,
     SetRateLimit,
     SlotCommand,
     StartJob,
+    TakeOver,
     WorkerSlot,
 )
 from ingestors.engine.slots.log_watermark import NOT_LOGGED, Logged
 from ingestors.engine.slots.table import SlotTable
 from relay.protocol.codes import ErrorCode
+from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, to_wire
 from relay.protocol.recordings import FEED_STARTING
+from relay.protocol.topics import feed_name
 from relay.protocol.v1 import work_pb2
 
 __all__ = ["HEARTBEAT_INTERVAL_NS", "LIVE_TYPES", "OFFER_INTERVAL_NS", "SlotCounts", "SlotEngine"]
@@ -45,6 +49,11 @@ _MILLISECOND_NS = 1_000_000
 _ENDED_JOBS_MAX = 1_000
 _PAUSE_NS = 2 * NANOSECONDS
 """The timer comes several times a second, so a longer break is a pause of the process."""
+_ANSWER_NS = 5 * NANOSECONDS
+"""Without a manager that answers within this time, a handover cannot begin."""
+_KEPT_LEASE_NS = 8 * NANOSECONDS
+"""Well below the lease that a new manager gives to the attempts that it finds in its table."""
+_Control = work_pb2.IngestorControl
 
 
 @dataclass(slots=True)
@@ -56,6 +65,8 @@ class SlotCounts:
     refused_requests: int = 0
     leases_lost: int = 0
     broker_restarts: int = 0
+    handed_over: int = 0
+    handovers_given_up: int = 0
 
 
 @dataclass(slots=True)
@@ -63,6 +74,22 @@ class _Drain:
     """A shutdown in progress."""
 
     until_ns: int | None = None
+
+
+@dataclass(slots=True)
+class _Leaving:
+    """The first stage of a shutdown, in which feeds wait for their successors.
+
+    Attributes:
+        within_ns: what the drain gets afterwards.
+        may_stay: at the deadline the shutdown is given up instead.
+        unanswered_ns: when it began, until the manager is heard.
+    """
+
+    until_ns: int
+    within_ns: int
+    may_stay: bool
+    unanswered_ns: int | None
 
 
 class SlotEngine:
@@ -83,7 +110,10 @@ class SlotEngine:
         self._ended: dict[JobKey, Message] = {}
         self._broker_epoch: int | None = None
         self._names_leases = False
+        self._hands_over = False
+        self._is_broker_replaced = False
         self._drain: _Drain | None = None
+        self._leaving: _Leaving | None = None
         self._awake_ns: int | None = None
         self._pause: Range | None = None
         self.counts = SlotCounts()
@@ -108,6 +138,13 @@ class SlotEngine:
         """Whether no new job is taken."""
         return self._drain is not None
 
+    def handover(self, now_ns: int) -> tuple[int, int] | None:
+        """Return how many feeds wait for a successor and for how long at most; None if none does."""
+        leaving = self._leaving
+        if leaving is None:
+            return None
+        return sum(job.is_leaving for job in self._jobs.copy().values()), max(0, leaving.until_ns - now_ns)
+
     def lease_end_ns(self, key: JobKey) -> int:
         """Return when an attempt's lease ends unless it is renewed. Once it has ended, it never is."""
         return 0 if (job := self._jobs.get(key)) is None else job.lease_until_ns
@@ -119,7 +156,12 @@ class SlotEngine:
     def on_timer(self, now_ns: int) -> list[SlotCommand]:
         """Do what is due: lost leases, heartbeats, offers, the end of a drain."""
         self._arrived_ns(now_ns)
+        if self._is_broker_replaced:
+            for job in self._jobs.values():
+                if job.is_realtime and now_ns < job.lease_until_ns:
+                    job.lease_until_ns = max(job.lease_until_ns, now_ns + _KEPT_LEASE_NS)
         commands = self._lose_leases(now_ns)
+        commands += self._check_leaving(now_ns)
         commands += self._heartbeats(now_ns, every_ns=HEARTBEAT_INTERVAL_NS)
         commands += self._offers(now_ns, every_ns=OFFER_INTERVAL_NS)
         return commands + self._drained(now_ns)
@@ -145,6 +187,16 @@ class SlotEngine:
         job.notice = text
         job.log_error = log_error
 
+    def on_holding(self, key: JobKey, from_ns: int | None) -> None:
+        """Take whether a shadow works."""
+        if (job := self._jobs.get(key)) is not None and job.is_shadow and job.holds_from != from_ns:
+            job.holds_from = from_ns
+            job.has_news = True
+
+    def keep_leases(self) -> None:
+        """The only manager, on this host, is being replaced: feeds go on until a new one answers."""
+        self._is_broker_replaced = self._broker_epoch is not None
+
     def on_progress(
         self, key: JobKey, *, rows: int, covered: Iterable[Range] = (), last_event_ns: int, logged: Logged = NOT_LOGGED
     ) -> None:
@@ -159,10 +211,13 @@ class SlotEngine:
     def on_finished(self, key: JobKey, result: JobResult, now_ns: int) -> list[SlotCommand]:
         """Take the end of a job: all its records are acknowledged, or it stopped without writing on."""
         job = self._jobs.get(key)
-        if self._drain is not None and job is not None and job.is_realtime:
+        if (self._drain is not None or result.cut is not None) and job is not None and job.is_realtime:
             # It continues elsewhere, from where the last heartbeat says that everything is logged.
             heartbeat = self._heartbeats(now_ns, every_ns=0, only=key)
             reject = self._reject(key, work_pb2.WorkReject.SHUTTING_DOWN, (), wait_ns=0)
+            if result.cut is not None:
+                reject.cut.CopyFrom(result.cut)
+                self.counts.handed_over += 1
             return [*heartbeat, *self._end(key, reject, now_ns)]
         message = work_pb2.WorkComplete(
             job_id=key.job_id,
@@ -184,11 +239,61 @@ class SlotEngine:
         message = self._reject(key, work_pb2.WorkReject.RATE_LIMITED, covered, wait_ns=duration_ns)
         return self._end(key, message, now_ns)
 
+    def leave(self, now_ns: int, *, handover_ns: int, within_ns: int, may_stay: bool = False) -> list[SlotCommand]:
+        """Drain, but keep each feed until another ingestor has it, for ``handover_ns`` at most."""
+        kept = [job for job in self._jobs.values() if job.is_realtime and not job.is_shadow]
+        if not (kept and handover_ns and self._hands_over):
+            return self.drain(now_ns, within_ns=within_ns)
+        self._drain = _Drain(now_ns + within_ns)
+        self._leaving = _Leaving(now_ns + handover_ns, within_ns, may_stay, now_ns)
+        for job in kept:
+            job.is_leaving = job.has_news = True
+        return [CancelJob(key, ErrorCode.CANCELLED) for key, job in self._jobs.items() if job.is_shadow]
+
     def drain(self, now_ns: int, *, within_ns: int | None) -> list[SlotCommand]:
         """Take no more jobs; live ones stop, others may end, what is left after ``within_ns`` is given back."""
+        self._end_leaving()
         self._drain = _Drain(None if within_ns is None else now_ns + within_ns)
         live = [CancelJob(key, ErrorCode.CANCELLED) for key, job in self._jobs.items() if job.is_realtime]
         return [*live, *self._drained(now_ns)]
+
+    def _check_leaving(self, now_ns: int) -> list[SlotCommand]:
+        leaving = self._leaving
+        if leaving is None:
+            return []
+        is_unanswered = leaving.unanswered_ns is not None and now_ns - leaving.unanswered_ns >= _ANSWER_NS
+        if now_ns < leaving.until_ns and (leaving.may_stay or not is_unanswered):
+            return []
+        if not (leaving.may_stay and any(job.is_leaving for job in self._jobs.values())):
+            return self.drain(now_ns, within_ns=leaving.within_ns)
+        self.counts.handovers_given_up += 1
+        self._drain = None
+        self._slots.forget_offers()
+        return [Release(key) for key in self._end_leaving()]
+
+    def _end_leaving(self) -> list[JobKey]:
+        self._leaving = None
+        keys = [key for key, job in self._jobs.items() if job.is_leaving]
+        for key in keys:
+            self._jobs[key].is_leaving = False
+            self._jobs[key].has_news = True
+        return keys
+
+    def _on_handover(self, control: work_pb2.IngestorControl) -> list[SlotCommand]:
+        key = JobKey(control.request_id, control.attempt)
+        job = self._jobs.get(key)
+        if job is None:
+            # Its cut did not arrive.
+            is_repeated = control.action == _Control.RELEASE and key in self._ended
+            return [SendToBroker(self._ended[key])] if is_repeated else []
+        if control.action != _Control.TAKE_OVER:
+            return [Release(key, control.successor, control.holds_from)] if job.is_leaving else []
+        if not job.is_shadow:
+            return []
+        job.is_shadow = False
+        job.holds_from = None
+        job.has_news = True
+        return [TakeOver(key, job.feed, control.cut)]
 
     def _on_request(self, request: work_pb2.DataRequest, now_ns: int) -> list[SlotCommand]:
         key = JobKey(request.job_id, request.attempt)
@@ -218,6 +323,8 @@ class SlotEngine:
         job = RunningJob(slot.slot_id, slot.exchange, lease_ns, since_ns + lease_ns, since_ns, since_ns)
         job.is_realtime = slot.is_realtime
         if slot.is_realtime:
+            job.feed = feed_name(request.ticker, request.realtime.kind or TICK.name)
+            job.is_shadow = request.realtime.is_shadow
             job.notice = FEED_STARTING
             job.has_news = self._names_leases
             job.is_confirmed = not self._names_leases
@@ -251,6 +358,9 @@ class SlotEngine:
         is_restart = self._broker_epoch is not None and ping.broker_epoch != self._broker_epoch
         self._broker_epoch = ping.broker_epoch
         self._names_leases = ping.names_leases
+        self._hands_over = ping.hands_over
+        if self._leaving is not None:
+            self._leaving.unanswered_ns = None
         if ping.names_leases:
             self._unanswered.clear()
             if (job := self._jobs.get(JobKey(ping.renewed.job_id, ping.renewed.attempt))) is not None:
@@ -261,12 +371,17 @@ class SlotEngine:
             _renew(job, job.previous_heartbeat_ns, now_ns)
         if not is_restart:
             return []
+        self._is_broker_replaced = False
         self.counts.broker_restarts += 1
         self._slots.forget_offers()
-        return self._heartbeats(now_ns, every_ns=0) + self._offers(now_ns, every_ns=OFFER_INTERVAL_NS)
+        # The new manager does not know the successors.
+        kept = [Release(key) for key, job in self._jobs.items() if job.is_leaving]
+        return [*kept, *self._heartbeats(now_ns, every_ns=0), *self._offers(now_ns, every_ns=OFFER_INTERVAL_NS)]
 
     def _on_control(self, control: work_pb2.IngestorControl, now_ns: int) -> list[SlotCommand]:
         action = control.action
+        if action in (_Control.RELEASE, _Control.KEEP, _Control.TAKE_OVER):
+            return self._on_handover(control)
         if action == work_pb2.IngestorControl.CANCEL:
             return self._cancel(control.request_id)
         if action == work_pb2.IngestorControl.SHUTDOWN:
@@ -306,8 +421,9 @@ class SlotEngine:
 
     def _heartbeats(self, now_ns: int, *, every_ns: int, only: JobKey | None = None) -> list[SlotCommand]:
         commands: list[SlotCommand] = []
-        for key, job in self._jobs.items():
-            if (only is not None and key != only) or (now_ns - job.heartbeat_ns < every_ns and not job.has_news):
+        jobs = self._jobs if only is None else {only: self._jobs[only]}
+        for key, job in jobs.items():
+            if now_ns - job.heartbeat_ns < every_ns and not job.has_news:
                 continue
             job.has_news = False
             job.previous_heartbeat_ns, job.heartbeat_ns = job.heartbeat_ns, now_ns
@@ -324,6 +440,10 @@ class SlotEngine:
                 last_logged_until=job.logged.until_ns,
                 log_error=job.log_error,
                 sent_at=now_ns,
+                is_leaving=job.is_leaving,
+                may_stay=job.is_leaving and self._leaving is not None and self._leaving.may_stay,
+                is_shadow=job.is_shadow,
+                holds_from=job.holds_from,
             )
             commands.append(SendToBroker(heartbeat))
         return commands
@@ -341,6 +461,7 @@ class SlotEngine:
             ingestor_epoch=self._ingestor_epoch,
             slot_id=slot.slot_id,
             offer_sequence=slot.offer_sequence,
+            takes_over=slot.is_realtime,
             slot_count=self._slots.count_like(slot),
         )
 
@@ -361,10 +482,12 @@ class SlotEngine:
             return []
         commands: list[SlotCommand] = []
         if drain.until_ns is not None and now_ns >= drain.until_ns:
-            for key, job in self._jobs.items():
+            drain.until_ns = None
+            for key, job in [one for one in self._jobs.items() if not one[1].is_leaving]:
+                del self._jobs[key]
+                self._slots.release(job.slot_id)
                 reject = self._reject(key, work_pb2.WorkReject.SHUTTING_DOWN, job.covered, wait_ns=0)
                 commands += [CancelJob(key, ErrorCode.UNAVAILABLE), SendToBroker(reject)]
-            self._jobs.clear()
         return commands if self._jobs else [*commands, Exit()]
 
 

@@ -43,6 +43,7 @@ class _Handover:
     """Of the attempt that is leaving."""
 
     attempt: int
+    may_stay: bool
     shadow: _Shadow | None = None
     failures: int = 0
     due_ns: int = 0
@@ -70,7 +71,7 @@ class Handovers:
         """Return whether a lease is that of a shadow."""
         return lease_name.endswith(_SHADOW)
 
-    def on_leaving(self, message: work_pb2.WorkHeartbeat, *, now_ns: int) -> list[Command]:
+    def _on_leaving(self, message: work_pb2.WorkHeartbeat, *, now_ns: int) -> list[Command]:
         """Take the heartbeat of an attempt that waits for a successor."""
         job = self._running(message.job_id, message.attempt)
         if job is None or job.assignment is None:
@@ -80,7 +81,7 @@ class Handovers:
         if handover is None or handover.attempt != job.attempt:
             commands += self._abandon(job.job_id, now_ns=now_ns)
             self._broker.drop_free(job.assignment.ingestor_id)
-            handover = self._handovers[job.job_id] = _Handover(job.attempt)
+            handover = self._handovers[job.job_id] = _Handover(job.attempt, message.may_stay)
             self._waiting.setdefault(job.exchange, {})[job.job_id] = handover
         if message.notice and not (handover.shadow and handover.shadow.is_ready):
             return commands + self._give_up(job, "it receives nothing, so there is nothing to keep", now_ns=now_ns)
@@ -102,11 +103,16 @@ class Handovers:
             return self._to_leaving(job_id, release)
         return [SendWork(route, work_pb2.WorkStop(job_id=job_id, attempt=message.attempt, reason="no handover"))]
 
-    def on_taken_over(self, message: work_pb2.WorkHeartbeat) -> None:
-        """Take an ordinary heartbeat, which shows that the attempt needs its cut no more."""
+    def on_heartbeat(self, message: work_pb2.WorkHeartbeat, *, now_ns: int) -> list[Command]:
+        """Take the heartbeat of an attempt that publishes, and so needs its predecessor's cut no more."""
         promotion = self._promotions.get(message.job_id)
         if promotion is not None and promotion.attempt <= message.attempt:
             del self._promotions[message.job_id]
+        if message.is_leaving:
+            return self._on_leaving(message, now_ns=now_ns)
+        handover = self._handovers.get(message.job_id)
+        is_staying = handover is not None and handover.attempt == message.attempt
+        return self._abandon(message.job_id, now_ns=now_ns) if is_staying else []
 
     def on_cut(self, job_id: str, attempt: int, cut: work_pb2.FeedCut, *, now_ns: int) -> list[Command] | None:
         """An attempt has ended at a cut, and its lease with it. Return None if its successor is gone."""
@@ -153,6 +159,8 @@ class Handovers:
                     commands += started
                 elif 0 <= now_ns - self._taken_ns.get(exchange, -_NEXT_OFFER_NS) < _NEXT_OFFER_NS:
                     break
+                elif handover.may_stay:
+                    handover.due_ns = now_ns + _SWEEP_NS
                 else:
                     commands += self._give_up(job, "no other ingestor has a free slot", now_ns=now_ns)
         return commands

@@ -158,9 +158,8 @@ class WorkEngine:
         if message.is_shadow:
             return self._handovers.on_shadow(message, route, now_ns=now_ns)
         if self._realtime.owns(message.job_id):
-            self._handovers.on_taken_over(message)
             commands = self._realtime.on_heartbeat(message, route, now_ns=now_ns)
-            return commands + self._handovers.on_leaving(message, now_ns=now_ns) if message.is_leaving else commands
+            return commands + self._handovers.on_heartbeat(message, now_ns=now_ns)
         job = self._table.jobs.get(message.job_id)
         if job is not None and self._broker.on_heartbeat(message.job_id, message.attempt, route, now_ns=now_ns):
             self._table.notices[job.job_id] = message.notice[:500]

@@ -106,6 +106,16 @@ class BookJournal:
         return not self._undated
 
     @property
+    def last_row(self) -> tuple[int, int]:
+        """The number and the time of the last row."""
+        return self._number, self._row_ns
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether every numbered row has been stored."""
+        return not self._undated and self._held is None
+
+    @property
     def run_state(self) -> RunState | None:
         """None while the next delta has other effects than its row."""
         leads = self._timestamps.leads
@@ -239,6 +249,16 @@ class BookJournal:
         if self.levels is not None:
             for body in self.state():
                 self._send(body)
+
+    def renumber(self, offset: int) -> None:
+        """Move the numbers of all further rows, while it :attr:`is_settled`."""
+        self._number += offset
+
+    def announce(self) -> None:
+        """Publish the whole book, or why there is none."""
+        self.published = self._number
+        for body in self.state():
+            self._send(body)
 
     def checkpoint(self, time_ns: int = 0) -> None:
         """Store the whole book, by default at the time of the last row."""

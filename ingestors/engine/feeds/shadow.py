@@ -1,0 +1,77 @@
+"""What a shadow attempt holds until it takes a feed over, and where its predecessor has ended (decision 0085)."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Generic, TypeVar
+
+__all__ = ["HOLD_NS", "Held", "Seam"]
+
+HOLD_NS = 30 * 10**9
+"""Longer than a lease, within which a cut arrives or never does."""
+_ITEMS_MAX = 50_000
+
+T = TypeVar("T")
+
+
+class Held(Generic[T]):
+    """The recent messages of one unbroken subscription.
+
+    Attributes:
+        interruptions: how often it was cleared.
+        dropped: the newest item that has gone for its age, or to make room.
+    """
+
+    def __init__(self) -> None:
+        self._items: deque[tuple[int, T]] = deque()
+        self.interruptions = 0
+        self.dropped: T | None = None
+
+    def add(self, item: T, now_ns: int) -> None:
+        """Keep an item."""
+        items = self._items
+        items.append((now_ns, item))
+        while len(items) > _ITEMS_MAX or now_ns - items[0][0] > HOLD_NS:
+            _, self.dropped = items.popleft()
+
+    def clear(self) -> None:
+        """Messages may be missed here."""
+        self._items.clear()
+        self.interruptions += 1
+
+    def take(self) -> list[T]:
+        """Return the items, oldest first, and forget them."""
+        items = [item for _, item in self._items]
+        self._items.clear()
+        return items
+
+
+class Seam:
+    """Finds the predecessor's last message in the successor's stream, which may be ahead of it or behind.
+
+    Args:
+        until: no message of the predecessor has a higher time or sequence.
+        last: identifies its last one.
+
+    Attributes:
+        is_matched: that very message has come.
+    """
+
+    def __init__(self, until: int, last: object) -> None:
+        self._until = until
+        self._last = last
+        self._is_passed = False
+        self.is_matched = False
+
+    def is_behind(self, position: int, identity: object) -> bool:
+        """Take the stream's next message; return whether the predecessor has had it."""
+        if identity == self._last:
+            self.is_matched = self._is_passed = True
+            return True
+        self._is_passed |= position > self._until
+        return not self._is_passed
+
+    @property
+    def is_passed(self) -> bool:
+        """Whether every further message is new."""
+        return self._is_passed

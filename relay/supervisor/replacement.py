@@ -1,0 +1,220 @@
+"""Replaces the parts of a running platform one at a time. Steps are generators, so supervision goes on meanwhile."""
+
+from __future__ import annotations
+
+import json
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Generator, Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from relay.errors import RelayError, SettingsError
+from relay.supervisor.children import Child, check_can_start, get_json
+from relay.supervisor.failure_reason import failure_reason
+from relay.supervisor.ingestors import SPARE
+from relay.supervisor.layout import Layout
+from relay.supervisor.part import Part
+from relay.supervisor.settings import UpSettings
+
+__all__ = ["Replacement", "new_layout"]
+
+_KEEP_FEEDS = signal.SIGUSR1
+"""Tells an ingestor that its only manager is being replaced, so that no other can be given its feeds."""
+_HAND_OVER_OR_STAY = signal.SIGUSR2
+_PROGRESS_S = 5.0
+
+
+def new_layout(
+    request: Mapping[str, Any], environment: Mapping[str, str]
+) -> Generator[None, None, tuple[Layout, dict[str, int]]]:
+    """Let the installed code lay the platform out. Return that, and the supervisor's own new settings.
+
+    Raises:
+        SettingsError: it refuses, or does not run.
+    """
+    with tempfile.TemporaryFile() as given, tempfile.TemporaryFile() as output, tempfile.TemporaryFile() as errors:
+        given.write(json.dumps(request, default=str).encode())
+        given.seek(0)
+        command = (sys.executable, "-m", "relay.supervisor.replan")
+        planner = subprocess.Popen(command, stdin=given, stdout=output, stderr=errors, env=environment)
+        try:
+            while planner.poll() is None:
+                yield
+        finally:
+            planner.kill()
+            planner.wait()
+        if planner.returncode:
+            errors.seek(0)
+            reason = failure_reason(errors.read().decode(errors="replace"))
+            raise SettingsError(f"the installed code does not run, so nothing was changed: {reason}")
+        output.seek(0)
+        answer = json.load(output)
+    if "refusal" in answer:
+        raise SettingsError(answer["refusal"])
+    found = answer["layout"]
+    layout = Layout([Part(**one) for one in found["parts"]], Part(**found["spare"]), found["config"])
+    return layout, answer["settings"]
+
+
+class Replacement:
+    """One restart.
+
+    Args:
+        children: the supervisor's list, which it goes on polling.
+        token: for the parts' status pages.
+    """
+
+    def __init__(
+        self,
+        children: list[Child],
+        settings: UpSettings,
+        *,
+        config_file: Path,
+        token: str,
+        report: Callable[[str], None],
+    ) -> None:
+        self._children = children
+        self._settings = settings
+        self._config_file = config_file
+        self._token = token
+        self._report = report
+
+    def run(self, layout: Layout) -> Iterator[None]:
+        """Replace the parts in the order of an upgrade, the ingestors last.
+
+        Raises:
+            RelayError: a new part did not become ready. It has its former settings again; later parts are untouched.
+        """
+        former_config = self._config_file.read_text()
+        self._write_config(layout.config)
+        try:
+            for part in layout.parts:
+                if not (part.is_kept or part.hands_over):
+                    yield from self._replace(part)
+            yield from self._replace_ingestors([part for part in layout.parts if part.hands_over], layout.spare)
+        except RelayError:
+            self._write_config(former_config)
+            raise
+        wanted = {part.name for part in layout.parts}
+        for child in [one for one in self._children if one.part.name not in wanted]:
+            yield from self._stop(child)
+            self._children.remove(child)
+
+    def _replace(self, part: Part) -> Iterator[None]:
+        child = self._child(part.name)
+        if child is None:
+            yield from self._add(part)
+            return
+        if part.name == "manager" and self._settings.managers == 1:
+            for other in self._children:
+                if other.part.hands_over and other.ready:
+                    other.signal(_KEEP_FEEDS)
+        yield from self._stop(child)
+        former = child.part
+        try:
+            yield from self._start(child, part)
+        except RelayError:
+            child.signal(signal.SIGKILL, group=True)
+            child.part = former
+            raise
+
+    def _replace_ingestors(self, parts: list[Part], spare: Part) -> Iterator[None]:
+        """Feeds move to the spare and back, so that each ingestor keeps its name, its port and its spill."""
+        if self._child(SPARE) is None:
+            yield from self._add(spare)
+        for part in parts:
+            try:
+                yield from self._replace(part)
+            except _StaysError:
+                yield from self._dismiss(SPARE)
+                raise
+            except RelayError as error:
+                raise RelayError(f"{error}; {SPARE} goes on recording") from error
+        wanted = {part.name for part in parts}
+        for name in [one.part.name for one in self._children if one.part.hands_over and one.part.name not in wanted]:
+            yield from self._dismiss(name)
+
+    def _add(self, part: Part) -> Iterator[None]:
+        child = Child(part, self._config_file.parents[1] / "logs" / f"{part.name}.log")
+        self._children.append(child)
+        try:
+            yield from self._start(child, part)
+        except RelayError:
+            child.signal(signal.SIGKILL, group=True)
+            child.wait(time.monotonic() + 2)
+            self._children.remove(child)
+            raise
+
+    def _dismiss(self, name: str) -> Iterator[None]:
+        if (child := self._child(name)) is not None:
+            yield from self._stop(child)
+            self._children.remove(child)
+
+    def _start(self, child: Child, part: Part) -> Iterator[None]:
+        self._report(f"starting {part.name}")
+        child.renew(part)
+        deadline_s = time.monotonic() + self._settings.ready_seconds
+        while not child.ready:
+            check_can_start(child)
+            if time.monotonic() > deadline_s:
+                seconds = self._settings.ready_seconds
+                raise RelayError(f"{part.name} is not ready after {seconds} s: {child.failure_reason()}")
+            yield
+
+    def _stop(self, child: Child) -> Iterator[None]:
+        self._report(f"stopping {child.part.name}")
+        child.is_retiring = True
+        if child.part.hands_over and child.ready:
+            yield from self._hand_over(child)
+        else:
+            child.ask_to_stop()
+        deadline_s = time.monotonic() + self._settings.stop_seconds
+        while child.pid is not None and time.monotonic() < deadline_s:
+            yield
+        child.signal(signal.SIGKILL, group=True)
+        child.wait(time.monotonic() + 2)
+        child.ready = False
+
+    def _hand_over(self, child: Child) -> Iterator[None]:
+        """Wait while the ingestor says that it is handing over. It has its own deadline."""
+        name = child.part.name
+        stays = self._status(child).get("handovers_given_up", 0)
+        child.signal(_HAND_OVER_OR_STAY)
+        heard_s = time.monotonic()
+        reported_s = float("-inf")
+        while child.pid is not None and time.monotonic() - heard_s < self._settings.stop_seconds:
+            yield
+            status = self._status(child)
+            if status.get("handovers_given_up", stays) > stays:
+                child.is_retiring = False
+                raise _StaysError(
+                    f"no other ingestor got all feeds of {name} working in time, so {name} was not replaced and "
+                    f"goes on recording; the others' logs are in {child.log.parent}"
+                )
+            if progress := status.get("handover"):
+                heard_s = time.monotonic()
+                if heard_s - reported_s >= _PROGRESS_S:
+                    reported_s = heard_s
+                    self._report(f"{name}: {progress}")
+
+    def _status(self, child: Child) -> dict[str, Any]:
+        with suppress(OSError, ValueError):
+            return get_json(child.part.ready_url.removesuffix("health") + "status", self._token)
+        return {}
+
+    def _child(self, name: str) -> Child | None:
+        return next((child for child in self._children if child.part.name == name), None)
+
+    def _write_config(self, text: str) -> None:
+        draft = self._config_file.with_suffix(".draft")
+        draft.write_text(text)
+        draft.replace(self._config_file)
+
+
+class _StaysError(RelayError):
+    """An ingestor has kept its feeds."""

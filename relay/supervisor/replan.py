@@ -1,0 +1,90 @@
+"""Lays out a running platform anew. The supervisor runs it as a process, because its own code is that of its start.
+
+``python -m relay.supervisor.replan`` reads a request and prints the answer, as JSON: ``layout`` or ``refusal``.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+from dataclasses import asdict
+from importlib.metadata import version
+from pathlib import Path
+from typing import Any
+
+from relay.config import load_settings
+from relay.errors import RelayError, SettingsError
+from relay.supervisor.data_folder import RESTART_LEVEL
+from relay.supervisor.event_log import choose_event_log
+from relay.supervisor.keys import open_keys
+from relay.supervisor.layout import lay_out
+from relay.supervisor.optional_ports import OPTIONAL_PORTS
+from relay.supervisor.settings import UpSettings
+
+__all__ = ["NEEDS_A_STOP", "fixed_settings", "replan"]
+
+NEEDS_A_STOP = "nothing was changed; use relay down and relay up"
+_FIXED = (
+    "host",
+    "listen",
+    "event_log",
+    "live",
+    "seed",
+    "replay_file",
+    "replay_ticker",
+    "replay_speed",
+    "managers",
+    "spark_workers",
+    "spark_worker_mebibytes",
+)
+"""Old and new parts must agree on these, or they belong to a part that a restart leaves running."""
+
+
+def fixed_settings(settings: UpSettings) -> dict[str, str]:
+    """Return what cannot change while the platform runs, by the name that a refusal gives it."""
+    keys = open_keys(settings)
+    fixed = {f"up.{name}": str(getattr(settings, name)) for name in _FIXED}
+    ports = settings.ports.model_dump(exclude={*OPTIONAL_PORTS, "web"})
+    fixed |= {f"up.ports.{name}": str(port) for name, port in ports.items()}
+    fixed["up.data_folder"] = str(settings.data_folder.resolve())
+    fixed["the keys folder"] = "none" if keys is None else str(keys.path)
+    if settings.spark_workers:
+        fixed["the version of the Spark cluster"] = version("pyspark")
+    return fixed
+
+
+def replan(request: dict[str, Any], *, parent_pid: int) -> dict[str, Any]:
+    """Return the new layout, and the settings that the supervisor itself uses.
+
+    Raises:
+        SettingsError: the settings are wrong, or the change needs a stop.
+    """
+    if request["level"] != RESTART_LEVEL:
+        raise SettingsError(f"the installed release cannot run beside the one that is running; {NEEDS_A_STOP}")
+    config = Path(request["config"]) if request["config"] else None
+    settings = load_settings(UpSettings, overrides=request["overrides"], config_file=config)
+    if settings.event_log is None:
+        settings = settings.model_copy(update={"event_log": choose_event_log(settings)})
+    if request["replay_speed"] and not settings.replay_speed:
+        settings = settings.model_copy(update={"replay_speed": request["replay_speed"]})
+    before = request["fixed"]
+    changes = [
+        f"{name} from {before[name]} to {value}"
+        for name, value in fixed_settings(settings).items()
+        if before.get(name, value) != value
+    ]
+    if changes:
+        raise SettingsError(f"a change of {', '.join(changes)} needs a stop; {NEEDS_A_STOP}")
+    kept = {name: request["ports"][name] for name in OPTIONAL_PORTS}
+    settings = settings.model_copy(update={"ports": settings.ports.model_copy(update=kept)})
+    layout = lay_out(settings, lambda _: None, parent_pid=parent_pid, running=request["running"])
+    return {"layout": asdict(layout), "settings": settings.model_dump(include={"ready_seconds", "stop_seconds"})}
+
+
+if __name__ == "__main__":
+    try:
+        answer = replan(json.load(sys.stdin), parent_pid=os.getppid())
+    except RelayError as error:
+        answer = {"refusal": str(error)}
+    json.dump(answer, sys.stdout)
