@@ -457,11 +457,11 @@ class SlotEngine:
         return work_pb2.WorkerReady(
             exchange=slot.exchange,
             slot_type=work_pb2.WorkerReady.REALTIME if slot.is_realtime else work_pb2.WorkerReady.HISTORICAL,
+            takes_over=slot.is_realtime,
             ingestor_id=self._ingestor_id,
             ingestor_epoch=self._ingestor_epoch,
             slot_id=slot.slot_id,
             offer_sequence=slot.offer_sequence,
-            takes_over=slot.is_realtime,
             slot_count=self._slots.count_like(slot),
         )
 
