@@ -31,6 +31,7 @@ NAMES = (
     "live_latency",
     "capacity",
     "half_capacity",
+    "mixed",
     "books",
     "triggers",
     "spark_scaling",

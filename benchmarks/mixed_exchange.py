@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import json
 import os
 import re
@@ -16,6 +17,7 @@ import socket
 import sys
 import threading
 import time
+from bisect import bisect_right
 from collections import Counter, deque
 from typing import Any
 
@@ -30,6 +32,8 @@ __all__: list[str] = []
 _PAUSE_S = 0.001
 _STEP_MAX = 4_000
 """Messages in one round of writes."""
+_BOOK_STEPS = 10
+"""Deltas leave in every tenth round. Binance sends them every 100 ms."""
 _TIME = 10**15
 _NUMBERS = re.compile(rb'"[tuU]":(%d)' % FIRST_NUMBER)
 _TIMES = re.compile(rb'"[ET]":(%d)' % _TIME)
@@ -45,11 +49,15 @@ def _frame(opcode: int, payload: bytes) -> bytes:
 
 
 class _Track:
-    """The messages of one kind. A position counts them through all cycles."""
+    """The messages of one kind. A position counts them through all cycles.
+
+    Attributes:
+        prepared: the position up to which frames have their numbers and times.
+    """
 
     def __init__(self, messages: list[Message]) -> None:
         self.messages = messages
-        self.at_s = np.array([one.at_s for one in messages])
+        self.at_s = [one.at_s for one in messages]
         self.markets = np.array([one.market for one in messages])
         seen = Counter[int]()
         ranks = []
@@ -60,6 +68,7 @@ class _Track:
         self._totals = np.array([seen[one.market] for one in messages])
         self._checksums = np.cumsum([0, *(one.checksum for one in messages)])
         self.position = 0
+        self.prepared = 0
 
     def numbers(self, cycle: int, indexes: Array) -> Array:
         """Return the ids or sequences of messages."""
@@ -82,16 +91,21 @@ class _Frames:
         self._bytes = bytearray().join([*frames, bytes(4)])
         # Four digits at any offset are one element of this view.
         self._words: Array = np.ndarray((len(self._bytes) - 3,), np.uint32, self._bytes, strides=(1,))
+        self._view = memoryview(self._bytes)
+        self._offsets = self._starts[np.searchsorted(self._indexes, np.arange(len(track.messages) + 1))].tolist()
         self._number_places = self._places(frames, _NUMBERS)
         self._time_places = self._places(frames, _TIMES)
 
-    def render(self, cycle: int, first: int, times_us: Array) -> memoryview:
-        """Return the frames among the track's messages from an index on, which are due at these times."""
+    def prepare(self, cycle: int, first: int, times_us: Array) -> None:
+        """Number the frames among the track's messages from an index on, and give them these times."""
         start, end = np.searchsorted(self._indexes, (first, first + len(times_us)))
         indexes = self._indexes[start:end]
         self._patch(self._number_places[start:end], self._track.numbers(cycle, indexes), 3)
         self._patch(self._time_places[start:end], times_us[indexes - first], 4)
-        return memoryview(self._bytes)[self._starts[start] : self._starts[end]]
+
+    def between(self, first: int, end: int) -> memoryview:
+        """Return the frames among a range of the track's messages."""
+        return self._view[self._offsets[first] : self._offsets[end]]
 
     def _places(self, frames: list[bytes], pattern: re.Pattern[bytes]) -> Array:
         within = np.array([[match.start(1) for match in pattern.finditer(frame)] for frame in frames], np.int64)
@@ -207,31 +221,41 @@ class _Mixed(Server):
         self._render()
         began = time.time()
         origins = {kind: began - self._next_s(track) / speed for kind, track in tracks.items()}
-        while self._rate == rate:
+        for track in tracks.values():
+            track.prepared = track.position
+        for step in itertools.count():
+            if self._rate != rate:
+                break
             self._answer()
             now = time.time()
             due = min(origins[kind] + self._next_s(track) / speed for kind, track in tracks.items())
             self._behind_s = now - due
             until = min(now, due + _STEP_MAX / rate)
             for kind, track in tracks.items():
-                self._send_due(kind, track, origins[kind], speed, until)
+                if kind != "book" or step % _BOOK_STEPS == 0 or until < now:
+                    self._send_due(kind, track, origins[kind], speed, until)
             if until == now:
                 time.sleep(_PAUSE_S)
         self._behind_s = 0.0
 
     def _next_s(self, track: _Track) -> float:
         cycle, index = divmod(track.position, len(track.messages))
-        return cycle * self._cycle_s + float(track.at_s[index])
+        return cycle * self._cycle_s + track.at_s[index]
 
     def _send_due(self, kind: str, track: _Track, origin: float, speed: float, until: float) -> None:
         cycle, first = divmod(track.position, len(track.messages))
         start = origin + cycle * self._cycle_s / speed
-        end = int(np.searchsorted(track.at_s, (until - start) * speed, side="right"))
+        end = bisect_right(track.at_s, (until - start) * speed)
         if end <= first:
             return
-        times_us = ((start + track.at_s[first:end] / speed) * 1e6).astype(np.int64)
-        for connection in self._connections:
-            if (frames := connection.frames.get(kind)) and (data := frames.render(cycle, first, times_us)):
+        shares = [(one, frames) for one in self._connections if (frames := one.frames.get(kind))]
+        if track.position + end - first > track.prepared:
+            times_us = ((start + np.array(track.at_s[first : end + _STEP_MAX]) / speed) * 1e6).astype(np.int64)
+            for _, frames in shares:
+                frames.prepare(cycle, first, times_us)
+            track.prepared = track.position + len(times_us)
+        for connection, frames in shares:
+            if data := frames.between(first, end):
                 connection.send(data)
         track.position += end - first
         self._sent += end - first

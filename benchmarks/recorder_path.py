@@ -72,7 +72,9 @@ class RecorderPath(TickPath):
             return bool(truth["streams"] >= len(STREAMS) * markets and truth["snapshots"] >= markets)
 
         wait_for(is_subscribed, what="the subscriptions and snapshots", within_s=900)
-        time.sleep(3)
+        # Rendering the frames holds up the answers to pings, and the books must recover from that.
+        self.play(self._kinds)
+        time.sleep(5)
 
     def play(self, kinds: Sequence[str]) -> None:
         """Choose the kinds that the exchange sends."""
@@ -147,7 +149,7 @@ class RecorderPath(TickPath):
         return "the tables differ from what was sent"
 
     def _count_and_checksum(self, kind: str, since_ns: int) -> tuple[int, int]:
-        catalog = SqlCatalog("lake", uri=f"sqlite:///{self.data_folder}/catalog.db")
+        catalog = SqlCatalog("lake", uri=f"sqlite:///{self.data_folder}/lake/catalog.db")
         [namespace] = catalog.list_namespaces()
         files = [task.file.file_path for task in catalog.load_table((*namespace, _TABLES[kind])).scan().plan_files()]
         with duckdb.connect() as connection:

@@ -47,7 +47,7 @@ __all__ = ["Worker"]
 _LOG = structlog.get_logger(__name__)
 _TICK_SECONDS = 0.25
 _OFFERS_UNSENT_MAX = 200
-"""Offers are dropped above this many unsent messages: the broker is unreachable, and they are repeated anyway."""
+"""Offers are dropped above this many unsent ones: the broker is unreachable, and they are repeated anyway."""
 _UNSENT_MAX = 50_000
 """Every message is dropped above this; the broker recovers a job whose result is lost when its lease ends."""
 _FAREWELL_MS = 1_000
@@ -87,6 +87,7 @@ class Worker:
         self._counters = counters
         self._parent_pid = parent_pid
         self._changed = asyncio.Event()
+        self._unsent_offers = 0
         self._outbox: asyncio.Queue[Message] = asyncio.Queue(_UNSENT_MAX)
         self._jobs: dict[JobKey, asyncio.Task[JobResult]] = {}
         self._is_over = False
@@ -277,10 +278,11 @@ class Worker:
                 exchange.set_weight_per_minute(command.weight_per_minute)
 
     def _post(self, message: Message) -> None:
-        bound = _OFFERS_UNSENT_MAX if isinstance(message, work_pb2.WorkerReady) else _UNSENT_MAX
-        if self._outbox.qsize() >= bound:
+        is_offer = isinstance(message, work_pb2.WorkerReady)
+        if self._outbox.full() or (is_offer and self._unsent_offers >= _OFFERS_UNSENT_MAX):
             self._counters.add("broker.unsent")
             return
+        self._unsent_offers += is_offer
         self._outbox.put_nowait(message)
 
     def _watch_broker(self, sockets: list[AsyncSocket], endpoints: list[str]) -> None:
@@ -321,11 +323,15 @@ class Worker:
                 if isinstance(message, work_pb2.IngestorControl) and message.action == message.REFETCH and self._live:
                     self._live.refetch(message.lost)
                 self._execute(self._engine.on_message(message, now_ns))
-                self._changed.set()
+                # A turn goes through all jobs, and each of them is answered by a ping.
+                if not isinstance(message, work_pb2.BrokerPing):
+                    self._changed.set()
 
     async def _send(self, sockets: list[AsyncSocket]) -> None:
         while True:
-            frames = encode(await self._outbox.get())
+            message = await self._outbox.get()
+            self._unsent_offers -= isinstance(message, work_pb2.WorkerReady)
+            frames = encode(message)
             # Every manager hears everything, and one that is down holds up nobody.
             if len(sockets) == 1:
                 await sockets[0].send_multipart(frames)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from operator import attrgetter
@@ -22,6 +21,7 @@ from ingestors.exchanges.past.port import PastSource
 from ingestors.exchanges.past.trades import PastSide
 from ingestors.exchanges.port import ExchangeAdapter
 from ingestors.exchanges.settings import ExchangeConfig, SettingsT
+from ingestors.exchanges.snapshot_turns import SnapshotTurns
 from ingestors.exchanges.trade_paging import LiveFiller, PastTradeSource
 from relay.observability import Counters
 from relay.protocol.settling import SLOWEST_SETTLING, SettlingTimes
@@ -113,11 +113,11 @@ class BookSync:
 
     Attributes:
         fetch: gets a snapshot by REST. Without it, one comes on the stream after each subscription.
-        turns: admits a few fetches at a time, because a book keeps all its deltas while its fetch lasts.
+        turns: of all books that use this ordering.
     """
 
     fetch: Callable[[Listing], Awaitable[BookChange]] | None = None
-    turns: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(4), init=False, compare=False)
+    turns: SnapshotTurns = field(default_factory=SnapshotTurns, init=False, compare=False)
 
 
 @dataclass(frozen=True)

@@ -50,11 +50,13 @@ class BookDriver:
         )
         self._fetching: asyncio.Task[None] | None = None
         self._is_requesting = False
+        self._missed = 0
 
     def on_event(self, event: SocketEvent) -> None:
         """Take what the ticker's socket delivered."""
         engine = self.engine
         if type(event) is BookChange:
+            self._missed = self._missed + 1 if engine.journal.levels is None else 0
             if event.time_ns - event.received_ns > _AHEAD_NS_MAX:
                 engine.fail("the exchange's time is more than 10 minutes ahead of this clock", event.received_ns)
             else:
@@ -96,7 +98,7 @@ class BookDriver:
         if self._sync.fetch is None:
             return
         try:
-            async with self._sync.turns:
+            async with self._sync.turns.turn(lambda: self._missed):
                 self._is_requesting = True
                 snapshot = await self._sync.fetch(self._listing)
         except Exception as error:  # noqa: BLE001 - the engine must hear of every failure, or it would wait for ever

@@ -30,6 +30,7 @@ _LOG = structlog.get_logger(__name__)
 _TYPE_ID = bytes([BOOK.type_id])
 _JOINERS_NS = 100_000_000
 _JOINERS_AT_ONCE = 16
+_FLUSH_NS = 900_000_000
 _REPEAT_NS = 1_000_000_000
 
 
@@ -71,6 +72,7 @@ class BookFeed(Feed):
         self._depths: dict[bytes, _Depth] = {}
         self._joiners: dict[bytes, None] = {}
         self._joiners_due_ns = self._counted = 0
+        self._flush_due_ns = 0
         self._is_stopped = False
         self._held: HeldBook | None = None
         self._cut: FeedCut | None = None
@@ -140,10 +142,17 @@ class BookFeed(Feed):
         self.rests_while = None if is_due else self.proof.doubt
         self._enter_lane()
 
+    def is_awaited(self) -> bool:
+        """After records were dropped, the heartbeat stores the whole book again."""
+        return self._batch.dropped > 0 or super().is_awaited()
+
     def flush(self) -> bool:
-        """Append the full records. The rest waits for the heartbeat, because only the sink reads them."""
+        """Append the full records, and the rest once a second, because only the sink reads them."""
         if self._open_lane is not None:
             self._drain(self._open_lane)
+        if self._batch.is_waiting and (now_ns := self._shared.monotonic_ns()) >= self._flush_due_ns:
+            self._flush_due_ns = now_ns + _FLUSH_NS
+            self._batch.flush()
         return False
 
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:

@@ -118,6 +118,10 @@ class Feed(ABC):
         """Where the next attempt resumes, if the kind can be fetched afterwards."""
         return NOT_LOGGED
 
+    def is_awaited(self) -> bool:
+        """Return whether anybody waits for its next heartbeat."""
+        return self._shared.sink.is_read(self._heartbeat_topic)
+
     @abstractmethod
     def on_event(self, event: SocketEvent) -> None:
         """Take what the ticker's socket delivered."""

@@ -40,6 +40,7 @@ from relay.protocol.v1.work_pb2 import FeedCut
 __all__ = ["FeedRuntime"]
 
 _LOG = structlog.get_logger(__name__)
+_AWAITED_NS = 5_000_000_000
 _FINAL = (OutcomeKind.BAD_SYMBOL, OutcomeKind.BAD_INTERVAL, OutcomeKind.BLOCKED)
 
 
@@ -71,6 +72,7 @@ class FeedRuntime(Feed):
         # A tick batch implies that the quote amount is price x amount.
         self._batcher = TickBatcher(shared.stamper.epoch) if shared.is_batched and records.unit is None else None
         self._dropped: tuple[TradeMark, TradeMark] | None = None
+        self._awaited_until_ns = 0
         self._fills: set[asyncio.Task[None]] = set()
         self._held: Held[Trades] | None = None
 
@@ -108,6 +110,10 @@ class FeedRuntime(Feed):
             self._execute(self._engine.succeed(cut.number, cut.time, cut.until, now_ns, is_whole=cut.is_whole))
         for event in held.take():
             self.on_event(event)
+
+    def is_awaited(self) -> bool:
+        """The heartbeats after a trade end its short bars."""
+        return self._shared.monotonic_ns() < self._awaited_until_ns or super().is_awaited()
 
     def start(self) -> None:
         """Begin, before the first heartbeat."""
@@ -287,6 +293,7 @@ class FeedRuntime(Feed):
     def _log_trades(self, record: TradeRecord) -> None:
         """Append trades, or remember them as missing in the log."""
         value, first, last, _ = record
+        self._awaited_until_ns = self._shared.monotonic_ns() + _AWAITED_NS
         if not self._shared.forwarder.append(LogEntry(self._log_topic, self._key, value, first[0], last[0])):
             self._shared.counters.add("live.ticks.dropped", last[0] - first[0] + 1)
             low, high = self._dropped or (first, last)

@@ -51,6 +51,11 @@ class Handover:
         self.ended: asyncio.Future[JobResult] = asyncio.get_running_loop().create_future()
         self.holds_from: int | None = None
 
+    @property
+    def is_under_way(self) -> bool:
+        """Whether :meth:`check` may have something to do."""
+        return self._feed.is_shadow or self._release is not None
+
     def release(self, successor: int, from_ns: int) -> None:
         """A successor works; 0 if it no longer does."""
         if not successor:

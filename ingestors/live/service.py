@@ -30,6 +30,7 @@ from ingestors.live.connections import LiveConnections
 from ingestors.live.feed import LISTING_CHECK_NS, Feed, FeedDependencies, for_ever
 from ingestors.live.feed_runtime import FeedRuntime
 from ingestors.live.handover import Handover
+from ingestors.live.heartbeats import Heartbeats
 from ingestors.live.message_feed import MessageFeed
 from ingestors.live.numbered_feed import NumberedFeed, takeover_wait_ns
 from ingestors.live.spill import LogEntry
@@ -55,7 +56,6 @@ _FLUSHED_TICKERS_MAX = 250
 _HEARTBEAT_NS = 1_000_000_000
 _HEARTBEAT_PHASE_NS = 100_000_000
 """Offset of heartbeats from the full second: a bar is finalised by the first heartbeat after its end."""
-_HEARTBEATS_AT_ONCE = 32
 _EARLY_NS = 5_000_000
 _FLUSH_NS = 2_000_000_000
 _CUT_FLUSH_NS = 500_000_000
@@ -114,7 +114,7 @@ class LiveService:
         self._failures: dict[str, tuple[str, int]] = {}
         self._numbered: dict[str, TradeMark] = {}
         self._attempts: dict[str, asyncio.Task[Any]] = {}
-        self._heartbeats: dict[str, Callable[[], None]] = {}
+        self._heartbeats = Heartbeats(shared)
         self._handovers: dict[JobKey, Handover] = {}
         self._subscribed: dict[str, set[bytes]] = {}
         self._flush_due_ns = 0
@@ -179,7 +179,7 @@ class LiveService:
             feed.on_subscription(topic, is_on=True)
         # A subscriber drops its book at a heartbeat of a publisher whose snapshot it has not had.
         feed.on_timer(self._clock.monotonic_ns())
-        self._heartbeats[name]()
+        self._heartbeats.send(name)
 
     @property
     def has_unlogged(self) -> bool:
@@ -197,8 +197,18 @@ class LiveService:
             return f"the channel is mute: {status['reason'] or 'subscribing again'}"
         if status["state"] not in (FeedPhase.CONNECTING.value, FeedPhase.DOWN.value):
             return ""
+        if wait := self._snapshot_wait(request):
+            return wait
         what = "no book" if isinstance(feed, BookFeed) else "no connection to the exchange"
         return f"{what}: {status['reason'] or 'connecting'}"
+
+    def _snapshot_wait(self, request: work_pb2.DataRequest) -> str:
+        """Say how long the snapshots of a feed's host will take, if that is long."""
+        market = self._markets[feed_name(segment_name(request.ticker), request.realtime.kind or TICK.name)]
+        count = market.ordering.turns.count if isinstance(market.ordering, BookSync) else 0
+        if not (minutes := round(count * market.snapshot_ns() / 60e9)):
+            return ""
+        return f"no book: waiting for a snapshot; the exchange's rate limit allows the rest in about {minutes} min"
 
     def log_error(self, request: work_pb2.DataRequest) -> str:
         """Return why the event log refuses the records of a job's feed; empty if it takes them."""
@@ -282,6 +292,9 @@ class LiveService:
             handover.check()
             progress(feed.emitted, feed.newest_ns, feed.logged)
 
+        def is_awaited() -> bool:
+            return handover.is_under_way or feed.is_awaited()
+
         try:
             feed.start()
             if not feed.is_shadow:
@@ -289,7 +302,7 @@ class LiveService:
                     feed.on_subscription(topic, is_on=True)
             connections.add(listing, feed.on_event)
             heartbeat()
-            self._heartbeats[name] = heartbeat
+            self._heartbeats.add(name, heartbeat, is_awaited, is_trades=isinstance(feed, FeedRuntime))
             ends: list[asyncio.Future[Any]] = [feed.refused, handover.ended]
             while not (await asyncio.wait(ends, timeout=LISTING_CHECK_NS / 1e9, return_when=asyncio.FIRST_COMPLETED))[
                 0
@@ -306,7 +319,7 @@ class LiveService:
             return JobResult(False, feed.emitted, feed.refused.result().code, feed.refused.result().text)
         finally:
             del self._handovers[key]
-            self._heartbeats.pop(name, None)
+            self._heartbeats.remove(name)
             connections.remove(ticker)
             feed.stop()
             if isinstance(feed, NumberedFeed) and (published := feed.published):
@@ -421,20 +434,12 @@ class LiveService:
             heartbeats.cancel()
 
     async def _send_heartbeats(self) -> None:
+        now_s = 0
         while True:
             await asyncio.sleep(self._until_ns(_HEARTBEAT_NS, _HEARTBEAT_PHASE_NS) / 1e9)
-            tickers = list(self._heartbeats)
-            for start in range(0, len(tickers), _HEARTBEATS_AT_ONCE):
-                with self._shared.sink.batched():
-                    for heartbeat in filter(
-                        None, map(self._heartbeats.get, tickers[start : start + _HEARTBEATS_AT_ONCE])
-                    ):
-                        try:
-                            heartbeat()
-                        except Exception:  # noqa: BLE001 - the other tickers need theirs
-                            self._shared.counters.add("live.turns.failed")
-                            _LOG.exception("live_turn_failed")
-                await asyncio.sleep(0)
+            since_s = now_s
+            now_s = self._clock.wall_ns() // _HEARTBEAT_NS
+            await self._heartbeats.send_due(since_s, now_s)
             ages_ms = [feed.age_ms for feed in self._feeds.values()]
             self._shared.counters.set("live.data_age_ms.max", max(ages_ms, default=0))
 

@@ -238,8 +238,8 @@ class ConnectionPlan:
                 commands += self._connect(connection, now_ns)
         if not is_behind and now_ns - self._swept_ns >= self._rules.sweep_ns:
             self._swept_ns = now_ns
-            for ticker in tuple(self._watches):
-                commands += self._sweep(ticker, now_ns)
+            for ticker, connections in self._open_by_ticker().items():
+                commands += self._sweep(ticker, connections, now_ns)
         return commands
 
     def close(self) -> list[PlanCommand]:
@@ -276,15 +276,18 @@ class ConnectionPlan:
             old.retire_ns = now_ns + self._rules.overlap_ns
         return [*connection.send_due(now_ns), *connection.ping_due(now_ns)]
 
-    def _sweep(self, ticker: str, now_ns: int) -> list[PlanCommand]:
-        watch, rules = self._watches[ticker], self._rules
-        connections = [
-            connection
-            for connection in self._connections.values()
-            if ticker in connection.listings and connection.phase is ConnectionPhase.OPEN
-        ]
+    def _open_by_ticker(self) -> dict[str, list[ConnectionState]]:
+        found: dict[str, list[ConnectionState]] = {ticker: [] for ticker in self._watches}
+        for connection in self._connections.values():
+            for ticker in connection.listings if connection.phase is ConnectionPhase.OPEN else ():
+                found[ticker].append(connection)
+        return found
+
+    def _sweep(self, ticker: str, connections: Sequence[ConnectionState], now_ns: int) -> list[PlanCommand]:
         if not connections:
             return []
+        watch = self._watches[ticker]
+        rules = self._rules
         since_ns = connections[-1].awaiting.get(ticker)
         is_unconfirmed = since_ns is not None and now_ns - since_ns >= watch.patience_ns(rules.confirm_ns)
         if is_unconfirmed := is_unconfirmed and not watch.serving:

@@ -10,12 +10,11 @@ from typing import Any
 
 import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
 
 from relay.errors import RelayError, SettingsError
 from relay.protocol.kinds.kind import Kind, Record
 from relay.protocol.kinds.registry import TICK
-from relay.protocol.kinds.storage import PROVENANCE
+from relay.protocol.kinds.storage import PROVENANCE, stored_numbers
 from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS, from_scaled
 from relay.protocol.tick_batch import ROW, TAKER_BUY, TickRow
 from relay.protocol.v1 import market_pb2
@@ -147,8 +146,10 @@ def record_batch(ticks: list[Tick], *, is_scaled: bool) -> pa.RecordBatch:
 
 
 def _kind_batch(kind: Kind, records: list[Record]) -> pa.RecordBatch:
-    columns = pa.schema(column for column in kind.storage.columns if column.name not in PROVENANCE)
-    return pa.RecordBatch.from_pylist([kind.storage.series_row(record.message) for record in records], schema=columns)
+    nowhere = [0] * len(records)
+    rows = kind.storage.series_table([record.message for record in records], nowhere, nowhere)
+    names = [name for name in rows.column_names if name not in PROVENANCE]
+    return rows.select(names).combine_chunks().to_batches()[0]
 
 
 def _stored_quote(tick: market_pb2.Tick) -> Decimal | None:
@@ -196,14 +197,8 @@ def _repaired_batch(runs: list[RepairedRun], *, is_scaled: bool) -> pa.RecordBat
     if decimals.max() > STORED_DECIMALS or min(prices.min(), amounts.min()) < 0:
         return record_batch([tick for run in runs for tick in run.ticks()], is_scaled=False)
     columns |= {
-        "price": _decimals(prices, rows["price_decimals"]),
-        "amount": _decimals(amounts, rows["amount_decimals"]),
-        "quote_amount": _decimals(prices * amounts, decimals, nulls=prices > INT64_MAX // np.maximum(amounts, 1)),
+        "price": stored_numbers(prices, rows["price_decimals"], None),
+        "amount": stored_numbers(amounts, rows["amount_decimals"], None),
+        "quote_amount": stored_numbers(prices * amounts, decimals, prices > INT64_MAX // np.maximum(amounts, 1)),
     }
     return pa.RecordBatch.from_pydict(columns, schema=DECIMAL_COLUMNS)
-
-
-def _decimals(units: np.ndarray, decimals: np.ndarray, nulls: np.ndarray | None = None) -> pa.Array:
-    factors, whole = 10 ** (STORED_DECIMALS - decimals.astype(np.int64)), pa.decimal256(19, 0)
-    product = pc.multiply(pa.array(units, mask=nulls).cast(whole), pa.array(factors).cast(whole))
-    return product.cast(pa.decimal128(38, 0)).view(_DECIMAL)

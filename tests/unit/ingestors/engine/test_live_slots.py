@@ -103,3 +103,13 @@ def test_the_first_logged_trade_is_reported_at_once_and_later_ones_in_their_turn
         return [one.last_logged_trade_id for one in sent if isinstance(one, work_pb2.WorkHeartbeat)]
 
     assert [reported("7", S), reported("8", 2 * S), reported("9", 6 * S)] == [["7"], [], ["9"]]
+
+
+def test_the_manager_counts_the_slots_that_are_not_on_offer_too():
+    engine = live_engine(10_000)
+    world = World()
+    for offer in _offers(engine.on_timer(0)):
+        world.run(world.work.handle(offer, (b"route",), now_ns=world.now_ns))
+    assert engine.free_slots == 10_000
+    assert len(world.broker.slots) == LIVE_OFFERS_MAX
+    assert world.broker.slots.counts(work_pb2.WorkerReady.REALTIME) == {"BINANCE": 10_000}

@@ -1,0 +1,175 @@
+"""How many messages a second of a real feed's mix does the platform record, and what does a whole exchange cost?
+
+``MIXED_PARTS`` selects among ``current``, ``release``, ``peers``, ``bytes`` and ``exchange``.
+"""
+
+from __future__ import annotations
+
+import gzip
+import os
+import sys
+import tempfile
+from collections.abc import Mapping
+from pathlib import Path
+
+import pyarrow.parquet as pq
+
+from benchmarks.book_exchange import RECORDING
+from benchmarks.book_peers import install_peers
+from benchmarks.mixed_peers import compressing_us, cryptofeed_us
+from benchmarks.processes import RELAY, running
+from benchmarks.real_mix import STREAMS, real_mix
+from benchmarks.recorder_path import RecorderPath, Trial
+from benchmarks.release import install_release
+from benchmarks.report import Report
+
+__all__ = ["run"]
+
+_RELEASE = "ef2aff09"
+_WORKS = {"mix": tuple(STREAMS), "quotes": ("quote",), "trades": ("tick",), "books": ("book",)}
+_FIRST_RATES = {
+    "current": {"mix": 120_000, "quotes": 160_000, "trades": 200_000, "books": 30_000},
+    "release": {"mix": 12_000, "quotes": 12_000, "trades": 120_000, "books": 6_000},
+}
+_UP = 1.25
+_DOWN = 0.87
+_BURST_S = 10
+_EXCHANGE_MARKETS = 2_000
+_EXCHANGE_RATE = 2_000
+
+
+class _Recorder:
+    """One version's platform. It is started again after a trial that it has not recovered from."""
+
+    def __init__(self, report: Report, name: str, markets: int, release: Mapping[str, str] | None = None) -> None:
+        self._report = report
+        self._name = name
+        self._markets = markets
+        self._release = release
+        self._path: RecorderPath | None = None
+
+    def close(self) -> None:
+        if self._path is not None:
+            self._path.close()
+        self._path = None
+
+    def trial(self, work: str, rate: int, seconds: int, *, is_checked: bool = False, may_lag: bool = False) -> Trial:
+        if self._path is None:
+            self._path = RecorderPath(self._markets)
+            self._path.start(self._release)
+            # The first batches import libraries and compile code.
+            self._path.trial(min(rate // 4, 5_000), 3, may_lag=True)
+        self._path.play(_WORKS[work])
+        trial = self._path.trial(rate, seconds, is_checked=is_checked, may_lag=may_lag)
+        case = f"{self._name}, {work}, {rate:,} a second, {seconds} s"
+        self._report.add(case, result=trial.failure or "sustained", cpu_us_a_message=trial.cpu_us)
+        sys.stderr.write(f"{case}: {trial.failure or 'sustained'} {trial.cpu_us}\n")
+        if not trial.is_whole:
+            self.close()
+        return trial
+
+    def search(self, work: str, seconds: int, *, quick: bool) -> Trial:
+        """Raise the rate in short trials until one fails, then lower it until a long, checked trial holds."""
+        rate = 2_000.0 if quick else float(_FIRST_RATES[self._name][work])
+        while not quick and not self.trial(work, int(rate), seconds // 6).failure:
+            rate *= _UP
+        while rate > 100:
+            rate *= _DOWN
+            if not (trial := self.trial(work, int(rate), seconds, is_checked=True)).failure:
+                return trial
+        raise RuntimeError(f"{self._name} sustains no rate of {work}")
+
+
+def run(*, quick: bool) -> Report:
+    """Measure this checkout, the last release and the peers, one after another on the same messages."""
+    markets = 20 if quick else 500
+    report = Report(
+        "mixed",
+        str(__doc__).splitlines()[0],
+        layout=f"relay up records {markets} markets of three kinds, without a client; the exchange shares its cores",
+        durability="every message goes to Kafka and Iceberg, and trades into bars; the peers write one file",
+    )
+    report.notes["messages"] = RECORDING.name if RECORDING.exists() else "invented"
+    parts = os.environ.get("MIXED_PARTS", "current release peers bytes exchange").split()
+    with tempfile.TemporaryDirectory() as name:
+        folder = Path(name)
+        rates = _current(report, markets, quick=quick) if "current" in parts else {}
+        if "release" in parts:
+            _release(report, rates, markets, folder, quick=quick)
+        if "peers" in parts:
+            _peers(report, rates, markets, folder)
+        if "bytes" in parts and RECORDING.exists():
+            _bytes(report, folder)
+    if "exchange" in parts:
+        _whole_exchange(report, markets if quick else _EXCHANGE_MARKETS, 3 if quick else 60)
+    return report
+
+
+def _current(report: Report, markets: int, *, quick: bool) -> dict[str, int]:
+    recorder = _Recorder(report, "current", markets)
+    try:
+        best = {work: recorder.search(work, 3 if quick else 60, quick=quick) for work in _WORKS}
+        burst = recorder.trial("mix", 2 * best["mix"].rate, _BURST_S, is_checked=True, may_lag=True)
+    finally:
+        recorder.close()
+    rates = {work: trial.rate for work, trial in best.items()}
+    report.notes["sustained messages a second"] = rates
+    report.notes["memory at the sustained mix, MiB"] = best["mix"].memory_mib
+    report.notes["a burst of twice that rate"] = burst.failure or "nothing lost"
+    report.ratio("mix_to_trades_alone", rates["mix"] / rates["trades"], goal_min=0.7)
+    return rates
+
+
+def _release(report: Report, rates: Mapping[str, int], markets: int, folder: Path, *, quick: bool) -> None:
+    if (release := install_release(folder, _RELEASE)) is None:
+        report.notes["release"] = f"not measured: this clone lacks commit {_RELEASE}"
+        return
+    recorder = _Recorder(report, "release", markets, release)
+    try:
+        old = {work: recorder.search(work, 3 if quick else 60, quick=quick).rate for work in _WORKS}
+    finally:
+        recorder.close()
+    report.notes[f"sustained by {_RELEASE}"] = old
+    for work, goal in {"mix": 6, "quotes": 8, "books": 4, "trades": 0.95}.items():
+        if work in rates:
+            report.ratio(f"{work}_to_release", rates[work] / old[work], goal_min=goal)
+
+
+def _peers(report: Report, rates: Mapping[str, int], markets: int, folder: Path) -> None:
+    """Each is one process, so its rate is what one core allows."""
+    install_peers(folder / "peers")
+    mix = real_mix(markets)
+    peers = {"cryptofeed": cryptofeed_us(mix, markets, folder), "compressing alone": compressing_us(mix, folder)}
+    for name, cpu_us in peers.items():
+        report.add(name, cpu_us_a_message=cpu_us, messages_a_second=int(1e6 / cpu_us))
+    if rates:
+        report.ratio("mix_to_cryptofeed", rates["mix"] * peers["cryptofeed"] / 1e6, goal_min=5)
+        report.ratio("mix_to_compressing_alone", rates["mix"] * peers["compressing alone"] / 1e6)
+
+
+def _bytes(report: Report, folder: Path) -> None:
+    """Store the recording's quotes once, as one file, which is what compaction leaves of a market's day."""
+    data = folder / "data"
+    environment = {"RELAY_UP_DATA_FOLDER": str(data)}
+    with running([*RELAY, "import", str(RECORDING)], log=folder / "import.log", environment=environment) as process:
+        process.wait()
+    files = [path for path in data.rglob("*.parquet") if "quotes" in path.parts]
+    lines = []
+    for row in pq.read_table(files, partitioning=None).to_pylist():
+        numbers = (f"{row[name].normalize():f}" for name in ("ask_amount", "ask_price", "bid_price", "bid_amount"))
+        lines.append(f"binance,BTCUSDT,{row['time_ns'] // 1000},{row['received_ns'] // 1000},{','.join(numbers)}\n")
+    ours = sum(path.stat().st_size for path in files)
+    theirs = len(gzip.compress("".join(lines).encode(), 6))
+    report.add("bytes a quote", stored=ours / len(lines), tardis_csv_gzip=theirs / len(lines))
+    report.ratio("quote_bytes_to_tardis_gzip", ours / theirs, goal_max=0.7)
+
+
+def _whole_exchange(report: Report, markets: int, seconds: int) -> None:
+    recorder = _Recorder(report, "current", markets)
+    try:
+        trial = recorder.trial("mix", _EXCHANGE_RATE, seconds, is_checked=True)
+    finally:
+        recorder.close()
+    report.notes[f"memory of {markets:,} markets, MiB"] = trial.memory_mib
+    report.ratio("cores_for_a_whole_exchange", sum(trial.cpu_us.values()) * trial.rate / 1e6, goal_max=0.7)
+    report.ratio("gib_for_a_whole_exchange", sum(trial.memory_mib.values()) / 1024, goal_max=3)
