@@ -61,8 +61,8 @@ class FrameBacklog:
             self._set_reading(False)
 
     def discount(self, data: list[bytes]) -> None:
-        """Charge only an eighth for frames that took little time."""
-        self._credit += _size(data) * 7 // 8
+        """Charge little for frames that took less time than reading them, or reading would starve them."""
+        self._credit += _size(data) * 63 // 64
 
     def clear(self) -> None:
         """Drop what waits."""
