@@ -32,8 +32,8 @@ async def test_a_slice_of_discounted_frames_is_longer_but_ends_however_short_the
         seen.append(number)
         backlog.discount(data)
 
-    for n in range(10_000):
+    for n in range(100_000):
         backlog.put(handle, n, [b"x" * 112], n)
-    assert len(seen) == 8 * 512
+    assert len(seen) == 64 * 512
     await asyncio.sleep(0)
-    assert seen == list(range(2 * 8 * 512))
+    assert seen == list(range(2 * 64 * 512))
