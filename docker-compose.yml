@@ -71,10 +71,13 @@ x-ingestor: &ingestor
     RELAY_INGESTOR_SOCKET_BACKLOG_BYTES_MAX: "100663296"
     RELAY_INGESTOR_STATUS_ADDRESS: 0.0.0.0
     RELAY_INGESTOR_SHARED_MEMORY: /run/market-relay
+    RELAY_INGESTOR_ADDRESS_FOLDER: /var/lib/relay/ingestor/address
   volumes: ["ingestor:/var/lib/relay/ingestor", *memory]
   healthcheck:
     <<: *healthy
     test: [CMD, healthy, "http://127.0.0.1:9567/health"]
+  # It has a deadline of its own for the handover, and stops at once if there is no other ingestor.
+  stop_grace_period: 6h
   deploy:
     resources:
       limits: {cpus: "2", memory: "${INGESTOR_MEMORY:-1G}"}
@@ -476,6 +479,30 @@ services:
     networks: {inside: {aliases: [ingestor]}, edge: {}}
     depends_on:
       kafka: {condition: service_healthy}
+      manager: {condition: service_healthy}
+
+  # These hold the feeds during an upgrade, and start only when they are named: docs/containers.md
+  ingestor-spare:
+    <<: *ingestor
+    profiles: [spare]
+    environment:
+      <<: *ingestor-environment
+      RELAY_INGESTOR_INGESTOR_ID: simulated-spare
+      RELAY_INGESTOR_SPILL_PATH: /var/lib/relay/ingestor/spare-spill
+      RELAY_INGESTOR_SIMULATION_URL: http://simulation:8080
+    networks: [inside]
+    depends_on:
+      manager: {condition: service_healthy}
+
+  ingestor-live-spare:
+    <<: *ingestor
+    profiles: [live-spare]
+    environment:
+      <<: *ingestor-environment
+      RELAY_INGESTOR_INGESTOR_ID: live-spare
+      RELAY_INGESTOR_SPILL_PATH: /var/lib/relay/ingestor/live-spare-spill
+    networks: [inside, edge]
+    depends_on:
       manager: {condition: service_healthy}
 
 networks:

@@ -57,6 +57,8 @@ services:
 
   ingestor: *ingestor
   ingestor-live: *ingestor
+  ingestor-spare: *ingestor
+  ingestor-live-spare: *ingestor
 
 secrets:
   cluster:

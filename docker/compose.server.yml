@@ -83,13 +83,13 @@ services:
       RELAY_CLIENT_KEY: /var/lib/relay/keys/parts/commands.key
     volumes: ["keys:/var/lib/relay/keys", *audit, "key-all:/var/lib/relay/keys/parts"]
 
-  ingestor:
+  ingestor: &ingestor
     <<: *keyed
     volumes: [*table, *audit, "key-ingestor:/var/lib/relay/keys/parts:ro"]
 
-  ingestor-live:
-    <<: *keyed
-    volumes: [*table, *audit, "key-ingestor:/var/lib/relay/keys/parts:ro"]
+  ingestor-live: *ingestor
+  ingestor-spare: *ingestor
+  ingestor-live-spare: *ingestor
 
   # Stays on 127.0.0.1. It writes the table, because users change passwords and tokens through it.
   web:

@@ -41,6 +41,8 @@ OURS = (
     "gateway",
     "ingestor",
     "ingestor-live",
+    "ingestor-spare",
+    "ingestor-live-spare",
     "web",
     "notify",
     "reader",
@@ -146,7 +148,9 @@ def test_only_what_clients_need_is_published_and_only_on_loopback(name, service)
     published = [str(port) for port in service.get("ports", [])]
     assert all(port.startswith("127.0.0.1:") for port in published)
     assert {port.rpartition(":")[2] for port in published} == PUBLISHED.get(name, set())
-    assert ("edge" in service.get("networks", [])) == (name in {*PUBLISHED, "ingestor-live", "notify"})
+    assert ("edge" in service.get("networks", [])) == (
+        name in {*PUBLISHED, "ingestor-live", "ingestor-live-spare", "notify"}
+    )
 
 
 @pytest.mark.parametrize("name", [name for name in OURS if name not in (*ONE_SHOT, *CLUSTER, "simulation", "notify")])
@@ -169,7 +173,10 @@ def test_the_default_is_the_simulated_exchange_and_live_is_a_project_of_its_own(
     by_profile = {name: s.get("profiles") for name, s in compose()["services"].items() if s.get("profiles")}
     assert by_profile == {"simulation": ["simulated"], "ingestor": ["simulated"], "ingestor-live": ["live"]} | {
         name: ["cluster"] for name in CLUSTER
-    } | {"commands": ["commands"], "files": ["commands"], "notify": ["notify"]}
+    } | {"commands": ["commands"], "files": ["commands"], "notify": ["notify"]} | {
+        "ingestor-spare": ["spare"],
+        "ingestor-live-spare": ["live-spare"],
+    }
     assert "COMPOSE_PROFILES=simulated\n" in (ROOT / ".env").read_text()
     live = (ROOT / "docker" / "live.env").read_text()
     assert "COMPOSE_PROFILES=live\n" in live
@@ -186,6 +193,8 @@ def test_the_default_is_the_simulated_exchange_and_live_is_a_project_of_its_own(
         ("history", JobSettings),
         ("ingestor", IngestorSettings),
         ("ingestor-live", IngestorSettings),
+        ("ingestor-spare", IngestorSettings),
+        ("ingestor-live-spare", IngestorSettings),
         ("reader", ReaderSettings),
         ("commands", JobSettings),
         ("commands", ClientSettings),
@@ -198,6 +207,13 @@ def test_the_variables_of_a_service_are_settings_of_its_application(service, mod
     monkeypatch.setattr(os, "environ", environment | compose()["services"][service]["environment"])
     settings = load_settings(model)
     assert settings.model_fields_set
+
+
+@pytest.mark.parametrize("name", ["ingestor", "ingestor-live"])
+def test_a_spare_ingestor_differs_only_in_its_id_and_its_spill(name):
+    own, spare = (compose()["services"][one]["environment"] for one in (name, f"{name}-spare"))
+    differing = {key for key in own | spare if own.get(key) != spare.get(key)}
+    assert differing == {"RELAY_INGESTOR_INGESTOR_ID", "RELAY_INGESTOR_SPILL_PATH"}
 
 
 def test_the_page_names_every_job_that_runs_in_the_containers():

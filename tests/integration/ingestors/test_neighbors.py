@@ -1,0 +1,67 @@
+"""Ingestors of one machine stay within an address's limits together."""
+
+import asyncio
+from dataclasses import replace
+from types import SimpleNamespace
+
+from ingestors.clock import system_clock
+from ingestors.engine.budget import MINUTE_NS, BudgetLimits, HostBudget
+from ingestors.engine.connections.address import AddressBudget
+from ingestors.neighbors import share_address
+from tests.simulation.exchange import LIMITS
+from tests.support.processes import eventually
+
+_LIMITS = replace(
+    LIMITS, connections_max=3, subscriptions_max=3, connects_max=4, messages_per_second_max=8, is_rate_shared=True
+)
+
+
+def _exchange():
+    gate = SimpleNamespace(budget=HostBudget(BudgetLimits(600, 10), jitter=lambda _: 0))
+    return SimpleNamespace(gate=gate, segments={}, addresses={"host": AddressBudget(_LIMITS)})
+
+
+def _requests_in_a_minute(budget):
+    count = now_ns = 0
+    while (now_ns := now_ns + budget.wait_ns(1, now_ns)) < MINUTE_NS:
+        budget.take(1, now_ns)
+        count += 1
+    return count
+
+
+def test_connections_are_counted_together_and_rates_are_split_until_the_other_has_gone(tmp_path):
+    async def run():
+        clock = system_clock()
+        old, new = _exchange(), _exchange()
+        address = new.addresses["host"]
+        now_ns = clock.monotonic_ns()
+        for key in (1, 2):
+            old.addresses["host"].connect(key, now_ns)
+            old.addresses["host"].subscribe(key)
+        tasks = [
+            asyncio.create_task(share_address(tmp_path, name, {"X": exchange}, clock=clock))
+            for name, exchange in (("old", old), ("new", new))
+        ]
+        await eventually(lambda: new.gate.budget.sharers == 2, what="the other ingestor to be known")
+        assert (address.connect(1, now_ns), address.subscribe(1)) == (None, "")
+        assert "3 connections" in address.connect(2, now_ns).message
+        assert "3 subscriptions" in address.subscribe(2)
+        assert sum(address.send(now_ns, is_ping=bool(index % 2)) for index in range(20)) == 4
+        assert _requests_in_a_minute(new.gate.budget) <= (600 + 10) // 2
+        tasks[0].cancel()
+        await eventually(lambda: new.gate.budget.sharers == 1, what="the other ingestor to be forgotten", deadline_s=30)
+        assert (address.connect(2, now_ns), address.subscribe(2)) == (None, "")
+        assert address.connect_wait_ns(now_ns) == 0
+        tasks[1].cancel()
+
+    asyncio.run(run())
+
+
+def test_the_others_recent_connects_count_in_the_window():
+    old, new = AddressBudget(_LIMITS), AddressBudget(_LIMITS)
+    for key in range(_LIMITS.connects_max):
+        old.connect(key, 0)
+        old.disconnect(key)
+    new.share([old.use])
+    assert new.connect_wait_ns(1) == _LIMITS.connects_window_ns - 1
+    assert new.connect_wait_ns(_LIMITS.connects_window_ns) == 0

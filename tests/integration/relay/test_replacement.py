@@ -1,0 +1,126 @@
+"""A restart with small processes as parts: what it leaves running when a new part fails, and what it refuses."""
+
+import json
+import os
+import sys
+
+import pytest
+from click.testing import CliRunner
+
+from ingestors.live.spill import LogEntry, Spill
+from relay.errors import RelayError, SettingsError
+from relay.supervisor.children import Child
+from relay.supervisor.commands import restart, service
+from relay.supervisor.data_folder import RESTART_LEVEL, STATE_FILE, DataFolder
+from relay.supervisor.ingestors import SPARE, adopt_spills
+from relay.supervisor.layout import Layout
+from relay.supervisor.part import Part
+from relay.supervisor.replacement import Replacement
+from relay.supervisor.replan import replan
+from relay.supervisor.settings import UpSettings
+from relay.supervisor.supervise import Supervisor
+from tests.support.processes import free_port, wait_until
+
+_SERVING = """
+import signal, socket, sys
+signal.signal(signal.SIGUSR1, signal.SIG_IGN)
+listener = socket.create_server(("127.0.0.1", int(sys.argv[1])))
+while True:
+    listener.accept()[0].close()
+"""
+_REFUSING = "import sys; print('Error: expected other settings'); sys.exit(2)"
+
+
+def _part(name, program=_SERVING):
+    port = free_port()
+    command = (sys.executable, "-S", "-c", program, str(port))
+    return Part(name, command, ready_port=port, hands_over=name.startswith("ingestor"))
+
+
+@pytest.fixture
+def supervisor(tmp_path):
+    running = Supervisor(UpSettings(data_folder=tmp_path), lambda _: None)
+    running.config_file.write_text("old")
+    running._children = [Child(_part(name), tmp_path / "logs" / f"{name}.log") for name in ("manager", "ingestor")]
+    running.start()
+    yield running
+    running.stop()
+
+
+def _pids(supervisor):
+    return {child.part.name: child.pid for child in supervisor._children}
+
+
+def _restart(supervisor, *, failing=""):
+    *parts, spare = (_part(name, _REFUSING if name == failing else _SERVING) for name in ("manager", "ingestor", SPARE))
+    replacement = Replacement(
+        supervisor._children, supervisor._settings, config_file=supervisor.config_file, token="", report=lambda _: None
+    )
+    steps = replacement.run(Layout(parts, spare, "new"))
+    wait_until(lambda: supervisor.poll() or next(steps, True), what="the restart to end")
+
+
+def test_each_part_is_replaced_and_the_spare_is_gone(supervisor):
+    before = _pids(supervisor)
+    _restart(supervisor)
+    after = _pids(supervisor)
+    assert after.keys() == before.keys()
+    assert not {None, *before.values()} & set(after.values())
+    assert supervisor.config_file.read_text() == "new"
+
+
+@pytest.mark.parametrize("failing", ["manager", SPARE])
+def test_if_a_new_part_fails_it_is_named_and_the_old_ingestor_runs_on(supervisor, failing):
+    before = _pids(supervisor)
+    with pytest.raises(RelayError, match=f"{failing} cannot start .*expected other settings"):
+        _restart(supervisor, failing=failing)
+    wait_until(lambda: supervisor.poll() or all(one.ready for one in supervisor._children), what="the former parts")
+    assert _pids(supervisor).keys() == before.keys()
+    assert _pids(supervisor)["ingestor"] == before["ingestor"]
+    assert supervisor.config_file.read_text() == "old"
+
+
+def test_if_the_new_ingestor_fails_the_spare_runs_on(supervisor):
+    with pytest.raises(RelayError, match=f"{SPARE} goes on recording"):
+        _restart(supervisor, failing="ingestor")
+    assert _pids(supervisor)[SPARE] is not None
+
+
+def test_a_running_release_without_restarts_is_refused(tmp_path):
+    folder = DataFolder(tmp_path)
+    (tmp_path / STATE_FILE).write_text(json.dumps({"pid": os.getpid(), "parts": [{"name": "gateway"}]}))
+    done = CliRunner().invoke(restart, ["--data", str(tmp_path)])
+    folder.release()
+    assert isinstance(done.exception, SettingsError)
+    assert "relay down and relay up" in str(done.exception)
+    assert not list((tmp_path / "run").glob("restart-*"))
+
+
+def test_a_supervisor_of_another_level_is_refused():
+    with pytest.raises(SettingsError, match="nothing was changed"):
+        replan({"level": RESTART_LEVEL - 1}, parent_pid=1)
+
+
+def test_what_the_spare_has_spilled_goes_to_the_first_ingestor_at_the_next_start(tmp_path):
+    for name in ("spill", "spill-spare"):
+        spill = Spill(tmp_path / "ingestor" / name, bytes_max=2**20)
+        spill.append(LogEntry("topic", b"key", name.encode()))
+        spill.close()
+    adopt_spills(UpSettings(data_folder=tmp_path))
+    spill = Spill(tmp_path / "ingestor" / "spill", bytes_max=2**20)
+    values = []
+    while (entry := spill.peek()) is not None:
+        values.append(entry.value)
+        spill.take()
+    spill.close()
+    assert values == [b"spill", b"spill-spare"]
+
+
+def test_the_unit_starts_and_reloads_this_folder(tmp_path):
+    folder = tmp_path / "my $data"
+    lines = CliRunner().invoke(service, ["--data", str(folder), "--live", "--ingestors", "2"]).output.splitlines()
+    unit = dict(line.split("=", 1) for line in lines if "=" in line)
+    place = f'--data "{tmp_path}/my $$data"'
+    assert unit["ExecStart"].endswith(f"relay up --no-first-request {place} --live --ingestors 2")
+    assert unit["ExecReload"].endswith(f"relay restart {place}")
+    assert CliRunner().invoke(service, ["--no-such-option"]).exit_code == 2
