@@ -18,6 +18,7 @@ NAMES = (
     "stored",
     "research",
     "collector",
+    "handover",
     "archives",
     "aged",
     "object_store",

@@ -304,9 +304,8 @@ class LiveService:
             heartbeat()
             self._heartbeats.add(name, heartbeat, is_awaited, is_trades=isinstance(feed, FeedRuntime))
             ends: list[asyncio.Future[Any]] = [feed.refused, handover.ended]
-            while not (await asyncio.wait(ends, timeout=LISTING_CHECK_NS / 1e9, return_when=asyncio.FIRST_COMPLETED))[
-                0
-            ]:
+            wait = partial(asyncio.wait, ends, timeout=LISTING_CHECK_NS / 1e9, return_when=asyncio.FIRST_COMPLETED)
+            while not (await wait())[0]:
                 if self._clock.wall_ns() - feed.newest_ns >= LISTING_CHECK_NS:
                     try:
                         feed.on_listing(await market.find(ticker))
