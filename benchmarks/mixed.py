@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import gzip
 import os
+import subprocess
 import sys
 import tempfile
 from collections.abc import Mapping
@@ -17,7 +18,7 @@ import pyarrow.parquet as pq
 from benchmarks.book_exchange import RECORDING
 from benchmarks.book_peers import install_peers
 from benchmarks.mixed_peers import compressing_us, cryptofeed_us
-from benchmarks.processes import RELAY, running
+from benchmarks.processes import RELAY
 from benchmarks.real_mix import STREAMS, real_mix
 from benchmarks.recorder_path import RecorderPath, Trial
 from benchmarks.release import install_release
@@ -33,6 +34,7 @@ _FIRST_RATES = {
 }
 _UP = 1.25
 _DOWN = 0.87
+_WARM_UP_RATE = 40_000
 _BURST_S = 10
 _EXCHANGE_MARKETS = 2_000
 _EXCHANGE_RATE = 2_000
@@ -57,8 +59,8 @@ class _Recorder:
         if self._path is None:
             self._path = RecorderPath(self._markets)
             self._path.start(self._release)
-            # The first batches import libraries and compile code.
-            self._path.trial(min(rate // 4, 5_000), 3, may_lag=True)
+            # The first batches on executors start workers, import libraries and compile code.
+            self._path.trial(min(rate, _WARM_UP_RATE), min(seconds, 8), may_lag=True)
         self._path.play(_WORKS[work])
         trial = self._path.trial(rate, seconds, is_checked=is_checked, may_lag=may_lag)
         case = f"{self._name}, {work}, {rate:,} a second, {seconds} s"
@@ -150,9 +152,10 @@ def _peers(report: Report, rates: Mapping[str, int], markets: int, folder: Path)
 def _bytes(report: Report, folder: Path) -> None:
     """Store the recording's quotes once, as one file, which is what compaction leaves of a market's day."""
     data = folder / "data"
-    environment = {"RELAY_UP_DATA_FOLDER": str(data)}
-    with running([*RELAY, "import", str(RECORDING)], log=folder / "import.log", environment=environment) as process:
-        process.wait()
+    data.mkdir()
+    config = folder / "import.toml"
+    config.write_text(f'[job]\ncatalog_uri = "sqlite:///{data}/catalog.db"\nwarehouse = "file://{data}/warehouse"\n')
+    subprocess.run([*RELAY, "import", str(RECORDING), f"--config={config}"], check=True, stdout=subprocess.DEVNULL)
     files = [path for path in data.rglob("*.parquet") if "quotes" in path.parts]
     lines = []
     for row in pq.read_table(files, partitioning=None).to_pylist():

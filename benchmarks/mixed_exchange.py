@@ -133,6 +133,9 @@ class _Connection:
 
 
 class _Mixed(Server):
+    # Old orders in the recorded book are finer than the market's step, and such a delta is stored as a whole book.
+    step_size = "0.000001"
+
     def __init__(self, tickers: int) -> None:
         super().__init__(tickers)
         mix = real_mix(tickers)

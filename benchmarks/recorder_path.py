@@ -21,17 +21,26 @@ from benchmarks.tick_paths import TickPath
 __all__ = ["RecorderPath", "Trial"]
 
 _TABLES = {"tick": "ticks", "quote": "quotes", "book": "books"}
-_ROWS = {
-    "tick": "SELECT DISTINCT ticker, trade_number, amount * 100000000 AS units FROM rows",
-    "quote": "SELECT DISTINCT ticker, sequence, bid_amount * 100000000 AS units FROM rows",
-    "book": "SELECT DISTINCT ticker, sequence, list_sum(bid_amounts) * (10 ** (8 - amount_decimals))::BIGINT AS units "
-    "FROM rows WHERE upper(kind) = 'DELTA'",
+_COLUMNS = {
+    "tick": "trade_number AS id, amount * 100000000 AS units",
+    "quote": "sequence AS id, bid_amount * 100000000 AS units",
+    "book": "sequence AS id, if(upper(kind) = 'DELTA', list_sum(bid_amounts), 0) "
+    "* (10 ** (8 - amount_decimals))::BIGINT AS units",
 }
-"""Each message once: a quiet market's last quote is stored again."""
+_COUNT_AND_CHECKSUM = """
+    WITH rows AS (SELECT ticker, received_ns, {columns} FROM stored),
+    earlier AS (SELECT ticker, max(id) AS last FROM rows WHERE received_ns < $since GROUP BY ticker),
+    later AS (
+        SELECT max(units) AS units FROM rows LEFT JOIN earlier USING (ticker)
+        WHERE received_ns >= $since AND id > coalesce(last, 0) GROUP BY ticker, id
+    )
+    SELECT count(*), sum(units)::HUGEINT FROM later
+"""
+"""Each message counts once: the rows that prove quiet time repeat its id."""
 _LAG_MAX_S = {"exchange": 1.0, "ingestor": 2.0, "archive": 12.0}
 """The archive commits every five seconds, which may take as long again."""
 _GROWTH_MAX_S = 2.5
-_STALLED_S = 20
+_STALLED_S = 30
 
 
 class Trial(NamedTuple):
@@ -154,10 +163,8 @@ class RecorderPath(TickPath):
         files = [task.file.file_path for task in catalog.load_table((*namespace, _TABLES[kind])).scan().plan_files()]
         with duckdb.connect() as connection:
             connection.read_parquet([name.removeprefix("file://") for name in files]).create_view("stored")
-            query = f"""
-                WITH rows AS (FROM stored WHERE received_ns >= {since_ns})
-                SELECT count(*), sum(units)::HUGEINT FROM ({_ROWS[kind]})"""
-            count, checksum = connection.execute(query).fetchone() or (0, 0)
+            query = _COUNT_AND_CHECKSUM.format(columns=_COLUMNS[kind])
+            count, checksum = connection.execute(query, {"since": since_ns}).fetchone() or (0, 0)
         return count, checksum or 0
 
     def _stored(self) -> int:

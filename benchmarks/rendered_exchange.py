@@ -89,6 +89,8 @@ class _Frames:
 class Server:
     """Its routes."""
 
+    step_size = "0.00001"
+
     def __init__(self, tickers: int) -> None:
         self._tickers, self._rate, self._sent = tickers, 0, 0
 
@@ -96,7 +98,7 @@ class Server:
         """Answer a REST request."""
         filters = [
             {"filterType": "PRICE_FILTER", "tickSize": "0.01"},
-            {"filterType": "LOT_SIZE", "stepSize": "0.00001"},
+            {"filterType": "LOT_SIZE", "stepSize": self.step_size},
         ]
         shared = {"status": "TRADING", "quoteAsset": "USDT", "filters": filters, "isSpotTradingAllowed": True}
         symbols = [{"symbol": f"C{n:04}USDT", "baseAsset": f"C{n:04}", **shared} for n in range(self._tickers)]
