@@ -7,8 +7,9 @@ import pyarrow as pa
 import pytest
 
 from relay.protocol.envelope import encode
+from relay.protocol.kinds.registry import QUOTE
 from relay.protocol.topics import parse_market_topic
-from relay.protocol.v1 import market_pb2
+from relay.protocol.v1 import book_pb2, market_pb2
 from relay.transport.broadcast import record_of, split_record
 from relay_client.connection.buffer import BufferPolicy, ItemBuffer
 from relay_client.connection.dispatcher import LiveFeed, LiveFeeds
@@ -50,6 +51,29 @@ def records(chance, log):
             yield record_of(f"{ticker}|heartbeat".encode(), encode(heartbeat)[1])
 
 
+def with_quotes(chance, source):
+    counts, epoch = dict.fromkeys(TICKERS, 5), 7
+    for record in source:
+        yield record
+        for _ in range(chance.randrange(4)):
+            ticker = chance.choice(TICKERS)
+            counts[ticker] += chance.choice([1] * 400 + [0, 3])
+            epoch += chance.random() < 0.001
+            numbers = {name: chance.choice([0, 5, 2**63 - 1]) for name in ("bid_price", "bid_amount", "ask_amount")}
+            quote = book_pb2.Quote(
+                ticker=ticker,
+                timestamp=chance.getrandbits(60),
+                sequence=chance.choice([None, 0, 9]),
+                price_decimals=chance.randrange(19),
+                amount_unit=chance.choice(["", "0.01 BTC"]),
+                stamp={"publisher_epoch": epoch, "topic_sequence": counts[ticker]},
+                **numbers,
+            )
+            body = encode(quote)[1]
+            body = body[: chance.randrange(len(body))] if chance.random() < 0.002 else body
+            yield record_of(f"{ticker}|quote".encode(), body)
+
+
 def answer_replays(group, log, now_ns):
     for feed, asked in list(group.questions(now_ns)):
         own = [tick for tick in log if asked.topic == f"{tick.ticker}|tick"]
@@ -60,12 +84,13 @@ def answer_replays(group, log, now_ns):
         feed.on_records(asked, [tick for n, tick in numbered.items() if asked.first <= n <= asked.last], 0, now_ns)
 
 
-def play(seed, *, is_native, is_repairing=False, items_max=10**6, policy=BufferPolicy.DROP_OLDEST):
+def play(seed, *, is_native, is_repairing=False, items_max=10**6, policy=BufferPolicy.DROP_OLDEST, kinds=("tick",)):
     chance, live = random.Random(seed), LiveFeeds(lambda _: Future(), lambda _: None)
     log, rules = [], FeedRules(is_repairing=is_repairing, repair_ns=5 * 10**9)
     source, (transmitter, receiver) = records(chance, log), accelerator.Broadcast.heap(1 << 16)
     first, second = (LiveFeed(FeedGroup(rules), ItemBuffer(items_max, policy)) for _ in "12")
-    topics = [parse_market_topic(f"{ticker}|tick") for ticker in TICKERS[:2]]
+    source = with_quotes(chance, source) if "quote" in kinds else source
+    topics = [parse_market_topic(f"{ticker}|{kind}") for kind in kinds for ticker in TICKERS[:2]]
     for topic in topics:
         live.add(first, topic, None, 0)
     for step in range(200):
@@ -80,7 +105,7 @@ def play(seed, *, is_native, is_repairing=False, items_max=10**6, policy=BufferP
         if step % 10 == 0:
             answer_replays(first.group, log, step * 10**8)
         live.flush()
-    assert (first.group.lane_ticks > 1_000) == is_native
+    assert (first.group.lane_ticks > 800) == is_native
     first.end(None)
     return first.buffer
 
@@ -112,6 +137,25 @@ def test_batches_are_the_same(is_scaled):
 
     found = read(is_native=True)
     pa.Table.from_batches(found).validate(full=True)
+    assert found == read(is_native=False)
+
+
+@pytest.mark.parametrize("kinds", [("quote",), ("quote", "tick")])
+@pytest.mark.parametrize("seed", range(3))
+def test_quotes_are_the_same_and_keep_their_places_among_ticks(seed, kinds):
+    native, python = (play(seed, is_native=one, kinds=kinds).take(items_max=10**6) for one in (True, False))
+    assert native == python
+
+
+def test_batches_of_quotes_are_the_same():
+    def read(**how):
+        buffer = play(1, kinds=("quote", "tick"), **how)
+        options = {"is_scaled": False, "max_rows": 101, "max_seconds": 1e6, "kind": QUOTE}
+        return list(batches(lambda _, count: buffer.take(items_max=count, keeps_runs=True), **options))
+
+    found = read(is_native=True)
+    pa.Table.from_batches(found).validate(full=True)
+    assert len(found) > 10
     assert found == read(is_native=False)
 
 

@@ -81,19 +81,22 @@ class IngestLanes:
 
 @final
 class ReceiveLanes:
-    """Checks the stamps and trade ids of a client's ticks."""
+    """Checks the stamps of a client's ticks and quotes, and the trade ids."""
 
     def __new__(cls) -> Self: ...
     def subscribe(self, topic: bytes) -> None: ...
     def unsubscribe(self, topic: bytes) -> None: ...
     def open(self, topic: bytes, owner: int, epoch: int, sequence: int, number: int) -> None:
-        """Accept a topic's ticks from this stamp and trade id on."""
+        """Accept a topic's messages from this stamp and trade id on. That of quotes is 0."""
 
     def close(self, topic: bytes) -> int:
         """Close a lane; return how many ticks it has accepted."""
 
     def take(self, records: Batch, start: int, skips_foreign: bool) -> tuple[int, list[tuple[int, Batch]]]:
-        """Return the index of the first declined record, and the serialized ticks before it by owner."""
+        """Return the index of the first declined record, and the serialized messages before it by owner.
+
+        Two owners that differ only in their lowest bit keep the order of their messages.
+        """
 
 def columns(runs: Sequence[Batch], is_scaled: bool) -> list[tuple[str, list[bytes | None]]]:
     """Return accepted ticks as the buffers of Arrow arrays, by column name."""

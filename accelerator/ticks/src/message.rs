@@ -88,7 +88,7 @@ impl Tick {
         Some((tick, ticker, id?))
     }
 
-    fn decode_stamp(&mut self, mut reader: Reader<'_>) -> Option<()> {
+    pub(super) fn decode_stamp(&mut self, mut reader: Reader<'_>) -> Option<()> {
         while !reader.is_done() {
             let (tag, value) = (reader.tag().ok()?, reader.varint().ok()?);
             match (tag.number(), tag.wire()) {

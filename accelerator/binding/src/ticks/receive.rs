@@ -34,18 +34,24 @@ impl ReceiveLanes {
     }
 
     fn take(&mut self, records: &Batch, start: usize, skips_foreign: bool) -> (usize, Vec<(usize, Batch)>) {
-        let (mut runs, mut index) = (BTreeMap::<usize, FrameBatch>::new(), start);
+        let mut runs = BTreeMap::<usize, Vec<(usize, FrameBatch)>>::new();
+        let mut index = start;
         for record in records.starting_at(start) {
             match self.0.take(record) {
                 Verdict::Accepted(owner, body) => {
-                    runs.entry(owner).or_default().push(1, |out| out.extend_from_slice(body));
+                    let own = runs.entry(owner >> 1).or_default();
+                    if own.last().is_none_or(|(last, _)| *last != owner) {
+                        own.push((owner, FrameBatch::default()));
+                    }
+                    let last = own.len() - 1;
+                    own[last].1.push(1, |out| out.extend_from_slice(body));
                 }
                 Verdict::Foreign if skips_foreign => {}
                 _ => break,
             }
             index += 1;
         }
-        (index, runs.into_iter().map(|(owner, run)| (owner, Batch::of(run, "empty", false))).collect())
+        (index, runs.into_values().flatten().map(|(owner, run)| (owner, Batch::of(run, "empty", false))).collect())
     }
 }
 

@@ -1,4 +1,4 @@
-"""Lets the accelerator deliver in-order ticks, without a Python object for each (decision 0070)."""
+"""Lets the accelerator deliver in-order ticks and quotes, without a Python object for each (decision 0070)."""
 
 from __future__ import annotations
 
@@ -28,25 +28,26 @@ class _Lane(NamedTuple):
 
 
 class ClientLanes:
-    """The lanes of one client's tick topics."""
+    """The lanes of one client's topics. An owner is a subscription's address, plus one for its quotes."""
 
     def __init__(self, native: ReceiveLanes) -> None:
         self._native = native
         self._owners: WeakValueDictionary[int, FeedGroup] = WeakValueDictionary()
 
     def route(self, topic: bytes, groups: Sequence[object]) -> None:
-        """Set who subscribes to a topic. Two subscriptions may expect different ticks, so they get no lane."""
+        """Set who subscribes to a topic. Two subscriptions may expect different messages, so they get no lane."""
         (self._native.subscribe if groups else self._native.unsubscribe)(topic)
         for group in groups:
-            if topic.endswith(b"|tick") and isinstance(group, FeedGroup):
+            if topic.endswith((b"|tick", b"|quote")) and isinstance(group, FeedGroup):
                 self._owners[id(group)] = group
-                group.use_lane(topic, _Lane(self._native, topic, id(group)) if len(groups) == 1 else None)
+                owner = id(group) + topic.endswith(b"|quote")
+                group.use_lane(topic, _Lane(self._native, topic, owner) if len(groups) == 1 else None)
 
     def deliver(self, records: Batch, start: int, *, skips_foreign: bool) -> int:
         """Deliver records up to the first that needs Python; return its index."""
         end, runs = self._native.take(records, start, skips_foreign)
         for owner, bodies in runs:
-            self._owners[owner].take_run(bodies)
+            self._owners[owner & ~1].take_run(bodies, is_quotes=bool(owner & 1))
         return end
 
 

@@ -13,13 +13,14 @@ import pyarrow as pa
 
 from relay.errors import RelayError, SettingsError
 from relay.protocol.kinds.kind import Kind, Record
-from relay.protocol.kinds.registry import TICK
+from relay.protocol.kinds.registry import QUOTE, TICK
 from relay.protocol.kinds.storage import PROVENANCE, stored_numbers
+from relay.protocol.message_columns import columns_of_runs
 from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS, from_scaled
 from relay.protocol.tick_batch import ROW, TAKER_BUY, TickRow
 from relay.protocol.v1 import market_pb2
 from relay_client.values.tick import Origin, Tick
-from relay_client.values.tick_runs import LiveRun, RepairedRun, TickRun
+from relay_client.values.tick_runs import LiveRun, QuoteRun, RepairedRun, Run, TickRun
 
 __all__ = ["DECIMAL_COLUMNS", "SCALED_COLUMNS", "Batcher", "batches", "check_limits", "record_batch"]
 
@@ -76,11 +77,11 @@ class Batcher:
         if self._kind is TICK:
             fresh: list[Any] = [item for item in items if isinstance(item, Tick | TickRun)]
         else:
-            fresh = [item for item in items if isinstance(item, Record) and item.kind is self._kind]
+            fresh = [item for item in items if _kind_of(item) is self._kind]
         if fresh and not self._items:
             self._due = time.monotonic() + self._max_seconds
         self._items += fresh
-        self._rows += sum(len(item) if isinstance(item, TickRun) else 1 for item in fresh)
+        self._rows += sum(len(item) if isinstance(item, Run) else 1 for item in fresh)
         return self.room <= 0 or self.left_s == 0
 
     def flush(self) -> pa.RecordBatch | None:
@@ -145,11 +146,26 @@ def record_batch(ticks: list[Tick], *, is_scaled: bool) -> pa.RecordBatch:
     return pa.RecordBatch.from_pydict(columns, schema=DECIMAL_COLUMNS)
 
 
-def _kind_batch(kind: Kind, records: list[Record]) -> pa.RecordBatch:
-    nowhere = [0] * len(records)
-    rows = kind.storage.series_table([record.message for record in records], nowhere, nowhere)
+def _kind_of(item: object) -> Kind | None:
+    if isinstance(item, QuoteRun):
+        return QUOTE
+    return item.kind if isinstance(item, Record) else None
+
+
+def _kind_batch(kind: Kind, items: list[Any]) -> pa.RecordBatch:
+    rows = pa.concat_tables(_kind_table(kind, list(alike)) for _, alike in groupby(items, type))
     names = [name for name in rows.column_names if name not in PROVENANCE]
     return rows.select(names).combine_chunks().to_batches()[0]
+
+
+def _kind_table(kind: Kind, alike: list[Any]) -> pa.Table:
+    if not isinstance(alike[0], QuoteRun):
+        nowhere = [0] * len(alike)
+        return kind.storage.series_table([record.message for record in alike], nowhere, nowhere)
+    fields = columns_of_runs(kind.message, [run.bodies for run in alike])
+    tickers = fields.texts("ticker").fill_null("")
+    places = dict.fromkeys(("log_partition", "log_offset"), np.zeros(len(tickers), np.int32))
+    return kind.storage.columns_table(fields, {"ticker": tickers, **places})
 
 
 def _stored_quote(tick: market_pb2.Tick) -> Decimal | None:

@@ -1,10 +1,12 @@
-"""Ticks that stay encoded until a reader wants objects, so that the receiving thread does no work for each."""
+"""Messages that stay encoded until a reader wants objects, so that the receiving thread does no work for each."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+from relay.protocol.kinds.registry import QUOTE
 from relay.protocol.tick_batch import ROW, TickRow, tick_of_row
 from relay.protocol.v1 import market_pb2
 from relay_client.values.tick import Origin, Tick
@@ -12,23 +14,52 @@ from relay_client.values.tick import Origin, Tick
 if TYPE_CHECKING:
     from relay_accel import Batch
 
-__all__ = ["LiveRun", "RepairedRun", "TickRun"]
+__all__ = ["LiveRun", "QuoteRun", "RepairedRun", "Run", "TickRun"]
 
 
-class TickRun:
-    """Ticks that were checked and counted together."""
+class Run:
+    """Messages that were checked and counted together."""
 
     __slots__ = ()
 
     def __len__(self) -> int:
         raise NotImplementedError
 
-    def ticks(self) -> list[Tick]:
+    def values(self) -> Sequence[object]:
         """Return them as objects."""
         raise NotImplementedError
 
-    def part(self, start: int, end: int) -> TickRun:
-        """Return the ticks from ``start`` up to ``end``."""
+    def part(self, start: int, end: int) -> Run:
+        """Return the messages from ``start`` up to ``end``."""
+        raise NotImplementedError
+
+
+@dataclass(slots=True)
+class QuoteRun(Run):
+    """Serialized quotes that a lane has accepted."""
+
+    bodies: Batch
+
+    def __len__(self) -> int:
+        return len(self.bodies)
+
+    def values(self) -> Sequence[object]:
+        return [QUOTE.value(QUOTE, QUOTE.message.FromString(body)) for body in self.bodies.payloads()]
+
+    def part(self, start: int, end: int) -> QuoteRun:
+        return QuoteRun(self.bodies.part(start, end))
+
+
+class TickRun(Run):
+    """A run of ticks."""
+
+    __slots__ = ()
+
+    def values(self) -> Sequence[object]:
+        return self.ticks()
+
+    def ticks(self) -> list[Tick]:
+        """Return them as objects."""
         raise NotImplementedError
 
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from relay.protocol.kinds.registry import BOOK, GAP, KINDS
+from relay.protocol.kinds.registry import BOOK, GAP, KINDS, QUOTE
 from relay.protocol.topics import MarketTopic, StatisticsTopic, heartbeat_topic, market_topic, split_feed
 from relay.protocol.v1 import market_pb2
 from relay_client.engine.feeds.bar_feed import BarFeed
@@ -16,13 +16,14 @@ from relay_client.engine.feeds.joiner import Joiner
 from relay_client.engine.feeds.liveness import Liveness
 from relay_client.engine.feeds.loss_tracker import FeedCounters
 from relay_client.engine.feeds.plain_feed import PlainFeed
+from relay_client.engine.feeds.quote_feed import QuoteFeed
 from relay_client.engine.feeds.rules import FeedRules, RepairQuestion
 from relay_client.engine.feeds.tick_feed import TickFeed, TopicLane
 from relay_client.values.feed_events import FeedState, Gap, StateChanged
 from relay_client.values.statistics import ExchangeStatistics, statistics_of
 from relay_client.values.symbols import Symbol
 from relay_client.values.tick import bar_of
-from relay_client.values.tick_runs import LiveRun
+from relay_client.values.tick_runs import LiveRun, QuoteRun
 
 if TYPE_CHECKING:
     from relay_accel import Batch
@@ -60,7 +61,7 @@ class FeedGroup:
     Attributes:
         out: data and events, in order; the caller clears the list.
         handlers: what to call with a message of a wire topic, and the time.
-        lane_ticks: ticks that came by lanes, which :meth:`counters` does not include.
+        lane_ticks: ticks and quotes that came by lanes, which :meth:`counters` does not include.
         is_busy: whether a feed waited for something at the last :meth:`on_timer`.
     """
 
@@ -132,7 +133,7 @@ class FeedGroup:
             self.handlers[text.encode()] = bars.take
         else:
             kind = KINDS.get(topic.kind)
-            line.feeds[text] = plain = PlainFeed(
+            line.feeds[text] = plain = (QuoteFeed if kind is QUOTE else PlainFeed)(
                 text,
                 rules=self._rules if kind and kind.is_repaired else replace(self._rules, is_repairing=False),
                 out=self.out,
@@ -169,14 +170,15 @@ class FeedGroup:
         return sorted(before - set(self.handlers))
 
     def use_lane(self, topic: bytes, lane: TopicLane | None) -> None:
-        """Set or remove the lane of a tick topic."""
-        if (ticks := self._lines[topic.decode().removesuffix("|tick")].ticks) is not None:
-            ticks.use_lane(lane)
+        """Set or remove the lane of a topic of ticks or quotes."""
+        text = topic.decode()
+        if isinstance(feed := self._lines[text.removesuffix("|tick")].feeds.get(text), TickFeed | QuoteFeed):
+            feed.use_lane(lane)
 
-    def take_run(self, bodies: Batch) -> None:
-        """Deliver ticks that lanes have accepted."""
+    def take_run(self, bodies: Batch, *, is_quotes: bool = False) -> None:
+        """Deliver messages that lanes have accepted."""
         self.lane_ticks += len(bodies)
-        self.out.append(LiveRun(bodies, self._is_scaled))
+        self.out.append(QuoteRun(bodies) if is_quotes else LiveRun(bodies, self._is_scaled))
 
     def deliver_books(self) -> None:
         """Put the newest state of each book that has changed into :attr:`out`."""
@@ -229,6 +231,7 @@ class FeedGroup:
         for line in self._lines.values():
             received = sum(self._counters[topic].received for topic in (*line.feeds, *line.books))
             received += line.ticks.lane_ticks() if line.ticks else 0
+            received += sum(feed.lane_quotes() for feed in line.feeds.values() if isinstance(feed, QuoteFeed))
             if received != line.received:
                 line.received = received
                 line.liveness.on_data(now_ns)
