@@ -12,6 +12,8 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
 
 from benchmarks.platform_process import running_platform, status_of
 from benchmarks.processes import RELAY, wait_for
@@ -110,15 +112,22 @@ def measure(report: Report, client: Client, folder: Path, tickers: Sequence[str]
 
 
 def _stop_an_ingestor(folder: Path) -> None:
-    def pid() -> int | None:
-        parts = (read_state(folder) or {"parts": []})["parts"]
-        return next((part["pid"] for part in parts if part["name"] == "ingestor"), None)
+    """Stop the one with more feeds. The supervisor starts it again."""
+    busiest = max(_ingestors(folder), key=lambda part: _status(part).get("live_tickers", 0))
+    os.kill(busiest["pid"], signal.SIGTERM)
 
-    before = pid()
-    if before is None:
-        raise RuntimeError("expected a running ingestor")
-    os.kill(before, signal.SIGTERM)
-    wait_for(lambda: pid() not in (before, None), what="the ingestor to end and start again", within_s=3_600)
+    def is_back() -> bool:
+        return all(part["pid"] != busiest["pid"] and _status(part).get("ready") for part in _ingestors(folder))
+
+    wait_for(is_back, what="the ingestor to end and start again", within_s=3_600)
+
+
+def _ingestors(folder: Path) -> list[dict[str, Any]]:
+    return [part for part in (read_state(folder) or {"parts": []})["parts"] if part["name"].startswith("ingestor")]
+
+
+def _status(part: dict[str, Any]) -> dict[str, Any]:
+    return status_of(str(urlsplit(part["ready_url"]).port))
 
 
 def _restart(folder: Path) -> None:
