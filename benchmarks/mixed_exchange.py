@@ -208,7 +208,7 @@ class _Mixed(Server):
         while True:
             self._answer()
             if self._rate:
-                self._follow_schedule(self._rate)
+                self._play(self._rate)
             else:
                 time.sleep(5 * _PAUSE_S)
 
@@ -217,7 +217,7 @@ class _Mixed(Server):
             while connection.answers:
                 connection.send(connection.answers.popleft())
 
-    def _follow_schedule(self, rate: int) -> None:
+    def _play(self, rate: int) -> None:
         """Play the recording so much faster that its kinds have this rate on average."""
         tracks = {kind: self._tracks[kind] for kind in self._kinds}
         speed = rate * self._cycle_s / sum(len(track.messages) for track in tracks.values())

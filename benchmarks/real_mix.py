@@ -60,7 +60,7 @@ def real_mix(markets: int) -> Mix:
     messages = []
     for kind, market, at_s, recorded in placed:
         fields = dict(zip("ba", next(loops[market]), strict=True)) if kind == "book" else recorded
-        amounts = [level[1] for level in fields["b"]] if kind == "book" else [fields["q" if kind == "tick" else "B"]]
+        amounts = [level[1] for level in fields["b"]] if kind == "book" else [recorded["q" if kind == "tick" else "B"]]
         messages.append(Message(kind, market, at_s, fields, sum(int(one.replace(".", "")) for one in amounts)))
     return Mix(messages, book)
 

@@ -118,9 +118,11 @@ class RecorderPath(TickPath):
             time.sleep(1)
             lags = {
                 "exchange": self._ask("truth")["behind_s"],
-                "ingestor": self.ingestor_counters().get("live.data_age_ms.max", 0) / 1000,
                 "archive": time.monotonic() - began - (self._stored() - stored) / rate,
             }
+            # Its status page lists every feed, which takes its time.
+            if len(archive_lags) % 5 == 4:
+                lags["ingestor"] = self.ingestor_counters().get("live.data_age_ms.max", 0) / 1000
             archive_lags.append(lags["archive"])
             lagging = [part for part, lag in lags.items() if lag > _LAG_MAX_S[part]]
             if lagging and not may_lag:
