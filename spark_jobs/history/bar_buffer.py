@@ -1,28 +1,36 @@
 """Bars made from ticks wait a little, so that a second's bars are not a commit of their own each second.
 
+So do the full batches of a long fetch: a commit costs ten times as much as decoding one of them.
+
 What waits is in memory only: the tables' offsets lie before it, so a start reads it again. Whatever else comes takes
 it along into its own commit, at once; so no batch is ever committed before one that came earlier.
 """
 
 from __future__ import annotations
 
+from relay.protocol.envelope import LOG_RECORD_ROWS_MAX
 from spark_jobs.history.batch import MicroBatch
 
 __all__ = ["TickBarBuffer"]
 
+_FETCHED_WAIT_S = 2.0
+
 
 class TickBarBuffer:
-    """Micro-batches that bring nothing but bars made from ticks. Times are seconds of a monotonic clock.
+    """Micro-batches that bring only bars made from ticks, or the middle of a long fetch.
+
+    Times are seconds of a monotonic clock.
 
     Args:
         wait_s: how long the oldest waits; 0 holds nothing.
-        rows_max: this many bars are committed at once.
+        rows_max: this many bars made from ticks are committed at once.
     """
 
     def __init__(self, *, wait_s: float, rows_max: int) -> None:
         self._wait_s, self._rows_max = wait_s, rows_max
         self._batches: list[MicroBatch] = []
-        self._rows, self._since = 0, 0.0
+        self._rows = 0
+        self._due = 0.0
 
     def __len__(self) -> int:
         return self._rows
@@ -30,19 +38,23 @@ class TickBarBuffer:
     def offer(self, batch: MicroBatch, *, now: float) -> bool:
         """Take a micro-batch in if it may wait; return whether it does."""
         found = batch.rows
-        is_alone = len(found.coverage) == len(found.markets) == len(found.quarantine) == 0
         rows = self._rows + len(found.tick_bars)
-        if not self._wait_s or not is_alone or rows >= self._rows_max:
+        if not self._wait_s or len(found.markets) or len(found.quarantine) or rows >= self._rows_max:
             return False
-        if not self._batches:
-            self._since = now
+        due = now + self._wait_s
+        if len(found.coverage):
+            is_long = len(found.bars) - len(found.tick_bars) >= LOG_RECORD_ROWS_MAX
+            if not is_long or any(found.coverage["is_last"].to_pylist()) or self.is_due(now=now):
+                return False
+            due = min(due, now + _FETCHED_WAIT_S)
+        self._due = min(self._due, due) if self._batches else due
         self._batches.append(batch)
         self._rows = rows
         return True
 
     def is_due(self, *, now: float) -> bool:
-        """Return whether the oldest has waited long enough."""
-        return bool(self._batches) and now - self._since >= self._wait_s
+        """Return whether any has waited long enough."""
+        return bool(self._batches) and now >= self._due
 
     def take(self) -> MicroBatch | None:
         """Return all that waits as one micro-batch, and hold it no longer; None when nothing does."""

@@ -1,4 +1,4 @@
-"""Bars made from ticks are committed together, whatever else comes at once, and nothing overtakes what waits."""
+"""Bars made from ticks are committed together, as are those of a long fetch, and nothing overtakes what waits."""
 
 from __future__ import annotations
 
@@ -50,6 +50,17 @@ def test_only_bars_made_from_ticks_wait_and_never_longer_or_more_than_said():
     assert len(together.rows.tick_bars) == len(together.rows.bars) == 3
     assert (buffered.take(), buffered.is_due(now=999.0), len(buffered)) == (None, False, 0)
     assert not TickBarBuffer(wait_s=0, rows_max=9).offer(micro(0, tick_bar(0), first_offset=0), now=0.0)
+
+
+def test_the_middle_of_a_long_fetch_waits_two_seconds_and_its_end_never():
+    buffered = TickBarBuffer(wait_s=10, rows_max=4)
+    full = micro(1, batch(range(-1_000, 0), is_last=False), first_offset=1)
+    assert buffered.offer(micro(0, tick_bar(0), first_offset=0), now=100.0)
+    assert buffered.offer(full, now=101.0)
+    assert not buffered.offer(micro(2, batch(range(-1_000, 0)), first_offset=2), now=102.0)
+    assert not buffered.offer(micro(2, batch(range(3), is_last=False), first_offset=2), now=102.0)
+    assert (buffered.is_due(now=102.9), buffered.is_due(now=103.0)) == (False, True)
+    assert not buffered.offer(full, now=103.0)
 
 
 @pytest.fixture
