@@ -117,7 +117,9 @@ def denominator_decimals(denominator: int) -> int:
 
 def plain_text(number: Decimal) -> str:
     """Return a number in plain notation without needless zeros (``0.0000001``, never ``1E-7``)."""
-    text = format(number, "f")
+    text = _EXACT.to_sci_string(number)
+    if "E" in text:
+        text = format(number, "f")
     if "." in text:
         text = text.rstrip("0").rstrip(".")
     return "0" if text in ("-0", "") else text

@@ -17,6 +17,7 @@ from pyiceberg.io import FileIO
 from pyiceberg.io import pyarrow as iceberg
 from pyiceberg.manifest import DataFile, DataFileContent, FileFormat
 from pyiceberg.partitioning import PartitionKey, PartitionSpec
+from pyiceberg.schema import Schema
 from pyiceberg.table.locations import load_location_provider
 from pyiceberg.table.metadata import TableMetadata
 from pyiceberg.transforms import DayTransform
@@ -25,7 +26,7 @@ from pyiceberg.types import LongType, StringType, TimestamptzType
 
 from relay.tables.internals import parquet_options, partitions_of
 from relay.tables.parallel import in_parallel
-from relay.tables.schema import SERIES_TABLES, fitted
+from relay.tables.schema import SERIES_TABLES, STORED_TIME, fitted
 from relay.tables.summaries import SummarizedFile, source_columns, summarize
 
 __all__ = ["ORDERED_KEY", "shared_spec", "write_file", "write_files"]
@@ -39,6 +40,7 @@ _OWN_GROUP_ROWS = 2_048
 """Tickers with fewer rows share row groups, each of which costs more than a kilobyte in the footer."""
 _SHARED_BYTES_MAX = 32 << 20
 """In memory, which is a few megabytes in a file."""
+_DAY_US = 86_400 * 10**6
 _NUMBERS = {storage.number for storage in SERIES_TABLES.values()}
 
 
@@ -73,18 +75,44 @@ def write_files(
     if spec.is_unpartitioned():
         return [write_file(metadata, rows if order is None else rows.take(order), io, None, level=level)]
     keys = rows.select(list({schema.find_column_name(field.source_id) for field in spec.fields}))
-    keys = (keys if order is None else keys.take(order)).append_column("row", indices)
-    parts = list(partitions_of(spec, schema, keys))
+    keys = keys if order is None else _taken(keys, order)
+    parts = _places_by_partition(spec, schema, keys)
     shared = shared_spec(metadata) if may_share and rows.nbytes <= _SHARED_BYTES_MAX else None
     if shared is not None:
-        parts = min(parts, list(partitions_of(shared, schema, keys)), key=len)
+        parts = min(parts, _places_by_partition(shared, schema, keys), key=len)
 
-    def write(part: tuple[PartitionKey, pa.Table]) -> DataFile:
-        partition, own = part
-        is_whole = order is None and len(parts) == 1
-        return write_file(metadata, rows if is_whole else rows.take(own["row"]), io, partition, level=level)
+    def write(part: tuple[PartitionKey, np.ndarray]) -> DataFile:
+        partition, places = part
+        return write_file(metadata, _taken(rows, indices.take(places)), io, partition, level=level)
 
     return in_parallel(write, parts, location=metadata.location)
+
+
+def _taken(rows: pa.Table, indices: pa.Array | pa.ChunkedArray) -> pa.Table:
+    """Return some rows. Consecutive ones, as those of a fetch are, need no copy."""
+    numbers = indices.to_numpy()
+    return rows.slice(int(numbers[0]), len(numbers)) if (np.diff(numbers) == 1).all() else rows.take(indices)
+
+
+def _places_by_partition(spec: PartitionSpec, schema: Schema, keys: pa.Table) -> list[tuple[PartitionKey, np.ndarray]]:
+    """Return the indices of each partition's rows. Of neighbors with equal keys, only the first is transformed."""
+    begins = np.zeros(len(keys), np.bool_)
+    begins[0] = True
+    for field in spec.fields:
+        values = keys[schema.find_column_name(field.source_id)]
+        if isinstance(field.transform, DayTransform) and values.type == STORED_TIME and not values.null_count:
+            values = pa.chunked_array([values.cast(pa.int64()).to_numpy() // _DAY_US])
+        begins[1:] |= pc.not_equal(values[1:], values[:-1]).fill_null(True).to_numpy()
+    starts = np.flatnonzero(begins)
+    lengths = np.diff(starts, append=len(keys))
+    heads = keys.take(starts).append_column("run", pa.arange(0, len(starts)))
+    parts = []
+    for partition, own in partitions_of(spec, schema, heads):
+        runs = own["run"].to_numpy()
+        ends = np.cumsum(lengths[runs])
+        shifts = starts[runs] + lengths[runs] - ends
+        parts.append((partition, np.arange(ends[-1]) + np.repeat(shifts, lengths[runs])))
+    return parts
 
 
 def write_file(

@@ -32,7 +32,10 @@ def lacking_books(
     _, firsts = np.unique(rows["number"].to_numpy(), return_index=True)
     order = firsts[np.argsort(rows["time_ns"].to_numpy()[firsts], kind="stable")]
     holes = book_holes(stored, rows["ticker"][0].as_py(), claimed)
-    runs = list(filled_books(reader_of(rows.take(order)), holes, numbers))
+    # Slices spare a copy of every level.
+    parts = np.split(order, np.flatnonzero(np.diff(order) != 1) + 1)
+    ordered = pa.concat_tables(rows.slice(part[0], len(part)) for part in parts)
+    runs = list(filled_books(reader_of(ordered), holes, numbers))
     filled = [Range(run["time_ns"][0].as_py(), run["time_ns"][-1].as_py() + 1) for run in runs]
     return pa.concat_tables([rows[:0], *runs]), [part for hole in holes for part in subtract(hole, filled)]
 
