@@ -25,6 +25,19 @@ _SETTINGS_HEAD = """\
 Each application reads, in this order of precedence: command-line options, environment variables, its table in the TOML
 file named by `--config` or `RELAY_CONFIG`, and the defaults below. A key ends in its unit. In the environment, lists
 and maps are JSON. `relay config APPLICATION` shows the values in effect."""
+_TABLE_HEAD = "| key and variable | default | meaning |", "|---|---|---|"
+_MOST_NEEDED = (
+    "RELAY_UP_LIVE",
+    "RELAY_UP_EXCHANGES",
+    "RELAY_UP_DATA_FOLDER",
+    "RELAY_UP_KEEP_DAYS",
+    "RELAY_UP_NOTIFY_URLS",
+    "RELAY_UP_LISTEN",
+    "RELAY_INGESTOR_PUBLIC_DATA",
+    "RELAY_INGESTOR_PROXY_URL",
+    "RELAY_CLIENT_HOST",
+    "RELAY_CLIENT_KEY",
+)
 
 
 def pages() -> dict[str, str]:
@@ -49,15 +62,25 @@ def _decisions() -> Iterator[str]:
 
 
 def _applications() -> Iterator[str]:
+    tables = {}
     for application, path in sorted(APPLICATIONS.items()):
         module, _, name = path.partition(":")
         model = getattr(import_module(module), name)
+        tables[application] = dict(_rows(model, "", model.model_config["env_prefix"]))
+    named = {
+        variable: row.replace("| `", f"| `[{application}]` `", 1)
+        for application, rows in tables.items()
+        for variable, row in rows.items()
+    }
+    yield "## The ten that most people need"
+    yield "\n".join([*_TABLE_HEAD, *(named[variable] for variable in _MOST_NEEDED)])
+    for application, rows in tables.items():
         yield f"## [{application}]"
-        rows = _rows(model, "", model.model_config["env_prefix"])
-        yield "\n".join(["| key and variable | default | meaning |", "|---|---|---|", *rows])
+        yield "\n".join([*_TABLE_HEAD, *rows.values()])
 
 
-def _rows(model: type[BaseModel], key_prefix: str, variable_prefix: str) -> Iterator[str]:
+def _rows(model: type[BaseModel], key_prefix: str, variable_prefix: str) -> Iterator[tuple[str, str]]:
+    """Yield each setting's variable and its row."""
     for name, field in model.model_fields.items():
         key, variable = key_prefix + name, variable_prefix + name.upper()
         default = None if field.is_required() else field.get_default(call_default_factory=True)
@@ -67,7 +90,7 @@ def _rows(model: type[BaseModel], key_prefix: str, variable_prefix: str) -> Iter
         value = to_jsonable_python(sorted(default) if isinstance(default, frozenset) else default)
         shown = "required" if field.is_required() else f"`{json.dumps(value)}`"
         meaning = " ".join((field.description or "").split()).replace("``", "`").replace("|", "\\|")
-        yield f"| `{key}`<br>`{variable}` | {shown} | {_sentence(meaning)} |"
+        yield variable, f"| `{key}`<br>`{variable}` | {shown} | {_sentence(meaning)} |"
 
 
 def _sentence(text: str) -> str:
