@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from ingestors.engine.values import Listing
 from ingestors.live.connections import EventConsumer, LiveConnections
+from ingestors.live.lanes import Lane
 
 __all__ = ["AliasedConnections"]
 
@@ -13,23 +14,17 @@ __all__ = ["AliasedConnections"]
 class AliasedConnections:
     """A connection knows one ticker for each market, so each further ticker of a market goes to other connections."""
 
-    lanes = None
-
     def __init__(self, first: LiveConnections, open_more: Callable[[], LiveConnections]) -> None:
         self._groups = [first]
         self._open_more = open_more
         self._places: dict[str, tuple[str, int]] = {}
         """By ticker, its native symbol and the index of its group."""
 
+    def lane_of(self, listing: Listing) -> Lane | None:
+        return self._placed(listing).lane_of(listing)
+
     def add(self, listing: Listing, consumer: EventConsumer) -> None:
-        ticker = str(listing.ticker)
-        if ticker not in self._places:
-            taken = {index for native, index in self._places.values() if native == listing.native_symbol}
-            free = min(set(range(len(taken) + 1)) - taken)
-            if free == len(self._groups):
-                self._groups.append(self._open_more())
-            self._places[ticker] = listing.native_symbol, free
-        self._of(ticker).add(listing, consumer)
+        self._placed(listing).add(listing, consumer)
 
     def remove(self, ticker: str) -> None:
         self._of(ticker).remove(ticker)
@@ -50,6 +45,16 @@ class AliasedConnections:
     async def close(self) -> None:
         for group in self._groups:
             await group.close()
+
+    def _placed(self, listing: Listing) -> LiveConnections:
+        ticker = str(listing.ticker)
+        if ticker not in self._places:
+            taken = {index for native, index in self._places.values() if native == listing.native_symbol}
+            free = min(set(range(len(taken) + 1)) - taken)
+            if free == len(self._groups):
+                self._groups.append(self._open_more())
+            self._places[ticker] = listing.native_symbol, free
+        return self._of(ticker)
 
     def _of(self, ticker: str) -> LiveConnections:
         _, index = self._places.get(ticker, ("", 0))

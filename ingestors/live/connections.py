@@ -37,7 +37,7 @@ from ingestors.engine.outcomes import UNEXPLAINED_403_MAX, CallOutcome, OutcomeK
 from ingestors.engine.values import Listing
 from ingestors.exchanges.network import without_credentials
 from ingestors.live.backlog import FrameBacklog
-from ingestors.live.lanes import ExchangeLanes, SocketRead
+from ingestors.live.lanes import ExchangeLanes, Lane, SocketRead
 from ingestors.live.live_socket import LiveSocket, SocketBounds, open_socket
 from relay.errors import RelayError
 from relay.observability import Counters
@@ -123,6 +123,10 @@ class LiveConnections:
         self._to_poll: dict[str, PollLatest] = {}
         self._turning: asyncio.Task[None] | None = None
         self._polling: asyncio.Task[None] | None = None
+
+    def lane_of(self, listing: Listing) -> Lane | None:
+        """Return the lane of a market that is about to be added, if the accelerator reads these messages."""
+        return None if self.lanes is None else self.lanes.of(listing)
 
     def add(self, listing: Listing, consumer: EventConsumer | None = None) -> None:
         """Subscribe a market; its events come from now on."""

@@ -11,7 +11,7 @@ from ingestors.clock import Clock
 from ingestors.engine.budget import Jitter
 from ingestors.engine.feeds.commands import GapFillRules
 from ingestors.exchanges.ccxt.own_markets import OwnMarketsAdapter
-from ingestors.exchanges.definition import AdapterContext, LocalNumbers, TradeStream
+from ingestors.exchanges.definition import AdapterContext, LocalNumbers
 from ingestors.exchanges.exchange import Exchange
 from ingestors.exchanges.registry import definition_of
 from ingestors.live.aliases import AliasedConnections
@@ -125,4 +125,4 @@ def _with_aliases(open_market: Callable[[], LiveMarket], exchange: Exchange) -> 
         return market
     first = cast("LiveConnections", market.connections)
     aliased = AliasedConnections(first, lambda: cast("LiveConnections", open_market().connections))
-    return replace(market, connections=cast("TradeStream", aliased))
+    return replace(market, connections=aliased)

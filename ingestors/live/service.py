@@ -24,6 +24,7 @@ from ingestors.engine.slots.log_watermark import Logged, LogWatermark
 from ingestors.engine.values import Listing, ListingStatus
 from ingestors.exchanges.definition import BookSync, ConsecutiveIds, LocalNumbers, Ordering, SteadyState, TradeStream
 from ingestors.exchanges.registry import segment_name
+from ingestors.live.aliases import AliasedConnections
 from ingestors.live.book_feed import BookFeed
 from ingestors.live.book_quote_feed import BookQuoteFeed
 from ingestors.live.connections import LiveConnections
@@ -80,7 +81,7 @@ class LiveMarket:
         snapshot_ns: returns how much of the host's budget a book's snapshot takes, as time.
     """
 
-    connections: LiveConnections | TradeStream
+    connections: LiveConnections | AliasedConnections | TradeStream
     ordering: Ordering
     find: Callable[[str], Awaitable[Listing]]
     feed: str = "json trade"
@@ -343,7 +344,8 @@ class LiveService:
         unit = None if listing.unit.is_base else listing.unit
         records = FeedRecords(request.ticker, self._source_id, self._shared.stamper.epoch, request.attempt, kind, unit)
         resubscribe, quiet_ns = partial(market.connections.resubscribe, request.ticker), self._rules.quiet_ns
-        lane = market.connections.lanes.of(listing) if market.connections.lanes else None
+        connections = market.connections
+        lane = connections.lane_of(listing) if isinstance(connections, LiveConnections | AliasedConnections) else None
         if isinstance(market.ordering, BookSync):
             if kind == BOOK.name:
                 return BookFeed(listing, market.ordering, records, self._shared, resubscribe, lane=lane)

@@ -35,12 +35,12 @@ BYBIT = "BTC/USDT:USDT.BYBIT"
 
 
 @asynccontextmanager
-async def attempt(server, log, folder, ticker, *, epoch, lease_end_ns=for_ever, **realtime):
+async def attempt(server, log, folder, ticker, *, epoch, lease_end_ns=for_ever, counters=None, **realtime):
     """Run the live side of an ingestor with one feed."""
     name, context = ticker.rpartition(".")[2], new_context()
     relay = f"ipc://{folder.parent}/none"
     settings = IngestorSettings(simulation_url=server.url, spill_path=folder, relay_endpoints=(relay,))
-    shared = {"clock": system_clock(), "jitter": no_jitter, "counters": Counters()}
+    shared = {"clock": system_clock(), "jitter": no_jitter, "counters": counters or Counters()}
     exchange = open_exchange(name, settings, **shared)
     live = open_live_service(settings, {name: exchange}, context=context, log=log, source_id="a", epoch=epoch, **shared)
     live.start()
@@ -82,14 +82,29 @@ def jumps(source, ticks):
     return sum(late[0] > early[0] + 1 for early, late in pairs)
 
 
+@pytest.mark.parametrize("ticker", [BYBIT, "BTC/USDT:USDT.OKX"])
+@pytest.mark.parametrize(("kind", "name"), [("tick", "ticks"), ("quote", "quote"), ("book", "book")])
+@in_loop
+async def test_an_exchange_whose_markets_may_have_several_tickers_uses_its_lanes(tmp_path, ticker, kind, name):
+    pytest.importorskip("relay_accel")
+    counters = Counters()
+    async with SimulatedExchange() as server:
+        server.drive(ticker.rpartition(".")[2].lower(), "BTC/USDT:USDT", 100)
+        async with attempt(server, new_log(), tmp_path / "a", ticker, epoch=1, counters=counters, kind=kind):
+            await eventually(lambda: counters.snapshot().get(f"live.{name}.native"), what="a message through a lane")
+
+
 @in_loop
 async def test_an_attempt_that_nobody_stops_and_its_successor_publish_no_trade_twice(tmp_path):
     log, lease_ends = new_log(), [float("inf")]
+
+    def lease_end_ns():
+        """A lease is never shortened; it is only no longer renewed."""
+        return int(min(lease_ends[0], time.monotonic() + 1) * 1e9)
+
     async with SimulatedExchange() as server:
         server.drive("bybit", "BTC/USDT:USDT", 100)
-        async with attempt(
-            server, log, tmp_path / "a", BYBIT, epoch=1, lease_end_ns=lambda: int(min(lease_ends[0], 1e9) * 1e9)
-        ):
+        async with attempt(server, log, tmp_path / "a", BYBIT, epoch=1, lease_end_ns=lease_end_ns):
             await flow(log, BYBIT)
             lease_ends[0] = time.monotonic() + 1
             async with attempt(
