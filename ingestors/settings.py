@@ -114,7 +114,7 @@ class IngestorSettings(_Base):
     socket_message_bytes_max: int = Field(default=32 * 1024 * 1024, ge=64 * 1024, le=256 * 1024 * 1024)
     """A larger WebSocket message ends its connection, or makes its order book unavailable."""
     socket_backlog_bytes_max: int = Field(default=512 * 1024 * 1024, ge=64 * 1024)
-    """Memory for one exchange's messages that wait during a burst; above it, reading from its sockets pauses."""
+    """Memory for messages that wait during a burst, for each exchange, segment and kind; above it, reading pauses."""
     lagging_after_ms: int = Field(default=5_000, ge=1, le=3_600_000)
     """Subscribers get a ``Lagging`` event when a ticker's data are older than this."""
     proxy_url: SecretStr = SecretStr("")

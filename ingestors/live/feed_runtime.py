@@ -30,6 +30,7 @@ from ingestors.engine.slots.log_watermark import Logged, LogWatermark
 from ingestors.engine.values import Listing
 from ingestors.exchanges.trade_paging import LiveFiller, not_shown
 from ingestors.live.feed import Feed, FeedDependencies, for_ever
+from ingestors.live.heartbeats import ends_bar
 from ingestors.live.lanes import Lane
 from ingestors.live.spill import LogEntry
 from relay.protocol.envelope import VERSION_FRAME
@@ -40,7 +41,7 @@ from relay.protocol.v1.work_pb2 import FeedCut
 __all__ = ["FeedRuntime"]
 
 _LOG = structlog.get_logger(__name__)
-_AWAITED_NS = 5_000_000_000
+_AWAITED_NS = 2_000_000_000
 _FINAL = (OutcomeKind.BAD_SYMBOL, OutcomeKind.BAD_INTERVAL, OutcomeKind.BLOCKED)
 
 
@@ -73,6 +74,7 @@ class FeedRuntime(Feed):
         self._batcher = TickBatcher(shared.stamper.epoch) if shared.is_batched and records.unit is None else None
         self._dropped: tuple[TradeMark, TradeMark] | None = None
         self._awaited_until_ns = 0
+        self._told_ns = 0
         self._fills: set[asyncio.Task[None]] = set()
         self._held: Held[Trades] | None = None
 
@@ -112,8 +114,11 @@ class FeedRuntime(Feed):
             self.on_event(event)
 
     def is_awaited(self) -> bool:
-        """The heartbeats after a trade end its short bars."""
-        return self._shared.monotonic_ns() < self._awaited_until_ns or super().is_awaited()
+        """Bars and triggers wait for those that follow a change, and for those that end a bar."""
+        if self._shared.monotonic_ns() < self._awaited_until_ns or super().is_awaited():
+            return True
+        due_ns = self._shared.wall_ns() - self._engine.silence_ns
+        return ends_bar(due_ns, told_ns=self._told_ns, traded_ns=self.newest_ns)
 
     def start(self) -> None:
         """Begin, before the first heartbeat."""
@@ -131,6 +136,9 @@ class FeedRuntime(Feed):
         if isinstance(event, Trades):
             self._execute(self._current().on_trades(event.trades, now_ns, is_snapshot=event.is_snapshot))
             return
+        if isinstance(event, Connected | Disconnected | Stalled):
+            # Before a feed's first trade, only its heartbeats tell triggers of an outage.
+            self._note_change()
         match event:
             case LatestTrade():
                 self._execute(self._current().on_latest(event, now_ns))
@@ -176,10 +184,11 @@ class FeedRuntime(Feed):
         """Publish and log the ticker's heartbeat; not into the log while trades of it are missing there undeclared."""
         self.flush()
         engine = self._engine
+        self._told_ns = engine.exchange_time_reached_ns
         stamped = self._heartbeat_of(
             engine.state,
             last_number=engine.last_number,
-            reached_ns=engine.exchange_time_reached_ns,
+            reached_ns=self._told_ns,
             quiet_until_ns=engine.quiet_until_ns,
             gap_count=engine.gap_count,
         )
@@ -197,6 +206,9 @@ class FeedRuntime(Feed):
         """Return the engine, brought up to date and in charge of the next trade."""
         self._leave_lane()
         return self._engine
+
+    def _note_change(self) -> None:
+        self._awaited_until_ns = self._shared.monotonic_ns() + _AWAITED_NS
 
     def _position(self, *, is_proved: bool) -> FeedCut:
         engine = self._engine
@@ -282,6 +294,7 @@ class FeedRuntime(Feed):
 
     def _emit_gap(self, gap: EmitGap) -> None:
         self._flush_batcher()
+        self._note_change()
         stamped = self._publish(self._gap_topic, self._records.gap(gap))
         is_given_up = gap.state is GapPhase.UNFILLABLE and gap.first is not None and gap.last is not None
         first, last = (gap.first or 0, gap.last or 0) if is_given_up else (0, -1)
@@ -293,7 +306,7 @@ class FeedRuntime(Feed):
     def _log_trades(self, record: TradeRecord) -> None:
         """Append trades, or remember them as missing in the log."""
         value, first, last, _ = record
-        self._awaited_until_ns = self._shared.monotonic_ns() + _AWAITED_NS
+        self._note_change()
         if not self._shared.forwarder.append(LogEntry(self._log_topic, self._key, value, first[0], last[0])):
             self._shared.counters.add("live.ticks.dropped", last[0] - first[0] + 1)
             low, high = self._dropped or (first, last)

@@ -10,15 +10,31 @@ from typing import NamedTuple
 import structlog
 
 from ingestors.live.feed import FeedDependencies
+from relay.protocol.periods import NANOSECONDS
 
-__all__ = ["Heartbeats"]
+__all__ = ["Heartbeats", "ends_bar"]
 
 _LOG = structlog.get_logger(__name__)
 _AT_ONCE = 32
 _FEEDS_WITHOUT_REST = 200
 _TRADES_REST_S = 5
-"""Divides the periods of bars that are longer, so that a resting feed still ends them on time."""
 _OTHERS_REST_S = 10
+_REST_NS = _TRADES_REST_S * NANOSECONDS
+_MINUTE_NS = 60 * NANOSECONDS
+
+
+def ends_bar(due_ns: int, *, told_ns: int, traded_ns: int) -> bool:
+    """Return whether a heartbeat may end a bar of one second, or of a multiple of five seconds.
+
+    Args:
+        due_ns: the exchange time that it would report if its connection had just had a frame.
+        told_ns: what the last one has reported.
+        traded_ns: the time of the newest trade.
+    """
+    step_ns = _REST_NS if due_ns - traded_ns <= _MINUTE_NS else _MINUTE_NS
+    ends_ns = due_ns - due_ns % step_ns, traded_ns - traded_ns % NANOSECONDS + NANOSECONDS
+    # A feed whose time stands still goes back to rest.
+    return any(told_ns < end_ns <= due_ns < end_ns + _REST_NS for end_ns in ends_ns)
 
 
 class _Entry(NamedTuple):

@@ -127,6 +127,11 @@ class FeedEngine:
         """Whether :meth:`on_timer` may have something to do."""
         return bool(self._buffered or self._gaps or self._latest or self._poll_due_ns is not None)
 
+    @property
+    def silence_ns(self) -> int:
+        """How far behind the wall clock the time of a silent ticker is reported, on a connection that has frames."""
+        return self._quiet.offset_ns + self._rules.quiet_ns
+
     def exchange_id(self, number: int) -> int:
         """Return the exchange's id for a trade number of a :class:`Fill`."""
         return number % SERIES_STEP if self._base else number

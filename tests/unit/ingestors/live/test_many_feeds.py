@@ -8,9 +8,16 @@ from types import SimpleNamespace
 
 import pytest
 
+from ingestors.engine.feeds.values import Connected, Disconnected, LostCause
 from ingestors.exchanges.snapshot_turns import SnapshotTurns
 from ingestors.live.heartbeats import Heartbeats
 from relay.observability import Counters
+from relay.protocol.v1.market_pb2 import Heartbeat
+from tests.support.lane_frames import SYMBOL
+from tests.support.lane_ingestor import START_NS, Ingestor
+from tests.support.stand_in import in_loop
+
+SECOND_NS = 10**9
 
 
 def beats(feeds, seconds, *, is_trades, awaited=()):
@@ -47,6 +54,58 @@ def test_other_resting_feeds_take_turns():
 
 def test_a_pause_or_a_step_of_the_clock_leaves_no_heartbeat_out():
     assert set(map(tuple, beats(300, [58, 62, 63, 33, 34], is_trades=True).values())) == {(62, 33)}
+
+
+async def logged_heartbeats(feeds, happen):
+    """Run one feed of trades among others for 110 s; its connection has a frame 0.4 s before each heartbeat."""
+    ingestor = Ingestor("BTC/USDT.OKX", "tick", is_native=False)
+    ingestor.has_readers = False
+    ingestor.turn()
+    await asyncio.sleep(0)
+    heartbeats = Heartbeats(SimpleNamespace(sink=ingestor, counters=Counters()))
+    heartbeats.add("own", ingestor.heartbeat, ingestor.feed.is_awaited, is_trades=True)
+    for number in range(feeds):
+        heartbeats.add(str(number), lambda: None, lambda: False, is_trades=True)
+    for second in range(110):
+        ingestor.now_ns = second * SECOND_NS + 700_000_000
+        ingestor.receive(b"pong")
+        happen(ingestor, second)
+        ingestor.feed.flush()
+        ingestor.now_ns += 400_000_000
+        now_s = ingestor.wall_ns() // SECOND_NS
+        await heartbeats.send_due(now_s - 1, now_s)
+    return [Heartbeat.FromString(value[2:]) for _, value in ingestor.records if value[:2] == b"\x01\x1e"]
+
+
+@pytest.mark.parametrize("period_s", [1, 5, 15, 60])
+@pytest.mark.parametrize("traded_s", [11, 41])
+@in_loop
+async def test_the_bar_of_a_resting_feed_ends_when_it_would_without_rest(period_s, traded_s):
+    def trade(ingestor, second):
+        if second == traded_s:
+            row = f'"tradeId":"7","px":"1","sz":"1","side":"buy","ts":"{ingestor.wall_ns() // 10**6 - 20}"'
+            head = f'"arg":{{"channel":"trades-all","instId":"{SYMBOL}"}}'
+            ingestor.receive(f'{{{head},"data":[{{{row}}}]}}'.encode())
+
+    end_ns = ((START_NS // SECOND_NS + traded_s) // period_s + 1) * period_s * SECOND_NS
+    busy = await logged_heartbeats(0, trade)
+    resting = await logged_heartbeats(300, trade)
+    ends = [next(one.sent_at for one in found if one.exchange_time_reached >= end_ns) for found in (busy, resting)]
+    assert ends[0] == ends[1]
+    assert resting[-1].last_trade_id == "7"
+    assert len(resting) < len(busy) / 2
+
+
+@in_loop
+async def test_the_log_shows_a_short_outage_of_a_resting_feed_without_a_trade():
+    def outage(ingestor, second):
+        if second == 21:
+            ingestor.feed.on_event(Disconnected(ingestor.ticker, LostCause.DISCONNECT))
+        if second == 23:
+            ingestor.feed.on_event(Connected(ingestor.ticker))
+
+    found = await logged_heartbeats(300, outage)
+    assert [(one.sent_at - START_NS) // SECOND_NS for one in found if one.state != Heartbeat.UP] == [22, 23]
 
 
 def test_the_busiest_book_is_next_and_a_cancelled_one_costs_no_turn():
