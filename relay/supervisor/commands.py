@@ -198,11 +198,11 @@ def restart(*, config: Path | None, **overrides: Any) -> None:
 @_DATA
 @_CONFIG
 @click.option("--user", "is_user", is_flag=True, help="Print a unit for systemctl --user.")
-@click.argument("options", nargs=-1, type=click.UNPROCESSED)
+@click.argument("options", metavar="[UP_OPTIONS]...", nargs=-1, type=click.UNPROCESSED)
 def service(*, config: Path | None, is_user: bool, options: tuple[str, ...], **overrides: Any) -> None:
     """Print a systemd unit that runs ``relay up`` on this data folder. Its reload is ``relay restart``.
 
-    OPTIONS are passed on to ``relay up``, such as --live.
+    UP_OPTIONS are passed on to ``relay up``, such as --live.
     """
     up.make_context("up", list(options))
     if config is None and os.environ.get("RELAY_CONFIG"):
