@@ -113,7 +113,7 @@ class RecorderPath(TickPath):
 
     def _watch(self, rate: int, seconds: int, stored: int, *, may_lag: bool) -> str:
         began = time.monotonic()
-        archive_lags = []
+        archive_lags: list[float] = []
         while time.monotonic() - began < seconds:
             time.sleep(1)
             lags = {
