@@ -24,6 +24,7 @@ from ingestors.engine.feeds.values import (
 )
 from ingestors.engine.values import Listing
 from ingestors.exchanges.definition import TradeStream
+from ingestors.live.aliases import AliasedConnections
 from ingestors.live.connections import LiveConnections
 from relay.protocol.periods import NANOSECONDS
 
@@ -65,7 +66,7 @@ class Listener:
 
     async def listen(
         self,
-        connections: LiveConnections | TradeStream,
+        connections: LiveConnections | AliasedConnections | TradeStream,
         listing: Listing,
         *,
         duration_ns: int,
