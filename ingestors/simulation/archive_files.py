@@ -22,6 +22,7 @@ _MINUTE_NS = 60 * NANOSECONDS
 _DETAILED_NS = 2 * _MINUTE_NS
 """Every step of a day would take minutes to render. Further from midnight, a message sums up five minutes."""
 _SUMMED_NS = 5 * _MINUTE_NS
+_TRADES_MAX = 100_000
 
 
 def ended_day(text: str, call: RestRequest, market: MarketSource, *, ahead_ns: int = 0) -> Range:
@@ -51,9 +52,12 @@ def _ended(start: datetime, end: datetime, call: RestRequest, market: MarketSour
 
 
 def trades_of(market: MarketSource, within: Range) -> list[TradeTexts]:
-    """Return the trades of a range."""
-    trades = market.trades(market.position_at(within.start_ns), market.position_at(within.end_ns))
-    return [trade_texts(market.listing, one) for one in trades]
+    """Return the trades of a range. Refuse so many that rendering them would stop every simulated feed for minutes."""
+    start = market.position_at(within.start_ns)
+    end = market.position_at(within.end_ns)
+    if end - start > _TRADES_MAX:
+        raise RefusedCall(ABSENT)
+    return [trade_texts(market.listing, one) for one in market.trades(start, end)]
 
 
 def book_steps(market: MarketSource, within: Range, depth: int) -> Iterator[BookStep]:

@@ -26,7 +26,7 @@ def main(request_port, subscribe_port, simulation_port, web_port):
         sent = list(dict.fromkeys((time_ns, Decimal(price)) for _, time_ns, price, *_ in sent))
         assert [(one.time_ns, one.bid) for one in live] == sent[:40]
         wait_until(lambda: bids.states == {TOPIC: "UP"}, what="the feed's own heartbeats")
-        assert next(bids.batches(kind="bid", max_rows=3))["bid"].null_count == 0
+        assert next(bids.batches(max_rows=3))["bid"].null_count == 0
 
         span = {"start": format_ns(live[0].time_ns + 1), "end": format_ns(live[-1].time_ns)}
         inside = [one for one in live if live[0].time_ns < one.time_ns < live[-1].time_ns]

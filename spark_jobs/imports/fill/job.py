@@ -254,7 +254,7 @@ def _check_not_simulated(tickers: set[str], tables: TableSettings) -> None:
     if simulated:
         raise SettingsError(
             f"expected real rows to fill, but this folder simulates {simulated[0]}; import without --fill, which "
-            "replaces its simulated rows"
+            "deletes its simulated rows of every kind and ends its feeds"
         )
 
 

@@ -15,12 +15,13 @@ from typing import Any, SupportsIndex
 from relay.errors import PeerError, SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import series_kind
+from relay.protocol.kinds.registry import KINDS, TICK, series_kind
 from relay.protocol.periods import PERIOD_SECONDS_MAX, parse_period
 from relay.protocol.tickers import check_ticker_pattern, typed_ticker, upper_case
 
 __all__ = [
     "TIMEOUT_SECONDS_MAX",
+    "batch_kind",
     "callback",
     "check_choice",
     "checked_kind",
@@ -141,6 +142,15 @@ def _shown(value: Any) -> str:
     except Exception:  # noqa: BLE001 - the text of an error must not be another error
         shown = "something that cannot be shown"
     return f"{type(value).__name__} {shown[:_SHOWN_MAX]}"
+
+
+def batch_kind(kind: object, topics: Iterable[str]) -> Kind:
+    """Return the kind that ``batches`` yields: the named one, else the only one among the topics, else ticks."""
+    if kind is not None:
+        return checked_kind(kind)
+    names = {topic.partition("|")[2] for topic in topics}
+    kinds = [one for one in KINDS.values() if one.name in names and one.storage.number]
+    return kinds[0] if len(kinds) == 1 else TICK
 
 
 def checked_kind(kind: object) -> Kind:

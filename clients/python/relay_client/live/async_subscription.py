@@ -10,7 +10,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Generic, Self
 
 from relay.errors import PeerError, RelayError
-from relay_client.common.arguments import checked_kind
+from relay_client.common.arguments import batch_kind
 from relay_client.connection.buffer import ItemBuffer
 from relay_client.connection.session import Session
 from relay_client.live.callbacks import call_back_async
@@ -104,13 +104,15 @@ class AsyncSubscription(Generic[Item]):
         return self._core.events()
 
     def batches(
-        self, *, max_rows: int = 10_000, max_seconds: float = 1.0, kind: str = "tick"
+        self, *, max_rows: int = 10_000, max_seconds: float = 1.0, kind: str | None = None
     ) -> AsyncIterator[pa.RecordBatch]:
         """Yield Arrow record batches; see :meth:`relay_client.Subscription.batches`."""
         from relay_client.live.batches import Batcher
 
         core = self._core
-        batcher = Batcher(checked_kind(kind), is_scaled=core.plan.is_scaled, max_rows=max_rows, max_seconds=max_seconds)
+        batcher = Batcher(
+            batch_kind(kind, self.topics), is_scaled=core.plan.is_scaled, max_rows=max_rows, max_seconds=max_seconds
+        )
 
         async def next_batch() -> pa.RecordBatch:
             try:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from relay.errors import PeerError
 from relay.protocol.topics import feed_name
-from relay_client.common.arguments import checked_kind
+from relay_client.common.arguments import batch_kind
 from relay_client.live.callbacks import call_back_async
 from relay_client.live.cancellation import Items, Startup
 from relay_client.live.options import TopicsLike
@@ -133,13 +133,13 @@ class AsyncTickPlayer:
         return self._playback.events() if self._playback else []
 
     def batches(
-        self, *, max_rows: int = 10_000, max_seconds: float = 1.0, kind: str = "tick"
+        self, *, max_rows: int = 10_000, max_seconds: float = 1.0, kind: str | None = None
     ) -> AsyncIterator[pa.RecordBatch]:
         """Yield Arrow record batches; see :meth:`relay_client.TickPlayer.batches`."""
         from relay_client.live.batches import check_limits
 
         check_limits(max_rows, max_seconds)
-        wanted = checked_kind(kind)
+        wanted = batch_kind(kind, self.topics)
 
         async def next_batch() -> pa.RecordBatch:
             while not self._ready and (playback := await self._readable()):

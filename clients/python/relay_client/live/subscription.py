@@ -11,8 +11,8 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Generic, Self
 
 from relay.errors import PeerError, SettingsError
+from relay_client.common.arguments import batch_kind, flag
 from relay_client.common.arguments import callback as check_callback
-from relay_client.common.arguments import checked_kind, flag
 from relay_client.connection.session import Session
 from relay_client.live.callbacks import call_back, pass_on
 from relay_client.live.core import FeedItem, Item, SubscriptionCore
@@ -181,14 +181,15 @@ class Subscription(Generic[Item]):
         return self
 
     def batches(
-        self, *, max_rows: int = 10_000, max_seconds: float = 1.0, kind: str = "tick"
+        self, *, max_rows: int = 10_000, max_seconds: float = 1.0, kind: str | None = None
     ) -> Iterator[pa.RecordBatch]:
-        """Yield ticks as non-empty Arrow record batches, each as soon as it is full or ``max_seconds`` old.
+        """Yield one kind as non-empty Arrow record batches, each as soon as it is full or ``max_seconds`` old.
 
         Args:
             max_rows: the most rows in a batch.
             max_seconds: how long a batch may wait after its first row.
-            kind: the data kind to yield instead of ticks; items of other kinds are skipped.
+            kind: the data kind to yield; other items are skipped. By default that of the topics, if they have only
+                one, and else ticks.
         """
         from relay_client.live.batches import batches
 
@@ -208,7 +209,7 @@ class Subscription(Generic[Item]):
             is_scaled=self._core.plan.is_scaled,
             max_rows=max_rows,
             max_seconds=max_seconds,
-            kind=checked_kind(kind),
+            kind=batch_kind(kind, self.topics),
         )
 
     def add(

@@ -15,8 +15,8 @@ from relay.errors import PeerError, RelayError, SettingsError
 from relay.protocol.kinds.registry import GAP, KINDS
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.topics import MarketTopic, StatisticsTopic, feed_name
+from relay_client.common.arguments import batch_kind, flag, seconds
 from relay_client.common.arguments import callback as check_callback
-from relay_client.common.arguments import checked_kind, flag, seconds
 from relay_client.live.callbacks import contained
 from relay_client.live.options import TopicsLike, topics_of
 from relay_client.live.playback import Item, Playback, Source, counters_of
@@ -193,13 +193,13 @@ class TickPlayer:
         return self._playback.events()
 
     def batches(
-        self, *, max_rows: int = 10_000, max_seconds: float = 1.0, kind: str = "tick"
+        self, *, max_rows: int = 10_000, max_seconds: float = 1.0, kind: str | None = None
     ) -> Iterator[pa.RecordBatch]:
         """Yield Arrow record batches, as :meth:`Subscription.batches` does, without making an object for each row."""
         from relay_client.live.batches import check_limits
 
         check_limits(max_rows, max_seconds)
-        wanted, playback = checked_kind(kind), self._playback
+        wanted, playback = batch_kind(kind, self.topics), self._playback
         while not self._closed.is_set() and (self._ready or not playback.has_ended):
             if self._ready:
                 yield self._ready.popleft()

@@ -5,12 +5,15 @@ from itertools import pairwise
 import numpy as np
 import pytest
 
+from ingestors.simulation.answers import RefusedCall
+from ingestors.simulation.archive_files import DAY_NS, trades_of
 from ingestors.simulation.busy_market import BusyMarket
 from ingestors.simulation.candle_builder import candles_of_trades
 from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.listings import MODEL_MARKETS
 from ingestors.simulation.minute_shapes import CYCLE_MINUTES
 from ingestors.simulation.records import Visible
+from relay.protocol.ranges import Range
 from relay.supervisor.data_folder import DataFolder, killed_parts, market_model_of
 
 S, MINUTE, DAY = 10**9, 60 * 10**9, 86_400 * 10**9
@@ -71,3 +74,10 @@ def test_a_new_folder_gets_it_and_an_older_one_keeps_its_market(tmp_path):
     for name, model, killed in (("new", "2", ["history"]), ("new", "2", []), ("old", "1", [])):
         DataFolder(tmp_path / name).release(killed)
         assert (market_model_of(tmp_path / name), killed_parts(tmp_path / name)) == (model, killed)
+
+
+def test_a_busy_day_has_no_file_of_trades_because_rendering_it_would_stop_the_simulation():
+    market = MARKETS["BTC/USDT"]
+    assert trades_of(market, Range(TURN_NS, TURN_NS + 60 * S))
+    with pytest.raises(RefusedCall):
+        trades_of(market, Range(TURN_NS, TURN_NS + DAY_NS))

@@ -18,6 +18,7 @@ from hypothesis import strategies as st
 
 from relay.errors import RelayError, SettingsError
 from relay_client import AsyncClient, Client
+from relay_client.common.arguments import batch_kind
 from relay_client.history.flows import history_query
 from tests.support.processes import free_port
 
@@ -191,3 +192,17 @@ def test_a_wrong_limit_of_symbols_is_told(client, limit):
 def test_a_number_of_the_wrong_kind_is_no_time_to_wait(client):
     with pytest.raises(SettingsError, match="expected timeout as seconds"):
         client.probe(timeout=Decimal(5))
+
+
+@pytest.mark.parametrize(
+    ("kind", "suffixes", "expected"),
+    [
+        (None, ["quote", "quote", "gap", "ohlc:60"], "quote"),
+        (None, ["book"], "book"),
+        (None, ["quote", "tick"], "tick"),
+        (None, ["ohlc:60"], "tick"),
+        ("quote", ["quote", "tick"], "quote"),
+    ],
+)
+def test_batches_are_of_the_only_kind_among_the_topics(kind, suffixes, expected):
+    assert batch_kind(kind, [f"BTC/USDT.BINANCE|{suffix}" for suffix in suffixes]).name == expected
