@@ -29,8 +29,8 @@ __all__ = ["run"]
 _RELEASE = "ef2aff09"
 _WORKS = {"mix": tuple(STREAMS), "quotes": ("quote",), "trades": ("tick",), "books": ("book",)}
 _FIRST_RATES = {
-    "current": {"mix": 120_000, "quotes": 160_000, "trades": 200_000, "books": 30_000},
-    "release": {"mix": 12_000, "quotes": 12_000, "trades": 120_000, "books": 6_000},
+    "current": {"mix": 80_000, "quotes": 140_000, "trades": 160_000, "books": 25_000},
+    "release": {"mix": 10_000, "quotes": 10_000, "trades": 100_000, "books": 5_000},
 }
 _UP = 1.25
 _DOWN = 0.87

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import random
 import signal
 import socket
@@ -76,6 +77,7 @@ def command(
         watch_parent(parent_pid, lambda: None)
         log = _open_log(settings)
         shorten_time_slice()
+        _collect_seldom()
         try:
             uvloop.run(serve(settings, log, parent_pid=parent_pid))
         finally:
@@ -177,6 +179,12 @@ def _with_public_data(settings: IngestorSettings) -> IngestorSettings:
     if not is_chosen and (notice := inherited_notice(inherited, settings.exchanges)):
         _LOG.warning("public_data_inherited", reason=notice)
     return settings.with_inherited_public_data()
+
+
+def _collect_seldom() -> None:
+    """A full garbage collection stops every feed for up to half a second, and waiting messages are no garbage."""
+    gc.freeze()
+    gc.set_threshold(20_000)
 
 
 def _open_log(settings: IngestorSettings) -> EventLog:
