@@ -205,25 +205,30 @@ class LiveConnections:
             partial(self._on_ended, f"the connection to {self._host}: {text}"), number, [], self._clock.wall_ns()
         )
 
+    def _on_read(self, number: int, received_ns: int) -> bool:
+        waited_ns = max(0, self._clock.wall_ns() - received_ns)
+        return self._plan.on_read(number, self._clock.monotonic_ns() - waited_ns)
+
     def _on_messages(self, number: int, messages: list[bytes], received_ns: int) -> None:
+        is_prompt = self._on_read(number, received_ns)
         if self._batched is not None and self.lanes is None and len(messages) > 1:
             with self._batched():
                 for data in messages:
                     self._on_message(number, data, received_ns)
         else:
             start = 0
-            while (start := self._offer(number, messages, start, received_ns)) < len(messages):
+            while (start := self._offer(number, messages, start, received_ns, is_prompt=is_prompt)) < len(messages):
                 self._on_message(number, messages[start], received_ns)
                 start += 1
         self._counters.add(self._messages_name, len(messages))
 
-    def _offer(self, number: int, messages: list[bytes], start: int, received_ns: int) -> int:
+    def _offer(self, number: int, messages: list[bytes], start: int, received_ns: int, *, is_prompt: bool) -> int:
         """Offer the lanes the messages from an index on; return the index of the first that they decline."""
         if self.lanes is None or start == len(messages):
             return start
         now_ns = self._clock.monotonic_ns()
         current_from_ns = self._plan.on_alive(number, received_ns, now_ns)
-        read = SocketRead(received_ns, self._clock.wall_ns(), now_ns, number, current_from_ns)
+        read = SocketRead(received_ns, self._clock.wall_ns(), now_ns, number, current_from_ns, is_prompt)
         end, time_ns = self.lanes.publish(messages, start, read)
         if end > start:
             self._backlog.discount(messages[start:end])
@@ -238,9 +243,11 @@ class LiveConnections:
             _LOG.exception("live_message_failed", exchange=self._exchange)
 
     def _on_alive(self, number: int, _data: list[bytes], received_ns: int) -> None:
+        self._on_read(number, received_ns)
         self._plan.on_alive(number, received_ns, self._clock.monotonic_ns())
 
     def _on_pong(self, ping_number: int, number: int, _data: list[bytes], received_ns: int) -> None:
+        self._on_read(number, received_ns)
         self._plan.on_pong(number, ping_number, received_ns, self._clock.monotonic_ns())
 
     def _on_ended(self, text: str, number: int, _data: list[bytes], _received_ns: int) -> None:

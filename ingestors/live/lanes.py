@@ -43,6 +43,7 @@ class SocketRead(NamedTuple):
         received_ns, published_ns: by the wall clock.
         now_ns: by the monotonic clock.
         current_from_ns: see :meth:`~ingestors.engine.feeds.proof.ConnectionProof.current_from_ns`.
+        is_prompt: they were read on time.
     """
 
     received_ns: int
@@ -50,6 +51,7 @@ class SocketRead(NamedTuple):
     now_ns: int = 0
     connection: int = 0
     current_from_ns: int = 0
+    is_prompt: bool = False
 
 
 class Lane(NamedTuple):

@@ -3,7 +3,9 @@
 import asyncio
 import random
 import re
+from collections import deque
 from decimal import Decimal
+from functools import partial
 
 import pytest
 
@@ -280,6 +282,36 @@ def test_late_states_are_stored_by_the_lane_and_not_published(name):
     rows = after_calm(name, scenario)
     assert len(rows) == 5
     assert all(isinstance(row, book_pb2.Quote | book_pb2.BookUpdate) for row in rows)
+
+
+@pytest.mark.parametrize("is_native", [False, True])
+@pytest.mark.parametrize("late_on_the_way_s", [0, 4])
+def test_undated_quotes_survive_the_ingestors_own_backlog_and_no_other(late_on_the_way_s, is_native):
+    async def scenario(exchange, ingestor):
+        connections = ingestor.connections
+        number = connections.number
+        waiting = deque()
+        before = len(data_of(ingestor.logged))
+        published = len(ingestor.published)
+        for step in range(400):
+            ingestor.now_ns += 25 * MS
+            ingestor.turn(answers=False)
+            # A stall of the link makes what the exchange sent meanwhile arrive at once.
+            read_ns = ingestor.wall_ns() + max(0, late_on_the_way_s * 40 - step) * 25 * MS
+            if connections.ping is not None:
+                waiting.append((read_ns, partial(connections._on_pong, connections.ping, number, [], read_ns)))
+                connections.ping = None
+            waiting.append((read_ns, partial(connections._on_messages, number, [exchange.message()], read_ns)))
+            if step % 2 and waiting[0][0] <= ingestor.wall_ns():
+                waiting.popleft()[1]()
+        while waiting:
+            waiting.popleft()[1]()
+        ingestor.heartbeat()
+        return data_of(ingestor.logged)[before - 1 :], len(ingestor.published) - published
+
+    rows, published = after_calm("binance quotes", scenario, is_native=is_native)
+    assert published < 200
+    assert [row.number - rows[0].number for row in rows] == list(range(1 if late_on_the_way_s else 401))
 
 
 @pytest.mark.parametrize("is_native", [False, True])

@@ -63,6 +63,7 @@ class IngestLanes:
         now_ns: int = 0,
         connection: int = 0,
         current_from_ns: int = 0,
+        is_prompt: bool = False,
         publishes_all: bool = True,
     ) -> tuple[int, Batch, int]:
         """Return the index of the first declined message, the ring records before it, and their newest time."""

@@ -154,6 +154,14 @@ class ConnectionPlan:
                 commands += [Refused(ticker, outcome.code, outcome.message), *self._drop(ticker, is_refused=True)]
         return commands
 
+    def on_read(self, number: int, read_ns: int) -> bool:
+        """The next frames were read at this time. Return whether that was on time, however long they waited since."""
+        connection = self._connections.get(number)
+        if connection is None or connection.proof is None:
+            return False
+        connection.proof.on_read(read_ns)
+        return connection.proof.is_read_promptly
+
     def on_alive(self, number: int, received_ns: int, now_ns: int) -> int:
         """A frame came. Return the earliest exchange time at which a state in it is current; 0 if none is proved."""
         connection = self._connections.get(number)

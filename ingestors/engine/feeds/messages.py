@@ -4,7 +4,7 @@ A run of numbers starts at the wall clock in microseconds and counts up by one. 
 consecutive numbers prove that nothing was missed, as trade ids do, and the evidence rule applies unchanged.
 
 A state, such as a quote, is published only while its connection is proved. A late one is still stored if the exchange
-has dated it; one that has only its time of receipt ends the run.
+has dated it; one that has only its time of receipt ends the run, unless it was read on time and has waited only here.
 """
 
 from __future__ import annotations
@@ -124,7 +124,7 @@ class MessageEngine:
         sequencer = self._sequencer
         if self._timestamps is None or not isinstance(sequencer, Latest | Rising) or self._seam is not None:
             return None
-        if not self.is_subscribed or self._is_waiting or self._suspects or self._timestamps.is_suspect:
+        if not self.is_subscribed or self._is_waiting or self._suspects or self._timestamps.is_suspect or self._ended:
             return None
         number = (self.last_number or 0) if self._is_unbroken else 0
         return NextState(number, *sequencer.after, self.newest_ns, self._timestamps.leads)
@@ -267,7 +267,7 @@ class MessageEngine:
                 if self._seam.is_behind(self._position(one), _identity(one)):
                     continue
                 self._seam = None
-            if self.doubt and not _is_dated(one):
+            if self.doubt and not _is_dated(one) and not self._is_only_backlog():
                 self.break_run()
             else:
                 self._number(one, wall_ns)
@@ -276,6 +276,10 @@ class MessageEngine:
             else:
                 ready.append(one)
         return ready
+
+    def _is_only_backlog(self) -> bool:
+        """Return whether the run can go on in spite of the doubt, because times of receipt are right."""
+        return self._is_unbroken and not self._ended and self._proof is not None and self._proof.is_read_promptly
 
     def _hold(self, held: Held[Any], ordered: Sequence[Any]) -> None:
         """A message whose time cannot be trusted counts as an interruption."""

@@ -106,6 +106,7 @@ class ConnectionProof:
     Attributes:
         doubt: why its messages may not be the present state; empty while they are.
         connection: its number.
+        is_read_promptly: the frames were read on time, so that a doubt is due to the ingestor's own backlog alone.
     """
 
     def __init__(self, now_ns: int, connection: int = 0) -> None:
@@ -122,6 +123,9 @@ class ConnectionProof:
         self._pinged_ns: int | None = None
         self._pings_in_silence = 0
         self._round_trip_ns: int | None = None
+        self._answered_ping_ns: int | None = None
+        self._read_ns = now_ns
+        self.is_read_promptly = False
 
     @property
     def exchange_ns(self) -> int:
@@ -148,6 +152,14 @@ class ConnectionProof:
         usual_ns = self._transits.usual_ns
         return 0 if usual_ns is None else now_ns - usual_ns - _DOUBT_NS + 1
 
+    def on_read(self, read_ns: int) -> None:
+        """The next frames were read at this time. The exchange sent them after the last ping that it has answered."""
+        since_ns = min(self._read_ns, self._answered_ping_ns) if self._answered_ping_ns is not None else None
+        is_prompt = since_ns is not None and read_ns - since_ns < _DOUBT_NS
+        # After late frames a pong may overtake others, so only the end of the doubt restores it.
+        self.is_read_promptly = is_prompt and (self.is_read_promptly or not self.doubt)
+        self._read_ns = read_ns
+
     def on_frame(self, now_ns: int) -> None:
         """A frame of any kind is being processed."""
         if now_ns - self._frame_ns > _UNWATCHED_NS and not self._unanswered:
@@ -169,7 +181,8 @@ class ConnectionProof:
     def on_pong(self, number: int, now_ns: int) -> None:
         """The ping of this number is answered, and with it the earlier ones. Call it before :meth:`on_frame`."""
         while self._unanswered and self._unanswered[0][0] <= number <= self._ping_number:
-            self._round_trip_ns = now_ns - self._unanswered.popleft()[1]
+            self._answered_ping_ns = self._unanswered.popleft()[1]
+            self._round_trip_ns = now_ns - self._answered_ping_ns
 
     def check(self, now_ns: int) -> str:
         """Return :attr:`doubt` as of now."""

@@ -99,7 +99,7 @@ impl IngestLanes {
         self.lanes.close(symbol.as_bytes());
     }
 
-    #[pyo3(signature = (messages, start, received_ns, published_ns, now_ns=0, connection=0, current_from_ns=0, publishes_all=true))]
+    #[pyo3(signature = (messages, start, received_ns, published_ns, now_ns=0, connection=0, current_from_ns=0, is_prompt=false, publishes_all=true))]
     fn take(
         &mut self,
         messages: &Bound<'_, PyList>,
@@ -109,9 +109,10 @@ impl IngestLanes {
         now_ns: i64,
         connection: u64,
         current_from_ns: i64,
+        is_prompt: bool,
         publishes_all: bool,
     ) -> PyResult<(usize, Batch, i64)> {
-        let read = Read { received_ns, published_ns, now_ns, connection, current_from_ns, publishes_all };
+        let read = Read { received_ns, published_ns, now_ns, connection, current_from_ns, is_prompt, publishes_all };
         let mut out = RingRecords::default();
         let mut index = start;
         let mut newest_ns = 0;

@@ -16,6 +16,8 @@ pub struct Read {
     pub connection: u64,
     /// A state with an earlier exchange time may not be the present one. `i64::MAX` if no state is known to be.
     pub current_from_ns: i64,
+    /// Whether they were read on time, however long they have waited since.
+    pub is_prompt: bool,
     /// Whether topics that nobody is known to read are published too.
     pub publishes_all: bool,
 }

@@ -80,8 +80,11 @@ impl QuoteLane {
 
     pub(super) fn take(&mut self, quote: &Update<'_, Best<'_>>, read: &Read, out: &mut RingRecords) -> Option<i64> {
         let time_ns = quote.time_ns.unwrap_or(read.received_ns);
-        // A withheld quote that has only its time of receipt belongs to no run.
-        let is_numbered = quote.time_ns.is_some() || !self.outlet.is_withheld;
+        // A withheld quote that has only its time of receipt begins no run, and Python ends one if it was read late.
+        let is_numbered = quote.time_ns.is_some() || !self.outlet.is_withheld || self.next.number != 0;
+        if quote.time_ns.is_none() && self.outlet.is_withheld && is_numbered && !read.is_prompt {
+            return None;
+        }
         if !self.outlet.admits_state(read, quote.time_ns) || !self.follows(quote, time_ns, read) {
             return None;
         }
