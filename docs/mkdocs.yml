@@ -16,6 +16,7 @@ nav:
       - README.md
       - docs/tutorial.md
       - docs/install.md
+      - docs/troubleshooting.md
   - Market data:
       - docs/history.md
       - docs/live.md
@@ -31,6 +32,7 @@ nav:
       - docs/web.md
       - docs/files.md
       - docs/export.md
+      - docs/tables.md
       - docs/research.md
       - docs/ccxt.md
   - Running a server:

@@ -10,6 +10,7 @@ from ingestors.engine.feeds.books import BookAction
 from ingestors.engine.feeds.values import BadTrade, BookChange, Leave, LostCause
 from ingestors.exchanges.binance.books import BinanceQuoteProtocol
 from ingestors.exchanges.kraken.books import KrakenQuoteProtocol
+from relay.protocol.books.journal import BookJournal
 from relay.protocol.books.levels import is_within
 from relay.protocol.v1.book_pb2 import BookUpdate
 from tests.support.book_world import PROTOCOLS, START_NS, TURN_NS, BookWorld, Kept
@@ -251,3 +252,16 @@ def test_no_damaged_message_raises_and_none_that_is_cut_short_passes_unnoticed(a
         protocol.subscribe([listing])
         [event] = protocol.on_message(text[: rng.randrange(len(text))], world.now_ns)
         assert (type(event), event.ticker) == (BadTrade, ticker)
+
+
+def test_a_new_snapshot_that_lacks_updates_does_not_replace_a_right_book():
+    def change(bids, **fields):
+        return BookChange("BTC/USDT.BINANCE", bids, b'[["9","1"]]', START_NS, START_NS, **fields)
+
+    journal = BookJournal("BTC/USDT.BINANCE", store=lambda _: None)
+    engine = books.BookEngine(journal, (0, 0), is_fetched=True)
+    engine.on_connected(START_NS)
+    engine.on_change(change(b'[["6","1"]]', sequence=11, previous=10))
+    engine.on_fetched(change(b'[["5","1"]]', is_snapshot=True, sequence=10))
+    engine.on_fetched(change(b'[["5","1"]]', is_snapshot=True, sequence=10))
+    assert (journal.sequence, journal.levels.best()[0]) == (11, 6)

@@ -10,6 +10,7 @@ import pytest
 from ingestors.engine.feeds.ordering import Distinct, Merged
 from ingestors.engine.history.funding import Settlement, settlements_of
 from ingestors.exchanges.derivatives import make_derivative, make_liquidation
+from relay.protocol.contracts import AmountUnit
 from relay.protocol.envelope import encode_record
 from relay.protocol.kinds.registry import DERIVATIVE, LIQUIDATION
 from relay.protocol.ranges import Range
@@ -116,3 +117,9 @@ def test_ccxt_gets_the_first_settlements_since_a_time_or_else_the_newest():
     )
     assert read(since=None) == [[(NOW - hours * hour_ns) // 10**6, 0.5] for hours in (2, 1)]
     assert [at for at, _ in read(since=(NOW - 9 * hour_ns) // 10**6)] == [(NOW - n * hour_ns) // 10**6 for n in (9, 8)]
+
+
+def test_an_inverse_contract_of_size_one_is_not_the_base_asset():
+    unit = AmountUnit(Decimal(1), is_inverse=True)
+    assert not unit.is_base
+    assert unit.quote_amount(Decimal(30), Decimal(60_000)) == 30
