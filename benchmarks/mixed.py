@@ -27,7 +27,8 @@ from benchmarks.report import Report
 __all__ = ["run"]
 
 _RELEASE = "ef2aff09"
-_WORKS = {"mix": tuple(STREAMS), "quotes": ("quote",), "trades": ("tick",), "books": ("book",)}
+_WORKS = {"quotes": ("quote",), "books": ("book",), "trades": ("tick",), "mix": tuple(STREAMS)}
+"""Trades come late, because a new recording looks for its markets' first trades for a few minutes."""
 _FIRST_RATES = {
     "current": {"mix": 80_000, "quotes": 140_000, "trades": 160_000, "books": 25_000},
     "release": {"mix": 10_000, "quotes": 10_000, "trades": 100_000, "books": 5_000},

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import itertools
 import json
 import os
 import re
@@ -32,8 +31,8 @@ __all__: list[str] = []
 _PAUSE_S = 0.001
 _STEP_MAX = 4_000
 """Messages in one round of writes."""
-_BOOK_STEPS = 10
-"""Deltas leave in every tenth round. Binance sends them every 100 ms."""
+_HELD_S = {"tick": 0.0, "quote": 0.0, "book": 0.1}
+"""Binance sends deltas every 100 ms."""
 _TIME = 10**15
 _NUMBERS = re.compile(rb'"[tuU]":(%d)' % FIRST_NUMBER)
 _TIMES = re.compile(rb'"[ET]":(%d)' % _TIME)
@@ -226,16 +225,15 @@ class _Mixed(Server):
         origins = {kind: began - self._next_s(track) / speed for kind, track in tracks.items()}
         for track in tracks.values():
             track.prepared = track.position
-        for step in itertools.count():
-            if self._rate != rate:
-                break
+        while self._rate == rate:
             self._answer()
             now = time.time()
-            due = min(origins[kind] + self._next_s(track) / speed for kind, track in tracks.items())
-            self._behind_s = now - due
-            until = min(now, due + _STEP_MAX / rate)
+            due = {kind: origins[kind] + self._next_s(one) / speed + _HELD_S[kind] for kind, one in tracks.items()}
+            first = min(due.values())
+            self._behind_s = now - first
+            until = min(now, first + _STEP_MAX / rate)
             for kind, track in tracks.items():
-                if kind != "book" or step % _BOOK_STEPS == 0 or until < now:
+                if due[kind] <= until:
                     self._send_due(kind, track, origins[kind], speed, until)
             if until == now:
                 time.sleep(_PAUSE_S)
