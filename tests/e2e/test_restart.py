@@ -46,6 +46,7 @@ def recording(platform):
             client.recordings.remove(ticker)
 
 
+@pytest.mark.soak
 def test_every_part_is_replaced_and_nothing_is_missing_or_doubled(platform, recording):
     client = recording
     received = defaultdict(list)
@@ -64,7 +65,9 @@ def test_every_part_is_replaced_and_nothing_is_missing_or_doubled(platform, reco
         wait_until(lambda: all(received[t][-1].time_ns > end_ns for t in TICKERS), what="later trades", deadline_s=120)
 
         def is_whole(ticker):
-            ids = sorted(int(tick.trade_id) for tick in list(received[ticker]))
+            # The feed may have been filling an earlier gap when the subscription began.
+            first = next(int(tick.trade_id) for tick in received[ticker] if not tick.backfill)
+            ids = sorted(number for tick in list(received[ticker]) if (number := int(tick.trade_id)) >= first)
             return all(later == earlier + 1 for earlier, later in pairwise(ids))
 
         wait_until(lambda: all(map(is_whole, TICKERS)), what="each trade once", deadline_s=120)
