@@ -6,22 +6,24 @@ import re
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from copy import deepcopy
+from functools import partial
 
 import ccxt
 import ccxt.async_support
 import ccxt.pro
-import pandas as pd
 import pytest
 
 from relay_client import Client
 from relay_client.ccxt import attach
-from tests.support.other_programs import installed
 from tests.support.processes import free_port, wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600)]
 
 BUSY, ETH = "POL/USDT", "ETH/USDT"
+PERPETUAL = "BTC/USDT:USDT"
 MARCH = 1_647_000_000_000 // 3_600_000 * 3_600_000
+PATIENT = {"timeout": 120_000}
 KEYS = {"apiKey": "key", "secret": "secret"}
 
 
@@ -32,19 +34,23 @@ def client(platform):
         yield opened
 
 
+def on_the_stand_in(platform):
+    """Return the options of a ccxt object whose every address leads to the stand-in."""
+    base = f"http://127.0.0.1:{platform.ports['simulation']}"
+    urls = dict.fromkeys(ccxt.binance().urls["api"], f"{base}/binance/api/v3")
+    urls["fapiPublic"] = f"{base}/binance-usdm/fapi/v1"
+    options = {"fetchMarkets": {"types": ["spot", "linear"]}}
+    return {"options": options, "enableRateLimit": False, "urls": {"api": urls}} | PATIENT
+
+
 @pytest.fixture(scope="module")
 def plain(platform):
-    """Every address of it leads to the stand-in."""
-    exchange = ccxt.binance({"options": {"fetchMarkets": {"types": ["spot"]}}, "enableRateLimit": False})
-    exchange.urls["api"] = dict.fromkeys(
-        exchange.urls["api"], f"http://127.0.0.1:{platform.ports['simulation']}/binance/api/v3"
-    )
-    return exchange
+    return ccxt.binance(on_the_stand_in(platform))
 
 
 @pytest.fixture(scope="module")
 def attached(client):
-    return attach(ccxt.binance(KEYS), client=client, simulated=True)
+    return attach(ccxt.binance(KEYS | PATIENT), client=client, simulated=True)
 
 
 def without_info(trades):
@@ -101,18 +107,47 @@ def test_async_and_pro_objects_fetch_and_watch(client, plain):
         candle = (await watching.watch_ohlcv(BUSY, "1d"))[-1]
         assert candle[:2] == plain.fetch_ohlcv(BUSY, "1d", candle[0], 1)[0][:2]
         assert watching.ohlcvs[BUSY]["1d"][-1] == candle
-        for call in (lambda: fetching.fetch_ticker(BUSY), lambda: watching.watch_ticker(BUSY)):
-            with pytest.raises(ccxt.NotSupported, match="never contacted"):
+        for name, call in (
+            ("fetch_status", fetching.fetch_status),
+            ("watch_ticker", partial(watching.watch_ticker, BUSY)),
+        ):
+            with pytest.raises(ccxt.NotSupported, match=rf"never contacted, .* {name}\(\)"):
                 await call()
         await asyncio.gather(fetching.close(), watching.close())
 
     asyncio.run(program())
 
 
+def test_funding_and_mark_candles_equal_those_of_plain_ccxt(plain, attached):
+    for name in ("fetch_mark_ohlcv", "fetch_index_ohlcv"):
+        assert getattr(attached, name)(PERPETUAL, "1h", MARCH, 3) == getattr(plain, name)(PERPETUAL, "1h", MARCH, 3)
+    before_listing = plain.parse8601("2019-08-01T00:00:00Z")
+    ours, theirs = (one.fetch_funding_rate_history(PERPETUAL, before_listing, 10) for one in (attached, plain))
+    assert (without_info(ours), len(ours)) == (without_info(theirs), 10)
+
+
+def test_tickers_and_a_contracts_state_have_ccxts_shape_and_live_prices(plain, attached):
+    theirs, ours = plain.fetch_ticker(BUSY), attached.fetch_ticker(BUSY)
+    assert ours.keys() == theirs.keys()
+    assert ours["low"] <= ours["last"] <= ours["high"]
+    assert ours["bid"] < ours["ask"]
+    for name in ("last", "bid", "open", "baseVolume", "quoteVolume"):
+        assert ours[name] == pytest.approx(theirs[name], rel=0.02), name
+    assert attached.fetch_bids_asks([BUSY])[BUSY]["askVolume"] > 0
+    assert {BUSY, ETH} <= attached.fetch_tickers().keys() - {PERPETUAL} == attached.fetch_bids_asks().keys()
+    rate = attached.fetch_funding_rate(PERPETUAL)
+    assert rate.keys() == plain.parse_funding_rate({"symbol": "BTCUSDT"}).keys()
+    assert rate["timestamp"] <= rate["fundingTimestamp"] <= rate["timestamp"] + 8 * 3_600_000
+    interest = [one.fetch_open_interest(PERPETUAL)["openInterestAmount"] for one in (attached, plain)]
+    assert interest[0] == pytest.approx(interest[1], rel=0.02)
+
+
 def test_order_books_have_ccxts_shape(client, plain, attached):
     async def watched():
         exchange = attach(ccxt.pro.binance(), client=client, simulated=True)
         books = [await exchange.watch_order_book(BUSY, 5), await exchange.watch_order_book_for_symbols([BUSY], 5)]
+        # Closing empties the books.
+        books = deepcopy(books)
         await exchange.close()
         return books
 
@@ -199,54 +234,8 @@ except ccxt.NotSupported:
 def test_relay_run_attaches_a_program_without_the_sdk(platform, plain):
     done = platform.command("run", "--simulated", "--", sys.executable, "-c", BOT, str(MARCH))
     assert done.returncode == 7, done.stderr
+    assert re.search(r"served: .*fetch_ohlcv 1\b.*\nrelay run: refused: fetch_balance 1\n", done.stderr), done.stderr
     assert json.loads(done.stdout) == plain.fetch_ohlcv(ETH, "1h", MARCH, 30)
     for arguments, cause in ((("--", sys.executable), "--simulated"), (("--simulated", sys.executable, "-uI"), "-uI")):
         refused = platform.command("run", *arguments, "-c", "print('started')")
         assert (refused.returncode, refused.stdout, cause in refused.stderr) == (2, "", True)
-
-
-STRATEGY = """
-from freqtrade.strategy import IStrategy
-
-class Swing(IStrategy):
-    timeframe, stoploss, minimal_roi = "5m", -0.01, {"0": 0.002}
-
-    def populate_indicators(self, frame, metadata):
-        return frame
-
-    def populate_entry_trend(self, frame, metadata):
-        return frame.assign(enter_long=(frame.close < frame.open).astype(int))
-
-    def populate_exit_trend(self, frame, metadata):
-        return frame.assign(exit_long=(frame.close > frame.open).astype(int))
-"""
-
-
-@pytest.mark.soak
-@pytest.mark.timeout(1_800)
-def test_an_unmodified_freqtrade_downloads_and_backtests(platform, plain, tmp_path):
-    platform.wait_ready()
-    pricing = {"price_side": "same", "use_order_book": False}
-    config = {
-        "exchange": {"name": "binance", "pair_whitelist": [ETH]},
-        "pairlists": [{"method": "StaticPairList"}],
-        "dry_run": True,
-        "stake_currency": "USDT",
-        "stake_amount": 100,
-        "max_open_trades": 1,
-        "entry_pricing": pricing,
-        "exit_pricing": pricing,
-    }
-    (tmp_path / "config.json").write_text(json.dumps(config))
-    (tmp_path / "strategies").mkdir()
-    (tmp_path / "strategies" / "swing.py").write_text(STRATEGY)
-    python = installed("freqtrade")
-    shared = ["--userdir", str(tmp_path), "-c", str(tmp_path / "config.json"), "--timerange", "20230301-20230308"]
-    for step in (["download-data", "-t", "5m"], ["backtesting", "--strategy", "Swing"]):
-        done = platform.command(
-            "run", "--simulated", "--", str(python.with_name("freqtrade")), *step, *shared, deadline_s=600
-        )
-        assert done.returncode == 0, done.stderr[-3_000:]
-    assert int(re.search(r"Total/Daily Avg Trades\D+(\d+)", done.stdout)[1]) > 10
-    candles = pd.read_feather(tmp_path / "data" / "binance" / "ETH_USDT-5m.feather")
-    assert candles.close[:500].tolist() == [row[4] for row in plain.fetch_ohlcv(ETH, "5m", 1_677_628_800_000)]

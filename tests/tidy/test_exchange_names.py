@@ -18,7 +18,7 @@ EXEMPT = {
         "ingestors/simulation/limits.py",
         "ingestors/simulation/socket_values.py",
     ),
-    "ccxt's ids": ("relay_client/ccxt/patch.py",),
+    "ccxt's ids": tuple(f"relay_client/ccxt/patch/{name}.py" for name in ("attachment", "markets", "state")),
     "limits of exchanges without an adapter": ("ingestors/exchanges/ccxt/settings.py",),
     "aliases": ("released.py",),
 }

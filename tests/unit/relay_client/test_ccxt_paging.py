@@ -100,3 +100,20 @@ def test_a_symbol_means_the_market_that_ccxt_means_whatever_the_relay_calls_it()
             return super().ticks(ticker, **bounds)
 
     assert attached(Binance, client=Renamed()).fetch_trades(SYMBOL, limit=1, params={"until": START_MS})
+
+
+def test_pages_by_time_ask_for_whole_minutes_so_that_none_is_fetched_twice():
+    ends = set()
+
+    class Noting(StoredTrades):
+        def probe(self, **_):
+            return SimpleNamespace(is_simulated=False, manager_available=True, server_time_ns=2 * START_MS * 10**6)
+
+        def ticks(self, ticker, **bounds):
+            ends.add(bounds["end"])
+            return super().ticks(ticker, **bounds)
+
+    exchange = attached(Binance, is_simulated=True, client=Noting())
+    for since in range(START_MS, START_MS + 10):
+        assert exchange.fetch_trades(SYMBOL, since=since, limit=3)[0]["timestamp"] == since
+    assert ends == {(START_MS + 60_000) * 10**6}

@@ -11,7 +11,9 @@ from decimal import Decimal
 from typing import Any
 
 from relay.errors import RelayError, RetryableError
-from relay_client.ccxt.rows import book_row, candle_row, trade_row
+from relay.protocol.kinds.derivative.value import DerivativeTicker
+from relay.protocol.kinds.quote.value import Quote
+from relay_client.ccxt.rows import book_row, candle_row, derivative_row, quote_row, trade_row
 from relay_client.ccxt.running import RunningCandles
 from relay_client.client import Client
 from relay_client.live.subscription import Subscription
@@ -47,7 +49,7 @@ class Feed:
 
     def __init__(self, topic: str, subscription: Subscription[Any]) -> None:
         self.topic, self.subscription, self.used_s = topic, subscription, time.monotonic()
-        self.news: deque[tuple[int, Any]] = deque(maxlen=1 if "|book" in topic else KEPT_ROWS)
+        self.news: deque[tuple[int, Any]] = deque(maxlen=KEPT_ROWS if "|tick" in topic or "|ohlc" in topic else 1)
         self.trades: dict[str, list[Any]] = {}
         self.running = RunningCandles()
         self.whole_from_ns: int | None = None
@@ -55,6 +57,11 @@ class Feed:
         self._opened_s, self._was_current = self.used_s, False
         self.doubt = ""
         self.error: RelayError | None = None
+
+    @property
+    def is_a_state(self) -> bool:
+        """Whether it carries quotes or a contract's state."""
+        return self.topic.endswith(("|quote", "|derivative"))
 
     def is_current(self, patience_s: float) -> bool:
         """Return whether the feed is up, or False while it is still starting.
@@ -94,7 +101,7 @@ class Feeds:
         self._feeds: dict[str, Feed] = {}
 
     def get(self, topic: str, *, timeout_s: float) -> Feed:
-        """Return the feed of ``TICKER|tick``, ``TICKER|ohlc:SECONDS`` or ``TICKER|book:DEPTH``."""
+        """Return the feed of a topic, or of ``TICKER|book:DEPTH``."""
         with self._opening:
             now_s = time.monotonic()
             for old in [one for one in self._feeds.values() if one.error or now_s - one.used_s > _IDLE_S]:
@@ -147,6 +154,17 @@ class Feeds:
         elif isinstance(item, Book):
             feed.doubt = ""
             feed.news.append((next(self._numbers), book_row(item)))
+        elif feed.is_a_state:
+            self._take_state(feed, item)
         elif isinstance(item, BookUnavailable):
             feed.doubt = item.reason or "the book is unavailable"
+            feed.news.clear()
+
+    def _take_state(self, feed: Feed, item: Any) -> None:
+        if isinstance(item, Quote):
+            feed.news.append((next(self._numbers), quote_row(item)))
+        elif isinstance(item, DerivativeTicker):
+            feed.news.append((next(self._numbers), derivative_row(item)))
+        elif isinstance(item, StateChanged) and item.state not in _CURRENT:
+            # Once the feed is back, its last value is old until a new one has come.
             feed.news.clear()

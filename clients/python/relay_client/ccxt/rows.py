@@ -2,14 +2,30 @@
 
 from __future__ import annotations
 
+from decimal import Decimal
 from typing import Any
 
+from relay.protocol.kinds.candles.value import PriceCandle
+from relay.protocol.kinds.derivative.value import DerivativeTicker
+from relay.protocol.kinds.quote.value import Quote
+from relay.protocol.scaled import plain_text
 from relay_client.values.bar import Bar
 from relay_client.values.book import Book
+from relay_client.values.statistics import TickerStatistics
 from relay_client.values.symbols import Symbol
 from relay_client.values.tick import Tick
 
-__all__ = ["MS", "book_row", "candle_row", "market_row", "trade_row"]
+__all__ = [
+    "MS",
+    "book_row",
+    "candle_row",
+    "derivative_row",
+    "market_row",
+    "price_candle_row",
+    "quote_row",
+    "statistics_row",
+    "trade_row",
+]
 
 MS = 1_000_000
 
@@ -58,3 +74,41 @@ def market_row(market: Symbol) -> dict[str, Any]:
         "limits": {name: {"min": number(text), "max": None} for name, text in minima.items()},
         "info": {},
     }
+
+
+def price_candle_row(candle: PriceCandle) -> list[Any]:
+    """Return start, open, high, low and close."""
+    return [candle.time_ns // MS, *map(float, (candle.open, candle.high, candle.low, candle.close))]
+
+
+def quote_row(quote: Quote) -> dict[str, Any]:
+    """Return the best prices as the fields of a ticker, with numbers as text."""
+    numbers = {
+        "bid": quote.bid_price,
+        "bidVolume": quote.bid_amount,
+        "ask": quote.ask_price,
+        "askVolume": quote.ask_amount,
+    }
+    return _texts(numbers) | {"timestamp": quote.time_ns // MS}
+
+
+def statistics_row(day: TickerStatistics) -> dict[str, Any]:
+    """Return the fields of a ticker, with numbers as text."""
+    numbers = {name: getattr(day, name) for name in ("open", "high", "low", "last", "bid", "ask")}
+    numbers |= {"close": day.last, "percentage": day.change_percent}
+    numbers |= {"baseVolume": day.volume, "quoteVolume": day.quote_volume}
+    return _texts(numbers) | {"timestamp": round(day.time.timestamp() * 1_000)}
+
+
+def derivative_row(state: DerivativeTicker) -> dict[str, Any]:
+    """Return a contract's state, with numbers as text."""
+    numbers = {name: getattr(state, name) for name in ("mark_price", "index_price", "funding_rate", "open_interest")}
+    return _texts(numbers) | {
+        "timestamp": state.time_ns // MS,
+        "funding_time": state.funding_time_ns and state.funding_time_ns // MS,
+        "interval": state.funding_interval_seconds,
+    }
+
+
+def _texts(numbers: dict[str, Decimal | None]) -> dict[str, Any]:
+    return {name: None if number is None else plain_text(number) for name, number in numbers.items()}

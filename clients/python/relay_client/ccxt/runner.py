@@ -12,6 +12,7 @@ import socketserver
 import subprocess
 import tempfile
 import threading
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -20,8 +21,10 @@ from relay.errors import SettingsError
 from relay_client.ccxt import patch, startup
 from relay_client.ccxt.source import Source
 
-__all__ = ["run_program"]
+__all__ = ["Calls", "run_program"]
 
+Calls = dict[str, Counter[str]]
+"""By outcome, how often each method was called."""
 _QUESTION_BYTES_MAX = 2**20
 _QUESTION_S = 10
 
@@ -31,7 +34,10 @@ class _Server(socketserver.ThreadingTCPServer):
 
     def __init__(self, source: Source) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
-        self.source, self.token, self.was_asked = source, secrets.token_hex(), False
+        self.source = source
+        self.token = secrets.token_hex()
+        self.calls: Calls = defaultdict(Counter)
+        self.counting = threading.Lock()
 
 
 class _Handler(socketserver.StreamRequestHandler):
@@ -43,16 +49,20 @@ class _Handler(socketserver.StreamRequestHandler):
         with suppress(OSError):
             # Other users of this machine can connect too, and must not read with this client's key.
             if hmac.compare_digest(self.rfile.readline(128).strip(), self.server.token.encode()):
-                self.server.was_asked = True
-                answer = self.server.source.answer(json.loads(self.rfile.readline(_QUESTION_BYTES_MAX)))
+                question = json.loads(self.rfile.readline(_QUESTION_BYTES_MAX))
+                with self.server.counting:
+                    for outcome, method, count in question.pop("counts"):
+                        self.server.calls[outcome][method] += count
+                answer = {} if question["call"] == "end" else self.server.source.answer(question)
                 self.wfile.write(json.dumps(answer).encode() + b"\n")
 
 
-def run_program(command: Sequence[str], source: Source, *, is_simulated: bool) -> tuple[int, bool]:
-    """Run it to its end, and return its exit code and whether it has asked the relay."""
+def run_program(command: Sequence[str], source: Source, *, is_simulated: bool) -> tuple[int, Calls]:
+    """Run it to its end, and return its exit code and its calls."""
     with tempfile.TemporaryDirectory(prefix="relay-run-") as folder, _Server(source) as server, ExitStack() as stack:
         shutil.copy(startup.__file__, Path(folder, "sitecustomize.py"))
-        shutil.copy(patch.__file__, Path(folder, f"{startup.PATCH_MODULE}.py"))
+        package = Path(patch.__file__).parent
+        shutil.copytree(package, Path(folder, startup.PATCH_MODULE), ignore=shutil.ignore_patterns("__pycache__"))
         address = {"port": server.server_address[1], "token": server.token, "is_simulated": is_simulated}
         environment = {
             # Otherwise freqtrade downloads Binance's archives itself, past ccxt.
@@ -75,4 +85,4 @@ def run_program(command: Sequence[str], source: Source, *, is_simulated: bool) -
         for number, handler in handlers.items():
             stack.callback(signal.signal, number, signal.signal(number, handler))
         code = child.wait()
-        return (code if code >= 0 else 128 - code), server.was_asked
+        return (code if code >= 0 else 128 - code), server.calls

@@ -6,6 +6,7 @@ import re
 import time
 from collections import Counter
 from contextlib import suppress
+from decimal import Decimal
 from itertools import takewhile
 from typing import Any
 
@@ -14,7 +15,7 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
 from relay.protocol.times import TIME_NS_MIN
 from relay_client.ccxt.feeds import KEPT_ROWS, Feed, Feeds
-from relay_client.ccxt.rows import MS, candle_row, market_row, trade_row
+from relay_client.ccxt.rows import MS, candle_row, market_row, price_candle_row, statistics_row, trade_row
 from relay_client.client import Client
 
 __all__ = ["Source"]
@@ -34,6 +35,10 @@ _FETCH_S = 120
 """Fetched rows pass through the log and the tables, which may take longer than ccxt's own timeout."""
 _START_S, _TURN_S, _POLL_S = 30, 1.0, 0.1
 _MINUTE_NS, _DAY_NS = 60 * NANOSECONDS, 86_400 * NANOSECONDS
+_STATE_S = 10
+"""Some exchanges send a first quote only when it changes."""
+_CANDLE_SETTLES_NS = 2 * _MINUTE_NS
+_STATISTICS_AGE_NS = 5 * _MINUTE_NS
 _MARKETS_MAX = 100_000
 _POLLS_BEFORE_FEED = 3
 
@@ -67,6 +72,11 @@ class Source:
                 "trades": self._trades,
                 "book": self._book,
                 "funding": self._funding,
+                "price_candles": self._price_candles,
+                "statistics": self._statistics,
+                "ticker_now": self._ticker_now,
+                "quote": self._quote,
+                "derivative": self._derivative,
                 "watch": self._watch,
             }
             return {"result": calls[call](now_ns, **asked)}
@@ -158,7 +168,8 @@ class Source:
             rows = [row for row in same_time if int(row[1]) >= first_id][:limit]
             start_ns += MS
         while len(rows) < limit and start_ns < end_ns:
-            stop_ns = min(start_ns + step_ns, end_ns)
+            # Whole minutes, so that the next page finds its start stored.
+            stop_ns = min(align_down_ns(start_ns + step_ns, 60), end_ns)
             rows += self._stored_trades(ticker, start_ns, stop_ns, limit - len(rows))
             start_ns, step_ns = stop_ns, _next_step(step_ns, len(rows), limit)
         return rows
@@ -198,53 +209,115 @@ class Source:
             raise RetryableError(f"trades of {ticker} are missing: {found.warning}")
         return list(map(trade_row, found))
 
+    def _funding(self, now_ns: int, ticker: str, since: int | None, until: int | None, limit: int) -> list[Any]:
+        """From before a listing, the first rates are looked for in ever longer ranges."""
+        end_ns = now_ns if until is None else min(now_ns, (until + 1) * MS)
+        length_ns = (limit + 1) * _DAY_NS // 3
+        start_ns = max(TIME_NS_MIN, end_ns - length_ns if since is None else since * MS)
+        rows: list[Any] = []
+        while start_ns < end_ns and len(rows) < limit:
+            stop_ns = min(end_ns, start_ns + length_ns)
+            found = self._client.funding(ticker, start=start_ns, end=stop_ns, unit="ns", timeout=_FETCH_S)
+            rows += [[one.time_ns // MS, float(one.rate)] for one in found]
+            start_ns = stop_ns
+            length_ns *= 4
+        return rows[-limit:] if since is None else rows[:limit]
+
+    def _price_candles(
+        self,
+        now_ns: int,
+        ticker: str,
+        kind: str,
+        period: int,
+        since: int | None,
+        until: int | None,
+        limit: int,
+        *,
+        needs_newest: bool,
+    ) -> list[Any]:
+        period_ns = period * NANOSECONDS
+        settled_ns = align_down_ns(now_ns - _CANDLE_SETTLES_NS, period)
+        end_ns = align_down_ns(now_ns if until is None else min(now_ns, until * MS), period) + period_ns
+        start_ns = end_ns - limit * period_ns if since is None else align_up_ns(since * MS, period)
+        start_ns = max(align_up_ns(TIME_NS_MIN, period), start_ns)
+        read = self._client.mark_candles if kind == "mark" else self._client.index_candles
+        rows: list[Any] = []
+        while len(rows) < limit and start_ns < end_ns:
+            stop_ns = min(end_ns, start_ns + (limit - len(rows)) * period_ns)
+            if needs_newest and stop_ns > settled_ns:
+                raise PeerError("the newest candles are not stored yet", code=ErrorCode.NOT_IMPLEMENTED)
+            if start_ns >= settled_ns:
+                break
+            found = read(
+                ticker, period=period, start=start_ns, end=min(stop_ns, settled_ns), unit="ns", timeout=_FETCH_S
+            )
+            if found.missing and needs_newest:
+                raise PeerError(f"{kind} candles are missing: {found.warning}", code=ErrorCode.NOT_IMPLEMENTED)
+            rows += map(price_candle_row, found)
+            if not rows:
+                break
+            start_ns = stop_ns
+        return rows
+
+    def _statistics(self, now_ns: int, of: str) -> dict[str, Any]:
+        """Return ccxt's fields of each market's last 24 hours, by symbol."""
+        found = self._client.statistics(of, contracts=True)
+        if now_ns - found.generated_at_ns > _STATISTICS_AGE_NS:
+            raise RetryableError(f"the statistics of {of} are not current: they are from {found.generated_at}")
+        return {one.ticker.rpartition(".")[0]: statistics_row(one) for one in found}
+
+    def _ticker_now(self, now_ns: int, ticker: str) -> dict[str, Any]:
+        """The prices come from the live feeds, and only the sums of the day may be a minute old."""
+        symbol, _, exchange = ticker.rpartition(".")
+        day = self._statistics(now_ns, exchange).get(symbol)
+        if day is None:
+            raise PeerError(f"the statistics lack {ticker}", code=ErrorCode.NOT_IMPLEMENTED)
+        quote = self._quote(now_ns, ticker)
+        for _, _, _, price, _ in self._newest_trades(ticker, 1):
+            day["last"] = day["close"] = price
+            for name, pick in (("high", max), ("low", min)):
+                day[name] = day[name] and pick(day[name], price, key=Decimal)
+            day["percentage"] = None if day["open"] else day["percentage"]
+        return day | quote | {"timestamp": now_ns // MS}
+
+    def _quote(self, _: int, ticker: str) -> Any:
+        return self._newest(f"{ticker}|quote", _STATE_S)
+
+    def _derivative(self, _: int, ticker: str, needs: str) -> Any:
+        return self._newest(f"{ticker}|derivative", _START_S, needs)
+
     def _book(self, _: int, ticker: str, depth: int) -> Any:
-        feed, deadline_s = self._current(f"{ticker}|book:{depth}"), time.monotonic() + _START_S
+        return self._newest(f"{ticker}|book:{depth}", _START_S)
+
+    def _newest(self, topic: str, wait_s: float, needs: str = "timestamp") -> Any:
+        feed = self._current(topic)
+        deadline_s = time.monotonic() + wait_s
         with self._feeds.changed:
-            while not (feed.is_current(_START_S) and feed.news):
+            while not (feed.is_current(_START_S) and feed.news and feed.news[-1][1][needs] is not None):
                 if time.monotonic() > deadline_s:
-                    raise RetryableError(f"no order book of {ticker} has come", code=ErrorCode.TIMEOUT)
+                    raise RetryableError(f"nothing of {topic} has come", code=ErrorCode.TIMEOUT)
                 self._feeds.changed.wait(_POLL_S)
             return feed.news[-1][1]
 
-    def _funding(self, now_ns: int, ticker: str, since: int | None, until: int | None, limit: int) -> list[Any]:
-        end_ns, length_ns = now_ns if until is None else min(now_ns, (until + 1) * MS), (limit + 1) * _DAY_NS // 3
-        start_ns = max(TIME_NS_MIN, end_ns - length_ns if since is None else since * MS)
-        if start_ns >= end_ns:
-            return []
-        found = self._client.funding(ticker, start=start_ns, end=min(end_ns, start_ns + length_ns), unit="ns")
-        rows = [[one.time_ns // MS, float(one.rate)] for one in found]
-        return rows[-limit:] if since is None else rows[:limit]
-
-    def _watch(self, now_ns: int, cursors: dict[str, int | None]) -> dict[str, Any]:
-        """Return the rows after its cursor of the first topic that has any; after a second, only the cursors."""
-        feeds = [self._feeds.get(topic, timeout_s=_START_S) for topic in cursors]
+    def _watch(self, now_ns: int, topic: str, cursor: int | None) -> dict[str, Any]:
+        """Return a topic's rows after a cursor, and the next cursor; after a second also without rows."""
+        feed = self._feeds.get(topic, timeout_s=_START_S)
         deadline_s = time.monotonic() + _TURN_S
         with self._feeds.changed:
-            # A new reader of a feed that runs already gets its current bar or book, but no old trades.
-            seen = {
-                feed.topic: cursor
-                if (cursor := cursors[feed.topic]) is not None
-                else feed.news[-1][0] - (not feed.topic.endswith("|tick"))
-                if feed.news
-                else 0
-                for feed in feeds
-            }
-            while True:
-                current = [feed for feed in feeds if feed.is_current(_START_S)]
-                if ready := [one for one in current if one.news and one.news[-1][0] > seen[one.topic]]:
-                    break
+            if cursor is None:
+                # A new reader of a feed that runs already gets its current bar or book, but no old trades.
+                cursor = feed.news[-1][0] - (not topic.endswith("|tick")) if feed.news else 0
+            while not (feed.is_current(_START_S) and feed.news and feed.news[-1][0] > cursor):
                 if time.monotonic() > deadline_s:
-                    return {"cursors": seen}
+                    return {"cursor": cursor, "rows": []}
                 self._feeds.changed.wait(_POLL_S)
-            feed = ready[0]
-            rows = [row for _, row in takewhile(lambda one: one[0] > seen[feed.topic], reversed(feed.news))][::-1]
-            found = {"cursors": seen, "topic": feed.topic, "cursor": feed.news[-1][0]}
-        ticker, _, period = feed.topic.partition("|ohlc:")
+            rows = [row for _, row in takewhile(lambda one: one[0] > cursor, reversed(feed.news))][::-1]
+            reached = feed.news[-1][0]
+        ticker, _, period = topic.partition("|ohlc:")
         if period and any(len(row) == 1 for row in rows):
             starts = {row[0] for row in rows}
             rows = self._candles(now_ns, ticker, int(period), min(starts), None, len(starts))
-        return found | {"rows": rows}
+        return {"cursor": reached, "rows": rows}
 
     def _current(self, topic: str) -> Feed:
         feed = self._feeds.get(topic, timeout_s=_START_S)

@@ -5,6 +5,7 @@ The program may have an environment of its own, so this imports only the standar
 
 from __future__ import annotations
 
+import atexit
 import importlib
 import json
 import os
@@ -27,6 +28,7 @@ class _Finder:
 
     def __init__(self, address: dict[str, Any]) -> None:
         self._address = address
+        self._tally: Any = None
 
     def find_spec(self, name: str, path: Any, _: Any = None) -> ModuleSpec | None:
         if name != "ccxt.base.exchange" or (spec := PathFinder.find_spec(name, path)) is None:
@@ -44,17 +46,25 @@ class _Finder:
     def _patch(self, module: Any) -> None:
         base = getattr(module, "BaseExchange", module.Exchange)
         initialize = base.__init__
+        patch = importlib.import_module(PATCH_MODULE)
+        self._tally = patch.Tally()
+        atexit.register(self._report)
 
         @wraps(initialize)
         def initialize_and_attach(exchange: Any, *arguments: Any, **options: Any) -> None:
             initialize(exchange, *arguments, **options)
             if exchange.id:
-                attachment = importlib.import_module(PATCH_MODULE).Attachment
-                attachment(exchange, self._answer, is_simulated=self._address["is_simulated"]).install()
+                is_simulated = self._address["is_simulated"]
+                patch.Attachment(exchange, self._answer, is_simulated=is_simulated, tally=self._tally).install()
 
         base.__init__ = initialize_and_attach
 
+    def _report(self) -> None:
+        self._answer({"call": "end"})
+
     def _answer(self, question: dict[str, Any]) -> Any:
+        # The counts travel with each question, so that a program that is killed has reported most of them.
+        question = question | {"counts": self._tally.take()}
         try:
             with socket.create_connection(("127.0.0.1", self._address["port"])) as link, link.makefile("rb") as lines:
                 link.sendall(f"{self._address['token']}\n{json.dumps(question)}\n".encode())

@@ -86,6 +86,9 @@ def command(
         topics = _topics(client, tickers, f"ohlc:{period}" if period else kind or "tick", timeout)
         _check(topics, form)
         sources = {topic: found for topic in topics if (found := _source(client, topic, span, timeout)) is not None}
+        added = _for_backtests(client, sources, timeout) if form == "freqtrade" else {}
+        sources |= added
+        topics = list(dict.fromkeys([*topics, *added]))
         counts = dict.fromkeys(topics, 0)
         _write(client, sources, form, output, counts, timeout)
         if not any(counts.values()):
@@ -98,6 +101,9 @@ def command(
     for topic, count in counts.items():
         missing = sources[topic].missing if topic in sources else ()
         click.echo(f"{topic}: {count} rows" + f"; missing {describe(missing)}" * bool(missing), err=True)
+        if missing and topic in added:
+            advice = f"relay data fetch {topic.ticker} --kind {topic.kind}"
+            click.echo(f"  a futures backtest needs them for its funding fees; `{advice}` fetches them", err=True)
     if strict and (len(sources) < len(topics) or any(source.missing for source in sources.values())):
         raise SystemExit(EXIT_PARTIAL)
 
@@ -152,11 +158,24 @@ def _source(client: Client, topic: MarketTopic, span: dict[str, Any], timeout: i
     return replace(found, missing=tuple(intersect(judged, found.missing)))
 
 
+def _for_backtests(client: Client, sources: _Sources, timeout: int | None) -> _Sources:
+    """Return the funding rates and mark candles for the time of each perpetual's bars."""
+    from relay_client.export.freqtrade_futures import companions
+
+    spans = {topic: span for bars, source in sources.items() for topic, span in companions(bars, source.span).items()}
+    return {
+        topic: client.batches(str(topic), start=span.start_ns, end=span.end_ns, unit="ns", timeout=timeout)
+        for topic, span in spans.items()
+        if topic not in sources
+    }
+
+
 def _write(
     client: Client, sources: _Sources, form: str, output: Path, counts: dict[MarketTopic, int], timeout: int | None
 ) -> None:
     from relay.protocol.venues import venue_of
     from relay_client.common.files import write_batches
+    from relay_client.export.freqtrade_futures import FUTURES_KINDS, futures_rows
     from relay_client.export.layouts import freqtrade_path, freqtrade_rows, with_kind, with_unit
     from relay_client.export.tardis import counting_copies, tardis_batches
 
@@ -185,6 +204,10 @@ def _write(
         write_batches(batches(), output, "parquet" if form == "parquet" else "csv")
         return
     for topic, source in sources.items():
+        if topic.kind in FUTURES_KINDS:
+            if len(hourly := futures_rows(client, topic, source.span, timeout)):
+                counts[topic] = write_batches(hourly.to_batches(), freqtrade_path(output, topic), "feather")
+            continue
         if (unit := client.amount_unit(str(topic.ticker))) is None:
             raise SettingsError(
                 f"expected the contract size of {topic.ticker}, because freqtrade counts the base asset, but no market "

@@ -12,6 +12,7 @@ from typing import Any
 
 import click
 
+from relay.access.redaction import printable
 from relay.errors import SettingsError
 from relay_client.cli.options import connection_options, open_client
 
@@ -27,9 +28,10 @@ _WAIT_S = 10
 )
 @connection_options
 def command(program: tuple[str, ...], timeout: int | None, *, simulated: bool, **options: Any) -> None:
-    """Run a Python program whose ccxt objects take candles, trades and order books from the relay.
+    """Run a Python program whose ccxt objects take their market data from the relay.
 
     The program needs neither changes nor the SDK. Its orders, balances and keys never touch the relay.
+    At the end it lists the calls that were served, passed on to the exchange, and refused.
 
     \b
     relay run -- python bot.py
@@ -45,9 +47,13 @@ def command(program: tuple[str, ...], timeout: int | None, *, simulated: bool, *
     with open_client(**options) as client:
         source = Source(client, accepts_simulated=simulated)
         source.check(timeout_s=timeout or _WAIT_S)
-        code, was_asked = run_program(program, source, is_simulated=simulated)
-    if not was_asked:
-        click.echo("relay run: the program has not asked the relay for anything", err=True)
+        code, calls = run_program(program, source, is_simulated=simulated)
+    if not calls.get("served"):
+        click.echo("relay run: the relay has served none of the program's calls", err=True)
+    for outcome in ("served", "passed on", "refused"):
+        if counts := calls.get(outcome):
+            methods = ", ".join(f"{printable(method)} {count:,}" for method, count in counts.most_common())
+            click.echo(f"relay run: {outcome}: {methods}", err=True)
     raise SystemExit(code)
 
 

@@ -17,7 +17,8 @@ from relay.tables.decimal_columns import as_floats
 
 __all__ = ["check_kind", "check_names", "freqtrade_path", "freqtrade_rows", "with_kind", "with_unit"]
 
-_KINDS = {"freqtrade": ("ohlc", "tick"), "tardis": ("tick", "quote", "book")}
+_KINDS = {"freqtrade": ("ohlc", "tick", "funding", "mark"), "tardis": ("tick", "quote", "book")}
+_HOURLY = {"funding": "funding_rate", "mark": "mark"}
 _TIMEFRAMES = (("w", 604_800), ("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1))
 
 
@@ -59,6 +60,8 @@ def freqtrade_path(folder: Path, topic: MarketTopic) -> Path:
     """Return a topic's file in the data folder of one exchange."""
     pair = str(topic.ticker).rpartition(".")[0]
     name, is_future, seconds = re.sub(r"[/ .@$+:]", "_", pair), ":" in pair, topic.period_seconds
+    if topic.kind in _HOURLY:
+        return folder / "futures" / f"{name}-1h-{_HOURLY[topic.kind]}.feather"
     if seconds is None:
         return folder / ("futures" * is_future) / f"{name}-trades.feather"
     timeframe = next(f"{seconds // size}{unit}" for unit, size in _TIMEFRAMES if not seconds % size)

@@ -1,0 +1,213 @@
+"""Installs the relay's methods in a ccxt object, and serves candles, trades, books and funding history."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from .live import LiveCalls
+from .markets import DEFAULT_DEPTH
+from .state import StateCalls
+from .steps import Outcome, OwnCall, Steps, error_of, run_steps, run_steps_async, span_of
+from .tally import Tally, outermost_method
+from .watching import Watches
+
+__all__ = ["Attachment"]
+
+_DEFAULT_CANDLES = {"kraken": 720, "coinbase": 300, "coinbaseexchange": 300, "okx": 100, "bybit": 200}
+_DEFAULT_ROWS = 500
+_DEFAULT_RATES = 100
+_PAGINATED_ROWS = 10_000
+_UNDERSTOOD = {"until", "endTime", "paginate"}
+_OWN_CURSORS = {"BINANCE", "KRAKEN"}
+"""Their spot trades are paged by a cursor that the relay's trades lack: an aggregate's id, or a time in ``info``."""
+_FETCHES = ("fetch_ohlcv", "fetch_trades", "fetch_order_book", "fetch_funding_rate_history")
+_STATES = ("fetch_ticker", "fetch_tickers", "fetch_bids_asks", "fetch_funding_rate", "fetch_open_interest")
+_WATCHES = tuple(f"watch_{what}{many}" for what in ("ohlcv", "trades", "order_book") for many in ("", "_for_symbols"))
+_ORDERS = ("create_order", "edit_order", "cancel_order")
+
+
+class Attachment(StateCalls, LiveCalls):
+    """The relay's part of one ccxt object.
+
+    Args:
+        answer: takes a question, blocks, and returns ``{"result": …}`` or ``{"error": NAME, "text": …}``.
+        tally: counts the calls.
+    """
+
+    def __init__(
+        self,
+        exchange: Any,
+        answer: Callable[[dict[str, Any]], dict[str, Any]],
+        *,
+        is_simulated: bool,
+        tally: Tally | None = None,
+    ) -> None:
+        if not hasattr(type(exchange), "fetch_ohlcv") or not getattr(exchange, "id", None):
+            raise TypeError(f"expected a ccxt exchange such as ccxt.binance(), got {exchange!r:.80}")
+        super().__init__(exchange, is_simulated=is_simulated)
+        self._answer = answer
+        self._tally = tally
+        self._watches = Watches(self._ask)
+        self._pages: dict[str, dict[str, int]] = {}
+        """By symbol, the time of each trade id of the last page, if it came from the relay."""
+
+    def check(self) -> None:
+        """Raise ccxt's error unless the relay can serve this object."""
+        self._ask({"call": "check"})
+
+    def install(self) -> None:
+        """Replace the methods, under both of their names."""
+        is_async = inspect.iscoroutinefunction(type(self._exchange).fetch)
+        names = [*_FETCHES, *_STATES]
+        names += [*_WATCHES, *(f"un_{name}" for name in _WATCHES), "close"] if is_async else []
+        names += ["fetch_markets", "fetch_currencies", "fetch_time"] if self._is_simulated else []
+        for name in names:
+            self._set(name, self._async_method(name) if is_async else self._sync_method(name))
+        for name in ("set_sandbox_mode", "enable_demo_trading"):
+            self._set(name, self._refuse_sandbox)
+        if self._is_simulated:
+            # Every REST request passes through the first two, and every socket through the third. Orders
+            # would fail earlier, for what the relay's market list lacks.
+            for name in ("fetch2", "fetch", "client", *_ORDERS):
+                self._set(name, partial(self._refuse_contact, name))
+        elif self._tally is not None:
+            for name in ("fetch", "watch", "watch_multiple") if is_async else ("fetch",):
+                self._set(name, partial(self._pass_on, name))
+
+    def fetch_ohlcv(
+        self, symbol: str, timeframe: str = "1m", since: Any = None, limit: Any = None, params: Any = None
+    ) -> Steps:
+        params = params or {}
+        arguments = ("fetch_ohlcv", symbol, timeframe, since, limit, params)
+        price = params.get("price")
+        # Months, premiums and the base volume of inverse contracts are not in the relay.
+        if params.keys() - _UNDERSTOOD - {"price"} or timeframe[-1:] in ("M", "y"):
+            return (yield self._own(*arguments))
+        default = _PAGINATED_ROWS if params.get("paginate") else _DEFAULT_CANDLES.get(self._exchange.id, _DEFAULT_ROWS)
+        span = span_of(since, limit or default, params)
+        if price in ("mark", "index"):
+            return (yield from self._or_own(self._price_candles(symbol, timeframe, price, span), *arguments))
+        market = yield from self._market(symbol)
+        if price is not None or market.get("inverse"):
+            return (yield self._own(*arguments))
+        question = {"call": "candles", "ticker": self._ticker(market), "period": self._period(timeframe)}
+        return self._in_base((yield question | span), market)
+
+    def fetch_trades(self, symbol: str, since: Any = None, limit: Any = None, params: Any = None) -> Steps:
+        """One sequence of pages comes from one source, also when a later run of the program continues it."""
+        params = params or {}
+        market = yield from self._market(symbol)
+        question: dict[str, Any] = {"call": "trades", "ticker": self._ticker(market)}
+        page = self._pages.get(market["symbol"], {})
+        unknown = params.keys() - _UNDERSTOOD - {"fetchTradesMethod"}
+        if self._name == "BINANCE" and unknown == {"fromId"} and str(params["fromId"]) in page:
+            since = page[str(params["fromId"])]
+            question["first_id"] = int(params["fromId"])
+        elif unknown or (since is not None and self._is_paged_by_exchange(market)):
+            self._pages.pop(market["symbol"], None)
+            return (yield self._own("fetch_trades", symbol, since, limit, params))
+        rows = yield question | span_of(since, limit or _DEFAULT_ROWS, params)
+        self._pages[market["symbol"]] = {str(number): at for at, number, *_ in rows}
+        return [self._trade(row, market) for row in rows]
+
+    def fetch_order_book(self, symbol: str, limit: Any = None, params: Any = None) -> Steps:
+        if params:
+            return (yield self._own("fetch_order_book", symbol, limit, params))
+        market = yield from self._market(symbol)
+        book = yield {"call": "book", "ticker": self._ticker(market), "depth": int(limit or DEFAULT_DEPTH)}
+        return self._book(book, market)
+
+    def fetch_funding_rate_history(
+        self, symbol: Any = None, since: Any = None, limit: Any = None, params: Any = None
+    ) -> Steps:
+        if symbol is None:
+            raise error_of("ArgumentsRequired", "fetch_funding_rate_history() requires a symbol")
+        if self._name == "DERIBIT":
+            # ccxt gives its rates for eight hours, and the relay stores those for one.
+            return (yield self._own("fetch_funding_rate_history", symbol, since, limit, params or {}))
+        market = yield from self._market(symbol)
+        span = span_of(since, limit or _DEFAULT_RATES, params or {})
+        rows = yield {"call": "funding", "ticker": self._ticker(market)} | span
+        return [{"info": {}, "symbol": market["symbol"], "fundingRate": rate, **self._stamped(at)} for at, rate in rows]
+
+    def fetch_markets(self, params: Any = None) -> Steps:
+        del params
+        fees = self._exchange.fees.get("trading", {})
+        fees = {name: fees.get(name) for name in ("taker", "maker")}
+        return [self._exchange.safe_market_structure(fees | one) for one in (yield {"call": "markets"})]
+
+    def fetch_currencies(self, params: Any = None) -> Steps:
+        """ccxt derives them from the markets."""
+        del params
+        yield {"call": "check"}
+        return {}
+
+    def fetch_time(self, params: Any = None) -> Steps:
+        del params
+        return (yield {"call": "check"})
+
+    def _price_candles(self, symbol: str, timeframe: str, price: str, span: dict[str, Any]) -> Steps:
+        """The relay has only closed ones, so with real prices it declines a range that reaches the present."""
+        market = yield from self._market(symbol)
+        question = {"call": "price_candles", "ticker": self._ticker(market), "period": self._period(timeframe)}
+        rows = yield question | span | {"kind": price, "needs_newest": not self._is_simulated}
+        volume = 0.0 if self._name == "BINANCE" else None
+        return [[*row, volume] for row in rows]
+
+    def _is_paged_by_exchange(self, market: dict[str, Any]) -> bool:
+        return self._name in _OWN_CURSORS and not market.get("contract") and not self._is_simulated
+
+    def _ask(self, question: dict[str, Any]) -> Any:
+        exchange = self._exchange
+        options = (exchange.options.get(name) for name in ("sandboxMode", "enableDemoTrading"))
+        self._refuse_sandbox(getattr(exchange, "isSandboxModeEnabled", False) or any(options))
+        answer = self._answer(question | {"exchange": self._name, "timeout_s": exchange.timeout / 1_000})
+        if "error" in answer:
+            raise error_of(answer["error"], f"{exchange.id} through the relay: {answer['text']}")
+        return answer["result"]
+
+    def _sync_method(self, name: str) -> Callable[..., Any]:
+        def _attached_sync(*arguments: Any, **options: Any) -> Any:
+            outcome = run_steps(getattr(self, name)(*arguments, **options), self._ask)
+            return self._counted(name, outcome)
+
+        return _attached_sync
+
+    def _async_method(self, name: str) -> Callable[..., Any]:
+        async def _attached_async(*arguments: Any, **options: Any) -> Any:
+            outcome = await run_steps_async(getattr(self, name)(*arguments, **options), self._ask)
+            return self._counted(name, outcome)
+
+        return _attached_async
+
+    def _counted(self, name: str, outcome: Outcome) -> Any:
+        if self._tally is not None and not isinstance(outcome.last_step, OwnCall):
+            self._tally.add("served", name)
+        return outcome.result
+
+    def _pass_on(self, name: str, /, *arguments: Any, **options: Any) -> Any:
+        if self._tally is not None:
+            self._tally.add("passed on", outermost_method(self._exchange, name))
+        return getattr(type(self._exchange), name)(self._exchange, *arguments, **options)
+
+    def _set(self, name: str, method: Callable[..., Any]) -> None:
+        first, *rest = name.split("_")
+        for one in (name, first + "".join("OHLCV" if word == "ohlcv" else word.capitalize() for word in rest)):
+            setattr(self._exchange, one, method)
+
+    def _refuse_sandbox(self, enabled: Any = None, enable: Any = None) -> None:
+        if enabled or enable:
+            raise error_of("NotSupported", "the relay has no sandbox data; use the sandbox without the relay")
+
+    def _refuse_contact(self, name: str, /, *_: Any, **__: Any) -> None:
+        method = outermost_method(self._exchange, name)
+        if self._tally is not None:
+            self._tally.add("refused", method)
+        raise error_of(
+            "NotSupported",
+            f"with simulated prices {self._exchange.id} is never contacted, and the relay does not serve {method}() "
+            "with these arguments",
+        )

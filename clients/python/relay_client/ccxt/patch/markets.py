@@ -1,0 +1,91 @@
+"""What the replaced methods share: the relay's name of a market, and its rows in ccxt's shapes."""
+
+from __future__ import annotations
+
+from decimal import Decimal
+from typing import Any
+
+from .steps import OwnCall, Steps, error_of
+
+__all__ = ["DEFAULT_DEPTH", "Markets"]
+
+DEFAULT_DEPTH = 100
+_NAMES = {
+    "binanceusdm": "BINANCE",
+    "binancecoinm": "BINANCE",
+    "coinbaseadvanced": "COINBASE",
+    "coinbaseexchange": "COINBASE",
+}
+
+
+class Markets:
+    """The base of the classes that hold the methods."""
+
+    def __init__(self, exchange: Any, *, is_simulated: bool) -> None:
+        self._exchange = exchange
+        self._is_simulated = is_simulated
+        self._name = _NAMES.get(exchange.id, exchange.id.upper())
+        self._tickers: dict[tuple[str, str], str] = {}
+
+    def _own(self, name: str, *arguments: Any, **options: Any) -> OwnCall:
+        return OwnCall(getattr(type(self._exchange), name), self._exchange, *arguments, **options)
+
+    def _or_own(self, steps: Steps, name: str, *arguments: Any) -> Steps:
+        """Leave a call to ccxt if the relay cannot answer it, for example for lack of the market or of a slot."""
+        try:
+            return (yield from steps)
+        except Exception as error:
+            if self._is_simulated or not type(error).__module__.startswith("ccxt."):
+                raise
+        return (yield self._own(name, *arguments))
+
+    def _stamped(self, at_ms: int | None) -> dict[str, Any]:
+        return {"timestamp": at_ms, "datetime": self._exchange.iso8601(at_ms)}
+
+    def _market(self, symbol: str) -> Steps:
+        if not self._exchange.markets:
+            yield self._exchange.load_markets
+        market = self._exchange.market(symbol)
+        if _key(market) not in self._tickers:
+            ticker = f"{market['symbol'].upper()}.{self._name}"
+            if market.get("spot") and not self._is_simulated:
+                # ccxt's names change with its version, and the relay's never do.
+                ticker = yield {"call": "ticker", "ticker": ticker, "market_id": str(market["id"])}
+            self._tickers[_key(market)] = ticker
+        return market
+
+    def _ticker(self, market: dict[str, Any]) -> str:
+        return self._tickers[_key(market)]
+
+    def _period(self, timeframe: str) -> int:
+        try:
+            if timeframe[-1] not in "My":
+                return int(self._exchange.parse_timeframe(timeframe))
+        except (ValueError, IndexError):
+            pass
+        raise error_of("BadRequest", f"expected a timeframe such as 1m, 4h or 1w, got {timeframe!r}")
+
+    def _in_base(self, candles: list[Any], market: dict[str, Any]) -> list[Any]:
+        """OKX's bars count contracts, and ccxt's candles the base asset."""
+        if self._name != "OKX" or not market.get("contractSize"):
+            return candles
+        size = Decimal(str(market["contractSize"]))
+        return [[*row[:5], row[5] and float(Decimal(str(row[5])) * size)] for row in candles]
+
+    def _trade(self, row: list[Any], market: dict[str, Any]) -> Any:
+        at, number, side, price, amount = row
+        # Deribit's amounts do not count its contracts, by whose size ccxt would multiply the cost.
+        market = market | {"contractSize": 1} if self._name == "DERIBIT" else market
+        fields = {"id": number, "timestamp": at, "datetime": self._exchange.iso8601(at), "symbol": market["symbol"]}
+        absent = dict.fromkeys(("order", "type", "takerOrMaker", "cost", "fee"))
+        return self._exchange.safe_trade(
+            {"info": {}, **fields, **absent, "side": side, "price": price, "amount": amount}, market
+        )
+
+    def _book(self, book: dict[str, Any], market: dict[str, Any]) -> dict[str, Any]:
+        return {"symbol": market["symbol"], **book, "datetime": self._exchange.iso8601(book["timestamp"])}
+
+
+def _key(market: dict[str, Any]) -> tuple[str, str]:
+    """After ``load_markets(True)`` a symbol may mean another market."""
+    return market["symbol"], market["id"]

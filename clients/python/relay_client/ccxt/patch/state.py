@@ -1,0 +1,124 @@
+"""The methods that ask how a market stands now: tickers, best prices, the funding rate and open interest."""
+
+from __future__ import annotations
+
+from decimal import Decimal
+from typing import Any
+
+from .markets import Markets
+from .steps import Steps, error_of
+
+__all__ = ["StateCalls"]
+
+_LIVE_SYMBOLS_MAX = 20
+"""A longer list starts no feeds, which would take the slots of recordings."""
+_UNKNOWN_OF_FUNDING = (
+    "interestRate",
+    "estimatedSettlePrice",
+    *(f"{when}Funding{what}" for when in ("next", "previous") for what in ("Rate", "Timestamp", "Datetime")),
+)
+_QUOTE_FIELDS = ("timestamp", "bid", "bidVolume", "ask", "askVolume")
+
+
+class StateCalls(Markets):
+    """Whatever the relay lacks for a market is left to the exchange."""
+
+    def fetch_ticker(self, symbol: str, params: Any = None) -> Steps:
+        if params:
+            return (yield self._own("fetch_ticker", symbol, params))
+        return (yield from self._or_own(self._live_ticker(symbol), "fetch_ticker", symbol, {}))
+
+    def fetch_tickers(self, symbols: Any = None, params: Any = None) -> Steps:
+        steps = self._each(symbols, self._live_ticker, params)
+        return (yield from self._or_own(steps, "fetch_tickers", symbols, params or {}))
+
+    def fetch_bids_asks(self, symbols: Any = None, params: Any = None) -> Steps:
+        steps = self._each(symbols, self._best_prices, params)
+        return (yield from self._or_own(steps, "fetch_bids_asks", symbols, params or {}))
+
+    def fetch_funding_rate(self, symbol: str, params: Any = None) -> Steps:
+        # ccxt's rates of Deribit are means of the past.
+        if params or self._name == "DERIBIT":
+            return (yield self._own("fetch_funding_rate", symbol, params or {}))
+        return (yield from self._or_own(self._funding_rate(symbol), "fetch_funding_rate", symbol, {}))
+
+    def fetch_open_interest(self, symbol: str, params: Any = None) -> Steps:
+        # The relay counts one side, and ccxt passes on what each exchange counts. For these two that is the same.
+        if params or self._name not in ("BINANCE", "OKX"):
+            return (yield self._own("fetch_open_interest", symbol, params or {}))
+        return (yield from self._or_own(self._open_interest(symbol), "fetch_open_interest", symbol, {}))
+
+    def _each(self, symbols: Any, live: Any, params: Any) -> Steps:
+        """Statistics may be a minute old, so with real prices only the exchange answers for many markets."""
+        if symbols and len(symbols) <= _LIVE_SYMBOLS_MAX and not params:
+            found = {}
+            for symbol in symbols:
+                ticker = yield from live(symbol)
+                found[ticker["symbol"]] = ticker
+            return found
+        if not self._is_simulated:
+            raise error_of("NotSupported", "only a few markets are served")
+        if not self._exchange.markets:
+            yield self._exchange.load_markets
+        rows = yield {"call": "statistics", "of": self._name}
+        wanted = symbols or [one["symbol"] for one in self._exchange.markets.values() if self._is_default(one, params)]
+        markets = map(self._exchange.market, wanted)
+        return {one["symbol"]: self._ticker_of(rows[one["symbol"]], one) for one in markets if one["symbol"] in rows}
+
+    def _is_default(self, market: dict[str, Any], params: Any) -> bool:
+        wanted = (params or {}).get("type") or self._exchange.options.get("defaultType", "spot")
+        return bool(market["spot"]) == (wanted in ("spot", "margin"))
+
+    def _live_ticker(self, symbol: str) -> Steps:
+        market = yield from self._market(symbol)
+        if market.get("inverse"):
+            raise error_of("NotSupported", f"the relay lacks the base volume of inverse {symbol}")
+        return self._ticker_of((yield {"call": "ticker_now", "ticker": self._ticker(market)}), market)
+
+    def _best_prices(self, symbol: str) -> Steps:
+        market = yield from self._market(symbol)
+        quote = yield {"call": "quote", "ticker": self._ticker(market)}
+        return self._ticker_of({name: quote[name] for name in _QUOTE_FIELDS}, market)
+
+    def _ticker_of(self, fields: dict[str, Any], market: dict[str, Any]) -> Any:
+        given = {"symbol": market["symbol"], **fields, **self._stamped(fields["timestamp"]), "info": {}}
+        return self._exchange.safe_ticker(given, market)
+
+    def _funding_rate(self, symbol: str) -> Steps:
+        market = yield from self._market(symbol)
+        if not market.get("swap"):
+            raise error_of("BadSymbol", f"expected a perpetual for fetch_funding_rate(), got {symbol}")
+        state = yield {"call": "derivative", "ticker": self._ticker(market), "needs": "funding_rate"}
+        return {
+            "info": {},
+            "symbol": market["symbol"],
+            **self._stamped(state["timestamp"]),
+            "markPrice": _number(state["mark_price"]),
+            "indexPrice": _number(state["index_price"]),
+            "fundingRate": _number(state["funding_rate"]),
+            "fundingTimestamp": state["funding_time"],
+            "fundingDatetime": self._exchange.iso8601(state["funding_time"]),
+            "interval": state["interval"] and f"{state['interval'] // 3_600}h",
+            **dict.fromkeys(_UNKNOWN_OF_FUNDING),
+        }
+
+    def _open_interest(self, symbol: str) -> Steps:
+        market = yield from self._market(symbol)
+        if not market.get("linear"):
+            raise error_of("NotSupported", f"expected a linear contract for fetch_open_interest(), got {symbol}")
+        state = yield {"call": "derivative", "ticker": self._ticker(market), "needs": "open_interest"}
+        base = Decimal(state["open_interest"]) * Decimal(str(market.get("contractSize") or 1))
+        value = state["mark_price"] and base * Decimal(state["mark_price"])
+        return {
+            "info": {},
+            "symbol": market["symbol"],
+            **self._stamped(state["timestamp"]),
+            "openInterestAmount": _number(state["open_interest"]),
+            "openInterestValue": _number(value),
+            "baseVolume": _number(base),
+            "quoteVolume": _number(value),
+        }
+
+
+def _number(exact: str | Decimal | None) -> float | None:
+    return None if exact is None else float(exact)

@@ -1,0 +1,44 @@
+"""Counts a program's calls by method and outcome, for the last lines of ``relay run``. Arguments are never noted."""
+
+from __future__ import annotations
+
+import inspect
+import threading
+from collections import Counter
+from typing import Any
+
+__all__ = ["Tally", "outermost_method"]
+
+
+class Tally:
+    """Any thread may count."""
+
+    def __init__(self) -> None:
+        self._counts: Counter[tuple[str, str]] = Counter()
+        self._lock = threading.Lock()
+
+    def add(self, outcome: str, method: str) -> None:
+        """Count a call that was ``served``, ``passed on`` or ``refused``."""
+        with self._lock:
+            self._counts[outcome, method] += 1
+
+    def take(self) -> list[tuple[str, str, int]]:
+        """Return the counts since the last time."""
+        with self._lock:
+            taken = [(*key, count) for key, count in self._counts.items()]
+            self._counts.clear()
+        return taken
+
+
+def outermost_method(exchange: Any, default: str) -> str:
+    """Return the name of the method of a ccxt object that the program has called, to get to the running code."""
+    found = default
+    frame = inspect.currentframe()
+    while frame is not None:
+        names = frame.f_locals
+        if frame.f_code.co_name.startswith("_attached_"):
+            found = names["name"]
+        elif names.get("self") is exchange:
+            found = frame.f_code.co_name
+        frame = frame.f_back
+    return found

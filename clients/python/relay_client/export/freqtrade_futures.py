@@ -1,0 +1,55 @@
+"""The funding rates and hourly mark candles from which freqtrade calculates a perpetual's funding fees."""
+
+from __future__ import annotations
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.protocol.kinds.registry import FUNDING, MARK
+from relay.protocol.periods import align_down_ns
+from relay.protocol.ranges import Range
+from relay.protocol.topics import MarketTopic
+from relay.tables.decimal_columns import as_floats
+from relay_client.client import Client
+
+__all__ = ["FUTURES_KINDS", "companions", "futures_rows"]
+
+FUTURES_KINDS = (FUNDING.name, MARK.name)
+_HOUR_S = 3_600
+_PART_NS = 90 * 86_400 * 10**9
+"""Hourly candles are made of stored minutes, of which this much time is read at once."""
+_PRICES = ("open", "high", "low", "close")
+
+
+def companions(topic: MarketTopic, span: Range) -> dict[MarketTopic, Range]:
+    """Return what a backtest needs besides a topic, if that is the bars of a perpetual."""
+    is_perpetual = topic.ticker.settle and "-" not in str(topic.ticker).rpartition(":")[2]
+    if topic.kind != "ohlc" or not is_perpetual:
+        return {}
+    hours = Range(align_down_ns(span.start_ns, _HOUR_S), span.end_ns)
+    return {MarketTopic(topic.ticker, kind): hours for kind in FUTURES_KINDS}
+
+
+def futures_rows(client: Client, topic: MarketTopic, span: Range, timeout: int | None) -> pa.Table:
+    """Return stored rows in the columns of candles, in which every release of freqtrade reads both kinds."""
+    parts = []
+    for start_ns in range(align_down_ns(span.start_ns, _HOUR_S), span.end_ns, _PART_NS):
+        end_ns = min(span.end_ns, start_ns + _PART_NS)
+        ticker = str(topic.ticker)
+        if topic.kind == MARK.name:
+            marks = client.mark_candles(
+                ticker, period=_HOUR_S, start=start_ns, end=end_ns, unit="ns", fetch=False, timeout=timeout
+            ).to_arrow()
+            parts.append(_candles(marks, {name: name for name in _PRICES}))
+        else:
+            rates = client.funding(ticker, start=start_ns, end=end_ns, unit="ns", fetch=False, timeout=timeout)
+            parts.append(_candles(rates.to_arrow(), {"open": "rate"}))
+    return pa.concat_tables(parts)
+
+
+def _candles(rows: pa.Table, sources: dict[str, str]) -> pa.Table:
+    """freqtrade joins the two kinds on equal times, and a settlement may be some milliseconds late."""
+    dates = pc.floor_temporal(rows["time"], unit="minute").cast(pa.timestamp("ms", "UTC"))
+    zeros = pa.repeat(0.0, len(rows))
+    numbers = {name: as_floats(rows[sources[name]]) if name in sources else zeros for name in (*_PRICES, "volume")}
+    return pa.table({"date": dates, **numbers})
