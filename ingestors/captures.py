@@ -65,7 +65,8 @@ def _lines(path: Path) -> Iterator[bytes]:
 
 class _Reader:
     def __init__(self, options: CaptureOptions, sink: CaptureSink) -> None:
-        self._options, self._sink = options, sink
+        self._options = options
+        self._sink = sink
         self._connection: CapturedConnection | None = None
         self._names: dict[str, dict[str, str]] = {}
         self._journals: dict[str, BookJournal] = {}
@@ -80,7 +81,9 @@ class _Reader:
     def take(self, line: bytes) -> None:
         if (found := _LINE.match(line)) is None:
             return
-        url, arrow, text = (found[1] or b"").decode(), found[2], line[found.end() :].rstrip()
+        url = (found[1] or b"").decode()
+        arrow = found[2]
+        text = line[found.end() :].rstrip()
         received_ns = int(found[3]) * 10**9 + int((found[4] or b"").ljust(9, b"0")[:9])
         if arrow == b"<->":
             self._connect(url)
@@ -103,7 +106,8 @@ class _Reader:
             engine.journal.invalidate("the recorded connection ends", self._received_ns)
         for series in self._series.values():
             series.on_interrupted()
-        self._books, self._connection = {}, None
+        self._books = {}
+        self._connection = None
         self._frame_ns = 0
 
     def _on_frame(self, received_ns: int) -> None:
@@ -161,9 +165,10 @@ class _Reader:
         return True
 
     def _interrupt(self, kind: str, ticker: str, reason: str) -> None:
-        for name, (engine, _) in self._books.items() if kind == BOOK.name else ():
-            if ticker in ("", name):
-                engine.fail(reason, self._received_ns)
+        if kind == BOOK.name:
+            for name, (engine, _) in self._books.items():
+                if ticker in ("", name):
+                    engine.fail(reason, self._received_ns)
         is_of_quotes = kind == BOOK.name and self._connection is not None and self._connection.has_quotes_from_books
         for (name, own), series in self._series.items():
             if ticker in ("", name) and own == (QUOTE.name if is_of_quotes else kind):

@@ -95,7 +95,8 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
         SettingsError: an exchange has no adapter, the spill folder is in use, or the status port is taken.
     """
     settings = _with_public_data(settings)
-    clock, randomness = system_clock(), random.SystemRandom()
+    clock = system_clock()
+    randomness = random.SystemRandom()
     counters, shared = new_counters("ingestor", shared_memory=settings.shared_memory)
     exchanges = {
         name: open_exchange(name, settings, clock=clock, jitter=randomness.randrange, counters=counters)

@@ -159,7 +159,8 @@ class JobRunner:
             for listing in listings.values():
                 market = self._market(segment, listing)
                 # Whoever has all records of an answer knows what is not listed any more.
-                market.listing_id, market.listing_count = listing_id, count
+                market.listing_id = listing_id
+                market.listing_count = count
                 await attempt.emit_market(market)
         await attempt.settle()
         for note in (note for _, one in lists for note in one.notes):
@@ -173,7 +174,8 @@ class JobRunner:
             pages, _ = await ask_segments(exchange, self._call, partial(fetch_statistics, now_ns=self._clock.wall_ns))
         except RelayError as error:
             return _failed(error)
-        rows, bad_count = [row for _, (own, _) in pages for row in own], sum(bad for _, (_, bad) in pages)
+        rows = [row for _, (own, _) in pages for row in own]
+        bad_count = sum(bad for _, (_, bad) in pages)
         self._counters.add("statistics.bad_rows", bad_count)
         parts = statistics_records(exchange.name, rows, generated_at_ns=self._clock.wall_ns(), limits=self._limits)
         for part in parts:
@@ -184,7 +186,8 @@ class JobRunner:
 
     async def _shared_running_bar(self, exchange: Exchange, request: work_pb2.DataRequest) -> JobResult:
         """Bots poll at the same moments, and one answer serves them all for a second."""
-        params, now_ns = request.historical, self._clock.wall_ns()
+        params = request.historical
+        now_ns = self._clock.wall_ns()
         if params.HasField("trade"):
             return await self._running_bar(exchange, request)
         key = request.ticker, params.period_seconds, params.start_time
@@ -226,7 +229,8 @@ class JobRunner:
         else:
             market.CopyFrom(self._market(exchange, listing))
             commands = engine.start(self._clock.wall_ns())
-        params, archive = request.historical, exchange.past and exchange.past.archive
+        params = request.historical
+        archive = exchange.past and exchange.past.archive
         files = None
         if archive and listing and not params.refresh and not params.HasField("limit"):
             files = archive.bars(listing, Range(params.start_time, params.end_time), now_ns=self._clock.wall_ns())
@@ -279,7 +283,8 @@ class JobRunner:
     ) -> list[Command]:
         """Ask the exchange what the engine wants to know; a failure becomes the attempt's end."""
         assert listing is not None  # noqa: S101 - the engine asks only after it was started with one
-        adapter, known = exchange.adapter, listing
+        adapter = exchange.adapter
+        known = listing
         try:
             if isinstance(command, FetchClock):
                 enough_ns = command.enough_ns

@@ -33,7 +33,10 @@ class RunningBar:
     """The bar of one bucket. Nothing of it is stored."""
 
     def __init__(self, exchange: Exchange, listing: Listing, bucket: Range, *, ask: Retrying) -> None:
-        self._exchange, self._listing, self._bucket, self._ask = exchange, listing, bucket, ask
+        self._exchange = exchange
+        self._listing = listing
+        self._bucket = bucket
+        self._ask = ask
         self._period_seconds = (bucket.end_ns - bucket.start_ns) // NANOSECONDS
         self._native = exchange.adapter.capabilities.native_periods
 
@@ -59,17 +62,20 @@ class RunningBar:
         found = await self._ask(partial(self._fill, number, number, 0))
         if not found or not self._bucket.start_ns <= found[0].time_ns < self._bucket.end_ns:
             raise PeerError(f"expected trade {number} in this bar, but it is not", code=ErrorCode.NO_DATA)
-        parts, at_ns = list[FetchedBar](), self._bucket.start_ns
+        parts = list[FetchedBar]()
+        at_ns = self._bucket.start_ns
         for period in (step for step in _STEPS_SECONDS if step in self._native):
             if align_down_ns(at_ns, period) == at_ns < (end_ns := align_down_ns(found[0].time_ns, period)):
-                parts, at_ns = parts + await self._candles(period, Range(at_ns, end_ns), is_closed=True), end_ns
+                parts = parts + await self._candles(period, Range(at_ns, end_ns), is_closed=True)
+                at_ns = end_ns
         return self._merged([*parts, *await self._trades(at_ns, number)])
 
     def _merged(self, parts: Sequence[FetchedBar]) -> FetchedBar | None:
         return merge_bars(self._bucket.start_ns, parts) if parts else None
 
     async def _candles(self, period: int, within: Range, *, is_closed: bool = False) -> list[FetchedBar]:
-        capabilities, period_ns = self._exchange.adapter.capabilities, period * NANOSECONDS
+        capabilities = self._exchange.adapter.capabilities
+        period_ns = period * NANOSECONDS
         rows_max = min(capabilities.page_rows_max, capabilities.window_rows_max or capabilities.page_rows_max)
         count = (within.end_ns - within.start_ns) // period_ns
         if count > min(_PAGES_MAX * rows_max, capabilities.history_rows or count):
@@ -115,9 +121,11 @@ class RunningBar:
 
 
 def _bar_of(trade: LiveTrade, unit: AmountUnit) -> FetchedBar:
-    price, amount = from_scaled(trade.price, trade.price_decimals), from_scaled(trade.amount, trade.amount_decimals)
+    price = from_scaled(trade.price, trade.price_decimals)
+    amount = from_scaled(trade.amount, trade.amount_decimals)
     sides = (amount, Decimal(0)) if trade.taker_buy else (Decimal(0), amount)
-    quote, number = unit.quote_amount(amount, price), str(trade.number)
+    quote = unit.quote_amount(amount, price)
+    number = str(trade.number)
     return FetchedBar(
         trade.time_ns, price, price, price, price, amount, quote, *sides, 1, BarOrigin.TICKS, number, number
     )

@@ -177,15 +177,16 @@ class IngestorSettings(_Base):
     @classmethod
     def _check_table_names(cls, tables: object) -> object:
         registered = [name.lower() for name in registered_exchanges()]
-        for name in tables if isinstance(tables, dict) else ():
-            is_known = name in registered
-            with suppress(ImportError):
-                is_known = is_known or is_known_to_ccxt(name)
-            if not is_known:
-                raise ValueError(
-                    f"expected {', '.join(registered)} or, with the extra ccxt, one of its ids, got {name!r}"
-                    + nearest(name.lower(), registered)
-                )
+        if isinstance(tables, dict):
+            for name in tables:
+                is_known = name in registered
+                with suppress(ImportError):
+                    is_known = is_known or is_known_to_ccxt(name)
+                if not is_known:
+                    raise ValueError(
+                        f"expected {', '.join(registered)} or, with the extra ccxt, one of its ids, got {name!r}"
+                        + nearest(name.lower(), registered)
+                    )
         return tables
 
     def config_of(self, exchange: str) -> ExchangeConfig[Any]:

@@ -242,7 +242,8 @@ class Worker:
     def _on_job_done(self, key: JobKey, ticker: str, task: asyncio.Task[JobResult]) -> None:
         self._jobs.pop(key, None)
         self._changed.set()
-        exchange, now_ns = ticker.rpartition(".")[2], self._clock.monotonic_ns()
+        exchange = ticker.rpartition(".")[2]
+        now_ns = self._clock.monotonic_ns()
         try:
             result = task.result()
         except BannedError as error:

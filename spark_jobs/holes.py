@@ -68,11 +68,14 @@ class HoleFinder(msgspec.Struct, omit_defaults=True):
         if gap.last is None:
             if gap.first is not None and self.floor is not None and gap.first <= self.checked:
                 # Another attempt goes over these ids again, and declares their gaps again.
-                self.checked, self.checked_ns = max(gap.first - 1, self.floor), gap.from_ns or self.checked_ns
+                self.checked = max(gap.first - 1, self.floor)
+                self.checked_ns = gap.from_ns or self.checked_ns
                 self.declared = [(first, min(last, self.checked)) for first, last in self.declared if first < gap.first]
             return []
         if gap.first is None:
-            self.floor, self.checked, self.checked_ns = gap.last, gap.last, gap.to_ns
+            self.floor = gap.last
+            self.checked = gap.last
+            self.checked_ns = gap.to_ns
             return []
         self.declared = _with(self.declared, gap.first, gap.last)
         if gap.state is GapStatus.FILLED:
@@ -88,7 +91,8 @@ class HoleFinder(msgspec.Struct, omit_defaults=True):
         absent = _absent(self.checked + 1, last, seen, [*self.declared, *self.given_up])
         found = _hull(absent, min(self.checked_ns, time_ns), time_ns)
         if last >= self.checked:
-            self.checked, self.checked_ns = last, max(self.checked_ns, time_ns)
+            self.checked = last
+            self.checked_ns = max(self.checked_ns, time_ns)
             self.declared = self.declared and [span for span in self.declared if span[1] > last]
         return found
 

@@ -53,16 +53,20 @@ class Examination:
         *,
         segment: str = "",
     ) -> None:
-        self._name, self._settings, self._found, self._capture, self._clock = name, settings, found, capture, clock
-        self._config, self._definition, self._counters = (
-            settings.config_of(name),
-            definition_of(name).of_segment(segment),
-            Counters(),
-        )
+        self._name = name
+        self._settings = settings
+        self._found = found
+        self._capture = capture
+        self._clock = clock
+        self._config = settings.config_of(name)
+        self._definition = definition_of(name).of_segment(segment)
+        self._counters = Counters()
         self._exchange = open_exchange(name, settings, clock=clock, jitter=random.randrange, counters=self._counters)
-        self._segment, self._whole = segment, self._exchange
+        self._segment = segment
+        self._whole = self._exchange
         self._exchange = self._exchange.segments.get(segment, self._exchange)
-        context, host = AdapterContext(self._config, clock, random.randrange, self._counters), self._exchange.host
+        context = AdapterContext(self._config, clock, random.randrange, self._counters)
+        host = self._exchange.host
         self._sides = {kind: open_side(context, host) for kind, open_side in self._definition.live.items() if host}
         if self._exchange.gate is not None:
             self._exchange.gate.on_answer = self._on_answer
@@ -114,7 +118,8 @@ class Examination:
         return ok(f"{', '.join(str(one.ticker) for one in listings)}: nothing was refused or unreadable")
 
     async def _fetch_candles(self, listings: list[Listing]) -> list[str]:
-        adapter, faults = self._exchange.adapter, []
+        adapter = self._exchange.adapter
+        faults = []
         period = min((one for one in adapter.capabilities.native_periods if one >= 60), default=0)
         for listing in listings:
             if not period or BARS in dict(listing.unserved):
@@ -153,7 +158,8 @@ class Examination:
         return faults
 
     def _on_answer(self, url: str, body: bytes) -> None:
-        self._answers, self._answered_bytes = self._answers + 1, self._answered_bytes + len(body)
+        self._answers = self._answers + 1
+        self._answered_bytes = self._answered_bytes + len(body)
         self._capture.answered(self._name, url, body, self._clock.wall_ns())
 
     async def _markets(self) -> Verdict:
@@ -189,7 +195,8 @@ class Examination:
         return warning(f"{text}; {busy} is not trading, so {self._listing.ticker} is used", "check the exchange's URL")
 
     async def _rest_route(self) -> Verdict:
-        gate, host = self._exchange.gate, self._exchange.host
+        gate = self._exchange.gate
+        host = self._exchange.host
         before_ns = self._clock.wall_ns()
         if gate is not None and gate.url:
             self._route = await trace(gate.url, self._config.proxy_url)
@@ -197,7 +204,8 @@ class Examination:
         return judge_route(self._route, self._failure, fallback_reason=host.fallback_reason if host else "")
 
     async def _socket_route(self, side: LiveSide) -> Verdict:
-        url, proxy_url = self._socket_url(side), self._config.proxy_url
+        url = self._socket_url(side)
+        proxy_url = self._config.proxy_url
         opening = handshake(
             url,
             headers=dict(side.headers or {}),
@@ -212,19 +220,23 @@ class Examination:
         return self._config.url(side.url_setting).rstrip("/") + side.make_protocol().endpoint(listings)
 
     async def _check_clock(self) -> Verdict:
-        answers, before_ns = self._answers, self._clock.wall_ns()
-        server_ns, after_ns = await self._exchange.adapter.server_time_ns(), self._clock.wall_ns()
+        answers = self._answers
+        before_ns = self._clock.wall_ns()
+        server_ns = await self._exchange.adapter.server_time_ns()
+        after_ns = self._clock.wall_ns()
         if answers == self._answers:
             # The adapter has no endpoint for it, and has returned the local time.
             if self._route.date_ns is None:
                 return unknown("the exchange does not tell its time", "keep the clock synchronised by NTP")
-            server_ns, (before_ns, after_ns) = self._route.date_ns, self._traced_ns
+            server_ns = self._route.date_ns
+            (before_ns, after_ns) = self._traced_ns
         verdict = judge_clock(before_ns, server_ns, after_ns)
         self._offset_ns = 0 if verdict.state == "ok" else server_ns - after_ns
         return verdict
 
     async def _history(self, listing: Listing) -> None:
-        found, capabilities = self._found, self._exchange.adapter.capabilities
+        found = self._found
+        capabilities = self._exchange.adapter.capabilities
         checks = HistoryChecks(
             self._exchange, listing, now_ns=self._clock.wall_ns() + self._offset_ns, clock=self._clock
         )
@@ -257,7 +269,8 @@ class Examination:
 
         if isinstance(side.ordering, LocalNumbers):
             # The few recent trades must be from the time of the stream, so they are fetched while it runs.
-            recent, listening = side.ordering.recent, asyncio.create_task(self._found.check(f"{kind} stream", listen()))
+            recent = side.ordering.recent
+            listening = asyncio.create_task(self._found.check(f"{kind} stream", listen()))
 
             async def refetched() -> Verdict:
                 await asyncio.wait([listening], timeout=listen_ns / NANOSECONDS * 0.75)

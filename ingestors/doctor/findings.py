@@ -73,7 +73,8 @@ class Findings:
     """
 
     def __init__(self, exchange: str, *, deadline: float) -> None:
-        self._exchange, self._deadline = exchange, deadline
+        self._exchange = exchange
+        self._deadline = deadline
         self._verdicts: dict[str, Verdict] = {}
 
     def add(self, name: str, verdict: Verdict) -> None:

@@ -36,14 +36,16 @@ _CLOCK_OFF_MAX_NS = 2 * NANOSECONDS
 _ROWS = 60
 _PAST_ROWS = 48
 _MINUTE_NS = 60 * NANOSECONDS
-_PAGES_MAX, _PAGE_ROWS = 20, 1_000
+_PAGES_MAX = 20
+_PAGE_ROWS = 1_000
 _FIELDS = ("open", "high", "low", "close", "volume")
 T = TypeVar("T")
 
 
 def judge_clock(before_ns: int, server_ns: int, after_ns: int) -> Verdict:
     """Judge by what is certain: the exchange read its clock between two local times, maybe in whole seconds."""
-    ahead_ns, behind_ns = before_ns - server_ns - NANOSECONDS, server_ns - after_ns
+    ahead_ns = before_ns - server_ns - NANOSECONDS
+    behind_ns = server_ns - after_ns
     if max(ahead_ns, behind_ns) <= _CLOCK_OFF_MAX_NS:
         return ok(f"the exchange's time arrived {(after_ns - server_ns) / NANOSECONDS:.2f} s old by the local clock")
     off = f"{max(ahead_ns, behind_ns) / NANOSECONDS:.0f} s {'ahead of' if ahead_ns > 0 else 'behind'}"
@@ -54,8 +56,11 @@ class HistoryChecks:
     """The checks of one market; ``now_ns`` is the exchange's time, so that a wrong local clock fails only its check."""
 
     def __init__(self, exchange: Exchange, listing: Listing, *, now_ns: int, clock: Clock) -> None:
-        self._exchange, self._adapter, self._listing = exchange, exchange.adapter, listing
-        self._now_ns, self._clock = now_ns, clock
+        self._exchange = exchange
+        self._adapter = exchange.adapter
+        self._listing = listing
+        self._now_ns = now_ns
+        self._clock = clock
         self._periods = exchange.adapter.capabilities.native_periods
         self._period = min((one for one in self._periods if one >= 60), default=60)
         self._bars: dict[int, FetchedBar] = {}
@@ -162,7 +167,8 @@ class HistoryChecks:
         closed = [at for at, bar in self._bars.items() if bar.is_traded and at + 2 * _MINUTE_NS <= self._now_ns]
         if self._period != 60 or not closed:
             return unknown("there is no closed candle of a minute with trades")
-        span, candle = Range(max(closed), max(closed) + _MINUTE_NS), self._bars[max(closed)]
+        span = Range(max(closed), max(closed) + _MINUTE_NS)
+        candle = self._bars[max(closed)]
         is_by_time = self._adapter.capabilities.trades_by_time or filler is None
         found = await (self._trades_by_id(span, filler) if filler and not is_by_time else self._trades_by_time(span))
         if found is None:
@@ -170,7 +176,8 @@ class HistoryChecks:
         inside = {int(one.trade_id): one for one in found if span.start_ns <= one.time_ns < span.end_ns}
         if not inside:
             return wrong(f"the candle of {format_ns(span.start_ns)} has a volume, but REST shows no trades")
-        prices, volume = [inside[number].price for number in sorted(inside)], EXACT.create_decimal(0)
+        prices = [inside[number].price for number in sorted(inside)]
+        volume = EXACT.create_decimal(0)
         for trade in inside.values():
             volume = EXACT.add(volume, trade.amount)
         built = zip(_FIELDS, (prices[0], max(prices), min(prices), prices[-1], volume), strict=True)
@@ -185,7 +192,8 @@ class HistoryChecks:
         return ok(f"{len(inside)} trades give the exchange's candle of {format_ns(span.start_ns)}")
 
     async def _page(self, period: int, until_ns: int) -> PlacedRows:
-        end_ns, rows = align_down_ns(until_ns, period), min(_ROWS, self._adapter.capabilities.page_rows_max)
+        end_ns = align_down_ns(until_ns, period)
+        rows = min(_ROWS, self._adapter.capabilities.page_rows_max)
         window = Range(end_ns - rows * period * NANOSECONDS, end_ns)
         return place_rows(
             await self._adapter.fetch_bars_page(self._listing, BarsWanted(period, window, rows)), window, period
@@ -196,7 +204,8 @@ class HistoryChecks:
         cursor = None
         for _ in range(_PAGES_MAX):
             page = await self._adapter.fetch_trades_page(self._listing, TradesWanted(span.start_ns, cursor))
-            trades, cursor = [*trades, *page.trades], page.cursor
+            trades = [*trades, *page.trades]
+            cursor = page.cursor
             if page.is_end or any(one.time_ns >= span.end_ns for one in page.trades):
                 return trades
         return None
@@ -208,10 +217,8 @@ class HistoryChecks:
             first = max(1, last - _PAGE_ROWS + 1)
             async for page in filler.fill(self._listing, first=first, last=last, after_time_ns=0):
                 for one in page:
-                    price, amount = (
-                        from_scaled(one.price, one.price_decimals),
-                        from_scaled(one.amount, one.amount_decimals),
-                    )
+                    price = from_scaled(one.price, one.price_decimals)
+                    amount = from_scaled(one.amount, one.amount_decimals)
                     trades.append(Trade(str(one.number), one.time_ns, price, amount, one.taker_buy))
             if first == 1 or any(one.time_ns < span.start_ns for one in trades):
                 return trades

@@ -46,7 +46,8 @@ class Listener:
     """
 
     def __init__(self, capture: SocketCapture, clock: Clock) -> None:
-        self.capture, self.clock = capture, clock
+        self.capture = capture
+        self.clock = clock
         self.frames: list[tuple[bytes, int, Sequence[FeedEvent]]] = []
         self.confirmed_after_ns: int | None = None
         self.fault = ""
@@ -104,7 +105,9 @@ class Listener:
 
 class _Tapped:
     def __init__(self, inner: LiveProtocol, listener: Listener) -> None:
-        self._inner, self._listener, self._is_open = inner, listener, False
+        self._inner = inner
+        self._listener = listener
+        self._is_open = False
 
     @property
     def limits(self) -> LiveLimits:
@@ -129,7 +132,8 @@ class _Tapped:
         return events
 
     def _sent(self, messages: list[bytes]) -> list[bytes]:
-        capture, wall_ns = self._listener.capture, self._listener.clock.wall_ns()
+        capture = self._listener.capture
+        wall_ns = self._listener.clock.wall_ns()
         if not self._is_open:
             self._is_open = True
             capture.opened(wall_ns)

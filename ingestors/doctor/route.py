@@ -43,7 +43,8 @@ class _Ignoring:
 
 async def trace(url: str, proxy_url: str) -> Route:
     """Try each address of a URL's host, or of its proxy, and read its certificate. The adapter's own call decides."""
-    parts, proxy = urlsplit(url), proxy_for(url, proxy_url)
+    parts = urlsplit(url)
+    proxy = proxy_for(url, proxy_url)
     origin = f"{parts.scheme.replace('ws', 'http')}://{parts.netloc.rpartition('@')[2]}"
     addresses, (issuer, date_ns) = await asyncio.gather(_addresses(proxy or origin), _issuer(origin, proxy_url))
     way = f"through the proxy {urlsplit(proxy).netloc.rpartition('@')[2]}" if proxy else "without a proxy"
@@ -82,7 +83,8 @@ def judge_route(route: Route, failure: CallOutcome | None, *, fallback_reason: s
 
 async def _addresses(url: str) -> dict[str, str]:
     """Return why each address cannot be connected; empty where it can."""
-    parts, loop = urlsplit(url), asyncio.get_running_loop()
+    parts = urlsplit(url)
+    loop = asyncio.get_running_loop()
     port = parts.port or (443 if parts.scheme == "https" else 80)
 
     async def fault(address: str) -> str:

@@ -57,19 +57,22 @@ async def examine(
     A segment's findings are named ``EXCHANGE:segment``, and are at worst warnings: many users are blocked from
     contracts and need none.
     """
-    deadline, capture = asyncio.get_running_loop().time() + deadline_seconds, Capture()
-    found, examinations = {name: Findings(name, deadline=deadline) for name in names}, []
+    deadline = asyncio.get_running_loop().time() + deadline_seconds
+    capture = Capture()
+    found = {name: Findings(name, deadline=deadline) for name in names}
+    examinations = []
     # Opened first, so that a wrong path costs no minute.
     with _create(record) if record else nullcontext() as file:
         for name in names:
             try:
                 examinations.append(Examination(name, settings, found[name], capture, clock or system_clock()))
-                for segment, part in definition_of(name).segments.items() if with_segments else ():
-                    if part.is_listed(settings.config_of(name)):
-                        own = found[f"{name}:{segment}"] = Findings(f"{name}:{segment}", deadline=deadline)
-                        examinations.append(
-                            Examination(name, settings, own, capture, clock or system_clock(), segment=segment)
-                        )
+                if with_segments:
+                    for segment, part in definition_of(name).segments.items():
+                        if part.is_listed(settings.config_of(name)):
+                            own = found[f"{name}:{segment}"] = Findings(f"{name}:{segment}", deadline=deadline)
+                            examinations.append(
+                                Examination(name, settings, own, capture, clock or system_clock(), segment=segment)
+                            )
             except SettingsError as error:
                 found[name].add("settings", wrong(str(error), "correct the settings"))
         secrets = _secrets(settings, names)

@@ -43,21 +43,26 @@ def judge_stream(heard: Listener, ordering: Ordering, *, offset_ns: int) -> Verd
         return wrong(f"{len(bad)} messages cannot be read: {bad[0].text}")
     if isinstance(ordering, ConsecutiveIds):
         trades = heard.trades()
-        times, what = [(one.time_ns, one.received_ns) for one in trades.values()], "trades with consecutive ids"
+        times = [(one.time_ns, one.received_ns) for one in trades.values()]
+        what = "trades with consecutive ids"
         missing = max(trades) - min(trades) + 1 - len(trades) if trades else 0
         disorder = f"{missing} ids are missing among {len(trades)} trades" if missing else ""
     elif isinstance(ordering, LocalNumbers):
         live = [one for event in heard.events(Trades) if not event.is_snapshot for one in event.trades]
-        times, what, disorder = [(one.time_ns, one.received_ns) for one in live], "trades", ""
+        times = [(one.time_ns, one.received_ns) for one in live]
+        what = "trades"
+        disorder = ""
     elif isinstance(ordering, BookSync):
         changes = heard.events(BookChange)
         # The first snapshot may be old, or have no time. Some exchanges send nothing but snapshots.
         later = [one for at, one in enumerate(changes) if one.time_ns and (at or not one.is_snapshot)]
-        times, what = [(one.time_ns, one.received_ns) for one in later], "valid book updates"
+        times = [(one.time_ns, one.received_ns) for one in later]
+        what = "valid book updates"
         disorder = _book_fault(changes, is_fetched=ordering.fetch is not None)
     else:
         messages = [one for event in heard.events(Messages) for one in event.messages]
-        times, what = [(one.timestamp, one.received_at) for one in messages], "messages in order"
+        times = [(one.timestamp, one.received_at) for one in messages]
+        what = "messages in order"
         disorder = _disorder(ordering(), messages)
     if disorder:
         return wrong(disorder)
@@ -73,7 +78,8 @@ def _book_fault(changes: Sequence[BookChange], *, is_fetched: bool) -> str:
     """Where the snapshot comes by REST, an empty one stands in for it."""
     if not changes:
         return ""
-    first, journal = changes[0], BookJournal(changes[0].ticker, store=lambda _: None)
+    first = changes[0]
+    journal = BookJournal(changes[0].ticker, store=lambda _: None)
     engine = BookEngine(journal, (0, 0))
     if is_fetched:
         changes = [msgspec.structs.replace(first, is_snapshot=True), *changes[1:]]
@@ -135,7 +141,9 @@ def compare_native(heard: Listener, side: LiveSide, listing: Listing) -> Verdict
     lanes = IngestLanes(dialect, 1)
     symbol = symbol_of(listing)
     scale = Scale.of(listing)
-    records, equal, total = FeedRecords(scale.ticker, "", 1, 1), 0, 0
+    records = FeedRecords(scale.ticker, "", 1, 1)
+    equal = 0
+    total = 0
     for data, received_ns, events in heard.frames:
         trades = [
             one for event in events if isinstance(event, Trades) and not event.is_snapshot for one in event.trades
@@ -171,7 +179,8 @@ async def refetch(trades: Mapping[int, LiveTrade], filler: LiveFiller, listing: 
     if missing := [one.number for one in sent if one.number not in fetched]:
         return wrong(f"REST lacks {len(missing)} of {len(sent)} trades, first {missing[0]}; gaps would stay unfilled")
     for trade in sent:
-        by_socket, by_rest = _fields(trade), _fields(fetched[trade.number])
+        by_socket = _fields(trade)
+        by_rest = _fields(fetched[trade.number])
         if differing := [name for name in by_socket if by_socket[name] != by_rest[name]]:
             how = "; ".join(f"{name} is {by_socket[name]} by socket and {by_rest[name]} by REST" for name in differing)
             return wrong(f"trade {trade.number}: {how}")
@@ -180,7 +189,9 @@ async def refetch(trades: Mapping[int, LiveTrade], filler: LiveFiller, listing: 
 
 async def _fill(filler: LiveFiller, listing: Listing, sent: Sequence[LiveTrade], clock: Clock) -> dict[int, LiveTrade]:
     """REST lags behind the socket, so it gets a few seconds."""
-    first, last, tries = sent[0], sent[-1], _TRIES
+    first = sent[0]
+    last = sent[-1]
+    tries = _TRIES
     while True:
         tries -= 1
         try:

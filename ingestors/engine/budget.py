@@ -103,7 +103,8 @@ class HostBudget:
         ``host_ns`` is the answer's time by the host's clock, whose calendar minutes it counts in.
         """
         self._in_flight = max(0, self._in_flight - 1)
-        alone, self._was_alone = self._was_alone and self._in_flight == 0, False
+        alone = self._was_alone and self._in_flight == 0
+        self._was_alone = False
         if used_weight is None:
             return
         minute = (now_ns if host_ns is None else host_ns) // MINUTE_NS
@@ -157,10 +158,12 @@ class HostBudget:
     def _count_minute(self, used_weight: int, *, end_ns: int) -> None:
         ahead_ns = MINUTE_NS if self._minute_end_ns is None else end_ns - self._minute_end_ns
         if ahead_ns > MINUTE_NS // 2:
-            self._minute_end_ns, self._minute_weight = end_ns, used_weight
+            self._minute_end_ns = end_ns
+            self._minute_weight = used_weight
         elif ahead_ns > -MINUTE_NS // 2:
             # Our own count includes requests that are still on their way.
-            self._minute_end_ns, self._minute_weight = end_ns, max(self._minute_weight, used_weight)
+            self._minute_end_ns = end_ns
+            self._minute_weight = max(self._minute_weight, used_weight)
 
     def _refill(self, now_ns: int) -> None:
         if self._minute_end_ns is not None and now_ns >= self._minute_end_ns:

@@ -148,7 +148,8 @@ def classify(
     if retry_at_ns is not None and retry_at_ns > (now_ns := http_date_ns(answer.date or "") or wall_ns):
         wait_ns = max(wait_ns or 0, retry_at_ns - now_ns)
     if ban_until_ns is not None and ban_until_ns > wall_ns:
-        kind, wait_ns = OutcomeKind.BANNED, max(wait_ns or 0, ban_until_ns - wall_ns)
+        kind = OutcomeKind.BANNED
+        wait_ns = max(wait_ns or 0, ban_until_ns - wall_ns)
     if kind is OutcomeKind.BANNED and wait_ns is None:
         wait_ns = BAN_DEFAULT_NS
     if kind is OutcomeKind.OK:

@@ -37,7 +37,10 @@ class CapturedConnection(ABC):
     sequencers: ClassVar[Mapping[str, Callable[[], Sequencer]]] = {}
 
     def __init__(self, url: str, options: CaptureOptions, names: dict[str, str]) -> None:
-        self.url, self.options, self.names, self.has_trade_ids = url, options, names, True
+        self.url = url
+        self.options = options
+        self.names = names
+        self.has_trade_ids = True
         self.units: dict[str, AmountUnit] = {}
         self._protocols: dict[object, LiveProtocol] = {}
         self._subscribed: set[tuple[object, str]] = set()

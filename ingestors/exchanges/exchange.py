@@ -129,7 +129,8 @@ def open_exchange(
         SettingsError: no adapter serves the name.
     """
     config = settings.config_of(name)
-    definition, context = definition_of(name), AdapterContext(config, clock, jitter, counters, transport)
+    definition = definition_of(name)
+    context = AdapterContext(config, clock, jitter, counters, transport)
 
     def opened(part: ExchangeDefinition[Any], rest: RestSide) -> Exchange:
         past = part.past_side(context, rest.host)

@@ -30,14 +30,19 @@ class HostGate:
     """
 
     def __init__(self, name: str, budget: HostBudget, *, clock: Clock, counters: Counters, setting: str = "") -> None:
-        self._name, self._clock, self._counters, self._setting = name.lower(), clock, counters, setting
-        self._queue, self._background_queue = asyncio.Lock(), asyncio.Lock()
+        self._name = name.lower()
+        self._clock = clock
+        self._counters = counters
+        self._setting = setting
+        self._queue = asyncio.Lock()
+        self._background_queue = asyncio.Lock()
         self._background_due_ns = 0
         self.background_pause_ns = 0
         """The longest pause that a background request has called for."""
         self._unexplained = Counter[str]()
         self.budget = budget
-        self.host, self.url = name, ""
+        self.host = name
+        self.url = ""
         self.advice = ""
         """What else helps if the host blocks this location, or cannot be reached."""
         self.on_answer: Callable[[str, bytes], None] | None = None

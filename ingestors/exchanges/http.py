@@ -99,7 +99,8 @@ class HostClient:
             mounts={} if transport else _fallback_mount(base_url, fallback_url, proxy_url),
             headers={"Accept": "application/json", "User-Agent": USER_AGENT},
         )
-        self._base_url, self._fallback_url = base_url.rstrip("/"), fallback_url.rstrip("/")
+        self._base_url = base_url.rstrip("/")
+        self._fallback_url = fallback_url.rstrip("/")
         self._fallback_until_ns = 0
         self._proxy_url = proxy_url
         self._dialect = dialect

@@ -11,7 +11,9 @@ from relay.protocol.ranges import Range
 
 __all__ = ["Fetch", "ListingSearch"]
 
-_DAY, _HOUR, _MINUTE = 86_400, 3_600, 60
+_DAY = 86_400
+_HOUR = 3_600
+_MINUTE = 60
 _OPENED_NS = 1_388_534_400 * NANOSECONDS
 """The start of 2014; Coinbase has no older bars."""
 
@@ -43,7 +45,8 @@ class ListingSearch:
             before_ns: where the empty stretch begins.
             now: asks the exchange's clock.
         """
-        listed_ns, seen_ns = self._listed_ns.get(symbol), self._seen_ns.get(symbol)
+        listed_ns = self._listed_ns.get(symbol)
+        seen_ns = self._seen_ns.get(symbol)
         if listed_ns is not None:
             return listed_ns
         if seen_ns is not None and seen_ns <= before_ns:

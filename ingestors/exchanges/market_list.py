@@ -25,7 +25,8 @@ REFRESH_FLOOR_NS = 60 * NANOSECONDS
 """An unknown ticker makes the list be fetched again, but not more often than this."""
 
 
-_NAMED_MAX, _NOTES_MAX = 3, 2
+_NAMED_MAX = 3
+_NOTES_MAX = 2
 _NO_TICKER = "no valid ticker"
 
 

@@ -53,7 +53,8 @@ def describe_failure(error: BaseException, url: str, proxy: str | None) -> str:
     place = urlsplit(url).netloc.rpartition("@")[2]
     if proxy:
         place += f" through the proxy {urlsplit(proxy).netloc.rpartition('@')[2]}"
-    cause, remedy = f"{type(error).__name__} {error}".strip()[:200], _PROXY if proxy else _REACH
+    cause = f"{type(error).__name__} {error}".strip()[:200]
+    remedy = _PROXY if proxy else _REACH
     for one in _causes(error):
         if isinstance(one, ssl.SSLCertVerificationError):
             return f"{place}: its certificate is not trusted ({one.verify_message}); {_TRUST}"

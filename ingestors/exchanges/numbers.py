@@ -123,7 +123,8 @@ def as_object(value: object, what: str) -> dict[str, Any]:
 
 def read_bars(rows: Sequence[Any], read: Callable[[Any], FetchedBar], *, start_ns: Callable[[Any], int]) -> BarsPage:
     """Read rows one by one; a row that does not parse becomes a bad row of its bucket, the others stand."""
-    bars, bad = [], []
+    bars = []
+    bad = []
     for row in rows:
         try:
             bars.append(read(row))
@@ -136,7 +137,8 @@ def read_trades(
     rows: Sequence[Any], read: Callable[[Any], Trade], *, time_ns: Callable[[Any], int]
 ) -> tuple[tuple[Trade, ...], tuple[BadRow, ...]]:
     """Read trades one by one, like :func:`read_bars`."""
-    trades, bad = [], []
+    trades = []
+    bad = []
     for row in rows:
         try:
             trades.append(read(row))

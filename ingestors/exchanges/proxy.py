@@ -14,7 +14,8 @@ def proxy_for(url: str, configured: str = "") -> str | None:
     """Return the configured proxy, else that of HTTPS_PROXY, HTTP_PROXY or ALL_PROXY unless NO_PROXY exempts it."""
     if configured:
         return _with_escaped_login(configured)
-    parts, proxies = urlsplit(url), getproxies()
+    parts = urlsplit(url)
+    proxies = getproxies()
     proxy = proxies.get("https" if parts.scheme in ("https", "wss") else "http") or proxies.get("all")
     if not proxy or proxy_bypass(parts.netloc) or proxy_bypass(parts.hostname or ""):
         return None

@@ -25,7 +25,8 @@ def make_quote(
     """
     levels = PriceLevels(scale.price_decimals, scale.amount_decimals)
     levels.apply_json(b"[[%b,%b]]" % bid if bid else b"", b"[[%b,%b]]" % ask if ask else b"", 0)
-    (bid_price, bid_amount, ask_price, ask_amount), (price_decimals, amount_decimals) = levels.best(), levels.decimals
+    (bid_price, bid_amount, ask_price, ask_amount) = levels.best()
+    (price_decimals, amount_decimals) = levels.decimals
     return Quote(
         ticker=scale.ticker,
         timestamp=time_ns or received_ns,

@@ -31,5 +31,6 @@ def segment_of(ticker: str) -> str:
 
 def segment_name(ticker: str) -> str:
     """Return ``EXCHANGE``, or ``EXCHANGE:segment``."""
-    exchange, segment = ticker.rpartition(".")[2], segment_of(ticker)
+    exchange = ticker.rpartition(".")[2]
+    segment = segment_of(ticker)
     return f"{exchange}:{segment}" if segment else exchange

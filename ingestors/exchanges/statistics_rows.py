@@ -33,7 +33,8 @@ def read_statistics(entries: Iterable[tuple[str, R]], listings: Mapping[str, Lis
         entries: native symbol and row.
         listings: by native symbol.
     """
-    rows, bad_count = [], 0
+    rows = []
+    bad_count = 0
     for symbol, entry in entries:
         listing = listings.get(symbol)
         try:

@@ -116,14 +116,19 @@ async def first_by_id(
     """
     if newest is None or newest.time_ns < time_ns:
         return None
-    found, low, high, step = newest, -1, newest.number, _FIRST_STEP
+    found = newest
+    low = -1
+    high = newest.number
+    step = _FIRST_STEP
     while high - low > 1:
         middle = max(high - step, (low + high) // 2)
         trade = await at_or_before(middle)
         if trade is None or trade.time_ns < time_ns:
             low = middle
         else:
-            found, high, step = trade, min(middle, trade.number), step * 8
+            found = trade
+            high = min(middle, trade.number)
+            step = step * 8
     return found.number, found.time_ns
 
 
@@ -131,7 +136,9 @@ def read_rows(
     rows: Iterable[Any], read: ReadRow, *, listing: Listing, received_ns: int
 ) -> tuple[Sequence[LiveTrade], int]:
     """Return the trades of an answer, ascending and unique, and how many rows were none."""
-    scale, found, bad = Scale.of(listing), dict[int, LiveTrade](), 0
+    scale = Scale.of(listing)
+    found = dict[int, LiveTrade]()
+    bad = 0
     for row in rows:
         try:
             trade = read(row, scale, received_ns)
@@ -144,7 +151,8 @@ def read_rows(
 
 def read_recent(rows: Sequence[Any], read: ReadRow, *, listing: Listing, received_ns: int) -> Sequence[LiveTrade]:
     """Return trades that came newest first, oldest first. An invalid row is a hole, so those before it are left out."""
-    scale, found = Scale.of(listing), list[LiveTrade]()
+    scale = Scale.of(listing)
+    found = list[LiveTrade]()
     for row in rows:
         try:
             found.append(read(row, scale, received_ns))

@@ -67,7 +67,8 @@ class IsoTimes:
     __slots__ = ("_head", "_head_ns")
 
     def __init__(self) -> None:
-        self._head, self._head_ns = "", 0
+        self._head = ""
+        self._head_ns = 0
 
     def ns(self, text: str) -> int:
         """Return nanoseconds since the epoch.
@@ -75,7 +76,8 @@ class IsoTimes:
         Raises:
             PeerError: the text is no time, or one outside of 1985 to 2100.
         """
-        head, rest = text[:19], text[19:]
+        head = text[:19]
+        rest = text[19:]
         if head != self._head:
             self._head_ns = parse_iso_ns(f"{head}Z")
             self._head = head
@@ -119,7 +121,8 @@ def scaled(text: str, decimals_min: int) -> tuple[int, int]:
         kept = digits.rstrip("0")
         cut = min(len(digits) - len(kept), decimals - decimals_min)
         if cut:
-            digits, decimals = digits[:-cut], decimals - cut
+            digits = digits[:-cut]
+            decimals = decimals - cut
     units = int(digits) if digits else 0
     if decimals < decimals_min:
         units *= _POWERS[decimals_min - decimals]
@@ -147,7 +150,8 @@ def rescaled(units: int, decimals: int, decimals_min: int) -> tuple[int, int]:
             return found, decimals_min
     found, shown = _without_zeros(units, decimals) if units > 0 else (0, 0)
     if shown < decimals_min:
-        found, shown = found * _POWERS[min(decimals_min - shown, STORED_DECIMALS + 1)], decimals_min
+        found = found * _POWERS[min(decimals_min - shown, STORED_DECIMALS + 1)]
+        shown = decimals_min
     if not 0 < found <= INT64_MAX or shown > STORED_DECIMALS:
         raise ValueError(
             f"expected a number above zero in 64 bits and 18 decimals, got {units} with {decimals} decimals"
@@ -259,7 +263,8 @@ def _with_exponent(text: str) -> tuple[str, int]:
 def _without_zeros(units: int, decimals: int) -> tuple[int, int]:
     """Cut zeros at the end of units above zero."""
     while units % 10 == 0:
-        units, decimals = units // 10, decimals - 1
+        units = units // 10
+        decimals = decimals - 1
     return units, decimals
 
 

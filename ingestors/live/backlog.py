@@ -35,7 +35,8 @@ class FrameBacklog:
     """
 
     def __init__(self, *, bytes_max: int, set_reading: Callable[[bool], None]) -> None:
-        self._bytes_max, self._set_reading = bytes_max, set_reading
+        self._bytes_max = bytes_max
+        self._set_reading = set_reading
         self._waiting: deque[tuple[FrameHandler, int, list[bytes], int, int]] = deque()
         self._credit = _SLICE_BYTES
         self.is_full = False

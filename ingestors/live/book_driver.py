@@ -41,7 +41,10 @@ class BookDriver:
     ) -> None:
         self._on_fetched = on_fetched
         scale = Scale.of(listing)
-        self._listing, self._sync, self._shared, self._resubscribe = listing, sync, shared, resubscribe
+        self._listing = listing
+        self._sync = sync
+        self._shared = shared
+        self._resubscribe = resubscribe
         self.engine = BookEngine(
             journal,
             (scale.price_decimals, scale.amount_decimals),

@@ -166,7 +166,8 @@ class BookFeed(Feed):
 
     def heartbeat(self) -> None:
         self._leave_lane()
-        journal, counters = self._journal, self._shared.counters
+        journal = self._journal
+        counters = self._shared.counters
         if self._cut is not None:
             self._follow_cut(self._cut)
         self._batch.flush()
@@ -178,7 +179,8 @@ class BookFeed(Feed):
             # Without a whole book after the hole, no later row could be read.
             journal.checkpoint()
         counters.add("live.book.messages", self.emitted - self._counted)
-        self._counted, self.newest_ns = self.emitted, journal.time_ns
+        self._counted = self.emitted
+        self.newest_ns = journal.time_ns
         self._enter_lane()
         if self._shared.sink.knows_readers and not self._shared.sink.is_read(self._heartbeat_topic):
             return
@@ -286,8 +288,10 @@ class BookFeed(Feed):
             _LOG.warning("book_withheld", ticker=self._records.ticker, reason=self._journal.doubt)
 
     def _answer_joiners(self) -> None:
-        stamper, stamped = self._shared.stamper, BookUpdate()
-        stamped.stamp.publisher_epoch, stamped.stamp.topic_sequence = stamper.epoch, stamper.sequence(self._topic)
+        stamper = self._shared.stamper
+        stamped = BookUpdate()
+        stamped.stamp.publisher_epoch = stamper.epoch
+        stamped.stamp.topic_sequence = stamper.sequence(self._topic)
         stamped.stamp.published_at = self._shared.wall_ns()
         bodies = [_TYPE_ID + body + stamped.SerializeToString() for body in self._journal.state()]
         for topic in list(self._joiners)[:_JOINERS_AT_ONCE]:
@@ -308,5 +312,6 @@ class BookFeed(Feed):
             depth.seen = version
             shown = levels and (levels.encode(depth.levels), journal.bounds)
             if shown != depth.shown or waited_ns >= _REPEAT_NS:
-                depth.shown, depth.sent_ns = shown, now_ns
+                depth.shown = shown
+                depth.sent_ns = now_ns
                 self._publish(topic, _TYPE_ID + journal.state(depth.levels)[0])

@@ -99,17 +99,24 @@ class LiveConnections:
         lanes: ExchangeLanes | None = None,
         batched: Callable[[], contextlib.AbstractContextManager[None]] | None = None,
     ) -> None:
-        self.lanes, self._batched = lanes, batched
-        self._exchange, self._base_url, self._clock = exchange, base_url.rstrip("/"), clock
-        self._counters, self._deliver, self._fetch_latest = counters, deliver, fetch_latest
-        self._bounds, self._headers = bounds or SocketBounds(), headers
+        self.lanes = lanes
+        self._batched = batched
+        self._exchange = exchange
+        self._base_url = base_url.rstrip("/")
+        self._clock = clock
+        self._counters = counters
+        self._deliver = deliver
+        self._fetch_latest = fetch_latest
+        self._bounds = bounds or SocketBounds()
+        self._headers = headers
         self._address = address or AddressBudget(make_protocol().limits)
         self._plan = ConnectionPlan(make_protocol, rules=rules or PlanRules(), jitter=jitter, address=self._address)
         self._prefix = f"live.{exchange.lower()}"
         self._messages_name = f"{self._prefix}.messages"
         self._sockets: dict[int, LiveSocket] = {}
         self._opening: dict[int, asyncio.Task[None]] = {}
-        self._proxy_url, self._setting = proxy_url, setting
+        self._proxy_url = proxy_url
+        self._setting = setting
         self._advice = advice
         self._host = urlsplit(base_url).hostname or ""
         self._unexplained = 0
@@ -130,7 +137,8 @@ class LiveConnections:
 
     def add(self, listing: Listing, consumer: EventConsumer | None = None) -> None:
         """Subscribe a market; its events come from now on."""
-        ticker, consumer = str(listing.ticker), consumer or self._deliver
+        ticker = str(listing.ticker)
+        consumer = consumer or self._deliver
         if refusal := self._address.subscribe((self, ticker)):
             if consumer is not None:
                 consumer(Refused(ticker, ErrorCode.RATE_LIMITED, refusal))

@@ -68,7 +68,10 @@ class FeedRuntime(Feed):
         lease_end_ns: Callable[[], int] = for_ever,
     ) -> None:
         super().__init__(listing, records, shared, lane=lane, lease_end_ns=lease_end_ns)
-        self._engine, self._filler, self._watermark, self._settling_ns = engine, filler, watermark, settling_ns
+        self._engine = engine
+        self._filler = filler
+        self._watermark = watermark
+        self._settling_ns = settling_ns
         self._contract = None if records.unit is None else (*records.unit.scaled_size, records.unit.is_inverse)
         # A tick batch implies that the quote amount is price x amount.
         self._batcher = TickBatcher(shared.stamper.epoch) if shared.is_batched and records.unit is None else None
@@ -274,7 +277,9 @@ class FeedRuntime(Feed):
     def _emit(self, command: Emit) -> None:
         if self._watermark.number is None:
             self._watermark.begin(command.trades[0].number - 1)
-        shared, topic, is_backfill = self._shared, self._topic, command.is_backfill
+        shared = self._shared
+        topic = self._topic
+        is_backfill = command.is_backfill
         now_ns = shared.wall_ns()
         for trade in command.trades:
             stamped = shared.stamper.stamp(topic, self._records.tick(trade, is_backfill=is_backfill), now_ns=now_ns)
@@ -317,7 +322,8 @@ class FeedRuntime(Feed):
         """Say which trades the log lacks as soon as it takes records again, and fetch them."""
         if self._dropped is None or not self._shared.forwarder.is_straight:
             return
-        dropped, self._dropped = self._dropped, None
+        dropped = self._dropped
+        self._dropped = None
         self._execute(self._current().on_dropped(*dropped))
 
     async def _fill(self, fill: Fill) -> None:

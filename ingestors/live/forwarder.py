@@ -29,7 +29,9 @@ class LogForwarder:
     def __init__(
         self, log: EventLog, spill: Spill, *, acknowledged: Callable[[LogEntry], None], counters: Counters
     ) -> None:
-        self._log, self._spill, self._counters = log, spill, counters
+        self._log = log
+        self._spill = spill
+        self._counters = counters
         self._acknowledged = acknowledged
         self._done: deque[tuple[LogEntry, BaseException | None]] = deque()
         self._refused: deque[LogEntry] = deque()

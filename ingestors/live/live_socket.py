@@ -74,7 +74,10 @@ class LiveSocket(WSListener):
     """
 
     def __init__(self, number: int, owner: SocketOwner, *, wall_ns: Callable[[], int], bounds: SocketBounds) -> None:
-        self._number, self._owner, self._wall_ns, self._bounds = number, owner, wall_ns, bounds
+        self._number = number
+        self._owner = owner
+        self._wall_ns = wall_ns
+        self._bounds = bounds
         self._transport: WSTransport | None = None
         self._parts: list[bytes] = []
         self._size = self._received_ns = 0
@@ -88,7 +91,8 @@ class LiveSocket(WSListener):
         self._owner.socket_opened(self._number, self)
 
     def on_ws_frame(self, transport: WSTransport, frame: WSFrame) -> None:
-        kind, messages = frame.msg_type, self._messages
+        kind = frame.msg_type
+        messages = self._messages
         is_whole = frame.fin and not self._parts and not frame.rsv1
         # The library lets a frame over the bound pass when it is in its buffer already.
         if kind in _WHOLE and is_whole and frame.payload_size <= self._bounds.message_bytes_max:
@@ -165,7 +169,9 @@ class LiveSocket(WSListener):
             return
         self._parts.append(frame.get_payload_as_bytes())
         if frame.fin:
-            data, self._parts, self._size = b"".join(self._parts), [], 0
+            data = b"".join(self._parts)
+            self._parts = []
+            self._size = 0
             self._owner.socket_messages(self._number, [data], received_ns)
         else:
             self._owner.socket_alive(self._number, received_ns)

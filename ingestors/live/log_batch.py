@@ -8,7 +8,8 @@ from relay.protocol.record_batch import batch_head, framed
 
 __all__ = ["LogBatch"]
 
-_MESSAGES_MAX, _BYTES_MAX = 100, 32 * 1024
+_MESSAGES_MAX = 100
+_BYTES_MAX = 32 * 1024
 """Jobs limit a micro-batch by its records, so these bound their memory."""
 
 

@@ -74,7 +74,8 @@ def open_live(
         )
     config = settings.config_of(name)
     parts = open_side(AdapterContext(config, clock, jitter, counters), exchange.host)
-    lanes, ids = None, parts.ordering if isinstance(parts.ordering, ConsecutiveIds) else None
+    lanes = None
+    ids = parts.ordering if isinstance(parts.ordering, ConsecutiveIds) else None
     local = parts.ordering if isinstance(parts.ordering, LocalNumbers) else None
     if kind not in KINDS or (ids is None and local is None) == (kind == TICK.name):
         raise SettingsError(

@@ -53,7 +53,9 @@ class MessageFeed(Feed):
         lease_end_ns: Callable[[], int] = for_ever,
     ) -> None:
         super().__init__(listing, records, shared, lane=lane, lease_end_ns=lease_end_ns)
-        self._engine, self._resubscribe, self._kind = engine, resubscribe, KINDS[records.kind]
+        self._engine = engine
+        self._resubscribe = resubscribe
+        self._kind = KINDS[records.kind]
         self._type_id = bytes([self._kind.type_id])
         self._batch = LogBatch(shared.forwarder, self._log_topic, self._key, self._kind.type_id)
         self._current = b""
@@ -218,7 +220,8 @@ class MessageFeed(Feed):
 
     def _send(self, ready: Sequence[Any], *, is_stored: bool = True) -> None:
         """Publish messages, and log what the engine has to store."""
-        counters, name = self._shared.counters, f"live.{self._kind.name}"
+        counters = self._shared.counters
+        name = f"live.{self._kind.name}"
         for message in ready:
             if self._unit:
                 message.amount_unit = self._unit

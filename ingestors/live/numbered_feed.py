@@ -134,7 +134,8 @@ class NumberedFeed(FeedRuntime):
         return True
 
     def _on_event(self, event: SocketEvent) -> None:
-        numbering, now_ns = self._numbering, self._shared.monotonic_ns()
+        numbering = self._numbering
+        now_ns = self._shared.monotonic_ns()
         if isinstance(event, Trades):
             if not event.is_snapshot:
                 was_holding = numbering.is_holding
@@ -189,6 +190,7 @@ class NumberedFeed(FeedRuntime):
             super().on_event(Trades(self._records.ticker, trades, is_past))
 
     def _cancel_fetch(self) -> None:
-        fetch, self._fetch = self._fetch, None
+        fetch = self._fetch
+        self._fetch = None
         if fetch is not None and fetch is not asyncio.current_task():
             fetch.cancel()

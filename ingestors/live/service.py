@@ -50,7 +50,8 @@ __all__ = ["LiveMarket", "LiveProgress", "LiveService"]
 _LOG = structlog.get_logger(__name__)
 _TURN_NS = 50_000_000
 _BUSY_TURN_NS = 10_000_000
-_FLUSH_EVERY_NS, _FLUSH_PHASE_NS = 250_000_000, 200_000_000
+_FLUSH_EVERY_NS = 250_000_000
+_FLUSH_PHASE_NS = 200_000_000
 """Tick batches reach the log just before the micro-batches of bars and triggers, which start on the quarter second."""
 _FLUSHED_TICKERS_MAX = 250
 """With more busy tickers, flushes are skipped, so that the log gets about a thousand part-filled records a second."""
@@ -109,8 +110,13 @@ class LiveService:
         clock: Clock,
         ended_epoch: int = 0,
     ) -> None:
-        self._shared, self._log, self._markets, self._ended_epoch = shared, log, markets, ended_epoch
-        self._source_id, self._rules, self._clock = source_id, rules, clock
+        self._shared = shared
+        self._log = log
+        self._markets = markets
+        self._ended_epoch = ended_epoch
+        self._source_id = source_id
+        self._rules = rules
+        self._clock = clock
         self._feeds: dict[str, Feed] = {}
         self._failures: dict[str, tuple[str, int]] = {}
         self._numbered: dict[str, TradeMark] = {}
@@ -147,7 +153,8 @@ class LiveService:
 
     def refetch(self, lost: market_pb2.Gap) -> None:
         """Have a ticker's feed fetch trades again that the log has lost."""
-        feed, ids = self._feeds.get(lost.ticker), (lost.from_trade_id, lost.to_trade_id)
+        feed = self._feeds.get(lost.ticker)
+        ids = (lost.from_trade_id, lost.to_trade_id)
         if isinstance(feed, FeedRuntime) and all(text.isascii() and text.isdigit() and len(text) <= 20 for text in ids):
             feed.refetch((int(ids[0]), lost.from_time), (int(ids[1]), lost.to_time))
 
@@ -234,9 +241,11 @@ class LiveService:
             RelayError: the ticker is unknown, or the exchange cannot be asked.
             asyncio.CancelledError: after the feed has published its end.
         """
-        ticker, exchange = request.ticker, segment_name(request.ticker)
+        ticker = request.ticker
+        exchange = segment_name(request.ticker)
         kind = request.realtime.kind or TICK.name
-        name, market = feed_name(ticker, kind), self._markets.get(feed_name(exchange, kind))
+        name = feed_name(ticker, kind)
+        market = self._markets.get(feed_name(exchange, kind))
         if fault := feed_fault(ticker, kind):
             raise RelayError(fault, code=ErrorCode.UNKNOWN_SYMBOL)
         if market is None:
@@ -283,7 +292,8 @@ class LiveService:
     async def _serve(
         self, key: JobKey, name: str, feed: Feed, listing: Listing, market: LiveMarket, progress: LiveProgress
     ) -> JobResult:
-        ticker, connections = str(listing.ticker), market.connections
+        ticker = str(listing.ticker)
+        connections = market.connections
         handover = self._handovers[key] = Handover(feed, partial(connections.alive_ns, ticker), self._clock)
 
         def heartbeat() -> None:
@@ -343,7 +353,8 @@ class LiveService:
         kind = request.realtime.kind or TICK.name
         unit = None if listing.unit.is_base else listing.unit
         records = FeedRecords(request.ticker, self._source_id, self._shared.stamper.epoch, request.attempt, kind, unit)
-        resubscribe, quiet_ns = partial(market.connections.resubscribe, request.ticker), self._rules.quiet_ns
+        resubscribe = partial(market.connections.resubscribe, request.ticker)
+        quiet_ns = self._rules.quiet_ns
         connections = market.connections
         lane = connections.lane_of(listing) if isinstance(connections, LiveConnections | AliasedConnections) else None
         if isinstance(market.ordering, BookSync):

@@ -78,7 +78,9 @@ class Spill:
     """
 
     def __init__(self, folder: Path, *, bytes_max: int, segment_bytes: int = 16 * 1024 * 1024) -> None:
-        self._folder, self._bytes_max, self._segment_bytes = folder, bytes_max, segment_bytes
+        self._folder = folder
+        self._bytes_max = bytes_max
+        self._segment_bytes = segment_bytes
         self._lock = _locked(folder)
         self._segments: deque[Path] = deque(sorted(folder.glob(f"*{_SUFFIX}")))
         self._sizes = {path: path.stat().st_size for path in self._segments}
@@ -176,7 +178,8 @@ class Spill:
             self._end_segment()
 
     def _end_segment(self) -> None:
-        writer, self._writer = self._writer, None
+        writer = self._writer
+        self._writer = None
         if writer is not None:
             writer.close()
 

@@ -22,7 +22,9 @@ from relay.protocol.periods import NANOSECONDS
 __all__ = ["StateFeed"]
 
 _LOG = structlog.get_logger(__name__)
-_SILENCE_NS, _POLL_NS, _POLLED_VALID_NS = 10 * NANOSECONDS, 10 * NANOSECONDS, 60 * NANOSECONDS
+_SILENCE_NS = 10 * NANOSECONDS
+_POLL_NS = 10 * NANOSECONDS
+_POLLED_VALID_NS = 60 * NANOSECONDS
 _SILENT = "the exchange has confirmed the subscription, but sends nothing"
 
 
@@ -43,7 +45,10 @@ class StateFeed(MessageFeed):
         self._poll = state.poll
         self._polling: asyncio.Task[None] | None = None
         self._polled: dict[str, Any] = {}
-        self._heard_ns, self._poll_due_ns, self._polled_ns, self._is_silent = shared.monotonic_ns(), 0, 0, False
+        self._heard_ns = shared.monotonic_ns()
+        self._poll_due_ns = 0
+        self._polled_ns = 0
+        self._is_silent = False
 
     def on_event(self, event: SocketEvent) -> None:
         if isinstance(event, Connected | Messages):
@@ -68,7 +73,8 @@ class StateFeed(MessageFeed):
             self._heard_ns = now_ns
         is_waiting = self._engine.is_subscribed or self._is_silent
         if is_waiting and now_ns - self._heard_ns >= _SILENCE_NS and not self._is_lagging:
-            self._heard_ns, self._is_silent = now_ns, True
+            self._heard_ns = now_ns
+            self._is_silent = True
             self._interrupt(FeedPhase.MUTE)
             self._resubscribe()
         if self._poll is not None and now_ns >= self._poll_due_ns and (self._polling is None or self._polling.done()):
@@ -78,7 +84,8 @@ class StateFeed(MessageFeed):
     def stop(self) -> None:
         if self._polling is not None:
             self._polling.cancel()
-        self._poll, self._is_silent = None, False
+        self._poll = None
+        self._is_silent = False
         super().stop()
 
     def _reason(self, state: FeedPhase) -> str:

@@ -16,7 +16,8 @@ from ingestors.simulation.week_pattern import MINUTE_NS, Integers, draw, purpose
 __all__ = ["BusyMarket"]
 
 _DOLLARS = ("USD", "USDT", "USDC")
-_TREND_MINUTES, _TREND_PARTS = 100_000, PARTS // 6
+_TREND_MINUTES = 100_000
+_TREND_PARTS = PARTS // 6
 
 
 class BusyMarket(ModelledMarket):
@@ -24,7 +25,8 @@ class BusyMarket(ModelledMarket):
 
     @cached_property
     def _asset(self) -> str:
-        base, quote = self.listing.base, self.listing.quote.partition(":")[0]
+        base = self.listing.base
+        quote = self.listing.quote.partition(":")[0]
         return base if quote in _DOLLARS else f"{base}/{quote}"
 
     @cached_property
@@ -52,7 +54,8 @@ class BusyMarket(ModelledMarket):
         edges = grid.edges_ns(start_ns, end_ns)
         if not any(edge % MINUTE_NS for edge in edges):
             return super().candles(grid, start_ns=start_ns, end_ns=end_ns, visible=visible)
-        first, end = self.position_at(edges[0]), self.position_at(min(visible.until_ns, edges[-1]))
+        first = self.position_at(edges[0])
+        end = self.position_at(min(visible.until_ns, edges[-1]))
         return grouped(_as_rows(*self._columns(first, max(first, end))), edges)
 
     def position_at(self, time_ns: int) -> int:
@@ -60,7 +63,8 @@ class BusyMarket(ModelledMarket):
         if time_ns <= self.listing.listed_ns:
             return 0
         minute, offset_ns = divmod(time_ns, MINUTE_NS)
-        own, shape = self._trades, self._path.order[minute % CYCLE_MINUTES]
+        own = self._trades
+        shape = self._path.order[minute % CYCLE_MINUTES]
         inside = int(np.searchsorted(own.offset_ns[own.first[shape] : own.first[shape + 1]], offset_ns))
         return self._count_before(minute) - self._listed_count + inside
 
@@ -74,10 +78,12 @@ class BusyMarket(ModelledMarket):
 
     def _columns(self, start: int, end: int) -> tuple[Integers, Integers, Integers, Integers]:
         cycles, places = np.divmod(np.arange(start, end, dtype=np.int64) + self._listed_count, self._first[-1])
-        minutes, own = np.searchsorted(self._first, places, side="right") - 1, self._trades
+        minutes = np.searchsorted(self._first, places, side="right") - 1
+        own = self._trades
         at = own.first[self._path.order[minutes]] + places - self._first[minutes]
         minutes += cycles * CYCLE_MINUTES
-        times, prices = minutes * MINUTE_NS + own.offset_ns[at], self._opens(minutes) + own.price_offset[at]
+        times = minutes * MINUTE_NS + own.offset_ns[at]
+        prices = self._opens(minutes) + own.price_offset[at]
         return times, prices, own.size[at], own.taker_buy[at]
 
     def _count_before(self, minute: int) -> int:
@@ -85,10 +91,12 @@ class BusyMarket(ModelledMarket):
         return cycles * int(self._first[-1]) + int(self._first[place])
 
     def _minutes(self, start: int, end: int) -> MinuteColumns:
-        minutes, known = np.arange(max(start, self._listed_minute), max(start, end), dtype=np.int64), self._shapes
+        minutes = np.arange(max(start, self._listed_minute), max(start, end), dtype=np.int64)
+        known = self._shapes
         shapes = self._path.order[minutes % CYCLE_MINUTES]
         is_traded = np.diff(self._trades.first)[shapes] > 0
-        minutes, at = minutes[is_traded], np.searchsorted(known.start_ns, shapes[is_traded])
+        minutes = minutes[is_traded]
+        at = np.searchsorted(known.start_ns, shapes[is_traded])
         opens = self._opens(minutes)
         first, high, low, last = (opens + offsets[at] for offsets in (known.open, known.high, known.low, known.close))
         return MinuteColumns(
@@ -119,5 +127,6 @@ class BusyMarket(ModelledMarket):
 
 def _as_rows(times: Integers, prices: Integers, sizes: Integers, buys: Integers) -> MinuteColumns:
     """Return each trade as a candle of its own."""
-    quotes, ones = prices * sizes, np.ones(len(times), np.int64)
+    quotes = prices * sizes
+    ones = np.ones(len(times), np.int64)
     return MinuteColumns(times, prices, prices, prices, prices, sizes, quotes, ones, sizes * buys, quotes * buys)

@@ -32,7 +32,8 @@ def oldest_candles(
         flat: add rows for bars without trades, where the source knows them to be empty.
     """
     low_ns, high_ns = span_of(source, grid, visible)
-    cursor_ns, stop_ns = max(grid.ceil_ns(start_ns), low_ns), min(end_ns, high_ns)
+    cursor_ns = max(grid.ceil_ns(start_ns), low_ns)
+    stop_ns = min(end_ns, high_ns)
     rows: list[Candle] = []
     while cursor_ns < stop_ns and len(rows) < limit:
         next_ns = grid.step_ns(cursor_ns, limit)
@@ -46,7 +47,8 @@ def newest_candles(
 ) -> list[Candle]:
     """Return the last ``limit`` candles that start in [start_ns, end_ns), ascending; arguments as the oldest ones."""
     low_ns, high_ns = span_of(source, grid, visible)
-    floor_ns, stop_ns = max(grid.ceil_ns(start_ns), low_ns), min(end_ns, high_ns)
+    floor_ns = max(grid.ceil_ns(start_ns), low_ns)
+    stop_ns = min(end_ns, high_ns)
     rows: list[Candle] = []
     while stop_ns > floor_ns and len(rows) < limit:
         cursor_ns = max(grid.step_ns(grid.floor_ns(stop_ns - 1), 1 - limit), floor_ns)

@@ -139,11 +139,14 @@ def _rows_of(
 
 def _received(lines: Iterable[bytes], names: Iterable[str]) -> Iterator[tuple[str, str, object]]:
     """Return the messages that may hold trades, each with its exchange and URL; numbers keep their digits."""
-    decoder, exchange, url = msgspec.json.Decoder(float_hook=Decimal), "", ""
+    decoder = msgspec.json.Decoder(float_hook=Decimal)
+    exchange = ""
+    url = ""
     for line in lines:
         head, _, text = line.partition(b": ")
         if _CONNECTED.match(line):
-            exchange, url = _exchange_of(line, names), line.partition(b" ")[0].decode(errors="replace")
+            exchange = _exchange_of(line, names)
+            url = line.partition(b" ")[0].decode(errors="replace")
         elif exchange and head.replace(b".", b"", 1).isdigit() and _TRADE_WORDS.search(text):
             yield exchange, url, decoder.decode(text)
 

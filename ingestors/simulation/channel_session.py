@@ -48,7 +48,8 @@ class ChannelSession(PlainSession):
 
     def turned(self, moment: Moment) -> Sequence[ToSend]:
         """Return the contracts' states once a second."""
-        second, self._second = self._second, moment.now_ns // 10**9
+        second = self._second
+        self._second = moment.now_ns // 10**9
         names = sorted(name for kind, name in self._followed if kind == "derivative" and second != self._second)
         return [text for name in names for text in self._state(name, state_of(self._feeds[name].source, moment.now_ns))]
 
@@ -90,7 +91,8 @@ class ChannelSession(PlainSession):
         return []
 
     def _changed(self, kind: str, stream: BookStream, *, is_new: bool) -> list[bytes]:
-        before, view = self._shown.get((kind, stream.name)), stream.state.best(1 if kind == "quote" else self.depth)
+        before = self._shown.get((kind, stream.name))
+        view = stream.state.best(1 if kind == "quote" else self.depth)
         if is_new or before is None or before.decimals != view.decimals:
             sent = view._replace(is_snapshot=True)
         else:

@@ -44,7 +44,8 @@ def settlements(
     source: MarketSource, span_ms: tuple[int, int], *, now_ns: int, is_hourly: bool = False
 ) -> Iterator[tuple[int, str]]:
     """Yield the time in milliseconds and the rate of each settlement between two times, inclusive."""
-    time_ns, end_ns = max(span_ms[0] * 10**6, source.listing.listed_ns) - 1, min(span_ms[1] * 10**6, now_ns)
+    time_ns = max(span_ms[0] * 10**6, source.listing.listed_ns) - 1
+    end_ns = min(span_ms[1] * 10**6, now_ns)
     while (
         time_ns := (time_ns // _HOUR_NS + 1) * _HOUR_NS if is_hourly else next_funding_ns(source, time_ns)
     ) <= end_ns:

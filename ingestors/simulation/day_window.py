@@ -43,13 +43,15 @@ class DayWindow:
 
 def day_window(source: MarketSource, *, now_ns: int) -> DayWindow:
     """Return the window that ends now."""
-    start_ns, visible = _MINUTE.floor_ns(now_ns - DAY_NS), Visible(now_ns)
+    start_ns = _MINUTE.floor_ns(now_ns - DAY_NS)
+    visible = Visible(now_ns)
     rows = source.candles(_MINUTE, start_ns=start_ns, end_ns=now_ns, visible=visible)
     end = source.position_at(now_ns)
     newest = source.trades(end - 1, end)
     last_units = newest[-1].price_units if newest else rows[-1].close_units if rows else 0
     midnight_ns = now_ns // DAY_NS * DAY_NS
-    priced, today = with_trades(rows), with_trades([row for row in rows if row.start_ns >= midnight_ns])
+    priced = with_trades(rows)
+    today = with_trades([row for row in rows if row.start_ns >= midnight_ns])
     count = sum(row.trades or 0 for row in rows)
     return DayWindow(
         listing=source.listing,

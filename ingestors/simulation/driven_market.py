@@ -23,7 +23,8 @@ __all__ = ["DrivenMarket"]
 
 _SECOND_NS = 10**9
 _KNOT_TRADES = 4_096
-_BLOCK_TRADES, _BLOCKS_MAX = 1_024, 4
+_BLOCK_TRADES = 1_024
+_BLOCKS_MAX = 4
 _LIMB = 10**9
 _MINUTE = FixedGrid(60)
 
@@ -111,7 +112,8 @@ class DrivenMarket:
         """Return the trades at positions [start, end), ascending; ids are positions counted from 1."""
         if not self._drives:
             return self._base.trades(start, end)
-        start, border = max(start, 0), self._drives[0].first
+        start = max(start, 0)
+        border = self._drives[0].first
         trades = self._base.trades(start, min(end, border)) if start < border else []
         start = max(start, border)
         if end - start > _BLOCK_TRADES:
@@ -163,7 +165,8 @@ class DrivenMarket:
         if start_ns in self._closed:
             return self._closed[start_ns]
         end_ns = min(start_ns + MINUTE_NS, until_ns)
-        start, end = self.position_at(start_ns), self.position_at(end_ns)
+        start = self.position_at(start_ns)
+        end = self.position_at(end_ns)
         border = self._drives[0].first
         parts = candles_of_trades(self.trades(start, min(end, border)), [start_ns, start_ns + MINUTE_NS])
         if end > max(start, border):
@@ -194,10 +197,12 @@ class DrivenMarket:
         blocks = []
         ends = [drive.first for drive in self._drives[1:]] + [end]
         for drive, until in zip(self._drives, ends, strict=True):
-            low, high = max(start, drive.first), min(end, until)
+            low = max(start, drive.first)
+            high = min(end, until)
             if drive.per_second and low < high:
                 ordinal = np.arange(low, high, dtype=np.int64) - drive.first
-                seconds, rest = ordinal // drive.per_second, ordinal % drive.per_second
+                seconds = ordinal // drive.per_second
+                rest = ordinal % drive.per_second
                 blocks.append(drive.start_ns + seconds * _SECOND_NS + rest * _SECOND_NS // drive.per_second)
         times = np.concatenate(blocks) if blocks else np.zeros(0, np.int64)
         positions = np.arange(start, start + len(times), dtype=np.int64)
@@ -206,7 +211,8 @@ class DrivenMarket:
         low = int(knots[0]) if len(knots) else 0
         heights = draw(self._keys["knot"], np.arange(low, low + len(np.unique(knots)) + 2, dtype=np.int64), 401) - 200
         inside = positions % _KNOT_TRADES
-        left, right = heights[knots - low], heights[knots - low + 1]
+        left = heights[knots - low]
+        right = heights[knots - low + 1]
         wave = (left * (_KNOT_TRADES - inside) + right * inside) // _KNOT_TRADES
         offsets = (wave + draw(self._keys["price"], positions, 7) - 3) * step
         prices = np.maximum(self._anchor_units + offsets, 1)

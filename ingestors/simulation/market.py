@@ -107,7 +107,8 @@ class ModelledMarket:
             return 0
         minute, offset_ns = divmod(time_ns, MINUTE_NS)
         place = (minute - _MONDAY_MINUTES) % WEEK_MINUTES
-        start, end = int(self._week.first[place]), int(self._week.first[place + 1])
+        start = int(self._week.first[place])
+        end = int(self._week.first[place + 1])
         inside = int(np.searchsorted(self._week.offset_ns[start:end], offset_ns, side="left"))
         return self._count_before(minute) - self._listed_count + inside
 
@@ -149,7 +150,8 @@ class ModelledMarket:
         minutes = np.arange(start, max(start, end), dtype=np.int64)
         places = (minutes - _MONDAY_MINUTES) % WEEK_MINUTES
         busy = self._week.count[places] > 0
-        minutes, places = minutes[busy], places[busy]
+        minutes = minutes[busy]
+        places = places[busy]
         anchors = self._anchors(start, max(start, end))[minutes - start]
         factors = self._size_factors(minutes)
         week = self._week
@@ -175,7 +177,8 @@ class ModelledMarket:
             knots = np.arange(low, max(start, end) // distance + 2, dtype=np.int64)
             key = purpose_key(self._seed, self._symbol.partition(":")[0], f"wave {distance}")
             heights = draw(key, knots, 2 * amplitude + 1) - amplitude
-            left, inside = minutes // distance - low, minutes % distance
+            left = minutes // distance - low
+            inside = minutes % distance
             parts += (heights[left] * (distance - inside) + heights[left + 1] * inside) // distance
         return self._market.price_units * parts // _PARTS
 

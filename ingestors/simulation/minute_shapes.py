@@ -22,7 +22,8 @@ CYCLE_MINUTES = 131_101
 """About three months, and a prime, so that the order never repeats at the same time of day."""
 PARTS = 100_000_000
 """Moves are in these parts of the market's middle price."""
-_MOODS, _SHAPES_EACH = 12, 16
+_MOODS = 12
+_SHAPES_EACH = 16
 _SHAPES = _MOODS * _SHAPES_EACH
 _SLOTS = 600
 _SLOT_NS = MINUTE_NS // _SLOTS
@@ -57,7 +58,8 @@ def asset_path(seed: int, asset: str) -> AssetPath:
         key = purpose_key(seed, asset, f"path {next(purposes)}")
         return draw(key, np.arange(int(np.prod(shape)), dtype=np.int64), bound).reshape(shape)
 
-    half, mood = (_SHAPES // 2, _SLOTS), np.repeat(np.arange(_MOODS), _SHAPES_EACH // 2)[:, None]
+    half = (_SHAPES // 2, _SLOTS)
+    mood = np.repeat(np.arange(_MOODS), _SHAPES_EACH // 2)[:, None]
     bursts = np.repeat(np.where(random((half[0], _SLOTS // 5), 12) == 0, 7, 1), 5, axis=1)
     activity = bursts * (1 + random(half, 4))
     steps = (random(half, 3) + random(half, 3) - 2) * (activity + 3) * _STEP_PARTS * (12 + mood**2 // 3) // 24
@@ -66,7 +68,8 @@ def asset_path(seed: int, asset: str) -> AssetPath:
     minutes = np.arange(CYCLE_MINUTES, dtype=np.int64)
     moods = random((CYCLE_MINUTES,), 3)
     for length, height in ((20, 5), (240, 6)):
-        knots, at = random((CYCLE_MINUTES // length + 2,), height), minutes // length
+        knots = random((CYCLE_MINUTES // length + 2,), height)
+        at = minutes // length
         moods += (knots[at] * (length - minutes % length) + knots[at + 1] * (minutes % length) + length // 2) // length
     order = moods * _SHAPES_EACH + random((CYCLE_MINUTES,), _SHAPES_EACH)
     walked = np.concatenate([[0], np.cumsum(moves[order, -1])])
@@ -97,15 +100,19 @@ def minute_trades(market: ModelMarket, path: AssetPath, *, seed: int, symbol: st
     def random(purpose: str, numbers: Integers, bound: int) -> Integers:
         return draw(purpose_key(seed, symbol, f"busy {purpose}"), numbers, bound)
 
-    shapes, rate = np.arange(_SHAPES, dtype=np.int64), _TRADES_A_SECOND.get(market.listing.base, 0)
+    shapes = np.arange(_SHAPES, dtype=np.int64)
+    rate = _TRADES_A_SECOND.get(market.listing.base, 0)
     counts = np.where(
         random("quiet", shapes, 100) < market.quiet_percent, 0, 1 + random("count", shapes, 2 * market.busy - 1)
     )
     if rate:
         counts = rate * (30 + (shapes // _SHAPES_EACH) ** 2 * 3 // 4 + random("count", shapes, 10))
-    first, shape = np.concatenate([[0], np.cumsum(counts)]), np.repeat(shapes, counts)
-    trades, weights = np.arange(len(shape), dtype=np.int64), np.concatenate([[0], np.cumsum(path.activity)])
-    low, high = weights[shape * _SLOTS], weights[(shape + 1) * _SLOTS]
+    first = np.concatenate([[0], np.cumsum(counts)])
+    shape = np.repeat(shapes, counts)
+    trades = np.arange(len(shape), dtype=np.int64)
+    weights = np.concatenate([[0], np.cumsum(path.activity)])
+    low = weights[shape * _SLOTS]
+    high = weights[(shape + 1) * _SLOTS]
     slots = np.searchsorted(weights, low + random("slot", trades, 2**40) % (high - low), side="right") - 1
     offset_ns = np.sort(slots * _SLOT_NS + random("time", trades, _SLOT_NS // 1_000) * 1_000) % MINUTE_NS
     slot = offset_ns // _SLOT_NS

@@ -12,7 +12,8 @@ _EXPONENT_BELOW_ZEROS = 6
 def fixed_text(units: int, decimals: int, places: int = 0) -> str:
     """Return ``units x 10^-decimals`` with all its decimals, and at least ``places`` of them."""
     if decimals < places:
-        units, decimals = units * 10 ** (places - decimals), places
+        units = units * 10 ** (places - decimals)
+        decimals = places
     if decimals == 0:
         return str(units)
     sign, digits = ("-", -units) if units < 0 else ("", units)

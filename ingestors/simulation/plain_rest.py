@@ -160,8 +160,10 @@ class PlainRest(ABC):
         newest: bool,
     ) -> list[CandleTexts]:
         """Return the oldest or newest candles that start in a half-open span, ascending."""
-        page, own = newest_candles if newest else oldest_candles, source.listing
-        start_ns, end_ns = span_ms[0] * MS_NS, span_ms[1] * MS_NS
+        page = newest_candles if newest else oldest_candles
+        own = source.listing
+        start_ns = span_ms[0] * MS_NS
+        end_ns = span_ms[1] * MS_NS
         rows = page(
             source, FixedGrid(seconds), start_ns=start_ns, end_ns=end_ns, limit=limit, visible=call.visible, flat=True
         )

@@ -123,7 +123,8 @@ class BookStep(NamedTuple):
 
     def best(self, depth: int | None = None) -> BookStep:
         """Return it with the levels in order, best first, and at most ``depth`` on a side."""
-        bids, asks = sorted(self.bids.items(), reverse=True), sorted(self.asks.items())
+        bids = sorted(self.bids.items(), reverse=True)
+        asks = sorted(self.asks.items())
         return self._replace(bids=dict(bids[:depth]), asks=dict(asks[:depth]))
 
 

@@ -219,7 +219,9 @@ def _candle(row: dict[str, Any], listing: SimulatedListing) -> Candle:
     def optional(number: Decimal | None, decimals: int) -> int | None:
         return None if number is None else _units(number, decimals)
 
-    price, size, quote = listing.price_decimals, listing.size_decimals, listing.quote_decimals
+    price = listing.price_decimals
+    size = listing.size_decimals
+    quote = listing.quote_decimals
     return Candle(
         start_ns=row["time"],
         open_units=_units(row["open"], price),

@@ -20,7 +20,8 @@ from relay.errors import SettingsError
 __all__ = ["LiveReplay", "ReplayClock", "ReplayPace", "parse_speed"]
 
 _TURN_TRADES = 500
-_FASTEST, _SLOWEST = Fraction(1_000_000), Fraction(1, 1_000)
+_FASTEST = Fraction(1_000_000)
+_SLOWEST = Fraction(1, 1_000)
 
 
 class ReplayPace(StrEnum):

@@ -91,7 +91,8 @@ class SimulatedExchange:
             began_ns = self.replay_clock()
             self._recordings = tuple(recording.listed_by(began_ns) for recording in self._recordings)
         self._seed = seed
-        self._host, self._port = host, port
+        self._host = host
+        self._port = port
         self._wall_clock = wall_clock
         self._clock = self.replay_clock or clock or _clock_of(self._recordings, wall_clock)
         self._limits = limits or Limits()
@@ -171,8 +172,10 @@ class SimulatedExchange:
 
     async def stop(self) -> None:
         """Stop serving; a second call does nothing."""
-        runner, self._runner = self._runner, None
-        pumping, self._pumping = self._pumping, None
+        runner = self._runner
+        self._runner = None
+        pumping = self._pumping
+        self._pumping = None
         if pumping is not None:
             pumping.cancel()
             with contextlib.suppress(asyncio.CancelledError):
@@ -211,7 +214,8 @@ class SimulatedExchange:
         return root
 
     def _socket_side(self, stand_in: StandIn, root: web.Application) -> SocketSide:
-        feeds, limits = stand_in.feeds(self.markets(stand_in.name)), self._socket_limits
+        feeds = stand_in.feeds(self.markets(stand_in.name))
+        limits = self._socket_limits
         side = SocketSide(
             SocketHub(stand_in.name, feeds, limits=limits, faults=self.socket_faults),
             partial(stand_in.session, feeds, limits),

@@ -56,7 +56,8 @@ def add_socket_control(
 
     def drive(value: object) -> object:
         order = _object(value, "exchange", "symbols", "per_second")
-        symbols, total = order.get("symbols"), order.get("per_second")
+        symbols = order.get("symbols")
+        total = order.get("per_second")
         if not isinstance(symbols, list) or not symbols or not isinstance(total, int) or total < 0:
             raise _invalid("expected symbols as a list and per_second as a whole number from 0")
         share, rest = divmod(total, len(symbols))

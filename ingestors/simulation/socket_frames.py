@@ -4,9 +4,13 @@ from __future__ import annotations
 
 __all__ = ["BINARY", "PING", "PONG", "TEXT", "frame"]
 
-TEXT, BINARY, PING, PONG = 0x81, 0x82, 0x89, 0x8A
+TEXT = 0x81
+BINARY = 0x82
+PING = 0x89
+PONG = 0x8A
 """First byte: the final fragment of such a message."""
-_SHORT_MAX, _MEDIUM_MAX = 125, 0xFFFF
+_SHORT_MAX = 125
+_MEDIUM_MAX = 0xFFFF
 _SHORT_HEADS = {
     kind: [bytes((kind, length)) for length in range(_SHORT_MAX + 1)] for kind in (TEXT, BINARY, PING, PONG)
 }

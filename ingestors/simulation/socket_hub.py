@@ -131,10 +131,13 @@ class SocketHub:
         return len(trades)
 
     def _publish_book(self, stream: BookStream, moment: Moment) -> int:
-        symbol, book, count = stream.market.listing.symbol, stream.market.book, 0
+        symbol = stream.market.listing.symbol
+        book = stream.market.book
+        count = 0
         for step in stream.advance(moment.now_ns):
             count += 1
-            kinds, sent = self.faults.take_for_book(self.name, symbol), step
+            kinds = self.faults.take_for_book(self.name, symbol)
+            sent = step
             if isinstance(book, ModelBook) and _KIND.RESET_SEQUENCE in kinds:
                 book.reset_sequence(stream.position + 1)
             if isinstance(book, ModelBook) and _KIND.FINER_STEP in kinds:
@@ -145,7 +148,8 @@ class SocketHub:
                 continue
             spoiling = min(kinds & {_KIND.DROP, _KIND.TRUNCATED, _KIND.BAD_JSON}, default=None)
             for session in list(stream.sessions):
-                client, texts = self._clients[session], _spoiled(session.booked(stream, sent, moment), spoiling)
+                client = self._clients[session]
+                texts = _spoiled(session.booked(stream, sent, moment), spoiling)
                 is_slow = client.unsent_bytes > self.limits.unsent_bytes_max
                 repeats = 2 if _KIND.DOUBLE in kinds else 1
                 self._send(client, [CloseSession(ABRUPT, "slow consumer")] if is_slow else [*texts * repeats])
@@ -202,8 +206,9 @@ class SocketHub:
             if not fnmatchcase(feed.source.listing.symbol, symbol):
                 continue
             newest = feed.newest(self.limits.snapshot_trades) if feed.sessions else []
-            for session in list(feed.sessions) if newest else ():
-                self.say(self._clients[session], list(session.snapshot(feed, newest, moment)))
+            if newest:
+                for session in list(feed.sessions):
+                    self.say(self._clients[session], list(session.snapshot(feed, newest, moment)))
 
     def _shut_down(self, moment: Moment) -> None:
         fault = self.faults.take(_KIND.SHUTDOWN, self.name)

@@ -122,7 +122,8 @@ class SocketSide:
         self._hub.say(client, list(items))
 
     def _pong(self, client: _OpenConnection, payload: bytes) -> None:
-        faults, name = self._hub.faults, self._hub.name
+        faults = self._hub.faults
+        name = self._hub.name
         if faults.take(SocketFaultKind.NO_PONG, name) is not None:
             return
         slow = faults.take(SocketFaultKind.SLOW_PONG, name)

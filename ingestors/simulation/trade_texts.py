@@ -39,11 +39,13 @@ def number_writer(decimals: int, places: int = 0, *, is_shortest: bool = False) 
 def iso_texts(trades: Sequence[SimulatedTrade]) -> list[str]:
     """Return each trade's time as ISO 8601 text in UTC with six decimals."""
     texts: list[str] = []
-    known, head = -1, ""
+    known = -1
+    head = ""
     for trade in trades:
         seconds, rest = divmod(trade.time_ns, NANOSECONDS)
         if seconds != known:
-            known, head = seconds, format_ns(seconds * NANOSECONDS)[:-1]
+            known = seconds
+            head = format_ns(seconds * NANOSECONDS)[:-1]
         texts.append(f"{head}.{rest // 1_000:06d}Z")
     return texts
 

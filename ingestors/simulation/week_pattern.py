@@ -133,5 +133,7 @@ def _pair_up(offset_ns: Integers, minute_of: Integers, chosen: npt.NDArray[np.bo
     before = offset_ns[late - 1]
     room = _MILLISECOND_NS - 1 - before % _MILLISECOND_NS
     movable = room > 1_000
-    late, before, room = late[movable], before[movable], room[movable]
+    late = late[movable]
+    before = before[movable]
+    room = room[movable]
     offset_ns[late] = np.minimum(offset_ns[late], before + 1 + room // 2)

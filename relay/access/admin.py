@@ -47,7 +47,8 @@ class Admin:
     """Makes changes in the name of ``who``. An invalid change raises :class:`SettingsError` and stores nothing."""
 
     def __init__(self, folder: KeysFolder, who: str) -> None:
-        self.folder, self._who = folder, who
+        self.folder = folder
+        self._who = who
 
     def init(self, new_pair: Callable[[], KeyPair], *, root_password: str, host: str = "") -> None:
         """Create the parts' keys and the user ``root``. The table comes last, so an interrupted run can be repeated."""
@@ -58,7 +59,8 @@ class Admin:
                 f"expected a host such as relay.example.org or 192.0.2.7, got {host[:100]!r}; leave out scheme and port"
             )
         root = User(mark=_new_mark(), roles=(*CLIENT_ROLES, Role.ADMIN), password=ScramVerifier.of(root_password))
-        users, pairs = {"root": root}, {part: new_pair() for part in PARTS}
+        users = {"root": root}
+        pairs = {part: new_pair() for part in PARTS}
         servers = {part: pairs[part][0] for part in _SERVERS}
         self.folder.path.mkdir(mode=0o700, parents=True, exist_ok=True)
         for part, (roles, permissions) in PARTS.items():
@@ -172,7 +174,8 @@ class Admin:
 
     def add_token(self, name: str, label: str, *, days: int = 0, new_user: dict[str, object] | None = None) -> str:
         """Return a new token; only its hash is stored. ``new_user`` holds the fields of a user to create with it."""
-        token, detail = secrets.token_hex(32), _describe(f"{name} {label}", new_user or {})
+        token = secrets.token_hex(32)
+        detail = _describe(f"{name} {label}", new_user or {})
         with self.folder.edit("token_added", who=self._who, detail=detail) as users:
             if new_user is not None:
                 if name in users:

@@ -33,7 +33,8 @@ class AuditLog:
     """Appends under a file lock, so processes and threads can share one folder."""
 
     def __init__(self, folder: Path, clock: Callable[[], float] = time.time) -> None:
-        self._folder, self._clock = folder, clock
+        self._folder = folder
+        self._clock = clock
         self._lock = threading.Lock()
         self._repeats: dict[tuple[str, ...], int] = {}
         self._pending: list[dict[str, object]] = []
@@ -68,9 +69,12 @@ class AuditLog:
     def flush(self, *, is_final: bool = False) -> None:
         """Write what is queued, and the repeat counts once a minute."""
         with self._lock:
-            entries, self._pending = self._pending, []
+            entries = self._pending
+            self._pending = []
             if is_final or self._clock() >= self._window_end:
-                repeats, self._repeats, self._window_end = self._repeats, {}, self._clock() + _WINDOW_S
+                repeats = self._repeats
+                self._repeats = {}
+                self._window_end = self._clock() + _WINDOW_S
                 entries += [{**dict(zip(_FIELDS, k, strict=True)), "repeats": n} for k, n in repeats.items() if n]
         if entries:
             self._append(entries)
@@ -117,7 +121,8 @@ class AuditLog:
             os.close(lock)
 
     def _write_locked(self, entries: list[dict[str, object]], *, is_synced: bool) -> None:
-        now, files = datetime.fromtimestamp(self._clock(), UTC), self._files()
+        now = datetime.fromtimestamp(self._clock(), UTC)
+        files = self._files()
         line = next(filter(None, map(_last_line, reversed(files))), b"\n")
         with max([self._folder / f"{now:%Y-%m}.jsonl", *files]).open("ab") as file:
             if not line.endswith(b"\n"):

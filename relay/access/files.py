@@ -15,7 +15,8 @@ def read_private(path: Path) -> str:
     """Return a file's text, refusing one that other Unix users can read."""
     try:
         with path.open(encoding="utf-8-sig", errors="replace") as file:
-            mode, text = os.fstat(file.fileno()).st_mode, file.read(65_536)
+            mode = os.fstat(file.fileno()).st_mode
+            text = file.read(65_536)
     except OSError as error:
         raise SettingsError(f"cannot read the key file {path}: {error.strerror}") from error
     # Windows guards files by access lists, and reports every file as readable by all.

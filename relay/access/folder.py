@@ -31,13 +31,16 @@ class KeysFolder:
     """Safe to share between threads."""
 
     def __init__(self, path: Path) -> None:
-        self.path, self.table_path = path, path / "access.toml"
+        self.path = path
+        self.table_path = path / "access.toml"
         self.root_key_path = self.part_key_path("root")
         self.cluster_secret_path = path / "parts" / "cluster.secret"
         self.audit = AuditLog(path / "audit")
         self._lock = threading.Lock()
         self._table: AccessTable | None = None
-        self._text, self._error, self._reload_at = b"", "", 0.0
+        self._text = b""
+        self._error = ""
+        self._reload_at = 0.0
 
     def part_key_path(self, part: str) -> Path:
         """Return where a part's key file is."""
@@ -56,7 +59,9 @@ class KeysFolder:
                 self._reload_at = time.monotonic() + _RELOAD_S
                 try:
                     if (text := self._read()) != self._text:
-                        self._table, self._text, self._error = self._parse(text), text, ""
+                        self._table = self._parse(text)
+                        self._text = text
+                        self._error = ""
                 except SettingsError as error:
                     if str(error) != self._error:
                         self._error = str(error)
@@ -86,7 +91,8 @@ class KeysFolder:
         lock = os.open(self.path, os.O_RDONLY)
         try:
             lock_file(lock)
-            table, now_ns = self._parse(self._read()), time.time_ns()
+            table = self._parse(self._read())
+            now_ns = time.time_ns()
             values = table.model_dump() | {"version": table.version + 1}
             for name, user in table.users.items():
                 values["users"][name]["tokens"] = {n: one for n, one in user.tokens.items() if one.is_valid(now_ns)}

@@ -18,7 +18,8 @@ __all__ = ["RequestRate", "authorize_request", "authorize_subscription"]
 
 _REQUEST_COST = 10
 """Of a request, in lookups of one ticker: the SDK makes one for each ticker that it subscribes to."""
-_EXCESS_PER_SECOND, _EXCESS_BURST = 100, 1_000
+_EXCESS_PER_SECOND = 100
+_EXCESS_BURST = 1_000
 """Room for probes and refused requests, which cost the gateway time as well."""
 _REFUSALS_BURST = 512
 """What 16 connections of the SDK, with 32 requests in flight each, can send before they see a refusal."""
@@ -29,7 +30,8 @@ class RequestRate:
 
     def __init__(self, limits: Limits) -> None:
         self.limits = limits
-        rate, burst = limits.requests_per_second, limits.request_burst
+        rate = limits.requests_per_second
+        burst = limits.request_burst
         self._requests = TokenBucket(rate * _REQUEST_COST, burst * _REQUEST_COST)
         self._messages = TokenBucket(rate * _REQUEST_COST + _EXCESS_PER_SECOND, burst * _REQUEST_COST + _EXCESS_BURST)
         self._refusals = TokenBucket(self._messages.amount, max(_REFUSALS_BURST, 32 * limits.connections))
@@ -123,7 +125,8 @@ def _require_market_topic(caller: Caller, topic: str) -> None:
 
 
 def _authorize_recording(caller: Caller, message: recording_pb2.RecordingRequest) -> None:
-    entry, is_adding = message.recording, message.action == message.ADD
+    entry = message.recording
+    is_adding = message.action == message.ADD
     manages_all = caller.has_any((Role.ADMIN, Role.PROXY))
     entry.owner_mark = caller.user.mark if is_adding or not manages_all else ""
     if not is_adding:

@@ -11,10 +11,12 @@ class TokenBucket:
     """Starts full, holds ``burst`` tokens, and gains ``amount`` tokens every ``seconds``."""
 
     def __init__(self, amount: int, burst: int, *, seconds: int = 1) -> None:
-        self.amount, self.burst = amount, burst
+        self.amount = amount
+        self.burst = burst
         # The level is scaled by the period, so that integers are exact.
         self._scale = seconds * _SECOND_NS
-        self._used, self._at_ns = 0, 0
+        self._used = 0
+        self._at_ns = 0
 
     def has(self, now_ns: int, tokens: int) -> bool:
         """Return whether :meth:`take` would succeed."""

@@ -88,9 +88,10 @@ def _live(config: Path | None, record: Path | None, *, as_json: bool) -> int:
     findings = check_exchanges(config, record, up.exchanges if "exchanges" in up.model_fields_set else ())
     if as_json:
         click.echo(json.dumps([finding._asdict() for finding in findings]))
-    for exchange, name, state, text, remedy in () if as_json else findings:
-        shown = click.style(f"{state:8}", fg={"ok": "green", "wrong": "red"}.get(state, "yellow"))
-        click.echo(f"{shown} {exchange:9} {name:13} {text}{f'. Remedy: {remedy}' if remedy else ''}")
+    if not (as_json):
+        for exchange, name, state, text, remedy in findings:
+            shown = click.style(f"{state:8}", fg={"ok": "green", "wrong": "red"}.get(state, "yellow"))
+            click.echo(f"{shown} {exchange:9} {name:13} {text}{f'. Remedy: {remedy}' if remedy else ''}")
     return int(any(finding.state == "wrong" for finding in findings))
 
 

@@ -111,7 +111,8 @@ def add(admin: Admin, /, name: str, days: int, output: Path | None, public: str 
 def request(name: str, output: Path | None) -> None:
     """On the user's machine: create a key whose secret never leaves it."""
     split_key_name(name)
-    (public, secret), path = new_key_pair(), _new_path(name, output)
+    (public, secret) = new_key_pair()
+    path = _new_path(name, output)
     write_private(path, f'secret = "{secret}"\n')
     click.echo(f"Ask an operator to run this, and append its output to {path}:", err=True)
     click.echo(f"relay keys add {name} --public {public}")
@@ -127,7 +128,8 @@ def list_users(admin: Admin, *, parts: bool, as_json: bool) -> None:
     if as_json:
         click.echo(json.dumps([describe_user(name, user) for name, user in users.items()]))
         return
-    table, now_ns = Table("user", "roles", "tickers", "keys", "tokens", "password"), time.time_ns()
+    table = Table("user", "roles", "tickers", "keys", "tokens", "password")
+    now_ns = time.time_ns()
     for name, user in users.items():
         keys, tokens = (
             "\n".join(

@@ -18,7 +18,10 @@ from relay.protocol.codes import ErrorCode
 __all__ = ["main", "root"]
 
 _GROUP = "relay.commands"
-EXIT_FAILED, EXIT_SETTINGS, EXIT_REQUEST, EXIT_RETRY = 1, 2, 3, 4
+EXIT_FAILED = 1
+EXIT_SETTINGS = 2
+EXIT_REQUEST = 3
+EXIT_RETRY = 4
 
 
 class _EntryPointGroup(click.Group):

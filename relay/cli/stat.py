@@ -89,7 +89,9 @@ class _Source:
         from relay.supervisor.settings import UpSettings
 
         self._settings = load_settings(UpSettings, overrides={"data_folder": data_folder})
-        self._urls, self._wanted, self._match = urls, wanted, match
+        self._urls = urls
+        self._wanted = wanted
+        self._match = match
         self._known: set[str] = set()
 
     def read(self) -> dict[str, Values]:
@@ -173,7 +175,8 @@ def _watch(source: _Source, before: dict[str, Values], interval_s: float, *, as_
                 click.echo(json.dumps({"at": time.time(), "parts": now, "rates": _rates(now, before, now_s - at_s)}))
             else:
                 live.update(_table(now, before, now_s - at_s), refresh=True)
-            before, at_s = now, now_s
+            before = now
+            at_s = now_s
 
 
 def _rates(now: Mapping[str, Values], before: Mapping[str, Values], span_s: float) -> dict[str, dict[str, float]]:

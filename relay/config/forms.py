@@ -35,10 +35,11 @@ def _check_endpoints(value: str) -> str:
 
 
 def _check_servers(value: str) -> str:
-    for server in value.split(",") if value else ():
-        found = _SERVER.fullmatch(server.strip())
-        if found is None or not _is_port(found["port"]):
-            raise ValueError(f"expected host:port[,host:port], got {value!r}")
+    if value:
+        for server in value.split(","):
+            found = _SERVER.fullmatch(server.strip())
+            if found is None or not _is_port(found["port"]):
+                raise ValueError(f"expected host:port[,host:port], got {value!r}")
     return value
 
 

@@ -13,7 +13,8 @@ __all__ = ["RetentionDays"]
 
 
 def _known_kinds(days: dict[str, int]) -> dict[str, int]:
-    kinds, days = [*(name for name in KINDS if name != GAP.name), BARS], {name.lower(): n for name, n in days.items()}
+    kinds = [*(name for name in KINDS if name != GAP.name), BARS]
+    days = {name.lower(): n for name, n in days.items()}
     if unknown := [name for name in days if name not in kinds]:
         raise ValueError(f"expected the data kinds {', '.join(kinds)}, got {unknown[0]!r}")
     return days

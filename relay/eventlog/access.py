@@ -79,7 +79,9 @@ def append_acknowledged(log: EventLog, topic: str, records: Iterable[tuple[bytes
     if not waiting:
         return
     # One event for all: a future for each costs more than the record.
-    left, is_over, lock = len(waiting), threading.Event(), threading.Lock()
+    left = len(waiting)
+    is_over = threading.Event()
+    lock = threading.Lock()
     refused: list[BaseException] = []
 
     def done(error: BaseException | None) -> None:

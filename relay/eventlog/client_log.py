@@ -30,7 +30,8 @@ class RepeatFilter(logging.Filter):
 
     def __init__(self, every_s: float = 30.0, *, clock: Callable[[], float] = time.monotonic) -> None:
         super().__init__()
-        self._every_s, self._clock = every_s, clock
+        self._every_s = every_s
+        self._clock = clock
         self._last: dict[tuple[int, str], _LastLogged] = {}
         self._lock = threading.Lock()
 
@@ -47,5 +48,6 @@ class RepeatFilter(logging.Filter):
             left_out = 0 if last is None else last.left_out
             self._last[kind] = _LastLogged(now)
         if left_out:
-            record.msg, record.args = f"{text} (and {left_out} like it since the last)", None
+            record.msg = f"{text} (and {left_out} like it since the last)"
+            record.args = None
         return True

@@ -30,7 +30,8 @@ class LogCursor(NamedTuple):
 def end_cursor(log: EventLog, topic: str, ends: Mapping[int, int] | None = None) -> LogCursor:
     """Return the cursor at the end of a topic, or at end offsets that were just read."""
     ends = dict(enumerate(log.end_offsets(topic))) if ends is None else ends
-    now_ms, ahead_ms = time.time_ns() // 1_000_000, 1
+    now_ms = time.time_ns() // 1_000_000
+    ahead_ms = 1
     # The broker's clock may be ahead of ours.
     while any(first < ends.get(p, 0) for p, first in log.offsets_at(topic, (now_ms + ahead_ms) * 1_000_000).items()):
         ahead_ms *= 2

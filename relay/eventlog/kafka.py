@@ -290,7 +290,8 @@ class KafkaEventLog:
         def offset_at(time_ms: int) -> int:
             return _offsets(consumer, place.topic, [place.partition], time_ms)[0]
 
-        low, end = offset_at(OFFSET_BEGINNING), offset_at(OFFSET_END)
+        low = offset_at(OFFSET_BEGINNING)
+        end = offset_at(OFFSET_END)
         place.offset = max(low, from_offset or 0)
         if from_time_ns is not None:
             by_time = offset_at(max(0, from_time_ns // 1_000_000))

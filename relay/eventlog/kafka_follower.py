@@ -59,7 +59,8 @@ class KafkaFollower:
     def take(self, ends: Mapping[str, Mapping[int, int]]) -> LogColumns:
         wanted = {(topic, p): end for topic, offsets in ends.items() for p, end in offsets.items()}
         found = LogColumns()
-        before, self._ahead = self._ahead, []
+        before = self._ahead
+        self._ahead = []
         try:
             self._sort(before, wanted, found)
         except KafkaException as error:
@@ -99,7 +100,9 @@ class KafkaFollower:
         """Collect the records before the ends, and keep the others for the next call."""
         damaged: dict[_Place, Message] = {}
         for message in messages:
-            topic, partition, offset = message.topic() or "", message.partition() or 0, message.offset() or 0
+            topic = message.topic() or ""
+            partition = message.partition() or 0
+            offset = message.offset() or 0
             place = (topic, partition)
             if damaged and place in damaged:
                 continue

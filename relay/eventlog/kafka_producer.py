@@ -42,7 +42,8 @@ class RecoveringProducer:
         self._unacknowledged: dict[int, tuple[str, int, bytes, bytes, OnDelivery]] = {}
         self._numbers = count()
         self._failure: object = None
-        self._lock, self._closing = threading.Lock(), threading.Event()
+        self._lock = threading.Lock()
+        self._closing = threading.Event()
         self._thread = threading.Thread(target=self._poll, name="kafka-acknowledgements", daemon=True)
         self._thread.start()
 

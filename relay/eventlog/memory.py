@@ -146,7 +146,8 @@ class MemoryFollower:
     """A :class:`~relay.eventlog.port.LogFollower` of a log in memory."""
 
     def __init__(self, log: MemoryEventLog, starts: Mapping[str, Mapping[int, int]]) -> None:
-        self._log, self._reached = log, {topic: dict(offsets) for topic, offsets in starts.items()}
+        self._log = log
+        self._reached = {topic: dict(offsets) for topic, offsets in starts.items()}
 
     def take(self, ends: Mapping[str, Mapping[int, int]]) -> LogColumns:
         found = LogColumns()

@@ -48,7 +48,8 @@ def find_turns(batches: Iterable[tuple[pa.Array, pa.Array]], zone: str, *, are_b
     first = last = 0
     for local, rows in batches:
         if len(local):
-            first, last = first or local[0].as_py(), local[-1].as_py()
+            first = first or local[0].as_py()
+            last = local[-1].as_py()
             early, late = both_readings(local, zone)
             is_repeated = pc.greater(pc.subtract(late, early), 1)
             repeated.append(np.array([one.filter(is_repeated).to_numpy() for one in (local, rows)]))

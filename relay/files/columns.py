@@ -236,7 +236,8 @@ def roles_by_name(header: Sequence[str], sample: Sample, ticker: Ticker, given: 
     if "time" not in given and all(at in clocks for at in dates):
         # Day numbers look like a time of day, but then the file would have no date.
         clocks -= set([at for at in dates if all(map(is_day_number, sample[at]))][:1])
-    base, quote = normal_name(ticker.base), normal_name(ticker.quote)
+    base = normal_name(ticker.base)
+    quote = normal_name(ticker.quote)
     assets = {"volume": base, "amount": base, "quote_volume": quote, "quote_amount": quote}
     assets |= dict.fromkeys(("price", "open", "high", "low", "close"), quote)
     roles: _Roles = {}

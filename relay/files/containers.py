@@ -39,7 +39,8 @@ def open_raw_table(path: Path, sheet: str = "") -> RawTable:
 
 def _arrow_table(content: FileContent) -> RawTable:
     unpacked = _unpacked(content) if content.compression else None
-    is_parquet, is_stream = content.head.startswith(b"PAR1"), content.head.startswith(b"\xff")
+    is_parquet = content.head.startswith(b"PAR1")
+    is_stream = content.head.startswith(b"\xff")
     open_ipc = pa.ipc.open_stream if is_stream else pa.ipc.open_file
 
     def opened() -> pa.NativeFile:

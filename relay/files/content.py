@@ -33,7 +33,9 @@ class FileContent:
     """
 
     def __init__(self, path: Path) -> None:
-        self.path, self._size, self.fraction_read = path, max(1, path.stat().st_size), 0.0
+        self.path = path
+        self._size = max(1, path.stat().st_size)
+        self.fraction_read = 0.0
         with path.open("rb") as file:
             magic = file.read(4)
         self.compression = "gzip" if magic[:2] == b"\x1f\x8b" else "zip" if magic == b"PK\x03\x04" else ""
@@ -94,7 +96,10 @@ class FileContent:
 
 class _Counted(io.RawIOBase):
     def __init__(self, content: FileContent, file: IO[bytes], inner: io.BufferedIOBase) -> None:
-        self._content, self._file, self._inner, self._produced = content, file, inner, 0
+        self._content = content
+        self._file = file
+        self._inner = inner
+        self._produced = 0
 
     def readable(self) -> bool:
         return True

@@ -141,7 +141,8 @@ def _blocks(content: FileContent, *, skip_lines: int, limit: int) -> Iterator[by
         while chunk := stream.read(_BLOCK_BYTES) if text is None else text.read(_BLOCK_BYTES).encode():
             block = rest + chunk
             if skip_lines:
-                block, skip_lines = re.split(rb"\r\n?|\n", block, maxsplit=skip_lines)[-1], 0
+                block = re.split(rb"\r\n?|\n", block, maxsplit=skip_lines)[-1]
+                skip_lines = 0
             check_lines(block, limit)
             end = block.rfind(b"\n") + 1 or block.rfind(b"\r") + 1
             rest = block[end:]

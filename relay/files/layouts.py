@@ -58,8 +58,10 @@ ROLES: Final = {
     "trades": _ORDER[: _ORDER.index("open")],
 }
 REQUIRED: Final = {"bars": ("time", "open", "high", "low", "close"), "trades": ("time", "price", "amount")}
-_BUY, _SELL = ("buy", "b", "buyer", "bid"), ("sell", "s", "seller", "ask")
-_TRUE, _FALSE = ("true", "1", "t", "yes", "wahr"), ("false", "0", "f", "no", "falsch")
+_BUY = ("buy", "b", "buyer", "bid")
+_SELL = ("sell", "s", "seller", "ask")
+_TRUE = ("true", "1", "t", "yes", "wahr")
+_FALSE = ("false", "0", "f", "no", "falsch")
 SIDES: Final = {
     "taker_buy": (_TRUE, _FALSE),
     "buyer_maker": (_FALSE, _TRUE),
@@ -91,7 +93,8 @@ class Layout:
     zone: str = ""
 
 
-_SECONDS, _FINER = (9, 10), (12, 13, 15, 16)
+_SECONDS = (9, 10)
+_FINER = (12, 13, 15, 16)
 LAYOUTS: Final = (
     Layout("binance-klines", "time,open,high,low,close,volume,-,quote_volume,trades,buy_volume,buy_quote_volume,-", 1),
     Layout("binance-trades", "id,price,amount,quote_amount,time,buyer_maker,-", 1, _FINER),

@@ -34,7 +34,8 @@ _PLAIN = r"^[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\d{1,3})?$"
 _SAFE = r"^[-+]?(\d{0,18}(\.\d{0,18})?|\d(\.\d{0,8})?[eE][-+]?0?\d)$"
 """What Arrow's cast converts without overflow or rounding."""
 _AMBIGUOUS = re.compile(r"[1-9]\d{0,2}[.,]\d{3}")
-_STEP, _WIDE = Decimal("1e-18"), Context(prec=60)
+_STEP = Decimal("1e-18")
+_WIDE = Context(prec=60)
 _DOUBLE_DIGITS = 15
 _RATE_MIN = Decimal("1e-30")
 _FULL_WIDTH = {code: code - 0xFEE0 for code in range(0xFF01, 0xFF5F)}
@@ -199,7 +200,8 @@ def _normalized(text: pa.Array, mark: str) -> pa.Array:
     if mark != "," and pc.all(pc.match_substring_regex(text, _PLAIN), min_count=0).as_py():
         return text
     plain = pc.utf8_trim(pc.replace_substring(text, "\u2212", "-"), "$€£¥ \u00a0")
-    group, point = "[" + {".": ",", ",": ".", "": ""}[mark] + " '\u2019\u00a0\u202f]", re.escape(mark or ".")
+    group = "[" + {".": ",", ",": ".", "": ""}[mark] + " '\u2019\u00a0\u202f]"
+    point = re.escape(mark or ".")
     pattern = rf"^[-+]?((\d+|[1-9]\d{{0,2}}({group}\d{{3}})+)({point}\d*)?|{point}\d+)([eE][-+]?\d{{1,3}})?$"
     is_bad = pc.invert(pc.match_substring_regex(plain, pattern))
     refuse(pc.and_not(is_bad, pc.match_substring_regex(plain, r"\d[.,]\d")), text, "a number")

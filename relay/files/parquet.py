@@ -27,7 +27,8 @@ _TEXTS = (pa.string(), pa.large_string(), pa.string_view(), pa.binary(), pa.larg
 
 def parquet_batches(file: pa.NativeFile, names: Sequence[str]) -> Iterator[tuple[pa.RecordBatch, float]]:
     """Yield the named columns, and how much of the file is done. Prose, and lists other than levels, are null."""
-    metadata, done = pq.read_metadata(file), 0
+    metadata = pq.read_metadata(file)
+    done = 0
     for index in range(metadata.num_row_groups):
         group = metadata.row_group(index)
         chunks = {
@@ -64,7 +65,8 @@ def parquet_batches(file: pa.NativeFile, names: Sequence[str]) -> Iterator[tuple
         for batch in parquet.iter_batches(rows, row_groups=[index], columns=list(chunks)):
             columns = [shortened(batch[name]) if name in chunks else pa.nulls(len(batch)) for name in names]
             pending.append(pa.record_batch(columns, names=list(names)))
-            done, left = done + len(batch), left - len(batch)
+            done = done + len(batch)
+            left = left - len(batch)
             if (
                 left <= 0
                 or rows * len(pending) * len(names) >= _CELLS_AT_ONCE

@@ -72,8 +72,11 @@ class MarketFile:
     def __init__(
         self, path: Path, ticker: Ticker, options: ReadOptions | None = None, *, skip_bad_rows: bool = False
     ) -> None:
-        self.bad_rows, self._skips_bad_rows = BadRows(), skip_bad_rows
-        self.path, self._ticker, self._options = path, ticker, options or ReadOptions()
+        self.bad_rows = BadRows()
+        self._skips_bad_rows = skip_bad_rows
+        self.path = path
+        self._ticker = ticker
+        self._options = options or ReadOptions()
         self.notes: dict[str, None] = {}
         self.skipped: Counter[str] = Counter()
         self._distances: Counter[int] = Counter()
@@ -106,7 +109,8 @@ class MarketFile:
         Bars and trades have :data:`~relay.files.rows.ROW_COLUMNS`. Other kinds have those of their
         :class:`~relay.files.records.RecordConverter`, and ``is_after_bad``.
         """
-        count, last = 0, pa.array([], pa.int64())
+        count = 0
+        last = pa.array([], pa.int64())
         with self._errors():
             for rows, batch in self._converted():
                 self.skipped += batch.skipped
@@ -204,7 +208,9 @@ class MarketFile:
             raise doubt(one.form.noun, f"a row every {usual_seconds} s", one.form.if_denser, one.kind.name)
 
     def _only_fitting(self, plans: list[ColumnPlan], head: list[pa.Array], sample: list[list[str]]) -> ColumnPlan:
-        fitting, errors, notes = [], [], dict(self.notes)
+        fitting = []
+        errors = []
+        notes = dict(self.notes)
         for plan in plans:
             try:
                 batch = self._try(plan, head, sample)
@@ -225,7 +231,8 @@ class MarketFile:
 
     def _try(self, plan: ColumnPlan, head: list[pa.Array], sample: list[list[str]]) -> Batch:
         """Adopt a plan and convert the first rows by it."""
-        positions, options = dict(plan.positions), self._options
+        positions = dict(plan.positions)
+        options = self._options
         if "id" in positions:
             self._check_ids(positions, sample[positions["id"]], is_stated="id" in plan.stated)
         self.plan = replace(plan, positions=positions)
@@ -298,7 +305,9 @@ class MarketFile:
         return [name for name, role in one.roles.items() if role.cell in _NUMBER_CELLS]
 
     def _find_sides(self, sample: list[list[str]]) -> None:
-        plan, converter, buy = self.plan, self._converter, self._options.buy
+        plan = self.plan
+        converter = self._converter
+        buy = self._options.buy
         role = next((role for role in SIDES if role in plan.positions), None)
         if role is not None:
             has_gate_columns = self.source.header is None and plan.positions == _GATE_COLUMNS
@@ -363,7 +372,8 @@ class MarketFile:
 
     def _batches(self) -> Iterator[Batch]:
         roles = self.plan.positions | ({FAULT: self.source.width} if self.source.has_faults else {})
-        positions, rows_before = sorted(set(roles.values())), 0
+        positions = sorted(set(roles.values()))
+        rows_before = 0
         for columns in self.source.batches(positions):
             yield self._batch({role: columns[positions.index(at)] for role, at in roles.items()}, rows_before)
             rows_before += len(columns[0])

@@ -102,7 +102,8 @@ class RecordConverter(Converter):
 
     def _check_messages(self, columns: Columns) -> None:
         """A stored row is read as the kind's message, so it must come back from one unchanged."""
-        kind, suspects = self.form.kind, self.form.form.suspects
+        kind = self.form.kind
+        suspects = self.form.form.suspects
         rows = pa.table({column.name: columns[column.name] for column in own_columns(kind)})
         indexes = range(len(rows)) if suspects is None else pc.indices_nonzero(suspects(columns)).to_pylist()
         faults = {}

@@ -42,7 +42,8 @@ __all__ = [
 
 _PRICES = ("open", "high", "low", "close")
 _VOLUMES = ("volume", "quote_volume", "buy_volume", "sell_volume", "buy_quote_volume")
-_INT, _FLAG = pa.int64(), pa.bool_()
+_INT = pa.int64()
+_FLAG = pa.bool_()
 ROW_COLUMNS: Final = {
     "bars": pa.schema(
         {"time": _INT}
@@ -79,10 +80,12 @@ def check_rows(kind: str, rows: dict[str, pa.Array]) -> None:
         masks += [pc.less_equal(rows["low"], _ZERO), *([pc.less(rows["trades"], 0)] if "trades" in rows else [])]
         for name in ("open", "close"):
             masks += [pc.less(rows[name], rows["low"]), pc.greater(rows[name], rows["high"])]
-        expected, shown = "0 < low <= open, close <= high and no negative volume", [*_PRICES, "volume"]
+        expected = "0 < low <= open, close <= high and no negative volume"
+        shown = [*_PRICES, "volume"]
     else:
         masks = [pc.less_equal(rows["price"], _ZERO), pc.less(rows["amount"], _ZERO)]
-        expected, shown = "a price above 0 and an amount from 0", ["price", "amount"]
+        expected = "a price above 0 and an amount from 0"
+        shown = ["price", "amount"]
     is_bad = any_of(masks)
 
     def describe(index: int) -> str:
@@ -104,7 +107,8 @@ def usual_period(counted: Counter[int]) -> int | None:
     """Return the period in seconds of bars with these distances."""
     if not counted:
         return None
-    usual, shortest = min(counted, key=lambda ns: (-counted[ns], ns)), min(counted)
+    usual = min(counted, key=lambda ns: (-counted[ns], ns))
+    shortest = min(counted)
     # In a quiet market most bars have no direct neighbor.
     return max(1, (usual if any(ns % shortest for ns in counted) else shortest) // NANOSECONDS)
 
@@ -154,7 +158,8 @@ def unique_bars(rows: pa.Table) -> tuple[pa.Table, pa.Table]:
     rows = rows.sort_by([("time", "ascending"), *fullness, ("order", "ascending")])
     if len(rows) < 2:
         return rows, rows[:0]
-    early, late = rows.slice(0, len(rows) - 1), rows.slice(1)
+    early = rows.slice(0, len(rows) - 1)
+    late = rows.slice(1)
     is_repeat = pc.equal(early["time"], late["time"])
     narrows = any_of([pc.greater(early["high"], late["high"]), pc.less(early["low"], late["low"])])
     differs = any_of([narrows, pc.not_equal(early["open"], late["open"])])
@@ -173,7 +178,8 @@ def unique_trades(rows: pa.Table) -> tuple[pa.Table, pa.Table]:
     if len(rows) < 2 or pc.all(pc.less(rows["id"][:-1], rows["id"][1:])).as_py():
         return rows, rows[:0]
     rows = rows.sort_by("id")
-    early, late = rows.slice(0, len(rows) - 1), rows.slice(1)
+    early = rows.slice(0, len(rows) - 1)
+    late = rows.slice(1)
     is_repeat = pc.equal(early["id"], late["id"])
     differs = any_of(pc.not_equal(early[name], late[name]) for name in ("time", "price", "amount", "taker_buy"))
     clashes = early.filter(pc.and_(is_repeat, differs))

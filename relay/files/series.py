@@ -148,7 +148,8 @@ class SeriesReader:
 
     def _repeats(self, joined: pa.Table) -> Any:
         """Return which rows equal the one before. A state says nothing new then, but two events can be alike."""
-        early, late = joined[:-1], joined[1:]
+        early = joined[:-1]
+        late = joined[1:]
         if self._file.plan.is_export:
             return np.array(pc.equal(early["number"], late["number"]))
         if not (self._form.kind.has_state or doubles_rows(self._file.plan)):

@@ -40,11 +40,13 @@ def side_words(
             counts[value] = counts.get(value, 0) + row["counts"]
         if len(counts) > 1 or counts.keys() - _CODES.keys():
             break
-    usual, buy = sorted(counts, key=lambda value: -counts[value])[:2], buy.lower().replace(POSITIVE, "")
+    usual = sorted(counts, key=lambda value: -counts[value])[:2]
+    buy = buy.lower().replace(POSITIVE, "")
     if not buy and not (usual and set(usual) <= _CODES.keys()):
         return SIDES[role]
     if not buy and "-1" in counts:
-        buy, usual = "1", ["1", "-1"]
+        buy = "1"
+        usual = ["1", "-1"]
     elif not buy and is_gate and set(usual) <= {"1", "2"}:
         note("the side 1 is read as a sale and 2 as a purchase, as Gate writes them; --buy 1 changes that")
         buy = "2"

@@ -56,7 +56,9 @@ class BadCellError(ValueError):
 
     def __init__(self, indexes: Sequence[int], describe: Callable[[int], str], *, is_question: bool = False) -> None:
         super().__init__(describe(indexes[0]))
-        self.indexes, self.describe, self.is_question = indexes, describe, is_question
+        self.indexes = indexes
+        self.describe = describe
+        self.is_question = is_question
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,7 +22,8 @@ from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN
 
 __all__ = ["TimeParser", "check_zone", "find_clock_digits", "find_date_order"]
 
-_SECOND, _DAY = 10**9, 86_400 * 10**9
+_SECOND = 10**9
+_DAY = 86_400 * 10**9
 _UNITS = (10**9, 10**6, 10**3, 1)
 """Between 1985 and 2100, the size of a number shows whether it counts seconds, milli-, micro- or nanoseconds."""
 _MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
@@ -91,8 +92,12 @@ class TimeParser:
         turns: Callable[[], Turns] = Turns,
         has_day_numbers: bool = False,
     ) -> None:
-        self._turns, self._has_day_numbers = turns, has_day_numbers
-        self._zone, self._date_order, self._clock_digits, self._note = zone, date_order, clock_digits, note
+        self._turns = turns
+        self._has_day_numbers = has_day_numbers
+        self._zone = zone
+        self._date_order = date_order
+        self._clock_digits = clock_digits
+        self._note = note
 
     def parse(self, cells: pa.Array, rows: pa.Array, clock: pa.Array | None = None) -> pa.Array:
         """Return nanoseconds. ``rows`` are the row numbers; ``clock`` is the time of day, if it has its own column."""
@@ -139,7 +144,8 @@ class TimeParser:
 
     def _by_cell(self, cells: pa.Array, rows: pa.Array) -> pa.Array:
         exact: list[int | None] = [None] * len(cells)
-        local, bad = exact.copy(), []
+        local = exact.copy()
+        bad = []
         for index, cell in enumerate(cells.to_pylist()):
             if cell is not None:
                 try:
@@ -179,9 +185,13 @@ class TimeParser:
     def _date(self, found: re.Match[str]) -> date:
         if found["compact"]:
             return date.fromisoformat(found["compact"])
-        a, b, c = found["a"], found["b"], found["c"]
+        a = found["a"]
+        b = found["b"]
+        c = found["c"]
         if a.isdigit() and len(a) == 4:
-            year, month, day = a, b, c
+            year = a
+            month = b
+            day = c
         else:
             order = "mdy" if a.isalpha() else "dmy" if b.isalpha() or int(a) == int(b) else self._date_order()
             if not order and found["mark"] != ".":

@@ -51,12 +51,15 @@ class VolumeUnit:
         *,
         is_yahoo: bool,
     ) -> None:
-        self._plan, self._ticker, self._note = plan, ticker, note
+        self._plan = plan
+        self._ticker = ticker
+        self._note = note
         self._role = "volume" if plan.kind == "bars" else "amount"
         self._name = header[plan.positions[self._role]] if header and self._role in plan.positions else ""
         self._is_stated = bool(stated) or self._role in plan.stated
         self._size, self._is_quote = _parsed(stated, ticker)
-        self._stated, self._is_inverse = stated, ticker.settle_asset == ticker.base
+        self._stated = stated
+        self._is_inverse = ticker.settle_asset == ticker.base
         names = set(map(normal_name, header))
         self._is_yahoo = is_yahoo or ticker.exchange == "YAHOO" or bool(names & {"adjclose", "stocksplits"})
         is_plain = normal_name(self._name) in ("volume", "vol") and "quote_volume" not in plan.positions
@@ -72,7 +75,8 @@ class VolumeUnit:
         Raises:
             SettingsError: the unit is not stated, and the values speak against the base asset.
         """
-        role, quote = self._role, f"quote_{self._role}"
+        role = self._role
+        quote = f"quote_{self._role}"
         if role not in rows or (self._plan.is_export and not self._stated):
             return rows
         if counts_contracts(self._ticker):
@@ -84,7 +88,8 @@ class VolumeUnit:
             rows = rows | {name: _narrow(pc.multiply(_wide(rows[name]), self._size)) for name in parts}
         if not self._is_quote:
             return rows
-        counted, rows = rows[role], {name: column for name, column in rows.items() if name not in parts}
+        counted = rows[role]
+        rows = {name: column for name, column in rows.items() if name not in parts}
         if role == "amount":
             self._note("amounts are the quote amount divided by the price, rounded to 18 decimals")
             rows[role] = _narrow(pc.divide(_wide(counted), _wide(rows["price"])))
@@ -92,7 +97,9 @@ class VolumeUnit:
 
     def _as_contracts(self, rows: _Rows) -> _Rows:
         """The feeds of these markets count contracts, so a file's amounts stay, and their size gives the quote."""
-        role, ticker, is_sized = self._role, self._ticker, has_own_size(self._ticker)
+        role = self._role
+        ticker = self._ticker
+        is_sized = has_own_size(self._ticker)
         if is_sized and not self._stated and f"quote_{role}" in rows:
             return rows
         is_fitting = self._stated[:1].isdigit() if is_sized else self._size == 1

@@ -45,7 +45,8 @@ def workbook_table(path: Path, sheet: str) -> RawTable:
     """Return the table of the named sheet, or of the only one with rows of numbers."""
     _check_size(path)
     folder = tempfile.TemporaryDirectory(prefix="relay-sheet-")
-    ragged, text = Path(folder.name, "ragged"), Path(folder.name, "text")
+    ragged = Path(folder.name, "ragged")
+    text = Path(folder.name, "text")
     width = 0
     with ragged.open("w", encoding="utf-8", newline="") as file:
         writer = csv.writer(file)

@@ -44,7 +44,9 @@ class Admission:
     """Receives one message for each of the given turns, and passes on what its senders may do."""
 
     def __init__(self, authenticator: Authenticator, engine: GatewayEngine, counters: Counters) -> None:
-        self._authenticator, self._engine, self._counters = authenticator, engine, counters
+        self._authenticator = authenticator
+        self._engine = engine
+        self._counters = counters
         self._rates: dict[str, RequestRate] = {}
         self._subscribers: dict[Connection, Subscriber] = {}
         self._tickers: defaultdict[str, Counter[str]] = defaultdict(Counter)
@@ -75,7 +77,8 @@ class Admission:
             rate = self._rates.get(received.public)
             if rate is None or (rate.limits is not caller.user.limits and rate.limits != caller.user.limits):
                 rate = self._rates[received.public] = RequestRate(caller.user.limits)
-            rate.limits, now_ns = caller.user.limits, time.monotonic_ns()
+            rate.limits = caller.user.limits
+            now_ns = time.monotonic_ns()
             if rate.is_flooding(now_ns):
                 self._suspend(router, received, "kept sending far above requests_per_second")
             elif received.frames[-1][:1] not in _CHEAP_TYPES and (error := rate.refusal(caller, now_ns)):
@@ -114,7 +117,8 @@ class Admission:
         for _ in range(messages_max):
             if (received := self._authenticator.receive(fast_path)) is None:
                 return
-            frames, caller = received.frames, received.caller
+            frames = received.frames
+            caller = received.caller
             ticker = frames[0].partition(b"|")[0].decode(errors="replace")
             if len(frames) != 3 or not frames[2]:
                 self._engine.on_malformed(frames)
@@ -142,7 +146,8 @@ class Admission:
             mark = "" if Role.PROXY in caller.user.roles else caller.user.mark
             holds = partial(self._holders.count, mark)
             self._subscribers[connection] = Subscriber(self._tickers[caller.user.mark], holds)
-        subscriber, frame = self._subscribers[connection], received.frames[0]
+        subscriber = self._subscribers[connection]
+        frame = received.frames[0]
         if frame[0] == 0:
             if subscriber.unsubscribe(frame[1:]):
                 yield from handle(received.frames)

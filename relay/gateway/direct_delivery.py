@@ -20,7 +20,8 @@ from relay.transport.sockets import key_of
 
 __all__ = ["DirectDelivery"]
 
-_SESSIONS_MAX, _PRODUCERS_MAX = 4_096, 256
+_SESSIONS_MAX = 4_096
+_PRODUCERS_MAX = 256
 
 
 class _Producer(NamedTuple):
@@ -36,7 +37,10 @@ class DirectDelivery:
         self, context: Context, router: Socket, poller: Poller, counters: Counters, may_send: Callable[[str, str], bool]
     ) -> None:
         self._may_send = may_send
-        self._context, self._router, self._poller, self._counters = context, router, poller, counters
+        self._context = context
+        self._router = router
+        self._poller = poller
+        self._counters = counters
         self._sessions: dict[str, dict[bytes, int]] = {}
         self._producers: dict[Socket, _Producer] = {}
         self._rates: dict[Socket, TokenBucket] = {}
@@ -55,12 +59,15 @@ class DirectDelivery:
 
     def on_producers(self, user: str, producers: Iterable[ProducerHello], now_ns: int) -> None:
         """Subscribe to the producers that the manager lists."""
-        for hello in producers if user in self._sessions else ():
-            producer = _Producer(user, f"tcp://{hello.address}:{hello.port}", hello.public_key)
-            if not self._may_send(hello.public_key, user):
-                continue
-            if producer in self._leases or (hello.gateway_host in ("", socket.gethostname()) and self._open(producer)):
-                self._leases[producer] = now_ns + LEASE_NS
+        if user in self._sessions:
+            for hello in producers:
+                producer = _Producer(user, f"tcp://{hello.address}:{hello.port}", hello.public_key)
+                if not self._may_send(hello.public_key, user):
+                    continue
+                if producer in self._leases or (
+                    hello.gateway_host in ("", socket.gethostname()) and self._open(producer)
+                ):
+                    self._leases[producer] = now_ns + LEASE_NS
 
     def forward(self, source: Socket, frames: list[bytes], now_ns: int) -> None:
         """Pass a producer's event to the sessions of its user."""
@@ -115,6 +122,7 @@ class DirectDelivery:
             self._counters.add("events.fast.unreachable")
             return False
         subscribe(source, user_topic(producer.user))
-        self._producers[source], self._rates[source] = producer, TokenBucket(2 * FAST_PER_SECOND, 5 * FAST_PER_SECOND)
+        self._producers[source] = producer
+        self._rates[source] = TokenBucket(2 * FAST_PER_SECOND, 5 * FAST_PER_SECOND)
         self._poller.add(source)
         return True

@@ -42,7 +42,8 @@ from relay.transport.sockets import bound_port
 __all__ = ["EventPort"]
 
 _log = structlog.get_logger(__name__)
-_PORT, _BURST = 5571, 128
+_PORT = 5571
+_BURST = 128
 _RULES = PortRules("events", CLIENT_ROLES, bytes_per_second=4 * 1024 * 1024, bytes_burst=16 * 1024 * 1024)
 _REQUEST = EnvelopeLimits(LIMITS.message_bytes_max, frames_max=3)
 
@@ -51,7 +52,9 @@ class EventPort:
     """Checks what producers and sessions send and forwards it to the managers; only the leader answers."""
 
     def __init__(self, settings: GatewaySettings, counters: Counters, stop: Callable[[], None]) -> None:
-        self._counters, self._stop_process, self._is_closing = counters, stop, False
+        self._counters = counters
+        self._stop_process = stop
+        self._is_closing = False
         self._policy = EventPolicy()
         with ExitStack() as opened:
             context = new_context(key=settings.own_key())
@@ -122,8 +125,10 @@ class EventPort:
     def _on_request(self, received: Received) -> None:
         if received.caller is None:
             return
-        frames, address = received.frames, received.address
-        peer, message = frames[0], None
+        frames = received.frames
+        address = received.address
+        peer = frames[0]
+        message = None
         try:
             message = decode(frames, Channel.USER_EVENT, limits=_REQUEST).message
             request = checked(message)
@@ -131,7 +136,8 @@ class EventPort:
             request.DiscardUnknownFields()
             if isinstance(request, ProducerHello):
                 # Only the connection's own address, so that a message cannot aim gateways at a third party.
-                request.address, request.public_key = address, received.public
+                request.address = address
+                request.public_key = received.public
                 request.gateway_host = socket.gethostname() if is_loopback(address) else ""
             elif isinstance(request, InboxQuery):
                 self._direct.on_query(peer, request, time.monotonic_ns())

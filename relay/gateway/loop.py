@@ -92,8 +92,12 @@ class GatewayLoop:
     ) -> None:
         authenticator = authenticator or Authenticator(context)
         self._admission = Admission(authenticator, engine, counters) if authenticator.has_keys else None
-        self._settings, self._engine, self._counters = settings, engine, counters
-        self._broadcast, self._udp, self._requester = broadcast, udp, ""
+        self._settings = settings
+        self._engine = engine
+        self._counters = counters
+        self._broadcast = broadcast
+        self._udp = udp
+        self._requester = ""
         heartbeat = settings.heartbeat_ms
         # libzmq cuts off a peer at twice the limit; up to the limit the engine answers with a reason.
         client = SocketLimits(
@@ -112,8 +116,10 @@ class GatewayLoop:
                 opened.callback(socket.close, 0)
                 return socket
 
-            kind, manual = SocketKind, [MANUAL_SUBSCRIPTIONS]
-            bind, connect = authenticator.bind, partial(open_socket, context, server="manager")
+            kind = SocketKind
+            manual = [MANUAL_SUBSCRIPTIONS]
+            bind = authenticator.bind
+            connect = partial(open_socket, context, server="manager")
             requests, subscriptions, ticks = port_rules(settings)
             self.router = keep(bind(kind.ROUTER, settings.request_endpoint, requests, limits=client))
             self.xpub = keep(
@@ -156,7 +162,8 @@ class GatewayLoop:
         self._poll_due_ns = 0
         self._heartbeats = ReconnectTimer(_RECONNECT_NS)
 
-        self._rings, self._ring_error = self._open_rings(), ""
+        self._rings = self._open_rings()
+        self._ring_error = ""
 
     def _open_rings(self) -> RingReceiver | None:
         settings = self._settings
@@ -210,11 +217,13 @@ class GatewayLoop:
 
     def _forward_ticks(self, poller: Poller) -> set[Socket | int]:
         """Forward published messages alone until something else has input or is due; return what has input."""
-        rings, count = self._rings, self._counters.add
+        rings = self._rings
+        count = self._counters.add
         own = {self.fast_path, self.published, *(reader.descriptor for reader in (rings.readers if rings else ()))}
         used: tuple[Socket, ...] | None = None
         while True:
-            ready, used = poller.wait(self._sleep_ms(), used), (self.xpub,)
+            ready = poller.wait(self._sleep_ms(), used)
+            used = (self.xpub,)
             if rings is not None:
                 count("fast_path.by_ring", rings.turn_all(_BURST))
             if self.fast_path in ready:

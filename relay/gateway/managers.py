@@ -30,10 +30,13 @@ class ManagerLinks:
     """
 
     def __init__(self, sockets: Mapping[str, Socket], engine: GatewayEngine, counters: Counters) -> None:
-        self._endpoints, self.sockets = list(sockets), list(sockets.values())
-        self._engine, self._counters = engine, counters
+        self._endpoints = list(sockets)
+        self.sockets = list(sockets.values())
+        self._engine = engine
+        self._counters = counters
         self._timers = [ReconnectTimer(_RECONNECT_NS) for _ in sockets]
-        self._tracker, self._query_due_ns = LeaderTracker(_SILENCE_NS), 0
+        self._tracker = LeaderTracker(_SILENCE_NS)
+        self._query_due_ns = 0
         self._is_cluster = len(sockets) > 1
 
     def send(self, frames: Sequence[bytes]) -> bool:

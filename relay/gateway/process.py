@@ -48,7 +48,8 @@ def _without_open_udp(settings: GatewaySettings) -> GatewaySettings:
 
 
 def _run(settings: GatewaySettings, parent_pid: int | None, opened: ExitStack) -> int:
-    waker, stopping = Waker(), threading.Event()
+    waker = Waker()
+    stopping = threading.Event()
     counters, shared = new_counters("gateway", shared_memory=settings.shared_memory)
     relay_epoch = secrets.randbits(63)
     # The authenticator holds a second descriptor for each connection.

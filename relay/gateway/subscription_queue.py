@@ -25,7 +25,10 @@ class SubscriptionQueue:
     """Peers whose messages wait behind a stray one are disconnected; libzmq reconnects and subscribes again."""
 
     def __init__(self, xpub: Socket, endpoint: str, canary: SubscriptionCanary, engine: GatewayEngine) -> None:
-        self._xpub, self._endpoint, self._canary, self._engine = xpub, endpoint, canary, engine
+        self._xpub = xpub
+        self._endpoint = endpoint
+        self._canary = canary
+        self._engine = engine
         self._is_misaligned = False
 
     def take(self, handle: Callable[[list[bytes]], Iterable[Command]], turns: Iterable[object]) -> Iterator[Command]:

@@ -237,7 +237,8 @@ def _until(reader: Subscriber, ends: list[int]) -> Iterator[Message]:
 @_with_log
 def groups(log: Log | RemoteLog, as_json: bool) -> None:
     """Show the consumer groups: offsets, lag, and which member reads which partition."""
-    found, rows = log.groups(), list[Sequence[object]]()
+    found = log.groups()
+    rows = list[Sequence[object]]()
     ends = {(topic.name, n): part.end for topic in log.topics() for n, part in enumerate(topic.partitions)}
     for group in found:
         owners = {

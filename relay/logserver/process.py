@@ -97,7 +97,8 @@ def _run(settings: EventLogSettings, stopping: threading.Event, opened: ExitStac
     )
     options = ServerOptions(**{field.name: getattr(settings, field.name) for field in fields(ServerOptions)})
     server = log.serve(options, users=log_users(table) if table else None)
-    servers, transports = [server], None
+    servers = [server]
+    transports = None
     if settings.transport_ports:
         # Imported on demand: asyncio and TLS would lengthen every start.
         from relay.logserver.transports.running import Transports
@@ -132,8 +133,9 @@ def _run(settings: EventLogSettings, stopping: threading.Event, opened: ExitStac
             table = keys.table()
             for one in servers:
                 one.set_users(log_users(table))
-        for name, value in transports.stats().items() if transports else ():
-            counters.set(f"eventlog.{name}", value)
+        if transports:
+            for name, value in transports.stats().items():
+                counters.set(f"eventlog.{name}", value)
         _report(log, servers, counters, keys, troubles)
     _report(log, servers, counters, keys, troubles)
     if not stopping.is_set():

@@ -39,7 +39,9 @@ class ControlPublisher:
 
     def __init__(self, pool: WorkerPool, *, topic_prefix: str, term: int = 0) -> None:
         self._term_field = trigger_pb2.CEPTriggerRequest(manager_term=term).SerializeToString()
-        self._pool, self._lane, self._topic = pool, pool.lane("control_teller_failed"), topic_prefix + CONTROL_TOPIC
+        self._pool = pool
+        self._lane = pool.lane("control_teller_failed")
+        self._topic = topic_prefix + CONTROL_TOPIC
         self._demand: Mapping[str, frozenset[int]] = {}
         self._leased: set[str] = set()
         self._refused: set[str] = set()
@@ -60,7 +62,8 @@ class ControlPublisher:
     def set_periods(self, demand: Mapping[str, frozenset[int]]) -> None:
         """Set which periods, in seconds, are subscribed for each ticker."""
         if demand != self._demand:
-            self._demand, self._periods_due_ns = dict(demand), 0
+            self._demand = dict(demand)
+            self._periods_due_ns = 0
 
     def publish_trigger(self, trigger_id: str, definition: bytes | None) -> None:
         """Queue a registration (a serialised REGISTER) or a cancellation (None)."""
@@ -109,10 +112,12 @@ class ControlPublisher:
         refused = {ticker: error for ticker, error in result.items() if error is not None}
         for ticker in refused.keys() - self._refused:
             _log.error("periods_not_told", ticker=ticker, error_code=refused[ticker].code, error=str(refused[ticker]))
-        self._leased, self._refused = wanted | set(result), set(refused)
+        self._leased = wanted | set(result)
+        self._refused = set(refused)
 
     def _on_triggers(self, result: dict[str, StorageError | None] | RelayError, now_ns: int) -> None:
-        batch, self._in_flight = self._in_flight, {}
+        batch = self._in_flight
+        self._in_flight = {}
         if isinstance(result, RelayError):
             _log.warning("control_not_told", error_code=result.code, error=str(result))
             result = dict.fromkeys(batch)

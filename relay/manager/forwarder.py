@@ -16,7 +16,8 @@ from relay.protocol.v1 import market_pb2, request_pb2, trigger_pb2
 
 __all__ = ["NotificationForwarder"]
 
-_OUTCOME, _RESPONSE = b"OUTCOME:", b"RESPONSE:"
+_OUTCOME = b"OUTCOME:"
+_RESPONSE = b"RESPONSE:"
 _OF_TRIGGERS = (b"CEP:", _RESPONSE)
 _OURS = (b"HISTORY_READY:", b"PROBE:", b"HEARTBEAT", DEMAND_PREFIX, b"\xff")
 
@@ -43,8 +44,11 @@ class NotificationForwarder:
         counters: Counters,
     ) -> None:
         self._publisher = publisher
-        self._mark, self._fired, self._notify = mark, fired, notify
-        self._refetch, self._limits = refetch, limits
+        self._mark = mark
+        self._fired = fired
+        self._notify = notify
+        self._refetch = refetch
+        self._limits = limits
         self._counters = counters
 
     def handle(self, frames: Sequence[bytes], *, now_ns: int) -> None:

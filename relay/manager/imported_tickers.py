@@ -30,7 +30,9 @@ class ImportedTickers:
         self._open_tables = open_tables
         self._tables: TableReader | None = None
         self._due_ns: int | None = 0
-        self._is_known, self._has_changed, self._has_failed = not is_simulated, False, False
+        self._is_known = not is_simulated
+        self._has_changed = False
+        self._has_failed = False
         self.tickers: frozenset[str] = frozenset()
 
     def allowed(self, wanted: frozenset[str]) -> frozenset[str]:
@@ -48,7 +50,8 @@ class ImportedTickers:
         if self._lane is not None and self._due_ns is not None and now_ns >= self._due_ns:
             self._due_ns = None
             self._lane.submit(self._read, self._on_read)
-        has_changed, self._has_changed = self._has_changed, False
+        has_changed = self._has_changed
+        self._has_changed = False
         return has_changed
 
     def _read(self) -> frozenset[str]:
@@ -59,7 +62,8 @@ class ImportedTickers:
         self._due_ns = now_ns + _POLL_NS
         if not isinstance(result, RelayError):
             self._has_changed |= not self._is_known or result != self.tickers
-            self.tickers, self._is_known = result, True
+            self.tickers = result
+            self._is_known = True
         elif not self._has_failed:
             _log.warning("tables_not_read", error_code=result.code, error=str(result))
         self._has_failed = isinstance(result, RelayError)

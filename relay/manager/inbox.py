@@ -27,7 +27,8 @@ __all__ = ["Inbox"]
 T = TypeVar("T")
 _log = structlog.get_logger(__name__)
 _TYPES = {bytes([one]) for one in (UserEventId.USER_EVENT, UserEventId.INBOX_QUERY, UserEventId.PRODUCER_HELLO)}
-_PEERS_MAX, _USERS_MAX = 64, 1_000
+_PEERS_MAX = 64
+_USERS_MAX = 1_000
 """Past these bounds a session only polls, and a producer has no fast path."""
 _NO_CHANNEL = "stored; this relay does not deliver by push, email or messenger"
 
@@ -38,7 +39,10 @@ class Inbox:
     def __init__(
         self, settings: ManagerSettings, store: JobStore, reply: Callable[[SendReply], None], counters: Counters
     ) -> None:
-        self._settings, self._store, self._reply, self._counters = settings, store, reply, counters
+        self._settings = settings
+        self._store = store
+        self._reply = reply
+        self._counters = counters
         self._sessions: dict[str, dict[Route, int]] = {}
         self._producers: dict[str, dict[bytes, int]] = {}
         self._head_ns = store.inbox.head_ns()
@@ -47,7 +51,8 @@ class Inbox:
 
     def serve(self, messages: Sequence[Sequence[bytes]], now_ns: int) -> list[Sequence[bytes]]:
         """Answer the messages that concern user events, and return the others."""
-        others, requests = [], []
+        others = []
+        requests = []
         for frames in messages:
             if frames[-1][:1] not in _TYPES or len(frames) < 4:
                 others.append(frames)
@@ -88,7 +93,8 @@ class Inbox:
         if now_ns < self._expire_due_ns <= now_ns + NANOSECONDS:
             return
         self._expire_due_ns = now_ns + NANOSECONDS
-        self._sessions, self._producers = _alive(self._sessions, now_ns), _alive(self._producers, now_ns)
+        self._sessions = _alive(self._sessions, now_ns)
+        self._producers = _alive(self._producers, now_ns)
         if now_ns >= self._prune_due_ns:
             self._prune_due_ns = now_ns + 3_600 * NANOSECONDS
             old_ns = now_ns - self._settings.retention_days * 86_400 * NANOSECONDS
@@ -125,7 +131,8 @@ class Inbox:
         )
 
     def _admit(self, event: UserEvent, added: dict[tuple[str, str], AddEvent], now_ns: int) -> EventAck:
-        key, body = (event.user_id, event.event_id), event.SerializeToString()
+        key = (event.user_id, event.event_id)
+        body = event.SerializeToString()
         is_acknowledged = False if key in added else self._store.inbox.is_acknowledged(*key)
         if is_acknowledged is not None:
             self._counters.add("manager.events.duplicate")

@@ -77,7 +77,8 @@ class InboxTable:
         sql = f"{side} UNION ALL {side} ORDER BY 1 {'DESC' if query.newest_first else 'ASC'} LIMIT ?"
         seen_ns = max(query.after, query.acknowledged_after) if query.HasField("acknowledged_after") else 2**63 - 1
         limit = query.limit if query.HasField("limit") else BATCH_MAX
-        entries, size = [], 0
+        entries = []
+        size = 0
         for at_ns, state, body in self._rows(sql, query.user_id, 0, query.after, query.user_id, 1, seen_ns, limit):
             entries.append(InboxEntry(event=UserEvent.FromString(body), stored_at=at_ns, acknowledged=bool(state)))
             if (size := size + len(body)) > _PAGE_BYTES:

@@ -19,7 +19,10 @@ class JobChecks:
     """Reads for the marked jobs at once, and for all jobs every ``reconcile_ns`` in case a notification was lost."""
 
     def __init__(self, lookups: TableLookups, log_watch: LogWatch, counters: Counters, *, reconcile_ns: int) -> None:
-        self._lookups, self._log_watch, self._counters, self._reconcile_ns = lookups, log_watch, counters, reconcile_ns
+        self._lookups = lookups
+        self._log_watch = log_watch
+        self._counters = counters
+        self._reconcile_ns = reconcile_ns
         self._is_reading = False
         self._reconcile_due_ns = 0
 

@@ -20,7 +20,9 @@ class LogWatch:
     """Keeps the latest end offsets; asked while a delivered job waits for its coverage."""
 
     def __init__(self, pool: WorkerPool, *, topic_prefix: str) -> None:
-        self._pool, self._lane, self._topic = pool, pool.lane("log_watch_failed"), topic_prefix + HISTORY_TOPIC
+        self._pool = pool
+        self._lane = pool.lane("log_watch_failed")
+        self._topic = topic_prefix + HISTORY_TOPIC
         self.latest: LogEnds | None = None
 
     def ask(self) -> None:

@@ -33,7 +33,8 @@ from relay.tables.port import CoverageRow, FeedRange, SeriesRange, TableReader
 __all__ = ["Answered", "Failed", "JobsQuestion", "SymbolsFound", "SymbolsQuestion", "TableLookups", "gather_evidence"]
 
 _WAITING_MAX = 10_000
-_REST_S_PER_JOB, _REST_S_MAX = 0.01, 0.1
+_REST_S_PER_JOB = 0.01
+_REST_S_MAX = 0.1
 """Between two reads. A read holds the interpreter's lock and slows acknowledgements, so under load jobs share one."""
 _MARKETS_MAX = 1_000_000
 
@@ -111,7 +112,8 @@ class TableLookups:
         found: Callable[[Result, int], Iterable[Command]],
     ) -> None:
         self._lane = pool.lane("table_read_failed", is_reserved=True)
-        self._open_tables, self._found = open_tables, found
+        self._open_tables = open_tables
+        self._found = found
         self._tables: TableReader | None = None
         self._rested_at = 0.0
         self._unread: LogEnds | None = None
@@ -159,7 +161,8 @@ class TableLookups:
 
     def _evaluate(self, tables: TableReader, question: JobsQuestion) -> Answered:
         """Look, and keep ends that the tables have not reached: where bars never cease, the newest never are."""
-        newest, oldest = question.log_ends, self._unread
+        newest = question.log_ends
+        oldest = self._unread
         ends = tuple(one for one in (newest, oldest) if one is not None)
         time.sleep(max(0.0, self._rested_at - time.monotonic()))
         evidence = tuple(gather_evidence(tables, question.jobs, log_ends=ends))
@@ -185,7 +188,8 @@ def _find_symbols(tables: TableReader, question: SymbolsQuestion) -> SymbolsFoun
 
     markets, snapshot_id = matching()
     stored = Counter(market.exchange_id for market in markets)
-    advice, wants_contracts = "", query.with_contracts or is_contract(query.ticker + query.text)
+    advice = ""
+    wants_contracts = query.with_contracts or is_contract(query.ticker + query.text)
     lacks_contracts = wants_contracts and not any(is_contract(one.market_id) for one in markets)
     if not markets or lacks_contracts:
         everything, _ = tables.markets(exchange=question.exchange, limit=_MARKETS_MAX)
@@ -234,8 +238,9 @@ def gather_evidence(tables: TableReader, jobs: Sequence[Job], *, log_ends: Seque
     log_read_ns = _log_read_ns(tables, log_ends)
     started = [job.job_id for job in jobs if job.attempt]
     rows: defaultdict[str, list[CoverageRow]] = defaultdict(list)
-    for row in tables.job_coverage(started) if started else ():
-        rows[row.job_id].append(row)
+    if started:
+        for row in tables.job_coverage(started):
+            rows[row.job_id].append(row)
     checked = [job for job in jobs if job.kind is not JobKind.PAST and (job.state is JobState.CHECKING or job.closing)]
     stored = _stored_coverage(tables, checked) | _proved(tables, jobs, rows)
     deleted = _deleted(tables, [job for job in jobs if job.is_refetch])
@@ -294,7 +299,8 @@ def _deleted(tables: TableReader, jobs: Sequence[Job]) -> dict[str, Sequence[Ran
 
 
 def _evaluate(bars: _BarCounts, job: Job, rows: list[CoverageRow]) -> Evidence:
-    covered, last = covered_by(job, rows), last_row(job, rows)
+    covered = covered_by(job, rows)
+    last = last_row(job, rows)
     provisional, settles_ns = provisional_of(rows)
     evidence = Evidence(
         job.job_id,

@@ -28,14 +28,17 @@ __all__ = ["TriggerNotifier"]
 _log = structlog.get_logger(__name__)
 _READ_EVERY_NS = 30 * NANOSECONDS
 _OVERLAP_NS = 60 * NANOSECONDS
-_FIRINGS_MAX, _BATCH = 100_000, 500
+_FIRINGS_MAX = 100_000
+_BATCH = 500
 
 
 class TriggerNotifier:
     """Stores firings as they are published, and reads the log for those whose publication was lost."""
 
     def __init__(self, settings: ManagerSettings, pool: WorkerPool, inbox: Inbox, now_ns: int) -> None:
-        self._pool, self._inbox, self._topic = pool, inbox, settings.topic_prefix + TRIGGER_TOPIC
+        self._pool = pool
+        self._inbox = inbox
+        self._topic = settings.topic_prefix + TRIGGER_TOPIC
         self._lane = pool.lane("firings_reader_failed")
         self._firings: deque[CEPTriggerEvent] = deque(maxlen=_FIRINGS_MAX)
         # Older firings may have left the inbox, and would be stored a second time.
@@ -66,7 +69,8 @@ class TriggerNotifier:
             self._lane.submit(partial(self._read, starts), partial(self._on_read, now_ns))
 
     def _read(self, starts: Mapping[bytes, int]) -> Collection[CEPTriggerEvent]:
-        log, found = self._pool.log(), deque[CEPTriggerEvent](maxlen=_FIRINGS_MAX)
+        log = self._pool.log()
+        found = deque[CEPTriggerEvent](maxlen=_FIRINGS_MAX)
         ends = dict(enumerate(log.end_offsets(self._topic)))
         for record in read_range(
             log, self._topic, starts=offsets_since(log, self._topic, min(starts.values())), ends=ends

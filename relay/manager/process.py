@@ -68,7 +68,8 @@ def run_manager(
         SettingsError: an endpoint or the job table is taken, or the job table is of a newer version.
         StorageError: the job table cannot be read.
     """
-    waker, context = Waker(), new_context(key=settings.own_key())
+    waker = Waker()
+    context = new_context(key=settings.own_key())
     # Each SQLite call gives up the interpreter's lock, and a table read would keep it for the default 5 ms.
     sys.setswitchinterval(0.000_2)
     counters, shared = new_counters("manager", shared_memory=settings.shared_memory)
@@ -121,7 +122,8 @@ def _open_store(settings: ManagerSettings) -> SqliteJobStore:
 
 
 def _serve_status(resources: Resources, status: Callable[[], dict[str, object]]) -> StatusServer:
-    settings, authenticator = resources.settings, resources.sockets.authenticator
+    settings = resources.settings
+    authenticator = resources.sockets.authenticator
     server = StatusServer(
         address=settings.status_address,
         hosts=settings.status_hosts,

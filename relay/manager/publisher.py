@@ -37,8 +37,10 @@ class Publisher:
 
     def restart(self, epoch: int) -> None:
         """Begin a new epoch, in which every subscription counts as new."""
-        self._epoch, self._stamper = epoch, Stamper(epoch)
-        self._resubscribed, self._has_demand_changed = list(self._subscriptions), True
+        self._stamper = Stamper(epoch)
+        self._epoch = epoch
+        self._resubscribed = list(self._subscriptions)
+        self._has_demand_changed = True
 
     @property
     def demand(self) -> frozenset[str]:
@@ -61,7 +63,8 @@ class Publisher:
 
     def take_demand_change(self) -> bool:
         """Return whether the wanted tickers have changed since the last call."""
-        changed, self._has_demand_changed = self._has_demand_changed, False
+        changed = self._has_demand_changed
+        self._has_demand_changed = False
         return changed
 
     def invalidate_demand(self) -> None:
@@ -70,12 +73,14 @@ class Publisher:
 
     def read_subscriptions(self) -> list[bytes]:
         """Take over subscriptions that arrived; return the topics that were subscribed, also repeatedly."""
-        subscribed, self._resubscribed = self._resubscribed, []
+        subscribed = self._resubscribed
+        self._resubscribed = []
         # Bounded, so that requests go on. The caller's work grows with the topics held, so the bound does too.
         for _ in range(16 + len(self._subscriptions) // 64):
             if (frames := receive(self._socket)) is None:
                 break
-            first, topic = frames[0][:1], frames[0][1:]
+            first = frames[0][:1]
+            topic = frames[0][1:]
             if len(frames) > 1 or first not in (b"\x00", b"\x01") or len(topic) > TOPIC_BYTES_MAX:
                 self._counters.add(f"manager.publish.rejected.{RejectReason.PUSHED_INTO_XPUB}")
             elif first == b"\x01":
@@ -112,7 +117,8 @@ class Publisher:
 
     def heartbeat_down(self, feed: str, *, reason: str = "", now_ns: int) -> None:
         """Say that a wanted feed has no ingestor now."""
-        topic, (ticker, _) = heartbeat_topic(feed).encode(), split_feed(feed)
+        topic = heartbeat_topic(feed).encode()
+        (ticker, _) = split_feed(feed)
         self._heartbeat(topic, market_pb2.Heartbeat.DOWN, ticker, reason=reason, now_ns=now_ns)
 
     def _heartbeat(

@@ -13,7 +13,8 @@ from relay.protocol.v1 import request_pb2
 
 __all__ = ["RecentScans"]
 
-_KEEP_S, _BYTES_MAX = 10.0, 128 << 20
+_KEEP_S = 10.0
+_BYTES_MAX = 128 << 20
 
 
 class RecentScans:
@@ -63,4 +64,6 @@ class RecentScans:
             if time.monotonic() - self._used_s < _KEEP_S:
                 self._wait()
             else:
-                self._batches, self._bytes, self._timer = {}, 0, None
+                self._batches = {}
+                self._bytes = 0
+                self._timer = None

@@ -27,7 +27,8 @@ from relay.tables.port import FeedRange, SeriesRange, TableReader
 __all__ = ["Recorder", "RecorderReads"]
 
 _log = structlog.get_logger(__name__)
-_READ_EVERY_NS, _READ_SOON_NS = 60 * NANOSECONDS, 2 * NANOSECONDS
+_READ_EVERY_NS = 60 * NANOSECONDS
+_READ_SOON_NS = 2 * NANOSECONDS
 _CHECK_EVERY_NS = 5 * NANOSECONDS
 _COMPARE_EVERY_NS = 20 * NANOSECONDS
 _LISTINGS_EVERY_NS = 3_600 * NANOSECONDS
@@ -40,7 +41,8 @@ class RecorderReads:
     """The recorder's connection to the tables; used on its lane alone."""
 
     def __init__(self, lane: Lane, open_tables: Callable[[], TableReader]) -> None:
-        self.lane, self._open_tables = lane, open_tables
+        self.lane = lane
+        self._open_tables = open_tables
         self._tables: TableReader | None = None
 
     def markets(self) -> tuple[ActiveMarkets, EndedMarkets]:
@@ -112,18 +114,22 @@ class Recorder:
 
     def take_demand_change(self) -> bool:
         """Return whether the recorded feeds have changed since the last call."""
-        before, self._served = self._served, self.recordings.feeds
+        before = self._served
+        self._served = self.recordings.feeds
         return before is not self._served and before != self._served
 
     def handle(self, request: RecordingRequest, routing: Route, *, now_ns: int) -> list[Command]:
         """Return the commands for one request, with one reply."""
-        asked, commands, entries = request.recording, list[Command](), list[Entry]()
+        asked = request.recording
+        commands = list[Command]()
+        entries = list[Entry]()
         try:
             if request.action == RecordingRequest.LIST:
                 entries = self.recordings.find(asked.name, asked.owner_mark)[request.offset :]
             elif request.action == RecordingRequest.ADD:
                 entry, saved = self.recordings.add(asked, now_ns=now_ns)
-                entries, commands = [entry], [saved]
+                entries = [entry]
+                commands = [saved]
             elif request.action == RecordingRequest.REMOVE:
                 entries, commands = self.recordings.remove(asked.name, asked.owner_mark)
             else:
@@ -132,7 +138,8 @@ class Recorder:
             refusal = SubmitResponse(status=SubmitResponse.INVALID, error_code=error.code, error_message=str(error))
             return [SendReply(routing, refusal)]
         if commands:
-            self._version, self._read_due_ns = self._version + 1, 0
+            self._version = self._version + 1
+            self._read_due_ns = 0
             self.recordings.resolve(self._markets, self._ended)
             added = entries if request.action == RecordingRequest.ADD else []
             self._reconciler.changed(added, has_entries=bool(self.recordings.entries))
@@ -183,7 +190,8 @@ class Recorder:
             self._reconciler.ended(end.job, end.evidence, now_ns=now_ns)
 
     def _page(self, request: RecordingRequest, entries: Iterable[Entry], now_ns: int) -> RecordingReply:
-        reply, size = RecordingReply(action=request.action), 0
+        reply = RecordingReply(action=request.action)
+        size = 0
         for index, entry in enumerate(entries):
             if size > _REPLY_BYTES_MAX:
                 reply.next_offset = request.offset + index if request.action == RecordingRequest.LIST else 0

@@ -75,8 +75,11 @@ class _RepairQueue:
     """
 
     def __init__(self, pool: WorkerPool, *, topic_prefix: str, further: _RepairQueue | None = None) -> None:
-        self._further, self._windows_ns = further, _WINDOWS_NS if further is None else _RECENT_WINDOWS_NS
-        self._pool, self._lane, self._topic_prefix = pool, pool.lane("replay_failed"), topic_prefix
+        self._further = further
+        self._windows_ns = _WINDOWS_NS if further is None else _RECENT_WINDOWS_NS
+        self._pool = pool
+        self._lane = pool.lane("replay_failed")
+        self._topic_prefix = topic_prefix
         self._waiting: dict[RepairWanted, dict[Route, None]] = {}
         self._recent = RecentScans() if further else None
 
@@ -88,7 +91,8 @@ class _RepairQueue:
         routes = self._waiting.get(wanted, {})
         if routing not in routes and len(routes or self._waiting) >= _WAITING_MAX:
             return SendReply(routing, unavailable("too many replays are waiting; retry later", ErrorCode.OVERLOADED))
-        self._waiting[wanted], routes[routing] = routes, None
+        self._waiting[wanted] = routes
+        routes[routing] = None
         if not self._lane.tasks:
             self._start()
         return None
@@ -103,7 +107,8 @@ class _RepairQueue:
         if recent and (known := {one: found for one in similar if (found := recent.answer(one))}):
             yield dict(known)
             return
-        log, topic = self._pool.log(), self._topic_prefix + _TOPIC_OF[similar[0].topic.kind]
+        log = self._pool.log()
+        topic = self._topic_prefix + _TOPIC_OF[similar[0].topic.kind]
         if len(similar) == 1:
             yield from _replay_together(log, topic, None, similar, self._windows_ns)
             return
@@ -170,7 +175,8 @@ def _replay_together(
     """Yield the finished answers after each scan, so that none waits for a replay that has to look further back."""
     # One collector for all windows: a long scan that is cut off must not lose what a short one has found.
     pending = {wanted: RepairCollector(wanted) for wanted in replays}
-    scan, cursor = partial(_scan, log, topic, partition, pending, recent=recent), replays[0].cursor
+    scan = partial(_scan, log, topic, partition, pending, recent=recent)
+    cursor = replays[0].cursor
     if replays[0].by == "time":
         from_ns = None if cursor else max(0, min(one.first for one in replays) - _CLOCK_SLACK_NS)
         scan(from_offset=cursor // ROWS_MAX or None, from_time_ns=from_ns)
@@ -190,7 +196,8 @@ def _replay_together(
 
 def _starts_ns(replays: Sequence[RepairWanted], windows_ns: Sequence[int | None]) -> Iterator[int | None]:
     """Yield where to begin each scan. A loss that is dated needs no search, which on a busy log takes seconds."""
-    now_ns, longest_ns = time.time_ns(), _RECENT_WINDOWS_NS[-1] or 0
+    now_ns = time.time_ns()
+    longest_ns = _RECENT_WINDOWS_NS[-1] or 0
     dated = [one.published_after_ns for one in replays if one.takes_batches and one.last < _OPEN_END]
     first_ns = min((time_ns - NANOSECONDS for time_ns in dated if time_ns > now_ns - longest_ns), default=None)
     if first_ns is not None:
@@ -213,7 +220,8 @@ def _scan(
     recent: RecentScans | None,
 ) -> None:
     pending = {collector: wanted.key for wanted, collector in collectors.items()}
-    scanned, step = Counter[bytes](), min(_STEP_RECORDS, _BATCH_STEP_RECORDS)
+    scanned = Counter[bytes]()
+    step = min(_STEP_RECORDS, _BATCH_STEP_RECORDS)
     while keys := set(pending.values()):
         only = next(iter(keys)) if len(keys) == 1 and (recent is None or partition is None) else None
         records = log.read(
@@ -231,7 +239,8 @@ def _scan(
         if len(records) < step:
             return
         step = _BATCH_STEP_RECORDS if any(one.value.startswith(_BATCHES) for one in records) else _STEP_RECORDS
-        from_offset, from_time_ns = records[-1].position.offset + 1, None
+        from_offset = records[-1].position.offset + 1
+        from_time_ns = None
         for collector, key in list(pending.items()):
             if (
                 collector.is_full

@@ -104,7 +104,8 @@ class RequestHandler:
         return [_submit_response(routing, "", status, error.code, str(error))]
 
     def _dispatch(self, envelope: Envelope, *, now_ns: int) -> list[Command]:
-        routing, message = envelope.routing, envelope.message
+        routing = envelope.routing
+        message = envelope.message
         commands: list[Command] = []
         match message:
             case request_pb2.SubmitHistoricalRequest():

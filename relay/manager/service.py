@@ -98,14 +98,16 @@ class ManagerService:
         self._leases = DriverLeases(term=self._term, lease_ns=settings.lease_seconds * NANOSECONDS, now_ns=now_ns)
         counters.set("manager.leader", 1)
         self._settings = settings
-        self._store, self._quotas = store, sockets.quotas
+        self._store = store
+        self._quotas = sockets.quotas
         self._pool = pool
         self._lookups = TableLookups(pool, open_tables, self._on_lookup)
         self._recorder_reads = RecorderReads(pool.lane("table_read_failed"), open_tables)
         self._imported = ImportedTickers(pool, open_tables, is_simulated=settings.simulated)
         self._names = StoredNames(pool, open_tables, now_ns=now_ns)
         prefix = settings.topic_prefix
-        log_watch, reconcile_ns = LogWatch(pool, topic_prefix=prefix), settings.reconcile_seconds * NANOSECONDS
+        log_watch = LogWatch(pool, topic_prefix=prefix)
+        reconcile_ns = settings.reconcile_seconds * NANOSECONDS
         self._checks = JobChecks(self._lookups, log_watch, counters, reconcile_ns=reconcile_ns)
         self._control = ControlPublisher(pool, topic_prefix=prefix, term=self._term)
         self._periods = PeriodGrace(settings.realtime_stop_seconds * NANOSECONDS)
@@ -329,7 +331,8 @@ class ManagerService:
     def tick(self, *, now_ns: int) -> None:
         """Do what is due: leases, deadlines, dispatch, look-ups, heartbeats, upkeep."""
         due = self._table.refuse(self._imported.tickers, text=IMPORTED_REASON, now_ns=now_ns)
-        due, self._configured = [*due, *self._configured, *self._recorder.tick(now_ns)], []
+        due = [*due, *self._configured, *self._recorder.tick(now_ns)]
+        self._configured = []
         if self._imported.poll(now_ns) | self._recorder.take_demand_change():
             due += self._realtime.demand(self._demand(), now_ns=now_ns)
             self._realtime.stop_now(self._imported.tickers)

@@ -27,7 +27,10 @@ class StartupRead(Generic[T]):
     def __init__(
         self, lane: Lane, work: Callable[[], T], done: Callable[[T, int], Iterable[Command] | None], failure_event: str
     ) -> None:
-        self._lane, self._work, self._done, self._failure_event = lane, work, done, failure_event
+        self._lane = lane
+        self._work = work
+        self._done = done
+        self._failure_event = failure_event
         self._due_ns: int | None = 0
 
     def tick(self, now_ns: int) -> None:

@@ -92,7 +92,8 @@ class StatisticsService:
 
     def begin(self, table: JobTable, broker: Broker) -> None:
         """Take over the engines of a new broker epoch."""
-        self._table, self._broker = table, broker
+        self._table = table
+        self._broker = broker
 
     def ask(self, query: request_pb2.StatsQuery, routing: Route, *, now_ns: int) -> list[Command]:
         """Answer a query, or let it wait for a fetch."""
@@ -150,7 +151,8 @@ class StatisticsService:
 
     def tick(self, now_ns: int) -> list[Command]:
         """Do what is due: queries that waited for long enough, reads that failed, scheduled fetches."""
-        before, self._waiting = self._waiting, []
+        before = self._waiting
+        self._waiting = []
         late: list[_Waiting] = []
         for waiting in before:
             is_late = is_due(waiting.until_ns, now_ns=now_ns, most_ns=self._rules.wait_ns)

@@ -47,7 +47,9 @@ class StatisticsReader:
     def __init__(
         self, pool: WorkerPool, *, topic_prefix: str, found: Callable[[StatisticsFound, int], Iterable[Command]]
     ) -> None:
-        self._pool, self._lane, self._found = pool, pool.lane("statistics_read_failed"), found
+        self._pool = pool
+        self._lane = pool.lane("statistics_read_failed")
+        self._found = found
         self._topic = topic_prefix + TICKER_STATS_TOPIC
         self._folds: dict[str, _Fold] = {}
         self._is_failing = False
@@ -56,7 +58,8 @@ class StatisticsReader:
         """Read an exchange's newest statistics."""
 
         def done(result: tuple[market_pb2.Ticker24h, ...] | RelayError, now_ns: int) -> Iterable[Command]:
-            was_failing, self._is_failing = self._is_failing, isinstance(result, RelayError)
+            was_failing = self._is_failing
+            self._is_failing = isinstance(result, RelayError)
             if not isinstance(result, RelayError):
                 return self._found(StatisticsFound(exchange, is_after_fetch, result), now_ns)
             if not was_failing:

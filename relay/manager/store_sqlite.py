@@ -96,7 +96,8 @@ class SqliteJobStore:
     """
 
     def __init__(self, path: Path, *, is_durable: bool = True) -> None:
-        self._path, self._is_durable = path, is_durable
+        self._path = path
+        self._is_durable = is_durable
         _check_place(path)
         with self._storage_errors("opening"):
             self._connection = sqlite3.connect(path, isolation_level=None, timeout=1.0)

@@ -93,7 +93,8 @@ class SymbolService:
             if exchange and exchange != ticker.exchange:
                 text = f"expected ticker and exchange to agree, got {query.ticker!r} and {exchange!r}"
                 return _reply(routing, _Reply.ERROR, ErrorCode.INVALID_REQUEST, text)
-            exchange, asked.ticker = ticker.exchange, str(ticker)
+            exchange = ticker.exchange
+            asked.ticker = str(ticker)
         if exchange and exchange not in self._exchanges:
             text = f"unknown exchange {exchange[:80]}; known are {', '.join(sorted(self._exchanges)) or 'none yet'}"
             return _reply(routing, _Reply.NOT_FOUND, ErrorCode.UNKNOWN_EXCHANGE, f"{text}; {ADD_EXCHANGE}")
@@ -119,9 +120,10 @@ class SymbolService:
             return [_reply(question.routing, _Reply.ERROR, last.error_code, last.error_message)]
         commands: list[Command] = []
         # What is on its way is not fetched again: each fetch would begin another wait.
-        for exchange in () if found.stored_count and is_arriving and not due else exchanges:
-            self._awaited.add(exchange)
-            commands += self._fetch(exchange, now_ns=now_ns)
+        if not (found.stored_count and is_arriving and not due):
+            for exchange in exchanges:
+                self._awaited.add(exchange)
+                commands += self._fetch(exchange, now_ns=now_ns)
         text = f"symbols of {', '.join(exchanges) or 'no exchange'} are being fetched; ask again in a few seconds"
         return [*commands, _reply(question.routing, _Reply.PENDING, "", text)]
 
@@ -147,7 +149,8 @@ class SymbolService:
         if not found.markets:
             asked = found.question.query.ticker or found.question.query.text or found.question.exchange
             reply.notices.extend([found.advice.removeprefix("; ")] if found.advice else [])
-            reply.status, reply.error_code = _Reply.NOT_FOUND, ErrorCode.UNKNOWN_SYMBOL
+            reply.status = _Reply.NOT_FOUND
+            reply.error_code = ErrorCode.UNKNOWN_SYMBOL
             reply.error_message = (
                 f"no market matches {asked[:128]!r}; ask with refresh if it was listed lately{found.advice}"
             )

@@ -28,7 +28,9 @@ class Lane:
     """Tasks that run one after another, in order. Each user of a lane bounds how many it submits."""
 
     def __init__(self, crash_event: str, start: Callable[[Lane], None], *, is_reserved: bool) -> None:
-        self.crash_event, self.is_reserved, self._start = crash_event, is_reserved, start
+        self.crash_event = crash_event
+        self.is_reserved = is_reserved
+        self._start = start
         self.tasks: deque[tuple[Callable[[], Any], _Done[Any]]] = deque()
 
     def submit(self, work: Callable[[], T], done: _Done[T]) -> None:
@@ -49,7 +51,8 @@ class WorkerPool:
     """
 
     def __init__(self, open_log: Callable[[], EventLog] | None, wake: Callable[[], None]) -> None:
-        self._open_log, self._wake = open_log, wake
+        self._open_log = open_log
+        self._wake = wake
         self._log: EventLog | None = None
         self._log_lock = threading.Lock()
         self._waiting: deque[Lane] = deque()

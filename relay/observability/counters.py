@@ -53,7 +53,8 @@ class _AliasedCell:
     __slots__ = ("_alias", "_cell")
 
     def __init__(self, cell: Cell, alias: Cell) -> None:
-        self._cell, self._alias = cell, alias
+        self._cell = cell
+        self._alias = alias
 
     def add(self, amount: int = 1) -> None:
         self._cell.add(amount)

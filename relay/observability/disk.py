@@ -18,7 +18,8 @@ SAMPLE_EVERY_S = 3_600
 _DAY_S = 86_400
 _WINDOW_S = 7 * _DAY_S
 """Long enough to even out compaction and the log's retention, which free space in steps."""
-_WARN_DAYS, _WARN_SHARE = 14, 0.1
+_WARN_DAYS = 14
+_WARN_SHARE = 0.1
 
 
 @dataclass(frozen=True, slots=True)

@@ -105,7 +105,8 @@ class StatusServer:
                 if is_local and host not in allowed and not is_loopback(host):
                     self._answer(403, _WRONG_HOST, "application/json")
                     return
-                token, peer = self.headers.get("Authorization", ""), self.client_address[0]
+                token = self.headers.get("Authorization", "")
+                peer = self.client_address[0]
                 if keys is not None and self.path != "/health" and not _is_permitted(keys, token, peer):
                     self._answer(401, _NO_TOKEN, "application/json")
                     return

@@ -44,7 +44,9 @@ def units(place: str, text: str, *, decimals: int = LEVEL_DECIMALS, scale: int, 
     match = _DECIMAL.fullmatch(text)
     if match is None:
         raise PatternError(place, f"expected a plain decimal number such as 50000.5, got {_shown(text)}")
-    sign, whole_digits, fraction = match[1], match[2].lstrip("0"), (match[3] or "").rstrip("0")
+    sign = match[1]
+    whole_digits = match[2].lstrip("0")
+    fraction = (match[3] or "").rstrip("0")
     if len(whole_digits) > LEVEL_DIGITS or len(fraction) > decimals:
         raise PatternError(
             place, f"expected at most {LEVEL_DIGITS} digits before the point and {decimals} after, got {_shown(text)}"

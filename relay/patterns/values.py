@@ -59,7 +59,8 @@ EXACT_DECIMALS = DECIMALS_MAX
 """Scale at which every price and amount of the wire is a whole number."""
 RATIO_DECIMALS = 6
 """Decimals of a percentage and of a multiple."""
-LEVEL_DECIMALS, LEVEL_DIGITS = 18, 20
+LEVEL_DECIMALS = 18
+LEVEL_DIGITS = 20
 """Decimals and digits before the point of a level, as of stored numbers."""
 NS_PER_MS = 1_000_000
 

@@ -75,8 +75,10 @@ class AmountUnit:
         exact = amount * size
         decimals = amount_decimals + size_decimals
         if not self.is_inverse:
-            exact, decimals = exact * price, decimals + price_decimals
-        units, cut = exact, 0
+            exact = exact * price
+            decimals = decimals + price_decimals
+        units = exact
+        cut = 0
         while (units > INT64_MAX or decimals - cut > STORED_DECIMALS) and cut < decimals:
             cut += 1
             units = round(exact, -cut) // 10**cut

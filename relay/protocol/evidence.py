@@ -89,12 +89,14 @@ def runs_of(rows: pa.Table | pa.RecordBatch, number: str = "trade_number") -> li
         order = np.argsort(numbers, kind="stable")
         # An import makes up negative numbers for trades without ids, and those prove nothing.
         order = order[numbers[order] >= 0]
-        numbers, times = numbers[order], times[order]
+        numbers = numbers[order]
+        times = times[order]
         steps = np.diff(numbers)
     if not len(numbers):
         return []
     ends = np.flatnonzero(steps > 1)
-    firsts, lasts = np.append(0, ends + 1), np.append(ends, len(numbers) - 1)
+    firsts = np.append(0, ends + 1)
+    lasts = np.append(ends, len(numbers) - 1)
     columns = numbers[firsts], numbers[lasts], times[firsts], times[lasts]
     return list(map(Run, *(column.tolist() for column in columns)))
 
@@ -152,8 +154,10 @@ def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
     holes = []
     for index, run in enumerate(runs):
         # A missing neighbor may have the same timestamp as the trade at a run's edge.
-        start_ns, end_ns = run.first_ns + 1, run.last_ns
-        before, after = runs[index - 1] if index else None, runs[index + 1] if index + 1 < len(runs) else None
+        start_ns = run.first_ns + 1
+        end_ns = run.last_ns
+        before = runs[index - 1] if index else None
+        after = runs[index + 1] if index + 1 < len(runs) else None
         # A claim that leaves no time for the missing ids is false.
         if run.first in starts and (before is None or starts[run.first] > before.last_ns):
             start_ns = min(start_ns, starts[run.first])

@@ -56,11 +56,15 @@ class IntervalSet:
         """Add the numbers from first to last."""
         if last < first:
             return
-        firsts, lasts = self._firsts, self._lasts
-        low, high = bisect_left(lasts, first - 1), bisect_right(firsts, last + 1)
+        firsts = self._firsts
+        lasts = self._lasts
+        low = bisect_left(lasts, first - 1)
+        high = bisect_right(firsts, last + 1)
         if low < high:
-            first, last = min(first, firsts[low]), max(last, lasts[high - 1])
-        firsts[low:high], lasts[low:high] = [first], [last]
+            first = min(first, firsts[low])
+            last = max(last, lasts[high - 1])
+        firsts[low:high] = [first]
+        lasts[low:high] = [last]
         if self._spans_max is not None and len(firsts) > self._spans_max:
             self._floor = max(self._floor, lasts[0])
             del firsts[0], lasts[0]
@@ -78,7 +82,8 @@ class IntervalSet:
 
     def present(self, first: int, last: int) -> list[Span]:
         """Return which numbers from first to last are there."""
-        low, high = bisect_left(self._lasts, first), bisect_right(self._firsts, last)
+        low = bisect_left(self._lasts, first)
+        high = bisect_right(self._firsts, last)
         return [(max(first, self._firsts[i]), min(last, self._lasts[i])) for i in range(low, high)]
 
     def absent(self, first: int, last: int) -> list[Span]:
@@ -99,7 +104,8 @@ class IntervalSet:
 
     def _cut(self, low: int, high: int) -> None:
         index = bisect_right(self._firsts, low) - 1
-        first, last = self._firsts[index], self._lasts[index]
+        first = self._firsts[index]
+        last = self._lasts[index]
         rest = [span for span in ((first, low - 1), (high + 1, last)) if span[0] <= span[1]]
         self._firsts[index : index + 1] = [span[0] for span in rest]
         self._lasts[index : index + 1] = [span[1] for span in rest]

@@ -12,7 +12,8 @@ class LeaderTracker:
     """
 
     def __init__(self, silence_ns: int) -> None:
-        self._silence_ns, self._until_ns = silence_ns, 0
+        self._silence_ns = silence_ns
+        self._until_ns = 0
         self._leader: int | None = None
         self.term = 0
 
@@ -23,7 +24,9 @@ class LeaderTracker:
     def claim(self, manager: int, term: int, now_ns: int) -> None:
         """A manager says that it leads."""
         if term > self.term or self.leader(now_ns) in (None, manager):
-            self._leader, self.term, self._until_ns = manager, term, now_ns + self._silence_ns
+            self._leader = manager
+            self.term = term
+            self._until_ns = now_ns + self._silence_ns
 
     def resign(self, manager: int) -> None:
         """A manager says that it does not lead."""

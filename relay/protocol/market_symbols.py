@@ -128,11 +128,13 @@ class SbeMarketDecoder:
         return outcome
 
     def _learn(self, definition: SymbolDefinition) -> SbeOutcome:
-        number, epoch = definition.symbol_id, definition.epoch
+        number = definition.symbol_id
+        epoch = definition.epoch
         if number >> 32 != epoch & _EPOCH_MASK or not number & _EPOCH_MASK or not definition.ticker:
             return SbeOutcome.REFUSED_DEFINITION
         if epoch != self._epoch:
-            self._epoch, self._tickers = epoch, {}
+            self._epoch = epoch
+            self._tickers = {}
         if len(self._tickers) >= self._symbols_max and number not in self._tickers:
             return SbeOutcome.REFUSED_DEFINITION
         is_the_same = self._tickers.setdefault(number, definition.ticker) == definition.ticker

@@ -29,7 +29,8 @@ def checked_recording(entry: Recording, *, now_ns: int) -> Recording:
         PeerError: with the code of the first field that is wrong.
     """
     name = check_ticker_pattern(entry.name)
-    kinds, periods = sorted({series_kind(kind).name for kind in entry.kinds}), sorted(set(entry.periods))
+    kinds = sorted({series_kind(kind).name for kind in entry.kinds})
+    periods = sorted(set(entry.periods))
     for kind in kinds:
         if fault := market_fault(name, kind):
             raise PeerError(fault, code=ErrorCode.INVALID_TOPIC)

@@ -51,7 +51,8 @@ def unavailable(
     message: Message, *, code: ErrorCode = ErrorCode.UNAVAILABLE, text: str = _RETRY
 ) -> tuple[bytes, bytes]:
     """Return the frames that say "try again" in the reply type of the request."""
-    code, text = ErrorCode.UNAVAILABLE, _RETRY
+    code = ErrorCode.UNAVAILABLE
+    text = _RETRY
     answer: Message
     match message:
         case request_pb2.RequestStatusQuery():

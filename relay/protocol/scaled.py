@@ -36,7 +36,8 @@ _STORED_BELOW = 10**20
 
 _NUMBER = re.compile(r"-?[0-9]{1,60}(\.[0-9]{1,60})?([eE][+-]?[0-9]{1,3})?", re.ASCII)
 _EXACT = Context(prec=130, capitals=1, traps=[Inexact, InvalidOperation])
-_ROUNDING, _STORED_STEP = Context(prec=130), Decimal(1).scaleb(-STORED_DECIMALS)
+_ROUNDING = Context(prec=130)
+_STORED_STEP = Decimal(1).scaleb(-STORED_DECIMALS)
 
 
 def parse_number(text: str) -> Decimal:

@@ -53,6 +53,7 @@ class Stamper:
         sequence = self._sequences.get(topic, 0) + 1
         self._sequences[topic] = sequence
         stamp = self._stamp
-        stamp.topic_sequence, stamp.published_at = sequence, now_ns
+        stamp.topic_sequence = sequence
+        stamp.published_at = now_ns
         written = stamp.SerializeToString()
         return b"".join((body, _TAG_AND_LENGTH[len(written)], written))

@@ -32,7 +32,8 @@ HEADER = struct.Struct("<2sQ")
 ROW = struct.Struct("<qqqqqqqqBBB")
 ROWS_MAX = 100
 """Jobs limit a micro-batch by its records, so this bounds their memory."""
-TAKER_BUY, BACKFILL = 1, 2
+TAKER_BUY = 1
+BACKFILL = 2
 
 
 class TickRow(NamedTuple):

@@ -69,7 +69,8 @@ SBE_DEMAND_PREFIX = b"@@"
 
 SNAPSHOT_MARK = b"|snapshot:"
 """Part of the topics on which one late joiner gets a feed's current value (0032)."""
-DEPTH_LEVELS, DEPTH_INTERVALS_MS = (5, 10, 25, 100), (0, 100, 1000)
+DEPTH_LEVELS = (5, 10, 25, 100)
+DEPTH_INTERVALS_MS = (0, 100, 1000)
 
 _DEPTHS = {f"depth:{levels}:{ms}": (levels, ms) for levels in DEPTH_LEVELS for ms in DEPTH_INTERVALS_MS}
 _RESPONSE = b"RESPONSE:"

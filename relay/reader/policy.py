@@ -31,6 +31,7 @@ class ReadPolicy:
         elif request.kind != ReadRequest.SNAPSHOT and not caller.has_all_tickers:
             raise caller.outside_list("a read across all tickers")
         if (day := now_ns // _DAY_NS) != self._day:
-            self._day, self.sent = day, Counter()
+            self._day = day
+            self.sent = Counter()
         if self.sent[caller.name] >= caller.user.limits.read_bytes_per_day:
             raise caller.over_limit("read_bytes_per_day", f"wait until {format_ns((day + 1) * _DAY_NS)}")

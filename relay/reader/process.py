@@ -38,9 +38,11 @@ class ReaderServer:
     """Binds when it is created, and serves in the thread that calls :meth:`run`."""
 
     def __init__(self, settings: ReaderSettings) -> None:
-        self._settings, self._where = settings, settings.tables()
+        self._settings = settings
+        self._where = settings.tables()
         self.stopping = threading.Event()
-        self._queue, self._policy = ReadQueue(settings.buffer_bytes_max), ReadPolicy()
+        self._queue = ReadQueue(settings.buffer_bytes_max)
+        self._policy = ReadPolicy()
         self._scans: dict[Future[_Page], Read] = {}
         with ExitStack() as opened:
             self.counters, shared = new_counters("reader", shared_memory=settings.shared_memory)
@@ -74,7 +76,9 @@ class ReaderServer:
     def _on_message(self, received: Received) -> None:
         if (caller := received.caller) is None:
             return
-        peer, message, now_ns = received.frames[0], None, time.monotonic_ns()
+        peer = received.frames[0]
+        message = None
+        now_ns = time.monotonic_ns()
         try:
             match message := decode(received.frames, Channel.READER_REQUEST, limits=_LIMITS).message:
                 case ReadRequest():

@@ -28,7 +28,8 @@ NARROWED = (ReadRequest.INVENTORY, ReadRequest.MARKETS_AT)
 WINDOW = 8
 SILENCE_NS = 15_000_000_000
 _STALL_NS = 120_000_000_000
-_READS_MAX, _USER_READS_MAX = 1024, 64
+_READS_MAX = 1024
+_USER_READS_MAX = 64
 
 
 def check_read(request: ReadRequest) -> None:
@@ -104,7 +105,8 @@ class ReadQueue:
             raise RetryableError("the reader restarted or dropped this read; read again")
         read.heard_ns = now_ns
         if read.received < more.received <= read.sent:
-            read.received, read.progress_ns = more.received, now_ns
+            read.received = more.received
+            read.progress_ns = now_ns
         if read.header is not None and read.received == read.header.parts:
             self.drop(read)
         return read
@@ -120,7 +122,10 @@ class ReadQueue:
         return chosen
 
     def finish(self, read: Read, header: ReadPart, parts: list[memoryview], now_ns: int) -> None:
-        read.header, read.parts, read.size, read.progress_ns = header, deque(parts), sum(map(len, parts)), now_ns
+        read.header = header
+        read.parts = deque(parts)
+        read.size = sum(map(len, parts))
+        read.progress_ns = now_ns
 
     def sendable(self, now_ns: int) -> Iterator[tuple[Read, ReadPart, memoryview]]:
         """Yield the parts that clients have credit for, and drop the reads of silent or stalled clients."""

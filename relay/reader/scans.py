@@ -63,7 +63,9 @@ def _serialize(rows: pa.Table, options: pa.ipc.IpcWriteOptions) -> memoryview:
 
 
 def _read_page(tables: PagedTables, request: ReadRequest, header: ReadPart, page_rows: int) -> pa.Table:
-    ticker, period, span = request.ticker, request.period_seconds, Range(request.start, request.end)
+    ticker = request.ticker
+    period = request.period_seconds
+    span = Range(request.start, request.end)
     match request.kind:
         case ReadRequest.BARS if request.at_snapshot_id:
             span = tables.bars_page(ticker, period, span, page_rows)
@@ -156,7 +158,8 @@ def _read_whole(tables: PagedTables, request: ReadRequest, header: ReadPart) -> 
             reached = tables.log_reached(request.cluster_id, request.topic_id)
             rows = pa.table({"partition": list(reached), "offset": list(reached.values())})
         case _:
-            rows, header.snapshot_id = _records([]), tables.bars_snapshot_id()
+            rows = _records([])
+            header.snapshot_id = tables.bars_snapshot_id()
     return rows
 
 

@@ -38,7 +38,8 @@ class Child:
     """
 
     def __init__(self, part: Part, log: Path) -> None:
-        self.part, self.log = part, log
+        self.part = part
+        self.log = log
         self.policy = RestartPolicy()
         self.start_at_s: float | None = 0.0
         self.ready = False
@@ -65,7 +66,8 @@ class Child:
                 env={**os.environ, **self.part.environment},
             )
         self.policy.started(now_s)
-        self.start_at_s, self.ready = None, False
+        self.start_at_s = None
+        self.ready = False
 
     def renew(self, part: Part) -> None:
         """Have it started as another part, with a clean record. Its process has ended."""

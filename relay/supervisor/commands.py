@@ -102,7 +102,8 @@ def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: 
     if settings.replay_file is not None and is_capture(settings.replay_file):
         _check_capture(settings.replay_file, settings)
         # Its past is only what has been played.
-        settings, no_first_request = settings.model_copy(update={"replay_speed": settings.replay_speed or "1"}), True
+        settings = settings.model_copy(update={"replay_speed": settings.replay_speed or "1"})
+        no_first_request = True
     elif settings.replay_file is not None:
         _read_replay_file(settings.replay_file, settings)
     console = Console(stderr=True, highlight=False, soft_wrap=True)
@@ -274,7 +275,8 @@ def _read_replay_file(path: Path, settings: UpSettings) -> None:
 
 
 def _check_capture(path: Path, settings: UpSettings) -> None:
-    ticker, tickers = parse_ticker(settings.replay_ticker), captured_tickers(path)
+    ticker = parse_ticker(settings.replay_ticker)
+    tickers = captured_tickers(path)
     if str(ticker) not in tickers:
         raise SettingsError(f"expected --ticker to be in {path.name}, which has {', '.join(tickers) or 'no market'}")
     if ticker.exchange not in settings.exchanges:
@@ -338,7 +340,8 @@ def _first_view(settings: UpSettings) -> str:
 
 
 def _access_lines(settings: UpSettings) -> list[str]:
-    ports, keys = settings.ports, KeysFolder(settings.keys_path())
+    ports = settings.ports
+    keys = KeysFolder(settings.keys_path())
     opened = (
         f"{ports.request} (requests), {ports.subscribe} (live data), {ports.events} (events), {ports.reader} (tables)"
     )

@@ -34,7 +34,8 @@ __all__ = [
 
 RESTART_LEVEL = 1
 """Raise it with a release whose parts cannot run beside those before it, or that the older supervisor cannot start."""
-STATE_FILE, _LOCK_FILE = Path("run") / "state.json", Path("run") / "lock"
+STATE_FILE = Path("run") / "state.json"
+_LOCK_FILE = Path("run") / "lock"
 _FOLDERS = ("logs", "run", "lake", "manager")
 _TICK_RECORDS_FILE = "tick-records"
 _MODEL_FILE = "market-model"

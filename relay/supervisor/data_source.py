@@ -28,10 +28,12 @@ def claim_source(settings: UpSettings, report: Callable[[str], None] = lambda _:
     Raises:
         SettingsError: the folder holds data of another source.
     """
-    folder, tables = settings.data_folder.resolve(), settings.tables()
+    folder = settings.data_folder.resolve()
+    tables = settings.tables()
     ticker = str(parse_ticker(settings.replay_ticker)) if settings.replay_ticker else ""
     kind = "live" if settings.live else "recorded" if ticker else "simulated"
-    found, wanted = FolderSource.read(folder), FolderSource(kind, ticker)
+    found = FolderSource.read(folder)
+    wanted = FolderSource(kind, ticker)
     has_tables = Path(tables.catalog_uri.removeprefix("sqlite:///")).exists()
     if str(found) != str(wanted):
         may_change = (found.kind, kind) == ("simulated", "recorded") and not _has_bars(tables, ticker)

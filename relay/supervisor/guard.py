@@ -21,7 +21,8 @@ _PR_SET_PDEATHSIG = 1
 
 def main(arguments: list[str]) -> int:
     """Run the command until it ends, a signal comes, or the parent dies."""
-    parent_pid, command = int(arguments[0]), arguments[1:]
+    parent_pid = int(arguments[0])
+    command = arguments[1:]
     started: list[subprocess.Popen[bytes]] = []
     stopping = threading.Event()
 

@@ -27,13 +27,15 @@ class LocalManager(NamedTuple):
 
 def cluster_ports(settings: UpSettings) -> range:
     """Return the ports that a cluster needs beyond those of a single manager."""
-    first, others = settings.ports.manager_cluster, settings.managers - 1
+    first = settings.ports.manager_cluster
+    others = settings.managers - 1
     return range(first, first + 1 + _PORTS_EACH * others if others else first)
 
 
 def local_managers(settings: UpSettings) -> list[LocalManager]:
     """Return the managers; the first has the ports and the folder of a single one."""
-    ports, more = settings.ports, cluster_ports(settings)[1:]
+    ports = settings.ports
+    more = cluster_ports(settings)[1:]
     first = LocalManager(
         "manager",
         ports.manager_request,
@@ -72,7 +74,8 @@ def cluster_environment(settings: UpSettings, manager: LocalManager) -> dict[str
 
 def check_manager_count(settings: UpSettings) -> None:
     """Refuse to start fewer managers than the data folder's cluster has, or to revive a cluster that was left."""
-    members, table = _members(settings), settings.data_folder / "manager" / "jobs.sqlite"
+    members = _members(settings)
+    table = settings.data_folder / "manager" / "jobs.sqlite"
     if "manager" in members and len(members) > settings.managers:
         raise SettingsError(
             f"{settings.data_folder} holds a cluster of {len(members)} managers; start with --managers {len(members)}, "

@@ -36,7 +36,8 @@ def platform_parts(
     parent_pid: int | None = None,
 ) -> list[Part]:
     """Return the parts in the order in which they are started. Without ``kafka``, the embedded log runs."""
-    host, ports = settings.host, settings.ports
+    host = settings.host
+    ports = settings.ports
     parent = ("--parent-pid", str(parent_pid or os.getpid()))
     shared = {
         "RELAY_CONFIG": str(config_file),
@@ -110,9 +111,11 @@ def archive_part(config_file: Path) -> Part:
 
 def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[str, dict[str, Any]]:
     """Return the settings of every application, by TOML table."""
-    host, ports = settings.host, settings.ports
+    host = settings.host
+    ports = settings.ports
     data = settings.data_folder.resolve()
-    catalog_uri, warehouse = settings.tables().catalog_uri, settings.tables().warehouse
+    catalog_uri = settings.tables().catalog_uri
+    warehouse = settings.tables().warehouse
     bootstrap = f"{host}:{ports.kafka}"
 
     def at(port: int) -> str:

@@ -68,11 +68,13 @@ class Supervisor:
         self._fixed: dict[str, str] = {}
         self._request: RestartRequest | None = None
         self._restart: Generator[None] | None = None
-        self._settings, self._reporter = settings, report
+        self._settings = settings
+        self._reporter = report
         self._stopping = threading.Event()
         self._data = DataFolder(settings.data_folder)
         self._folder = self._data.path
-        self._is_state_due, self._disk_trouble = False, ""
+        self._is_state_due = False
+        self._disk_trouble = ""
         self._children: list[Child] = []
         self._archiving: Child | None = None
         self._archive = ""
@@ -82,7 +84,8 @@ class Supervisor:
     def prepare(self) -> None:
         """Check ports, find Java, fetch jars, write settings, format Kafka's storage."""
         settings = self._settings.model_copy(update={"event_log": choose_event_log(self._settings)})
-        ports, uses_kafka = settings.ports, settings.event_log == "kafka"
+        ports = settings.ports
+        uses_kafka = settings.event_log == "kafka"
         deadline_s = time.monotonic() + (0.0 if self._data.was_stopped_cleanly else _LEFTOVERS_S)
         check_manager_count(settings)
         open_keys(settings)
@@ -154,7 +157,8 @@ class Supervisor:
             except OSError as error:
                 self._report_disk_error(error, "what relay status shows is out of date")
             else:
-                self._is_state_due, self._disk_trouble = False, ""
+                self._is_state_due = False
+                self._disk_trouble = ""
 
     def _poll_child(self, child: Child, now_s: float) -> None:
         if child.is_retiring:

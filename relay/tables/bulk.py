@@ -156,5 +156,6 @@ def _has_changed(view: SeriesView, table: Table, matching: BooleanExpression) ->
 def _checksum(scan: DataScan) -> tuple[int, int]:
     count = total = 0
     for batch in scan.to_arrow_batch_reader():
-        count, total = count + len(batch), total + (pc.sum(batch[0]).as_py() or 0)
+        count = count + len(batch)
+        total = total + (pc.sum(batch[0]).as_py() or 0)
     return count, total % 2**64

@@ -78,7 +78,9 @@ class FollowedCatalog:
 
     def close(self) -> None:
         """Close the connections; the next use opens the catalog again."""
-        catalog, self._catalog, self._identity = self._catalog, None, None
+        catalog = self._catalog
+        self._catalog = None
+        self._identity = None
         if catalog is not None:
             catalog.close()
 

@@ -160,9 +160,12 @@ def groups_of(files: Iterable[SmallFile], rules: CompactionRules) -> list[list[S
         for file in sorted(partitions[name], key=lambda file: (file.place, file.path)):
             if group and (rows + file.rows > rules.rows_max or size_bytes + file.size_bytes > rules.target_file_bytes):
                 groups.append(group)
-                group, rows, size_bytes = [], 0, 0
+                group = []
+                rows = 0
+                size_bytes = 0
             group.append(file)
-            rows, size_bytes = rows + file.rows, size_bytes + file.size_bytes
+            rows = rows + file.rows
+            size_bytes = size_bytes + file.size_bytes
         groups.append(group)
     return [group for group in groups if len(group) > 1 or group[0].files_min == 1]
 

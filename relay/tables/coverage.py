@@ -118,9 +118,11 @@ def unproven_ranges(rows: pa.Table, starts_ns: Callable[[str, int, Range], Seque
         if not (pieces := _pieces_with_gaps(own, period_seconds)):
             continue
         hull = Range(min(piece.start_ns for piece in pieces), max(piece.end_ns for piece in pieces))
-        starts, edges = starts_ns(ticker, period_seconds, hull), []
+        starts = starts_ns(ticker, period_seconds, hull)
+        edges = []
         for piece in pieces:
-            first, end = bisect_left(starts, piece.start_ns), bisect_left(starts, piece.end_ns)
+            first = bisect_left(starts, piece.start_ns)
+            end = bisect_left(starts, piece.end_ns)
             if first == end:
                 edges.append(piece)
                 continue

@@ -34,7 +34,8 @@ __all__ = ["ORDERED_KEY", "shared_spec", "write_file", "write_files"]
 ORDERED_KEY = b"market-relay.ordered"
 """A footer key. It says that each ticker's rows ascend by number, and that their times never go back."""
 
-_GROUP_ROWS, _GROUP_BYTES = 32_768, 8 << 20
+_GROUP_ROWS = 32_768
+_GROUP_BYTES = 8 << 20
 """A replay holds one row group of each ticker in memory."""
 _OWN_GROUP_ROWS = 2_048
 """Tickers with fewer rows share row groups, each of which costs more than a kilobyte in the footer."""
@@ -68,7 +69,8 @@ def write_files(
         order: the indices of the rows to write; by default all, in their order.
         may_share: whether few rows of many ticker buckets may go into one file, which compaction divides later.
     """
-    spec, schema = metadata.spec(), metadata.schema()
+    spec = metadata.spec()
+    schema = metadata.schema()
     indices = pa.arange(0, len(rows)) if order is None else order
     if not len(indices):
         return []
@@ -196,7 +198,9 @@ def _layout(rows: pa.Table) -> tuple[list[int], bool]:
     number = next((name for name in rows.column_names if name in _NUMBERS), None)
     if number is None or "time_ns" not in rows.column_names:
         return [0, len(rows)], False
-    tickers, times, numbers = rows["ticker"], rows["time_ns"].to_numpy(), rows[number].to_numpy()
+    tickers = rows["ticker"]
+    times = rows["time_ns"].to_numpy()
+    numbers = rows[number].to_numpy()
     changes = pc.not_equal(tickers[1:], tickers[:-1]).to_numpy()
     starts = [0, *(np.flatnonzero(changes) + 1).tolist()]
     is_grouped = len(starts) == 1 or len(pc.unique(tickers.take(starts))) == len(starts)

@@ -22,11 +22,13 @@ def as_scaled(values: pa.Array, decimals_min: int = 0) -> tuple[NDArray[np.int64
     if not len(values):
         return np.empty(0, np.int64), decimals_min
     words = np.frombuffer(values.buffers()[1], np.uint64, 2 * len(values), 16 * values.offset)
-    low, high = words[::2].copy(), words[1::2].copy()
+    low = words[::2].copy()
+    high = words[1::2].copy()
     if values.null_count:
         nulls = values.is_null().to_numpy(zero_copy_only=False)
         low[nulls] = high[nulls] = 0
-    sample, decimals = slice(_SAMPLE), min(decimals_min, scale)
+    sample = slice(_SAMPLE)
+    decimals = min(decimals_min, scale)
     doubted = low[sample], high[sample]
     while decimals <= scale <= _FAST_SCALE_MAX:
         if _divided(*doubted, scale - decimals)[1].all():
@@ -40,7 +42,8 @@ def as_scaled(values: pa.Array, decimals_min: int = 0) -> tuple[NDArray[np.int64
 
 def as_floats(column: pa.ChunkedArray) -> pa.ChunkedArray:
     """Return the nearest float of each decimal. Arrow's own cast misses it for about half of all prices."""
-    parts, decimals = [], 0
+    parts = []
+    decimals = 0
     for start in range(0, len(column), _ROWS_AT_ONCE):
         values = column.slice(start, _ROWS_AT_ONCE).combine_chunks()
         if values.null_count == len(values):

@@ -162,17 +162,18 @@ def admitted(name: str, rows: pa.Table, properties: Mapping[str, str], *, fetche
         fetched_ns: of trades that a client asked for, when they were fetched.
     """
     rows = without_simulated(rows, properties)
-    for one in deletions(properties).values() if len(rows) else ():
-        if one.of_source or fetched_ns > one.at_ns:
-            continue
-        if name == COVERAGE_TABLE:
-            rows = uncovered(rows, lambda row, one=one: _cut_of(one, row))  # type: ignore[misc]
-        elif name in KIND_OF_TABLE and (deleted := one.rows(name)) is not None:
-            if "is_fetched" in rows.column_names:
-                deleted &= ~(pc.field("is_fetched") & (pc.field("fetched_at_ns") > one.at_ns))
-            # The second expression has a term for each range, and most batches are not concerned.
-            if len(rows.filter(deleted)):
-                rows = rows.filter(~(deleted & one.known_rows(name)))
+    if len(rows):
+        for one in deletions(properties).values():
+            if one.of_source or fetched_ns > one.at_ns:
+                continue
+            if name == COVERAGE_TABLE:
+                rows = uncovered(rows, lambda row, one=one: _cut_of(one, row))  # type: ignore[misc]
+            elif name in KIND_OF_TABLE and (deleted := one.rows(name)) is not None:
+                if "is_fetched" in rows.column_names:
+                    deleted &= ~(pc.field("is_fetched") & (pc.field("fetched_at_ns") > one.at_ns))
+                # The second expression has a term for each range, and most batches are not concerned.
+                if len(rows.filter(deleted)):
+                    rows = rows.filter(~(deleted & one.known_rows(name)))
     return rows
 
 
@@ -197,7 +198,8 @@ def uncovered(coverage: pa.Table, cut_of: Callable[[Mapping[str, Any]], Iterable
     """Return rows of ``market.coverage`` without the ranges that ``cut_of`` names for each."""
     rows = coverage.to_pylist()
     for row in rows:
-        for name in ("covered", "provisional") if (cut := list(cut_of(row))) else ():
-            left = (part for span in row[name] or () for part in subtract(Range(**span), cut))
-            row[name] = row[name] and [{"start_ns": part.start_ns, "end_ns": part.end_ns} for part in left]
+        if cut := list(cut_of(row)):
+            for name in ("covered", "provisional"):
+                left = (part for span in row[name] or () for part in subtract(Range(**span), cut))
+                row[name] = row[name] and [{"start_ns": part.start_ns, "end_ns": part.end_ns} for part in left]
     return pa.Table.from_pylist(rows, coverage.schema)

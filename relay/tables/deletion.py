@@ -70,10 +70,8 @@ class TableDeleter(TableRewriter):
         found: dict[_Series, DeletedRows] = {}
         for name in (OHLC_TABLE, *SERIES_TABLES):
             for ticker, period, count, first_ns, last_ns in self._tallies(name, deletion):
-                key, span = (
-                    (ticker, KIND_OF_TABLE[name], period),
-                    Range(first_ns, last_ns + (period * NANOSECONDS or 1)),
-                )
+                key = (ticker, KIND_OF_TABLE[name], period)
+                span = Range(first_ns, last_ns + (period * NANOSECONDS or 1))
                 before = found.get(key, DeletedRows(*key, 0, span))
                 span = Range(min(span.start_ns, before.span.start_ns), max(span.end_ns, before.span.end_ns))
                 found[key] = DeletedRows(*key, before.rows + count, span)

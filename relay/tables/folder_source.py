@@ -9,7 +9,8 @@ from relay.tables.settings import TableSettings
 
 __all__ = ["MIXED_FILE", "SOURCE_FILE", "FolderSource"]
 
-SOURCE_FILE, MIXED_FILE = "source", "source-mixed"
+SOURCE_FILE = "source"
+MIXED_FILE = "source-mixed"
 
 
 class FolderSource(NamedTuple):

@@ -61,12 +61,14 @@ def without_simulated(rows: pa.Table, properties: Mapping[str, str]) -> pa.Table
     Complete bars among the imported trades stay, because ``relay job rebuild-bars`` stores them through the log.
     """
     marks = import_marks(properties)
-    for ticker in marks.keys() & set(pc.unique(rows["ticker"]).to_pylist()) if marks else ():
-        stays, mark = pc.field("ticker") != ticker, marks[ticker]
-        if "revision" in rows.column_names and mark.last_ns:
-            period_ns = pc.field("period_seconds").cast(pa.int64()) * 10**9
-            end_ns = pc.field("start").cast(pa.int64()) * 1_000 + period_ns
-            is_made = ~pc.field("is_fetched") if "is_fetched" in rows.column_names else pc.scalar(True)
-            stays |= is_made & ~pc.field("incomplete") & (end_ns > mark.first_ns) & (end_ns <= mark.last_ns + 1)
-        rows = rows.filter(stays)
+    if marks:
+        for ticker in marks.keys() & set(pc.unique(rows["ticker"]).to_pylist()):
+            stays = pc.field("ticker") != ticker
+            mark = marks[ticker]
+            if "revision" in rows.column_names and mark.last_ns:
+                period_ns = pc.field("period_seconds").cast(pa.int64()) * 10**9
+                end_ns = pc.field("start").cast(pa.int64()) * 1_000 + period_ns
+                is_made = ~pc.field("is_fetched") if "is_fetched" in rows.column_names else pc.scalar(True)
+                stays |= is_made & ~pc.field("incomplete") & (end_ns > mark.first_ns) & (end_ns <= mark.last_ns + 1)
+            rows = rows.filter(stays)
     return rows

@@ -35,7 +35,9 @@ class ImportedMarkets:
 
 
 def _tickers(table: Table) -> frozenset[str]:
-    scan, field, found = table.scan(_IMPORTED, ("ticker",)), table.schema().find_field("ticker").field_id, set[str]()
+    scan = table.scan(_IMPORTED, ("ticker",))
+    field = table.schema().find_field("ticker").field_id
+    found = set[str]()
     for task in scan.plan_files():
         lowest, highest = (bounds.get(field) for bounds in (task.file.lower_bounds, task.file.upper_bounds))
         # Iceberg shortens the bounds of long names, which makes them differ.

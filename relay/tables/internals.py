@@ -55,7 +55,8 @@ class LeanTransaction(Transaction):
     @property
     def table_metadata(self) -> TableMetadata:
         """Metadata with the staged updates, rebuilt only when the table or the updates have changed."""
-        base, updates = self._table.metadata, self._updates
+        base = self._table.metadata
+        updates = self._updates
         if self._built is None or self._built[0] is not base or self._built[1] is not updates:
             self._built = (base, updates, update_table_metadata(base, updates) if updates else base)
         return self._built[2]

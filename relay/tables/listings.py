@@ -121,7 +121,9 @@ def _take(record: Row, present: dict[str, Row], changes: list[Row]) -> None:
 
 def _is_other_market(before: Row, record: Row) -> bool:
     """An ingestor that has not been told a stored name may give it to another market. The stored one stands."""
-    ticker, old, new = record["ticker"], before["native_symbol"], record["native_symbol"]
+    ticker = record["ticker"]
+    old = before["native_symbol"]
+    new = record["native_symbol"]
     return old != new and is_telling(old, ticker) and is_telling(new, ticker) and not is_respelling(old, new, ticker)
 
 

@@ -103,8 +103,10 @@ def contradictions(existing: pa.Table, incoming: pa.Table) -> pa.Table:
         One row for each such bar: the key, ``is_replaced`` (it was in the table; else it came and was refused), and of
         each number ``made_…`` and ``fetched_…``. Of several refused ones of a key the last.
     """
-    is_fetched, was_fetched = fetched_mask(incoming), fetched_mask(existing)
-    came, stood = incoming.filter(pc.invert(is_fetched)), existing.filter(pc.invert(was_fetched))
+    is_fetched = fetched_mask(incoming)
+    was_fetched = fetched_mask(existing)
+    came = incoming.filter(pc.invert(is_fetched))
+    stood = existing.filter(pc.invert(was_fetched))
     fetched = pa.concat_tables([rows.filter(_settled_mask(rows)) for rows in (existing, incoming)])
     names = [*OHLC_KEY, *BAR_NUMBERS]
     made = pa.concat_tables(

@@ -111,7 +111,8 @@ def snapshots_with_offsets(table: Table) -> set[int]:
     sources: dict[str, list[str]] = {}
     for snapshot in _lineage(table):
         kept = _properties(snapshot)
-        job, source = kept.get(_JOB), kept.get(_SOURCE)
+        job = kept.get(_JOB)
+        source = kept.get(_SOURCE)
         if job is None or source is None:
             continue
         known = sources.setdefault(job, [])
@@ -155,7 +156,8 @@ def _lineage(table: Table) -> Iterator[Snapshot]:
     snapshot = table.current_snapshot()
     while snapshot is not None:
         yield snapshot
-        parent_id, number = snapshot.parent_snapshot_id, snapshot.sequence_number or 0
+        parent_id = snapshot.parent_snapshot_id
+        number = snapshot.sequence_number or 0
         snapshot = by_id.get(parent_id) if parent_id is not None else None
         if snapshot is None:
             older = (other for other in by_id.values() if (other.sequence_number or 0) < number)

@@ -124,7 +124,9 @@ def _named(table: Table) -> Iterator[str]:
 
 def _own_files(table: Table, orphans: Sequence[Orphan]) -> list[Orphan]:
     """Return the orphans that may be removed: none if another catalog's table has committed in the same folder."""
-    own, files, spared = str(table.metadata.table_uuid), _file_system(table), set()
+    own = str(table.metadata.table_uuid)
+    files = _file_system(table)
+    spared = set()
     for orphan in orphans:
         if files is None or not orphan.path.endswith(_METADATA_SUFFIX):
             continue

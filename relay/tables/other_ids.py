@@ -24,7 +24,8 @@ def has_other_ids(writer: SeriesFileWriter, trades: pa.Table) -> bool:
     with storage_errors("reading market.ticks"):
         io = load_file_io(writer.properties, writer.metadata.location)
         stored = DataScan(writer.metadata, io, matching, (writer.number, "time_ns")).to_arrow()
-    number, time = pc.field(writer.number), pc.field("time_ns")
+    number = pc.field(writer.number)
+    time = pc.field("time_ns")
     is_early = (number < ids["min"]) & (time > times["min"] + _DISORDER_NS)
     is_late = (number > ids["max"]) & (time < times["max"] - _DISORDER_NS)
     return len(stored.filter((number < 0) | is_early | is_late)) > 0

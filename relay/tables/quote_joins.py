@@ -35,7 +35,8 @@ _PART_ROWS = 1_000_000
 """Of the trades that are joined at once. The row group of quotes at the edge of two parts is read by both."""
 _NO_TIMES = np.empty(0, np.int64)
 _TIMES = ("time_ns", "received_ns")
-_EXCHANGE, _RECEIPT = "exchange", "receipt"
+_EXCHANGE = "exchange"
+_RECEIPT = "receipt"
 
 
 class ProvedTime:

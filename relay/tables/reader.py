@@ -263,8 +263,11 @@ class LakeTables(FeedReads):
                 table = open_table(self._catalog.current(), name)
                 rows = columns.empty_table() if table is None else table.scan(row_filter=matching).to_arrow()
             sides.append(fitted(rows, columns))
-        made, stored, names = latest_tick_bars(sides[0]), sides[1], [*OHLC_KEY, *BAR_NUMBERS]
-        complete, fetched = made.filter(pc.invert(made["incomplete"])), stored.filter(fetched_mask(stored))
+        made = latest_tick_bars(sides[0])
+        stored = sides[1]
+        names = [*OHLC_KEY, *BAR_NUMBERS]
+        complete = made.filter(pc.invert(made["incomplete"]))
+        fetched = stored.filter(fetched_mask(stored))
         pairs = differing_bars(complete.select(names), fetched.select(names))
         return pairs.sort_by([(name, "ascending") for name in OHLC_KEY])
 

@@ -176,7 +176,8 @@ def files_of(
         path = _path(location)
         return path if folder is None else folder / path.relative_to(_path(metadata.location))
 
-    snapshot, io = metadata.current_snapshot(), SyncedFileIO()
+    snapshot = metadata.current_snapshot()
+    io = SyncedFileIO()
     if snapshot is None:
         return
     manifest_list = placed(snapshot.manifest_list)

@@ -117,7 +117,9 @@ class MetadataRewriter:
             path = self._head.parents[1] / self._relative(location)
             check_avro(path)
             with AvroFile[Record](SyncedFileIO().new_input(str(path))) as source:
-                records, schema, header = list(source), source.schema, source.header.meta
+                records = list(source)
+                schema = source.schema
+                header = source.header.meta
             for record in records:
                 move(record, schema.as_struct())
             target = f"{self._location}/metadata/{uuid.uuid4()}.avro"
@@ -134,7 +136,8 @@ class MetadataRewriter:
         manifest[_index(fields, "manifest_length")] = size
 
     def _move_entry(self, entry: Record, fields: StructType) -> None:
-        file, file_fields = entry[_index(fields, "data_file")], fields.fields[_index(fields, "data_file")].field_type
+        file = entry[_index(fields, "data_file")]
+        file_fields = fields.fields[_index(fields, "data_file")].field_type
         if not isinstance(file_fields, StructType):
             raise ValueError("a manifest has no data_file record")
         if file_fields.field_by_name("content") and file[_index(file_fields, "content")] == _POSITION_DELETES:

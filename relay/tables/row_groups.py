@@ -145,8 +145,10 @@ def _shared(value: object, kind: pa.DataType) -> pa.Array:
 def row_groups(io: FileIO, path: str, number: str, ids: tuple[tuple[str, int], ...]) -> list[RowGroup]:
     """Return a file's row groups, or none if it lacks statistics or its columns differ from the table's ``ids``."""
     with io.new_input(path).open() as source:
-        file, size_bytes = pq.ParquetFile(source), source.size()  # type: ignore[attr-defined]
-        footer, fields = file.metadata, file.schema_arrow
+        file = pq.ParquetFile(source)
+        size_bytes = source.size()  # type: ignore[attr-defined]
+        footer = file.metadata
+        fields = file.schema_arrow
     wanted = {name: b"%d" % field_id for name, field_id in ids}
     stored = {field.name: (field.metadata or {}).get(_FIELD_ID) for field in fields}
     if any(wanted.get(name) != found for name, found in stored.items() if name in wanted or found in wanted.values()):
@@ -154,7 +156,8 @@ def row_groups(io: FileIO, path: str, number: str, ids: tuple[tuple[str, int], .
     leaves = {path[0]: place for place, path in enumerate(file.reader.column_paths) if len(path) == 1}
     places = {name: leaves.get(name) for name in stored}
     numbers = {field.name: leaves[field.name] for field in fields if field.type == STORED_NUMBER}
-    is_ordered, groups = ORDERED_KEY in (footer.metadata or {}), []
+    is_ordered = ORDERED_KEY in (footer.metadata or {})
+    groups = []
     for index in range(footer.num_row_groups):
         group = footer.row_group(index)
         statistics = [group.column(leaves[name]).statistics for name in ("ticker", number, "time_ns")]
@@ -163,6 +166,7 @@ def row_groups(io: FileIO, path: str, number: str, ids: tuple[tuple[str, int], .
         tickers, (first, last), times = ((one.min, one.max) for one in statistics)
         rows = group.num_rows
         is_run = is_ordered and tickers[0] == tickers[1] and first >= 0 and last - first + 1 == rows
-        run, share = Run(first, last, *times) if is_run else None, size_bytes * rows / footer.num_rows
+        run = Run(first, last, *times) if is_run else None
+        share = size_bytes * rows / footer.num_rows
         groups.append(RowGroup(path, rows, share, *times, tickers, run, is_ordered, footer, index, places, numbers))
     return groups

@@ -38,7 +38,8 @@ __all__ = [
     "whole_avro",
 ]
 
-_SNAPSHOTS_MAX, _ENTRIES_MAX = 16, 2_000
+_SNAPSHOTS_MAX = 16
+_ENTRIES_MAX = 2_000
 _ROWS_BYTES_MAX = 32 << 20
 _FILE_OVERHEAD_BYTES = 16 << 10
 _SMALL_FILE_ROWS = 10_000
@@ -141,10 +142,12 @@ def files_in(table: Table, manifests: Sequence[ManifestFile] | None = None) -> l
 
 def read_cached(table: Table, matching: BooleanExpression, columns: pa.Schema) -> pa.Table:
     """Return the matching rows, in any order, of a table that many small commits write."""
-    small, others = list[FileScanTask](), list[FileScanTask]()
+    small = list[FileScanTask]()
+    others = list[FileScanTask]()
     for task in plan_files(table.scan(row_filter=matching)):
         (others if task.delete_files or task.file.record_count > _SMALL_FILE_ROWS else small).append(task)
-    parts, schema = [], table.schema()
+    parts = []
+    schema = table.schema()
     if small:
         unread = (task for task in small if _file_rows.cache_key(table, task) not in _file_rows.cache)
         prefetch(table.io, [task.file.file_path for task in unread])

@@ -44,7 +44,8 @@ COVERAGE_TABLE = "coverage"
 SYMBOL_TABLE = "symbol_metadata"
 SYMBOL_CHANGES_TABLE = "symbol_changes"
 QUARANTINE_TABLE = "quarantine"
-TICKS_TABLE, GAPS_TABLE = TICK.storage.table, GAP.storage.table
+TICKS_TABLE = TICK.storage.table
+GAPS_TABLE = GAP.storage.table
 SPANS_TABLE = "spans"
 TICK_BARS_TABLE = "tick_bars"
 
@@ -167,7 +168,8 @@ QUARANTINE_COLUMNS = pa.schema(
         required("seen_at", STORED_TIME),
     ]
 )
-TICKS_COLUMNS, GAPS_COLUMNS = TICK.storage.columns, GAP.storage.columns
+TICKS_COLUMNS = TICK.storage.columns
+GAPS_COLUMNS = GAP.storage.columns
 SPANS_COLUMNS = pa.schema(
     [
         required("ticker", pa.string()),

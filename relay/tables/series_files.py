@@ -89,8 +89,10 @@ class SeriesFileWriter:
         if len(rows) == 0:
             return SeriesFiles([], {})
         with storage_errors(f"writing files into {self.metadata.location}"):
-            io, rows = load_file_io(self.properties, self.metadata.location), rows.combine_chunks()
-            stored, keys = self._stored_keys(rows, io), _first_rows(rows, self._key)
+            io = load_file_io(self.properties, self.metadata.location)
+            rows = rows.combine_chunks()
+            stored = self._stored_keys(rows, io)
+            keys = _first_rows(rows, self._key)
             if len(stored):
                 keys = keys.join(
                     stored.cast(keys.select(self._key).schema), keys=list(self._key), join_type="left anti"
@@ -126,7 +128,8 @@ class SeriesFileWriter:
         uncertain = rows.filter(pc.less_equal(rows[self.number], highest.take(pc.index_in(rows["ticker"], tickers))))
         if len(uncertain) == 0:
             return uncertain.select(self._key)
-        names, times = pc.unique(uncertain["ticker"]).to_pylist(), pc.min_max(uncertain["time_ns"]).as_py()
+        names = pc.unique(uncertain["ticker"]).to_pylist()
+        times = pc.min_max(uncertain["time_ns"]).as_py()
         # To learn a new ticker's highest id, the later rows are needed as well.
         end_ns = times["max"] + _DISORDER_NS if all(name in self.highest for name in names) else TIME_NS_MAX
         matching = ticks_filter(names, Range(max(0, times["min"] - _DISORDER_NS), end_ns))
@@ -144,7 +147,8 @@ def _first_rows(rows: pa.Table, key: tuple[str, str]) -> pa.Table:
     rank = pc.rank(names.dictionary).take(names.indices)
     # A stable sort of small integers takes linear time, and live ids ascend within each ticker.
     order = pc.array_sort_indices(rank)
-    ranks, numbers = rank.take(order), rows[key[1]].take(order)
+    ranks = rank.take(order)
+    numbers = rows[key[1]].take(order)
     is_sorted = pc.all(pc.or_(pc.less(ranks[:-1], ranks[1:]), pc.less(numbers[:-1], numbers[1:]))).as_py()
     if not is_sorted:
         by = rows.select([*key, "log_partition", "log_offset"]).set_column(0, "ticker", rank)
@@ -152,6 +156,7 @@ def _first_rows(rows: pa.Table, key: tuple[str, str]) -> pa.Table:
     ordered = rows.select(key).take(order).append_column("row", order)
     if is_sorted:
         return ordered
-    later, earlier = ordered.slice(1), ordered.slice(0, len(ordered) - 1)
+    later = ordered.slice(1)
+    earlier = ordered.slice(0, len(ordered) - 1)
     differs = pc.or_(*(pc.not_equal(later[name], earlier[name]) for name in key))
     return ordered.filter(pa.concat_arrays([pa.array([True]), *differs.chunks]))

@@ -84,12 +84,14 @@ def _touches(table: Table, manifest: ManifestFile, within: Range) -> bool:
 )
 def _files(table: Table, manifest: ManifestFile) -> list[IndexedFile]:
     time_id, ticker_id = (table.schema().find_field(name).field_id for name in ("time_ns", "ticker"))
-    place, fields = next(_partitions(table, manifest, "ticker", BucketTransform), None), table.specs()
+    place = next(_partitions(table, manifest, "ticker", BucketTransform), None)
+    fields = table.specs()
     transform = None if place is None else fields[manifest.partition_spec_id].fields[place].transform
     found = []
     for entry in checked_entries(manifest, table.io):
         file = entry.data_file
-        lower, upper = file.lower_bounds or {}, file.upper_bounds or {}
+        lower = file.lower_bounds or {}
+        upper = file.upper_bounds or {}
         found.append(
             IndexedFile(
                 _integer(lower.get(time_id), INT64_MIN),

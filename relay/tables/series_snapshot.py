@@ -41,7 +41,8 @@ class SeriesSnapshot:
     """Needs no catalog, and may be used by several threads. A read fails once maintenance has removed its files."""
 
     def __init__(self, table: Table | None, storage: Storage) -> None:
-        self._table, self._storage = table, storage
+        self._table = table
+        self._storage = storage
         self._what = f"reading market.{storage.table}"
         self._ids = tuple((field.name, field.field_id) for field in table.schema().fields) if table else ()
 
@@ -75,7 +76,9 @@ class SeriesSnapshot:
 
     def page(self, ticker: str, within: Range, rows: int, columns: pa.Schema | None = None) -> tuple[pa.Table, int]:
         """Return about so many of the first rows, and the time up to which they reach. No row group is split."""
-        taken, count, end_ns = list[RowGroup](), 0, within.end_ns
+        taken = list[RowGroup]()
+        count = 0
+        end_ns = within.end_ns
         with storage_errors(self._what):
             for group in self.groups(ticker, within):
                 if count and count + group.rows > rows and group.first_ns > within.start_ns:
@@ -113,7 +116,8 @@ class SeriesSnapshot:
             rows = self.rows_of(group, ticker, within, self._storage.number_columns)
             return runs_of(rows, self._storage.number), unnumbered_in(rows, self._storage.number)
 
-        runs, unnumbered = list[Run](), 0
+        runs = list[Run]()
+        unnumbered = 0
         with storage_errors(self._what):
             groups = self.groups(ticker, within)
             while some := list(islice(groups, _GROUPS_AT_ONCE)):

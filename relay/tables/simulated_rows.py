@@ -23,7 +23,8 @@ from relay.tables.schema import COVERAGE_TABLE, OHLC_TABLE, SPANS_TABLE, TICKS_T
 
 __all__ = ["SimulatedRows"]
 
-_LOGGED, _IMPORTED = parse("log_partition >= 0"), parse("log_partition < 0")
+_LOGGED = parse("log_partition >= 0")
+_IMPORTED = parse("log_partition < 0")
 """Only imported rows have no place in the event log."""
 
 
@@ -37,8 +38,9 @@ class SimulatedRows(TableRewriter):
     def mark(self, marks: Mapping[str, ImportMark]) -> None:
         """Set marks; from then on the jobs store nothing simulated of these tickers."""
         properties = {MARK_PREFIX + ticker: mark.text() for ticker, mark in marks.items()}
-        for name in sorted(MARKED_TABLES, key=OHLC_TABLE.__eq__) if marks else ():
-            self._commit(name, properties=properties)
+        if marks:
+            for name in sorted(MARKED_TABLES, key=OHLC_TABLE.__eq__):
+                self._commit(name, properties=properties)
 
     def unmark(self, tickers: Iterable[str]) -> None:
         """Let the jobs store these tickers again, because the log carries real data of them."""

@@ -45,7 +45,9 @@ SIZED_BAR_COLUMNS = pa.schema(
 )
 _Ints = npt.NDArray[np.int64]
 _EXACT = Context(prec=130)
-_SIZE, _HOLE, _END = "size", "hole", "end"
+_SIZE = "size"
+_HOLE = "hole"
+_END = "end"
 _WEIGHTS = ("weighted", "weight")
 
 

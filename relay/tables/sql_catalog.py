@@ -49,12 +49,14 @@ class TimedSqlCatalog(SqlCatalog):
         self, table: Table, requirements: tuple[TableRequirement, ...], updates: tuple[TableUpdate, ...]
     ) -> CommitTableResponse:
         """Commit, and keep the new version, which the next commit would otherwise read back."""
-        response, committed = super().commit_table(table, requirements, updates), copy(table)
+        response = super().commit_table(table, requirements, updates)
+        committed = copy(table)
         name = self.namespace_to_string(self.namespace_from(table.name())), self.table_name_from(table.name())
         # The staged table of a creation can be neither scanned nor refreshed.
         is_loaded = name in self._loaded and not isinstance(table, StagedTable)
         if is_loaded and response.metadata.properties == table.metadata.properties:
-            committed.metadata, committed.metadata_location = response.metadata, response.metadata_location
+            committed.metadata = response.metadata
+            committed.metadata_location = response.metadata_location
             self._loaded[name] = committed
         return response
 

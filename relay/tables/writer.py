@@ -168,7 +168,8 @@ class IcebergTables:
         covered: SourceOffsets | None = None,
     ) -> int:
         """Append rows; returns the snapshot id. Arguments as for :meth:`merge_bars`, and of ``summary``."""
-        columns, kept = TABLE_COLUMNS[name], reached.summary(batch_id=batch_id, covered=covered)
+        columns = TABLE_COLUMNS[name]
+        kept = reached.summary(batch_id=batch_id, covered=covered)
         fence = _Fence(known, reached)
 
         def commit(table: Table) -> None:
@@ -195,7 +196,8 @@ class IcebergTables:
 
     def _series_writer(self, name: str, table: Table) -> SeriesFileWriter:
         if (bulk_write := table.properties.get(BULK_WRITE_PROPERTY)) != self._bulk_write.get(name, ""):
-            self._bulk_write[name], self._highest[name] = bulk_write, {}
+            self._bulk_write[name] = bulk_write
+            self._highest[name] = {}
         return SeriesFileWriter(
             table.metadata, warehouse_properties(table), self._highest[name], SERIES_TABLES[name].number, name
         )
@@ -245,7 +247,8 @@ class IcebergTables:
         """Commit other offsets, later or earlier ones, without changing a row."""
         covered = self.covered(name, job=known.job, cluster_id=known.cluster_id, topic_id=known.topic_id)
         within = {p: min(offset, reached.end_offsets.get(p, 0)) for p, offset in covered.end_offsets.items()}
-        nothing, limited = TABLE_COLUMNS[name].empty_table(), replace(covered, end_offsets=within) if within else None
+        nothing = TABLE_COLUMNS[name].empty_table()
+        limited = replace(covered, end_offsets=within) if within else None
         self.append(name, nothing, reached=reached, batch_id=0, known=known, covered=limited)
 
     def sync(self, name: str) -> None:

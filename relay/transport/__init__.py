@@ -64,5 +64,7 @@ __all__ = [
 ]
 
 # Released names.
-Passage, RingIntake, redial = SocketForwarder, RingReceiver, reconnect
+Passage = SocketForwarder
+RingIntake = RingReceiver
+redial = reconnect
 __all__ += ["Passage", "RingIntake", "redial"]

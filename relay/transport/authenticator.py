@@ -39,8 +39,11 @@ __all__ = ["Authenticator", "PortRules", "Received"]
 _LOG = structlog.get_logger(__name__)
 _WATCH_MS = 50
 _SUSPENSION_S = 60
-_REFUSALS_PER_SECOND, _REFUSALS_BURST = 1_000, 10_000
-_ADMITTED, _REFUSED, _OVER_LIMIT = b"200", b"400", b"500"
+_REFUSALS_PER_SECOND = 1_000
+_REFUSALS_BURST = 10_000
+_ADMITTED = b"200"
+_REFUSED = b"400"
+_OVER_LIMIT = b"500"
 """libzmq passes only the status on to the peer, and not even that for 300."""
 
 
@@ -70,7 +73,8 @@ class Authenticator:
     def __init__(
         self, context: Context, keys: KeysFolder | AccessTable | None = None, *, trusted_network: bool = False
     ) -> None:
-        self._context, self._is_trusted = context, trusted_network
+        self._context = context
+        self._is_trusted = trusted_network
         self._folder = keys if isinstance(keys, KeysFolder) else None
         self.table = keys.table() if isinstance(keys, KeysFolder) else keys or AccessTable()
         self.has_keys = keys is not None
@@ -138,7 +142,8 @@ class Authenticator:
         except zmq.ZMQError:
             return Received(frames, None if self.has_keys else LOCAL)
         port = self._ports[socket]
-        caller, connection = self.table.by_key(public, time.time_ns()), port.open.get(descriptor)
+        caller = self.table.by_key(public, time.time_ns())
+        connection = port.open.get(descriptor)
         if connection is not None and connection.serial >= int(serial):
             connection = None  # The sender has left, and a later connection has its descriptor.
         if connection is not None:
@@ -236,17 +241,23 @@ class Authenticator:
 
     def _answer(self, request: list[bytes]) -> tuple[bytes, bytes, bytes]:
         """Return status, text and user id for a handshake."""
-        domain, address, public = request[4].decode(), request[5].decode(), request[8].hex()
+        domain = request[4].decode()
+        address = request[5].decode()
+        public = request[8].hex()
         port = next(one for one in reversed(self._ports.values()) if one.rules.name == domain)
         caller = self.table.by_key(public, time.time_ns())
         if caller is None:
-            status, reason = _REFUSED, f"unknown, revoked or expired key {public}"
+            status = _REFUSED
+            reason = f"unknown, revoked or expired key {public}"
         elif not caller.has_any(port.rules.roles):
-            status, reason = _REFUSED, f"needs one of the roles {', '.join(port.rules.roles)}"
+            status = _REFUSED
+            reason = f"needs one of the roles {', '.join(port.rules.roles)}"
         elif public in self._suspended_until:
-            status, reason = _OVER_LIMIT, "the key is suspended"
+            status = _OVER_LIMIT
+            reason = "the key is suspended"
         elif port.count(public) >= caller.user.limits.connections:
-            status, reason = _OVER_LIMIT, str(caller.over_limit("connections", "close a client"))
+            status = _OVER_LIMIT
+            reason = str(caller.over_limit("connections", "close a client"))
         else:
             self._serial += 1
             self._admitted.setdefault(public, caller)

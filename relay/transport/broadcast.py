@@ -75,7 +75,8 @@ class ClientBroadcast:
             if is_shared:
                 remove_stale(place)
                 self._segment = relay_accel.Broadcast.create(self.name, self.length, replace_stale=True, **place)
-                self.transmitter, self._receiver = self._segment.transmitter(), self._segment.receiver()
+                self.transmitter = self._segment.transmitter()
+                self._receiver = self._segment.receiver()
             else:
                 self.transmitter, self._receiver = relay_accel.Broadcast.heap(self.length)
         except relay_accel.AccelError as error:
@@ -190,7 +191,8 @@ class BroadcastReader:
     def take_batch(self) -> relay_accel.Batch:
         """Return a bounded batch of records; :attr:`is_lapped` and :attr:`is_corrupt` describe this call."""
         batch = self._receiver.poll_batch(_RECEIVE_MAX)
-        self.is_lapped, self.is_corrupt = batch.lapped, batch.stop == "corrupt"
+        self.is_lapped = batch.lapped
+        self.is_corrupt = batch.stop == "corrupt"
         return batch
 
     def arm(self, sleep_ms: int) -> int:

@@ -39,7 +39,8 @@ class ConnectionWatch:
     """
 
     def __init__(self, socket: Socket, endpoint: str, *, after_ns: int = _RECONNECT_NS) -> None:
-        self._socket, self._endpoint = socket, endpoint
+        self._socket = socket
+        self._endpoint = endpoint
         self._reconnect = ReconnectTimer(after_ns)
         self._has_ended = False
         self._monitor: Socket = socket.get_monitor_socket(zmq.EVENT_ALL)

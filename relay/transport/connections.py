@@ -73,7 +73,8 @@ class Connection:
             (total,) = _BYTES_RECEIVED.unpack(info)
         except (OSError, AttributeError, struct.error):
             return False
-        fresh, self.received = total - self.received, total
+        fresh = total - self.received
+        self.received = total
         unfinished = self.unfinished = self.unfinished or TokenBucket(_HEARTBEAT_BYTES_PER_SECOND, self.budget.burst)
         return bool(fresh and (self.budget.take(now_ns, fresh) or unfinished.take(now_ns, fresh)))
 

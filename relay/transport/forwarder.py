@@ -20,7 +20,8 @@ if TYPE_CHECKING:
 
 __all__ = ["SocketForwarder", "open_forwarder"]
 
-_LAST, _MORE = int(zmq.NOBLOCK), int(zmq.NOBLOCK | zmq.SNDMORE)
+_LAST = int(zmq.NOBLOCK)
+_MORE = int(zmq.NOBLOCK | zmq.SNDMORE)
 _MAPS = Path("/proc/self/maps")
 
 
@@ -50,8 +51,11 @@ class SocketForwarder:
         broadcast: ClientBroadcast | None = None,
         is_native: bool = True,
     ) -> None:
-        self._source, self._target, self._broadcast = source, target, broadcast
-        self._is_wanted, self._on_malformed = is_wanted, on_malformed
+        self._source = source
+        self._target = target
+        self._broadcast = broadcast
+        self._is_wanted = is_wanted
+        self._on_malformed = on_malformed
         native = open_forwarder() if is_native else None
         self._gate = None if native is None else TopicGate(native, target, is_wanted, types_of, broadcast)
 
@@ -76,7 +80,8 @@ class SocketForwarder:
         return self._turn_in_python(messages_max)
 
     def _turn_natively(self, gate: TopicGate, messages_max: int) -> tuple[int, int]:
-        source, target = self._source.underlying, self._target.underlying
+        source = self._source.underlying
+        target = self._target.underlying
         beside = self._broadcast.transmitter if self._broadcast is not None else None
         received = sent = 0
         while received < messages_max:
@@ -84,7 +89,8 @@ class SocketForwarder:
                 passed, _, frames = gate.native.forward(source, target, messages_max - received, broadcast=beside)
             except OSError as error:
                 raise RetryableError(f"forwarding failed: {error}") from error
-            received, sent = received + passed, sent + passed
+            received = received + passed
+            sent = sent + passed
             if frames is None:
                 break
             received += 1
@@ -96,8 +102,11 @@ class SocketForwarder:
 
     def _turn_in_python(self, messages_max: int) -> tuple[int, int]:
         """Frames are passed on uncopied, which halves the cost and makes it independent of their length."""
-        source, target, broadcast = self._source, self._target, self._broadcast
-        receive, send = _Raw.recv, _Raw.send
+        source = self._source
+        target = self._target
+        broadcast = self._broadcast
+        receive = _Raw.recv
+        send = _Raw.send
         sent = 0
         for received in range(messages_max):
             try:

@@ -21,7 +21,8 @@ __all__ = ["RefusalCheck", "refusal_of"]
 _GREETING_START = b"\xff" + bytes(8) + b"\x7f\x03"
 """Signature and major version (RFC 23), to which a server answers with its security mechanism."""
 _TIMEOUT_S = 2
-_PATIENCE_S, _REPEAT_S = 0.3, 1.0
+_PATIENCE_S = 0.3
+_REPEAT_S = 1.0
 _ATTEMPTS = 3
 _OVER_LIMIT = 500
 _FAILED = zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL | zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL
@@ -109,10 +110,12 @@ class RefusalCheck:
     def on_unsent(self) -> AccessError | None:
         """There is no connection; return the reason once a check has found one."""
         if self._due_at is None:
-            self._due_at, self._found = time.monotonic() + _PATIENCE_S, [None]
+            self._due_at = time.monotonic() + _PATIENCE_S
+            self._found = [None]
         if not self._found:
             return None
-        error, self._found = self._found[0], [None]
+        error = self._found[0]
+        self._found = [None]
         if time.monotonic() >= self._due_at:
             self._due_at = time.monotonic() + _REPEAT_S
             found = self._found = []

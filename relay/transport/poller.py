@@ -12,7 +12,8 @@ from relay.transport.sockets import Socket
 
 __all__ = ["Poller"]
 
-_EVENTS, _INPUT = int(zmq.EVENTS), int(zmq.POLLIN)
+_EVENTS = int(zmq.EVENTS)
+_INPUT = int(zmq.POLLIN)
 
 
 class Poller:
@@ -20,7 +21,8 @@ class Poller:
 
     def __init__(self, sources: Sequence[Socket | int] = ()) -> None:
         # Windows has no poll(), so there every wait goes through ZeroMQ's.
-        self._poller, self._descriptors = zmq.Poller(), select.poll() if hasattr(select, "poll") else None
+        self._poller = zmq.Poller()
+        self._descriptors = select.poll() if hasattr(select, "poll") else None
         self._sources: dict[int, Socket | int] = {}
         for source in sources:
             self.add(source)

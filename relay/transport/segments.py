@@ -22,7 +22,9 @@ __all__ = [
     "remove_stale",
 ]
 
-BEACON_PREFIX, CHANNEL_PREFIX, BROADCAST_PREFIX = "relay.", "ticks.", "fanout."
+BEACON_PREFIX = "relay."
+CHANNEL_PREFIX = "ticks."
+BROADCAST_PREFIX = "fanout."
 RING_TERM_BYTES = 1 << 20
 RING_RECORD_BYTES_MAX = RING_TERM_BYTES // 8
 """Of a message with its topic; an ingestor sends a longer one through the socket."""

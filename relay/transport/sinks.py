@@ -172,13 +172,16 @@ class _Link:
         epoch: int,
         shared_memory: str | None,
     ) -> None:
-        self._counters, self._epoch, self._shared_memory = counters, epoch, shared_memory
+        self._counters = counters
+        self._epoch = epoch
+        self._shared_memory = shared_memory
         self._ring: RingWriter | None = None
         self._ring_topic = b""
         self._native = open_forwarder()
         self._offered: list[bytes] = []
         self._waiting: deque[Batch | list[bytes]] = deque()
-        self._waiting_count, self._waiting_max = 0, limits.send_queue_max
+        self._waiting_count = 0
+        self._waiting_max = limits.send_queue_max
         self.subscribed = Readers()
         self.changed: set[bytes] = set()
         self._socket = open_socket(context, SocketKind.XPUB, limits=limits, server="gateway")
@@ -262,7 +265,8 @@ class _Link:
     def turn(self, now_ns: int, *, is_due: bool) -> None:
         """Take what the relay subscribes, and look after both ways."""
         while (frames := receive(self._socket)) is not None:
-            topic, is_on = frames[0][1:], frames[0][:1] == b"\x01"
+            topic = frames[0][1:]
+            is_on = frames[0][:1] == b"\x01"
             self.subscribed.switch(topic, is_on=is_on)
             if len(frames) == 1 and topic.startswith(RING_TOPIC):
                 self._announced(topic, is_on=is_on)
@@ -299,21 +303,23 @@ class _Link:
 
     def _open_ring(self) -> None:
         """Open the ring that was offered last, unless there is one: a ring that works is not given up for another."""
-        for topic in reversed(self._offered) if self._ring is None else ():
-            try:
-                self._ring = RingWriter(topic, writer_epoch=self._epoch, folder=self._shared_memory or "")
-            except LookupError as error:
-                # The relay is on another host, or in another container: the socket serves it.
-                self._counters.add("live.rings.refused")
-                _LOG.info("ring_not_opened", relay=topic.decode(errors="replace"), reason=str(error))
-                continue
-            self._ring_topic = topic
-            _LOG.info("ring_opened", relay=topic.decode(errors="replace"))
-            return
+        if self._ring is None:
+            for topic in reversed(self._offered):
+                try:
+                    self._ring = RingWriter(topic, writer_epoch=self._epoch, folder=self._shared_memory or "")
+                except LookupError as error:
+                    # The relay is on another host, or in another container: the socket serves it.
+                    self._counters.add("live.rings.refused")
+                    _LOG.info("ring_not_opened", relay=topic.decode(errors="replace"), reason=str(error))
+                    continue
+                self._ring_topic = topic
+                _LOG.info("ring_opened", relay=topic.decode(errors="replace"))
+                return
 
     def _end_ring(self) -> None:
         self._ring_topic = b""
-        ring, self._ring = self._ring, None
+        ring = self._ring
+        self._ring = None
         if ring is not None:
             ring.close()
 

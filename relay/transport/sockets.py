@@ -58,7 +58,9 @@ _LIBZMQ_FLOOR = (4, 3, 3)
 _SUBSCRIPTIONS_MAX = 1_000_000
 """Subscriptions queue towards publishers like messages, all at once after a reconnect; what is over the bound is lost
 without a word, so it is out of reach."""
-_LAST, _MORE, _HAS_MORE = int(zmq.NOBLOCK), int(zmq.NOBLOCK | zmq.SNDMORE), int(zmq.RCVMORE)
+_LAST = int(zmq.NOBLOCK)
+_MORE = int(zmq.NOBLOCK | zmq.SNDMORE)
+_HAS_MORE = int(zmq.RCVMORE)
 
 
 class SocketKind(IntEnum):

@@ -63,14 +63,16 @@ class SocketReader:
 
     def __init__(self, socket: Socket, native: Forwarder | None = None) -> None:
         # The accelerator is installed separately, so it may be older than this package.
-        self.descriptor, self._native = socket, native if hasattr(native, "receive_records") else None
+        self.descriptor = socket
+        self._native = native if hasattr(native, "receive_records") else None
         self.is_lapped = self.is_corrupt = False
 
     def take_batch(self) -> list[bytes] | Batch:
         """Return a burst of records. A malformed message keeps only its topic, so that its reader rejects it."""
         if self._native is not None:
             return self._native.receive_records(self.descriptor.underlying, _RECEIVE_MAX)
-        records, socket = [], self.descriptor
+        records = []
+        socket = self.descriptor
         for _ in range(_RECEIVE_MAX):
             frames = receive(socket)
             if frames is None:

@@ -112,9 +112,11 @@ class RingReader:
     """A relay's reading end of one ingestor's ring."""
 
     def __init__(self, channel: relay_accel.Channel) -> None:
-        self._channel, self.consumer = channel, channel.consumer()
+        self._channel = channel
+        self.consumer = channel.consumer()
         self.descriptor = self.consumer.fileno()
-        self._seen_heartbeat, self._heartbeat_seen_ns = 0, 0
+        self._seen_heartbeat = 0
+        self._heartbeat_seen_ns = 0
 
     def is_over(self, now_ns: int) -> bool:
         """Return whether its writer is gone and everything was read.
@@ -125,7 +127,8 @@ class RingReader:
         state, _ = self._channel.producer_state()
         heartbeat, _ = self._channel.beats_ns()
         if heartbeat != self._seen_heartbeat or not self._heartbeat_seen_ns:
-            self._seen_heartbeat, self._heartbeat_seen_ns = heartbeat, now_ns
+            self._seen_heartbeat = heartbeat
+            self._heartbeat_seen_ns = now_ns
         is_gone = state in ("left", "dead") or (state == "unknown" and now_ns - self._heartbeat_seen_ns > _GONE_NS)
         return self.consumer.stop == "corrupt" or (is_gone and self.consumer.arm() != 0)
 
@@ -168,7 +171,9 @@ class RingReceiver:
             raise LookupError("the accelerator is not installed, or does not reach the libzmq in use")
         import relay_accel
 
-        self._native, self._target, self._broadcast = native, target, broadcast
+        self._native = native
+        self._target = target
+        self._broadcast = broadcast
         self._gate = TopicGate(native, target, is_wanted, types_of, broadcast)
         self._place: Places = {"directory": folder or None}
         self._epoch = f"{relay_epoch:x}"
@@ -207,7 +212,8 @@ class RingReceiver:
         """
         import relay_accel
 
-        started, ended = [], []
+        started = []
+        ended = []
         for name, reader in list(self._readers.items()):
             if reader.is_over(now_ns):
                 ended.append(self._readers.pop(name))
@@ -229,9 +235,11 @@ class RingReceiver:
         import relay_accel
 
         try:
-            names, self.last_error = relay_accel.segment_names(**self._place), ""
+            names = relay_accel.segment_names(**self._place)
+            self.last_error = ""
         except relay_accel.AccelError as error:
-            names, self.last_error = [], f"{error} ({error.code})"
+            names = []
+            self.last_error = f"{error} ({error.code})"
         return names
 
     def forget(self, topic: bytes) -> None:

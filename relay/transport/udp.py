@@ -62,7 +62,9 @@ class _Stream:
         self.publication = net.Publication(
             address, flow_control="max", mtu=_MTU, term_length=_TERM_BYTES, linger=0, **options
         )
-        self._filter, self._receiver, self.used_ns = net.PrefixFilter(), broadcast.receiver(), time.monotonic_ns()
+        self._filter = net.PrefixFilter()
+        self._receiver = broadcast.receiver()
+        self.used_ns = time.monotonic_ns()
         self.select(topics)
         threading.Thread(target=self._run, name="udp-forwarder").start()
 
@@ -104,10 +106,14 @@ class UdpPublisher:
         patterns: Sequence[str] = (),
     ) -> None:
         # An empty selection would mean everything, so it starts with a topic that no record has.
-        self._patterns, self._selected = patterns, {b""} if patterns else set()
-        self._broadcast, self._stream_id, self._group = broadcast, _stream_id(relay_epoch), group
+        self._patterns = patterns
+        self._selected = {b""} if patterns else set()
+        self._broadcast = broadcast
+        self._stream_id = _stream_id(relay_epoch)
+        self._group = group
         self._streams: dict[str, _Stream] = {}
-        self._streams_max, self._closed_counts = clients_max + bool(group), Counter[str]()
+        self._streams_max = clients_max + bool(group)
+        self._closed_counts = Counter[str]()
         try:
             self._interface = self.source = interface and socket.gethostbyname(interface)
             if group:
@@ -146,7 +152,8 @@ class UdpPublisher:
         totals = Counter({"receivers": 0, **self._closed_counts})
         for address, stream in list(self._streams.items()):
             try:
-                receivers, counts = stream.publication.state().receivers, stream.publication.counts()
+                receivers = stream.publication.state().receivers
+                counts = stream.publication.counts()
             except RuntimeError:  # its thread failed and closed it
                 del self._streams[address]
                 continue

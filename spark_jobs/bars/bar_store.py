@@ -108,11 +108,15 @@ class BarStore:
         holes: Sequence[tuple[str, IdGap]] = (),
     ) -> None:
         self.holes = holes
-        self._open_lake, self._publisher, self._counters = open_lake, publisher, counters
+        self._open_lake = open_lake
+        self._publisher = publisher
+        self._counters = counters
         self._log_id = (cluster_id, topic_id)
         self._waiting: dict[BarKey, PendingBucket] = {_key(one): one for one in waiting}
         self._needed: dict[int, tuple[int, int]] = {}
-        self._lock, self._wanted, self._closing = threading.Lock(), threading.Event(), threading.Event()
+        self._lock = threading.Lock()
+        self._wanted = threading.Event()
+        self._closing = threading.Event()
         self._thread = threading.Thread(target=self._run, name="bar-store", daemon=True)
         self._thread.start()
 
@@ -208,9 +212,11 @@ class BarStore:
         """Make one bucket of several tickers; a long one by itself, in parts, so that a week does not stay in
         memory.
         """
-        tickers, start_ns = [bucket.ticker for bucket in group], group[0].start_ns
+        tickers = [bucket.ticker for bucket in group]
+        start_ns = group[0].start_ns
         period_seconds = group[0].period_seconds
-        end_ns, gap_rows = start_ns + period_seconds * NANOSECONDS, lake.read_gaps_of(tickers)
+        end_ns = start_ns + period_seconds * NANOSECONDS
+        gap_rows = lake.read_gaps_of(tickers)
         gaps = {ticker: gap_timeline_of(_of_ticker(gap_rows, ticker)) for ticker in tickers}
         for ticker, hole in self.holes:
             if ticker in gaps:
@@ -279,7 +285,8 @@ def _groups(ready: Iterable[PendingBucket]) -> list[list[Recompute]]:
 
 def _part_of(bucket: Recompute, ticker: str, of: pa.Table | MadeBar, gaps: GapTimeline) -> MadeBar | None:
     """Return the bar of a bucket as one piece of it makes it."""
-    period_seconds, start_ns = bucket.period_seconds, bucket.start_ns
+    period_seconds = bucket.period_seconds
+    start_ns = bucket.start_ns
     if isinstance(of, MadeBar):
         is_incomplete = gaps.is_incomplete(start_ns, start_ns + period_seconds * NANOSECONDS)
         return of._replace(

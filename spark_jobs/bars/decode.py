@@ -110,7 +110,8 @@ def _trade(tick: market_pb2.Tick, number: int, offset: int) -> BarTrade:
 def _gap(gap: market_pb2.Gap) -> GapNotice:
     _check_time(gap.from_time, gap.stamp.published_at)
     _check_time(gap.to_time, gap.stamp.published_at)
-    first, last = trade_number(gap.from_trade_id), trade_number(gap.to_trade_id)
+    first = trade_number(gap.from_trade_id)
+    last = trade_number(gap.to_trade_id)
     return GapNotice(
         GapStatus(market_pb2.Gap.State.Name(gap.state)),
         first if first >= 0 else None,

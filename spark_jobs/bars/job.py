@@ -62,21 +62,24 @@ class BarsJob(StreamJob[BarParameters, BarResult]):
             save_seconds=settings.bars_state_seconds,
         )
         super().__init__(context, spec, bars_step)
-        self._open_lake, self._counters, self._opened = open_lake, context.counters, ExitStack()
+        self._open_lake = open_lake
+        self._counters = context.counters
+        self._opened = ExitStack()
         self._rules = BarRules(settings.bars_lateness_ms * 1_000_000, settings.bars_keep_seconds * NANOSECONDS)
         self._wanted = WantedPeriods(settings.bars_periods)
         self._gauges: list[BarGauges] = []
         self._refetch = RefetchRequests(context, spec.name)
 
     def restore(self, identities: Mapping[str, LogIdentity]) -> dict[str, Mapping[int, int]]:
-        context, log = self.context, self.context.log
-        ticks, control = context.topic(TICK_TOPIC), context.topic(CONTROL_TOPIC)
-        identity, now_ns = identities[ticks], context.clock()
+        context = self.context
+        log = self.context.log
+        ticks = context.topic(TICK_TOPIC)
+        control = context.topic(CONTROL_TOPIC)
+        identity = identities[ticks]
+        now_ns = context.clock()
         # Before the snapshot, whose bars of unwanted periods are dropped. Leases are renewed every few seconds.
-        recent, control_ends = (
-            offsets_since(log, control, now_ns - _MINUTE_NS),
-            dict(enumerate(log.end_offsets(control))),
-        )
+        recent = offsets_since(log, control, now_ns - _MINUTE_NS)
+        control_ends = dict(enumerate(log.end_offsets(control)))
         for records in record_tables(read_range(log, control, starts=recent, ends=control_ends)):
             self._renew_leases(records)
         self._snapshots = JobSnapshots(context, self.spec.name, identity, output=HISTORY_TOPIC)
@@ -86,7 +89,8 @@ class BarsJob(StreamJob[BarParameters, BarResult]):
             published = offsets_since(log, context.topic(HISTORY_TOPIC), since_ns - _MINUTE_NS)
             self._open_outputs(identity, published, [], is_resumed=False)
             return {ticks: offsets_since(log, ticks, since_ns), control: control_ends}
-        self.states, self._gauges = list(saved.shards), [shard.gauges()._replace(due_ns=0) for shard in saved.shards]
+        self.states = list(saved.shards)
+        self._gauges = [shard.gauges()._replace(due_ns=0) for shard in saved.shards]
         for shard in saved.shards:
             self._counters.add("bars.tickers.invalidated", shard.invalidate(saved.broken, identity.partitions))
         pending = [PendingBucket(Recompute(*one[:5]), one[5]).within(saved.broken) for one in saved.pending]
@@ -168,7 +172,8 @@ class BarsJob(StreamJob[BarParameters, BarResult]):
         self, ticks: LogIdentity, published: Mapping[int, int], pending: list[PendingBucket], *, is_resumed: bool
     ) -> None:
         """Read back the bars from ``published`` on, and the earlier ones that are not in the tables yet."""
-        log, topic = self.context.log, self.context.topic(HISTORY_TOPIC)
+        log = self.context.log
+        topic = self.context.topic(HISTORY_TOPIC)
         identity = log.identity(topic)
         with closing(self._open_lake()) as lake:
             stored = stored_bar_offsets(lake, identity)

@@ -38,9 +38,11 @@ def message_of_bar(bar: MadeBar) -> market_pb2.OHLC:
     Raises:
         ValueError: a price does not fit 64 bits, or the tables could not hold the volume.
     """
-    decimals, prices = bar.price_decimals, (bar.open, bar.high, bar.low, bar.close)
+    decimals = bar.price_decimals
+    prices = (bar.open, bar.high, bar.low, bar.close)
     while decimals > 0 and all(price % 10 == 0 for price in prices):
-        decimals, prices = decimals - 1, (prices[0] // 10, prices[1] // 10, prices[2] // 10, prices[3] // 10)
+        decimals = decimals - 1
+        prices = (prices[0] // 10, prices[1] // 10, prices[2] // 10, prices[3] // 10)
     if max(prices) > INT64_MAX:
         raise ValueError(f"{bar.ticker}: a price of {max(prices)} x 10^-{decimals} does not fit 64 bits")
     volume = from_scaled(bar.buy + bar.sell, bar.amount_decimals)

@@ -52,7 +52,8 @@ class BarPublisher:
         announced: Mapping[int, int] | None = None,
     ) -> None:
         self._source = source
-        self._notifier, self._counters = notifier, counters
+        self._notifier = notifier
+        self._counters = counters
         self._output = OutputTopic(log, topic, market_pb2.OHLC, what="bars")
         self._last: OrderedDict[BarKey, bytes] = OrderedDict()
         self._lock = threading.Lock()
@@ -124,7 +125,8 @@ class BarPublisher:
                 (stored is None and _is_replayed(bar, last, epoch, offset)) or is_same_bar(bar, last)
             ):
                 continue
-            bar.stamp.publisher_epoch, bar.stamp.topic_sequence = epoch, offset + 1
+            bar.stamp.publisher_epoch = epoch
+            bar.stamp.topic_sequence = offset + 1
             self._remember(revised(bar, last))
             fresh.append(bar)
         return fresh
@@ -143,7 +145,8 @@ class BarPublisher:
         for bar, record in self._output.read_back(starts):
             if not bar.is_final:
                 continue
-            key, at = key_of(bar), record.position
+            key = key_of(bar)
+            at = record.position
             self._remember(bar)
             if at.offset >= announced.get(at.partition, at.offset + 1):
                 self._unannounced.pop(key, None)

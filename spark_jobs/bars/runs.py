@@ -36,14 +36,16 @@ def summed_events(records: pa.Table) -> Iterator[FeedRecord]:
 
 def _runs(records: pa.Table, columns: BatchColumns) -> Iterator[tuple[int, FeedRecord]]:
     """Every bucket starts at a whole second, so a run lies in one bucket of each period."""
-    rows, record = columns.rows, columns.record
+    rows = columns.rows
+    record = columns.record
     number, time_ns, price, amount = (np.ascontiguousarray(rows[name]) for name in TickRow._fields[:4])
     is_cut = (np.diff(number) != 1) | (np.diff(time_ns) < 0)
     for constant in (record, time_ns // NANOSECONDS, rows["price_decimals"], rows["amount_decimals"]):
         is_cut |= constant[1:] != constant[:-1]
     firsts = np.flatnonzero(np.append(True, is_cut))
     lasts = np.append(firsts[1:], len(rows)) - 1
-    bought, (quote, fits) = amount * (rows["flags"] & TAKER_BUY), columns.quotes()
+    bought = amount * (rows["flags"] & TAKER_BUY)
+    (quote, fits) = columns.quotes()
     numbers = (
         *(price[firsts], np.maximum.reduceat(price, firsts), np.minimum.reduceat(price, firsts), price[lasts]),
         _sums(bought, firsts),
@@ -51,16 +53,12 @@ def _runs(records: pa.Table, columns: BatchColumns) -> Iterator[tuple[int, FeedR
         _sums(quote, firsts) if fits.all() else np.add.reduceat(price.astype(object) * amount, firsts),
         lasts - firsts + 1,
     )
-    keys, partitions, offsets = (
-        records["key"].to_pylist(),
-        records["partition"].to_numpy(),
-        records["offset"].to_numpy(),
-    )
-    indexes, price_decimals, amount_decimals = (
-        record[firsts],
-        rows["price_decimals"][firsts],
-        rows["amount_decimals"][firsts],
-    )
+    keys = records["key"].to_pylist()
+    partitions = records["partition"].to_numpy()
+    offsets = records["offset"].to_numpy()
+    indexes = record[firsts]
+    price_decimals = rows["price_decimals"][firsts]
+    amount_decimals = rows["amount_decimals"][firsts]
     for (index, partition, start), decimals, first, last, sums in zip(
         _tuples(indexes, partitions[indexes], firsts),
         _tuples(price_decimals, amount_decimals, price_decimals + amount_decimals),

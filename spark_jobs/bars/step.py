@@ -107,13 +107,16 @@ class BarShard:
             if partition in broken or partition_of(ticker.encode(), partition_count) in broken:
                 count += 1
                 self.builder.invalidate(ticker)
-                state, waits_for = self.builder.tickers[ticker], self._bucket(ticker, 0, 0).within(broken).bucket
-                state.trade_offset, state.gap_offset = waits_for.trade_offset, waits_for.gap_offset
+                state = self.builder.tickers[ticker]
+                waits_for = self._bucket(ticker, 0, 0).within(broken).bucket
+                state.trade_offset = waits_for.trade_offset
+                state.gap_offset = waits_for.gap_offset
         return count
 
     def step(self, parameters: BarParameters, records: pa.Table) -> BarResult:
         """Fold records, then close what is over by the clock."""
-        builder, result = self.builder, BarResult()
+        builder = self.builder
+        result = BarResult()
         if parameters.periods != self._periods:
             self._periods = parameters.periods
             for ticker in builder.tickers:
@@ -131,7 +134,8 @@ class BarShard:
         return result
 
     def _fold(self, records: pa.Table, result: BarResult) -> list[tuple[MadeBar | Recompute, int, int]]:
-        builder, closed = self.builder, []
+        builder = self.builder
+        closed = []
         for ticker, partition, offset, payload in summed_events(records):
             if self.partitions.get(ticker) != partition and not isinstance(payload, PeriodsWanted):
                 self._move(ticker, partition, result)

@@ -40,7 +40,9 @@ class WantedPeriods:
     def __init__(
         self, always: Iterable[int], *, clock: Callable[[], float] = time.monotonic, asked_max: int = WANTED_PERIODS_MAX
     ) -> None:
-        self._always, self._clock, self._asked_max = frozenset(always), clock, asked_max
+        self._always = frozenset(always)
+        self._clock = clock
+        self._asked_max = asked_max
         self._leases: dict[str, _PeriodLease] = {}
 
     @property

@@ -69,7 +69,8 @@ def audit(selection: BarSelection, *, limit: int) -> AuditReport:
     Args:
         limit: how many disagreements are listed; all are counted.
     """
-    session, (buckets, timelines) = selection.session, bars_from_ticks(selection)
+    session = selection.session
+    (buckets, timelines) = bars_from_ticks(selection)
     gaps = list(_unfilled(timelines, selection.within))
     verdicts = session.sql(
         _VERDICTS,

@@ -48,18 +48,22 @@ class BookJob:
 
     def shards(self, tickers: Sequence[str], within: Range) -> list[BookShard]:
         """Return the tasks for the hours that have stored rows. No tickers are all."""
-        shards, period = [], self.period_seconds
+        shards = []
+        period = self.period_seconds
         for ticker, spans in sorted(self._stored(tickers, within).items()):
-            first_ns, last_ns = min(one.start_ns for one in spans), max(one.end_ns for one in spans)
+            first_ns = min(one.start_ns for one in spans)
+            last_ns = max(one.end_ns for one in spans)
             first_ns = max(within.start_ns, align_down_ns(first_ns, period) if period else first_ns)
             hours = {
                 hour for one in spans for hour in range(one.start_ns // _HOUR_NS, (one.end_ns - 1) // _HOUR_NS + 1)
             }
             hours |= {align_down_ns(hour * _HOUR_NS, period) // _HOUR_NS for hour in hours if period}
             for hour in sorted(hours):
-                start_ns, end_ns = max(hour * _HOUR_NS, first_ns), min((hour + 1) * _HOUR_NS, last_ns, within.end_ns)
+                start_ns = max(hour * _HOUR_NS, first_ns)
+                end_ns = min((hour + 1) * _HOUR_NS, last_ns, within.end_ns)
                 if period:
-                    start_ns, end_ns = align_up_ns(start_ns, period), align_up_ns(end_ns, period)
+                    start_ns = align_up_ns(start_ns, period)
+                    end_ns = align_up_ns(end_ns, period)
                 step_ns = _SAMPLED_LEVELS_MAX // self.depth * self.every_ns if self.depth else max(1, end_ns - start_ns)
                 shards += [
                     BookShard(ticker, Range(at, min(at + step_ns, end_ns))) for at in range(start_ns, end_ns, step_ns)
@@ -68,7 +72,8 @@ class BookJob:
 
     def run(self, shard: BookShard) -> Counts:
         """Write a shard's file, and return its ticker and counts."""
-        snapshot, (ticker, span) = self.view.snapshot(), shard
+        snapshot = self.view.snapshot()
+        (ticker, span) = shard
 
         def read(within: Range, columns: pa.Schema | None) -> tuple[pa.Table, int]:
             return snapshot.page(ticker, within, _PAGE_ROWS, columns)
@@ -84,7 +89,8 @@ class BookJob:
         return ticker, counts
 
     def _stored(self, tickers: Sequence[str], within: Range) -> dict[str, list[Range]]:
-        snapshot, found = self.view.snapshot(), dict[str, list[Range]]()
+        snapshot = self.view.snapshot()
+        found = dict[str, list[Range]]()
         # A quiet book's rows may all lie just outside the range.
         near = Range(max(0, within.start_ns - CHECKPOINT_NS), within.end_ns + CHECKPOINT_NS)
         for wanted in list[str | None](tickers) or [None]:

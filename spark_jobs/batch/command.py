@@ -87,7 +87,8 @@ def run_batch_job(name: str, settings: JobSettings, options: BatchOptions) -> in
         return _run_book_job(name, settings, options)
     if name in ("join-quotes", "trade-bars"):
         return _run_trade_job(name, settings, options)
-    selected, output = _selected(options), _new_folder(options.output)
+    selected = _selected(options)
+    output = _new_folder(options.output)
     with closing(FollowedCatalog(settings.tables())) as catalog, storage_errors("opening market.ticks"):
         if open_table(catalog.current(), TICKS_TABLE) is None:
             raise SettingsError("the catalog has no table market.ticks; name the platform's folder with --data")
@@ -239,7 +240,8 @@ def _selected_times(options: BatchOptions) -> tuple[tuple[str, ...], int, Range]
         tickers = tuple(str(parse_ticker(ticker)) for ticker in options.tickers)
     except PeerError as error:
         raise SettingsError(str(error)) from error
-    start_ns, end_ns = _time_ns("--start", options.start, 0), _time_ns("--end", options.end, TIME_NS_MAX)
+    start_ns = _time_ns("--start", options.start, 0)
+    end_ns = _time_ns("--end", options.end, TIME_NS_MAX)
     if start_ns >= end_ns:
         raise SettingsError(
             "expected --start before --end, within 1970 to 2099, "
@@ -251,7 +253,8 @@ def _selected_times(options: BatchOptions) -> tuple[tuple[str, ...], int, Range]
 def _selected(options: BatchOptions) -> tuple[tuple[str, ...], int, Range]:
     """Return tickers, period and the buckets that start in the given range."""
     tickers, _, given = _selected_times(options)
-    start_ns, end_ns = given.start_ns, given.end_ns
+    start_ns = given.start_ns
+    end_ns = given.end_ns
     try:
         period = parse_period(options.period)
     except PeerError as error:

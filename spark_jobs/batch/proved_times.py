@@ -31,7 +31,8 @@ def proved_times(
     Args:
         finished: how far a complete final bar vouches for the time after each ticker's newest trade.
     """
-    within, spans = selection.within, selection.rows(SPANS_TABLE).where("kind = 'tick'").toArrow()
+    within = selection.within
+    spans = selection.rows(SPANS_TABLE).where("kind = 'tick'").toArrow()
     runs = _runs(selection, ticks, _NEAR_NS)
     # Only a ticker without a neighbor nearby needs the long scan.
     lonely = [t for t, of in runs.items() if of[0].first_ns >= within.start_ns or of[-1].last_ns < within.end_ns]

@@ -49,10 +49,12 @@ class SolePublisher(NamedTuple):
 
     def wait_stored(self, patience_s: float) -> bool:
         """Wait until the tables have every published bar; give up after so long without progress."""
-        reached, deadline = None, 0.0
+        reached = None
+        deadline = 0.0
         while next(self.topic.read_back(offsets := self.stored_offsets()), None) is not None:
             if offsets != reached:
-                reached, deadline = offsets, time.monotonic() + patience_s
+                reached = offsets
+                deadline = time.monotonic() + patience_s
             if time.monotonic() >= deadline:
                 return False
             time.sleep(_POLL_S)
@@ -68,7 +70,8 @@ def rebuild_bars(
         output: a new folder for the bars, as Parquet files with a column ``status``.
         store: the topic of :func:`sole_publisher`; receives the new and changed bars.
     """
-    rebuilt, stored = bars_from_ticks(selection).buckets, selection.bars(TICK_BARS_TABLE)
+    rebuilt = bars_from_ticks(selection).buckets
+    stored = selection.bars(TICK_BARS_TABLE)
     compared = selection.session.sql(_COMPARED, rebuilt=rebuilt, stored=stored).persist()
     try:
         counts: dict[str, dict[str, int]] = {}

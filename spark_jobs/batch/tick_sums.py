@@ -78,7 +78,8 @@ class RebuiltBars(NamedTuple):
 
 def bars_from_ticks(selection: BarSelection) -> RebuiltBars:
     """Return one row for every selected bucket that has trades."""
-    session, period_ns = selection.session, selection.period_seconds * NANOSECONDS
+    session = selection.session
+    period_ns = selection.period_seconds * NANOSECONDS
     # The sink commits gaps before ticks, so gaps that are read second include all that concern these ticks.
     all_ticks = selection.rows(TICKS_TABLE)
     ticks = all_ticks.where(f.col("time_ns") >= selection.within.start_ns)
@@ -119,7 +120,9 @@ def _finished(
     added: dict[str, list[Any]] = {"skipped": [], "incomplete": [], "quote_volume": []}
     no_gaps = GapTimeline()
     for row in sums.select(["ticker", "start_ns", "volume", "quoted", "unquoted"]).to_pylist():
-        timeline, start_ns, end_ns = gaps.get(row["ticker"], no_gaps), row["start_ns"], row["start_ns"] + period_ns
+        timeline = gaps.get(row["ticker"], no_gaps)
+        start_ns = row["start_ns"]
+        end_ns = row["start_ns"] + period_ns
         reasons = {
             "overflow": row["volume"] is None,
             "unfinished": end_ns > finished[row["ticker"]].end_ns,

@@ -76,7 +76,8 @@ def command(
     """
     from relay.tables.deleted import KIND_OF_TABLE, Deletion
 
-    kinds, kind = sorted(set(KIND_OF_TABLE.values())), (kind or (BARS if period else "")).lower()
+    kinds = sorted(set(KIND_OF_TABLE.values()))
+    kind = (kind or (BARS if period else "")).lower()
     if kind not in ("", *kinds) or (period and kind != BARS):
         raise SettingsError(f"expected the kind {' or '.join([BARS] if period else kinds)}, got {kind!r}")
     try:

@@ -27,7 +27,8 @@ class TickBarBuffer:
     """
 
     def __init__(self, *, wait_s: float, rows_max: int) -> None:
-        self._wait_s, self._rows_max = wait_s, rows_max
+        self._wait_s = wait_s
+        self._rows_max = rows_max
         self._batches: list[MicroBatch] = []
         self._rows = 0
         self._due = 0.0
@@ -58,5 +59,7 @@ class TickBarBuffer:
 
     def take(self) -> MicroBatch | None:
         """Return all that waits as one micro-batch, and hold it no longer; None when nothing does."""
-        batches, self._batches, self._rows = self._batches, [], 0
+        batches = self._batches
+        self._batches = []
+        self._rows = 0
         return batches[-1].after(*batches[:-1]) if batches else None

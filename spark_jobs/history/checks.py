@@ -60,7 +60,8 @@ def check_tick_bar(bar: market_pb2.OHLC, key: bytes | None, *, seen_at_us: int) 
         raise ValueError("expected a final bar, got a running one: those are published, never stored")
     if bar.revision > _REVISION_MAX:
         raise ValueError(f"expected a revision of at most {_REVISION_MAX}, got {bar.revision}")
-    made_ns, end_ns = bar.stamp.published_at, bar.timestamp + bar.period_seconds * NANOSECONDS
+    made_ns = bar.stamp.published_at
+    end_ns = bar.timestamp + bar.period_seconds * NANOSECONDS
     if not TIME_NS_MIN <= made_ns <= seen_at_us * 1000 + _CLOCK_SLACK_NS:
         raise ValueError(f"expected published_at between 1985 and the present, got {made_ns}; check the maker's clock")
     if not TIME_NS_MIN <= bar.timestamp < end_ns <= TIME_NS_MAX:

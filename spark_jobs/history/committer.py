@@ -68,7 +68,8 @@ class HistoryCommitter:
     """
 
     def __init__(self, tables: IcebergTables, topics: Mapping[str, LogIdentity], counters: Counters) -> None:
-        self._tables, self._counters = tables, counters
+        self._tables = tables
+        self._counters = counters
         self._history, self._symbols = (TableSink(tables, HISTORY_JOB, *topic, counters) for topic in topics.items())
         self._covered: SourceOffsets | None = None
 
@@ -79,7 +80,8 @@ class HistoryCommitter:
 
     def start_offsets(self) -> dict[str, Mapping[int, int]]:
         """Return where to continue in each topic. Tables that are committed earlier are at least as far."""
-        history, symbols = self._history, self._symbols
+        history = self._history
+        symbols = self._symbols
         return {
             history.topic: history.least(history.stored(OHLC_TABLE), self._coverage_complete()),
             symbols.topic: symbols.least(symbols.stored(SYMBOL_TABLE)),
@@ -87,7 +89,9 @@ class HistoryCommitter:
 
     def commit(self, batch: MicroBatch, bars: BarsWriter) -> Committed:
         """Commit a micro-batch; each table skips what it already holds."""
-        (rows, end), history, started = batch, self._history, time.monotonic_ns()
+        (rows, end) = batch
+        history = self._history
+        started = time.monotonic_ns()
         self._append_tick_bars(batch)
         if bars.merge(batch, history.topic, history.stored(OHLC_TABLE), history.reached(OHLC_TABLE, end)):
             history.committed(OHLC_TABLE, end)
@@ -120,13 +124,15 @@ class HistoryCommitter:
 
         After a crash in between, the same comparison finds the changes again, and their table skips them.
         """
-        sink, end = self._symbols, batch.end
+        sink = self._symbols
+        end = batch.end
         found = merge_listings(self._tables.market_rows(markets["exchange"].to_pylist()), markets)
         for listing_id in found.implausible:
             self._counters.add("history.listings.implausible")
             _LOG.error("listing_doubted listing_id=%s: it lacks most markets, so none is delisted", listing_id)
         self._counters.add("history.markets.changed", sink.append(SYMBOL_CHANGES_TABLE, found.changes, end))
-        known, reached = sink.stored(SYMBOL_TABLE), sink.reached(SYMBOL_TABLE, end)
+        known = sink.stored(SYMBOL_TABLE)
+        reached = sink.reached(SYMBOL_TABLE, end)
         snapshot_id = self._tables.merge_markets(markets, reached=reached, batch_id=end.batch_id, known=known)
         if snapshot_id is not None:
             sink.committed(SYMBOL_TABLE, end)
@@ -137,7 +143,8 @@ class HistoryCommitter:
 
         Those include this micro-batch if it has no coverage rows and no bad records, which a restart must not skip.
         """
-        (rows, end), covered = batch, self._coverage_complete()
+        (rows, end) = batch
+        covered = self._coverage_complete()
         if len(rows.coverage) == len(rows.quarantine) == 0:
             covered = covered.advanced(end.cursors[self._history.topic].offsets)
         self._counters.add(

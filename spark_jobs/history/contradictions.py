@@ -56,7 +56,8 @@ def _numbers(row: Mapping[str, Any]) -> str:
     """Which numbers differ, each as ``name:made/fetched``."""
     found = []
     for name in BAR_NUMBERS:
-        made, fetched = row[f"made_{name}"], row[f"fetched_{name}"]
+        made = row[f"made_{name}"]
+        fetched = row[f"fetched_{name}"]
         if made is not None and fetched is not None and made != fetched:
             found.append(f"{name}:{made}/{fetched}")
     return ",".join(found)

@@ -131,7 +131,8 @@ def _fetched_from(batch: market_pb2.OHLCBatch, starts_ns: Any) -> pa.Array:
 
 
 def _coverage(batch: market_pb2.OHLCBatch, record: RawRecord) -> dict[str, Any]:
-    covered, provisional = from_wire(batch.covered), from_wire(batch.provisional)
+    covered = from_wire(batch.covered)
+    provisional = from_wire(batch.provisional)
     unknown = from_wire(batch.unknown)
     fetched = union([*covered, *provisional, *unknown])
     return {

@@ -43,7 +43,8 @@ class HistoryJob(StreamJob[HistoryParameters, Decoded]):
             driver_bytes_max=settings.driver_batch_mebibytes * 2**20,
         )
         super().__init__(context, spec, history_step)
-        self._tables, contradictions = tables, ContradictionLog(context.counters)
+        self._tables = tables
+        contradictions = ContradictionLog(context.counters)
         self._driver_writer = DriverBarsWriter(tables, contradictions)
         self._spark_writer = SparkBarsWriter(settings.catalog_name, contradictions, tables.import_marks)
         self._buffer = TickBarBuffer(wait_s=settings.tick_bars_wait_seconds, rows_max=settings.tick_bars_rows_max)
@@ -88,7 +89,8 @@ class HistoryJob(StreamJob[HistoryParameters, Decoded]):
 
     def _commit(self, batch: MicroBatch) -> None:
         writer = self._driver_writer if batch.end.frame is None else self._spark_writer
-        committed, notifier = self._committer.commit(batch, writer), self.context.notifier
+        committed = self._committer.commit(batch, writer)
+        notifier = self.context.notifier
         for job_id, attempt in sorted(committed.jobs):
             ready = request_pb2.HistoryReadyNotification(
                 job_id=job_id, attempt=attempt, namespace=NAMESPACE, table=OHLC_TABLE

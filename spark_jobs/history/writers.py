@@ -58,7 +58,8 @@ class DriverBarsWriter:
     """Commits by PyIceberg, without a Spark job (numbers: docs/performance.md)."""
 
     def __init__(self, tables: IcebergTables, contradictions: ContradictionLog) -> None:
-        self._tables, self._contradictions = tables, contradictions
+        self._tables = tables
+        self._contradictions = contradictions
 
     def merge(self, batch: MicroBatch, topic: str, known: SourceOffsets, reached: SourceOffsets) -> bool:
         del topic  # the driver's decoder puts nothing but this topic's batches into bars
@@ -82,7 +83,8 @@ class SparkBarsWriter:
         self, catalog_name: str, contradictions: ContradictionLog, import_marks: Callable[[], dict[str, str]] = dict
     ) -> None:
         self._import_marks = import_marks
-        self._table, self._contradictions = f"{catalog_name}.{NAMESPACE}.{OHLC_TABLE}", contradictions
+        self._table = f"{catalog_name}.{NAMESPACE}.{OHLC_TABLE}"
+        self._contradictions = contradictions
 
     def merge(self, batch: MicroBatch, topic: str, known: SourceOffsets, reached: SourceOffsets) -> bool:
         frame = batch.end.frame
@@ -179,7 +181,8 @@ class SparkBarsWriter:
 
 def _beats(left: str, right: str) -> str:
     """Return the rule of :mod:`relay.tables.merge` as an SQL condition on two bars."""
-    (kind, within, between), (other_kind, other_within, other_between) = _ranks(left), _ranks(right)
+    (kind, within, between) = _ranks(left)
+    (other_kind, other_within, other_between) = _ranks(right)
     return f"if({kind} = {other_kind}, {within} > {other_within}, {between} > {other_between})"
 
 

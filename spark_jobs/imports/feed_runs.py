@@ -21,7 +21,9 @@ from spark_jobs.imports.resolve import ADDED, REPLACED, UNCHANGED, Resolution
 
 __all__ = ["EQUAL", "NEW", "REPLACING", "Extent", "check_continuation", "extent_of", "joined_extents", "resolve_runs"]
 
-NEW, EQUAL, REPLACING = "new", "equal", "replaced"
+NEW = "new"
+EQUAL = "equal"
+REPLACING = "replaced"
 _EDGE_NS = 5 * 10**9
 """Files are cut by the time of receipt, so the exchange's times of two that follow one another may overlap a little."""
 _MIX = np.uint64(0x9E3779B97F4A7C15)

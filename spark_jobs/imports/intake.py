@@ -263,7 +263,8 @@ class Intake:
 
 def _check_complete(file: MarketFile) -> None:
     """Refuse ``--complete`` where rows were left out and nothing would show the hole."""
-    plan, bad = file.plan, file.bad_rows
+    plan = file.plan
+    bad = file.bad_rows
     if "id" in file.columns or (plan.form is not None and not plan.form.kind.no_feed):
         return
     for reason in (PARTIAL_BARS, PARTIAL_TRADES, ZERO_TRADES):

@@ -208,7 +208,8 @@ class _SeriesImport:
 def _spans_of(file: FileReport, unsettled: Sequence[Range], *, has_feed: bool) -> list[tuple[FileReport, Span]]:
     """A feed's numbers prove its time, so its span only names the source."""
     if has_feed and file.extent is not None:
-        span, numbers = file.extent.span, file.extent.numbers
+        span = file.extent.span
+        numbers = file.extent.numbers
         return [(file, Span(span.start_ns, span.end_ns, numbers.start_ns, numbers.end_ns - 1))]
     return [(file, Span(span.start_ns, span.end_ns)) for span in _without(file.proved, unsettled)]
 

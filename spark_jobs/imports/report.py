@@ -81,7 +81,8 @@ class FileReport:
             self.extent = extent_of(rows) if self.extent is None else self.extent.widened(extent_of(rows))
         times = pc.min_max(rows["time_ns" if self.kind in KINDS else "time"]).as_py()
         self.rows += len(rows)
-        self.first_ns, self.last_ns = min(self.first_ns, times["min"]), max(self.last_ns, times["max"])
+        self.first_ns = min(self.first_ns, times["min"])
+        self.last_ns = max(self.last_ns, times["max"])
         self.first_rows += map(_shown, rows.slice(0, _FIRST_ROWS - len(self.first_rows)).to_pylist())
         if self.kind == "trades":
             self.notes += [note for name, note in _ABSENT.items() if rows[name].null_count and note not in self.notes]

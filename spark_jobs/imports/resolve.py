@@ -33,7 +33,10 @@ __all__ = [
     "resolve_ticks",
 ]
 
-ADDED, UNCHANGED, REPLACED, KEPT = "added", "already stored", "replaced", "differ from stored rows, which were kept"
+ADDED = "added"
+UNCHANGED = "already stored"
+REPLACED = "replaced"
+KEPT = "differ from stored rows, which were kept"
 _SAME_TRADE_NS = 60 * NANOSECONDS
 """A file, a socket and a REST page round the time of one trade differently."""
 
@@ -86,7 +89,8 @@ def as_ticks(rows: pa.Table, *, ticker: str) -> pa.Table:
 
 def bar_spans(starts_ns: pa.ChunkedArray, period_seconds: int) -> list[Range]:
     """Return the ranges of consecutive bars."""
-    starts, period_ns = np.sort(starts_ns.to_numpy()), period_seconds * NANOSECONDS
+    starts = np.sort(starts_ns.to_numpy())
+    period_ns = period_seconds * NANOSECONDS
     firsts = starts[np.diff(starts, prepend=-(2**62)) != period_ns]
     lasts = starts[np.diff(starts, append=2**63 - 1) != period_ns]
     return [Range(first, last + period_ns) for first, last in zip(firsts.tolist(), lasts.tolist(), strict=True)]
@@ -158,7 +162,8 @@ def differing_rows(rows: pa.Table, others: pa.Table) -> pa.ChunkedArray:
 def _is_numbered_otherwise(new: pa.Table, stored: pa.Table, *, has_twin: pa.ChunkedArray) -> pa.ChunkedArray:
     """A stored trade that the file lacks, amid the file's times, must have an id amid the file's ids."""
     times, ids = (pc.min_max(new[name]).as_py() for name in ("time_ns", "trade_number"))
-    at, number = stored["time_ns"], stored["trade_number"]
+    at = stored["time_ns"]
+    number = stored["trade_number"]
     is_above = pc.and_(pc.greater(number, ids["max"]), pc.less(at, times["max"]))
     is_below = pc.and_(pc.less(number, ids["min"]), pc.greater(at, times["min"]))
     # Made-up numbers follow from times, which another file may round differently.
@@ -181,7 +186,8 @@ def _resolved(
 ) -> Resolution:
     stays = pc.invert(yields)
     taken = new.filter(pc.invert(_is_in(new, stored.filter(stays), key))) if len(stored) else new
-    replaced, kept = _count(yields), _count(pc.and_(differs, stays))
+    replaced = _count(yields)
+    kept = _count(pc.and_(differs, stays))
     added = len(taken) - _count(_is_in(taken, stored, key))
     counts = Counter({ADDED: added, UNCHANGED: len(new) - len(taken) - kept, REPLACED: replaced, KEPT: kept})
     if replaced:

@@ -16,7 +16,9 @@ class SimulatedTicker:
     """A ticker whose prices the platform invents unless it is marked as imported."""
 
     def __init__(self, tables: TableSettings, ticker: str, source: FolderSource) -> None:
-        self._rows, self._ticker, self._source = SimulatedRows(tables), ticker, source
+        self._rows = SimulatedRows(tables)
+        self._ticker = ticker
+        self._source = source
         self._mark = self._rows.marks().get(ticker)
 
     @property
@@ -26,7 +28,8 @@ class SimulatedTicker:
 
     def claim(self, report: ImportReport) -> SimulatedCounts:
         """Stop the simulation of the ticker and remove its simulated rows, unless the folder may hold real ones."""
-        ticker, mark = self._ticker, self._mark or ImportMark()
+        ticker = self._ticker
+        mark = self._mark or ImportMark()
         for file in report.files:
             if file.kind == "trades":
                 mark = mark.with_trades(file.first_ns, file.last_ns)

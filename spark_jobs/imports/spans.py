@@ -31,9 +31,11 @@ def store_spans(
     Ids prove what lies between the first and the last trade, so the span adds only their own timestamps. Without ids,
     nothing shows a hole in a file, and only the user can state that there is none.
     """
-    ids, files = [number for result in results for number in result.edge_ids], [one for one in files if one.rows]
+    ids = [number for result in results for number in result.edge_ids]
+    files = [one for one in files if one.rows]
     if ids and has_ids(results):
-        first, last = min(files, key=lambda one: one.first_ns), max(files, key=lambda one: one.last_ns)
+        first = min(files, key=lambda one: one.first_ns)
+        last = max(files, key=lambda one: one.last_ns)
         spans = [(first, Span(first.first_ns, last.last_ns + 1, min(ids), max(ids)))]
     else:
         spans = [(file, Span(file.first_ns, file.last_ns + 1)) for file in files if is_complete]
@@ -51,7 +53,8 @@ def store_kind_spans(writer: BulkWriter, ticker: str, kind: str, spans: Iterable
 def withdraw_spans(writer: BulkWriter, ticker: str, files: Sequence[FileReport]) -> None:
     """Take the files' time out of what earlier imports stated to be complete, before its trades are replaced."""
     taken = union(Range(file.first_ns, file.last_ns + 1) for file in files if file.rows)
-    view, hull = writer.view(SPANS_TABLE, ticker), Range(taken[0].start_ns, taken[-1].end_ns)
+    view = writer.view(SPANS_TABLE, ticker)
+    hull = Range(taken[0].start_ns, taken[-1].end_ns)
     if stated := view.read(hull).to_pylist():
         rows = [
             span_row(ticker, Span(part.start_ns, part.end_ns), source=SpanSource.IMPORT, origin=row["origin"])

@@ -105,7 +105,8 @@ def import_step(parameters: ImportParameters, chunk: Chunk) -> ChunkResult:
     try:
         parts = {source: _labelled(parameters, source, rows, chunk.key) for source, rows in chunk.read().items()}
         resolution = _resolution(parameters, parts, result)
-        result.is_rewrite, result.counts = resolution.is_rewrite, resolution.counts
+        result.is_rewrite = resolution.is_rewrite
+        result.counts = resolution.counts
         result.unsettled += resolution.unsettled
         result.files = parameters.view.write(resolution.rows) if parameters.view else []
     except RelayError as error:
@@ -148,7 +149,8 @@ def _leave_out(
 ) -> None:
     if len(clashes) and not parameters.skip_bad_rows:
         raise clash_error(clashes, len(unique))
-    result.skipped[DUPLICATES], result.skipped[BAD_ROWS] = len(rows) - len(unique) - len(clashes), len(clashes)
+    result.skipped[DUPLICATES] = len(rows) - len(unique) - len(clashes)
+    result.skipped[BAD_ROWS] = len(clashes)
     result.bad_rows = clash_lines(clashes)
 
 
@@ -198,7 +200,8 @@ def _feed_rows(parameters: ImportParameters, parts: dict[int, pa.Table], result:
 
     storage = KINDS[parameters.kind].storage
     parts = {source: rows.cast(storage.columns) for source, rows in parts.items()}
-    start_ns, end_ns = result.span.start_ns, result.span.end_ns
+    start_ns = result.span.start_ns
+    end_ns = result.span.end_ns
     extents = [one for one in parameters.extents if one.span.start_ns < end_ns and start_ns < one.span.end_ns]
     what = f"{storage.table} of {parameters.ticker}"
     resolution, result.outcomes = resolve_runs(parts, extents, stored, what=what, replace=parameters.replace)

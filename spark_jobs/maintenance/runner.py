@@ -61,7 +61,9 @@ class MaintenanceRunner:
         open_lake: Callable[[], TableMaintenance] | None = None,
         now: Callable[[], datetime] = lambda: datetime.now(UTC),
     ) -> None:
-        self._settings, self._counters, self._now = settings, counters, now
+        self._settings = settings
+        self._counters = counters
+        self._now = now
         self._open_lake = open_lake or (lambda: TableMaintenance(settings.tables()))
         self._lake: TableMaintenance | None = None
         self.warnings: list[str] = []
@@ -111,7 +113,8 @@ class MaintenanceRunner:
         Raises:
             RetryableError: the tables are unavailable.
         """
-        now, settings = self._now(), self._settings
+        now = self._now()
+        settings = self._settings
         for name in self._names:
             plan = self._opened().plan(
                 name,
@@ -127,7 +130,8 @@ class MaintenanceRunner:
 
     def close(self) -> None:
         """Close the catalog; the next run opens it again."""
-        lake, self._lake = self._lake, None
+        lake = self._lake
+        self._lake = None
         if lake is not None:
             lake.close()
 
@@ -160,7 +164,8 @@ class MaintenanceRunner:
         if not work.is_compacting:
             return
         now = self._now()
-        closed_before_ns, now_ns = self._closed_before_ns(now), int(now.timestamp()) * NANOSECONDS
+        closed_before_ns = self._closed_before_ns(now)
+        now_ns = int(now.timestamp()) * NANOSECONDS
         done = self._opened().compact(
             name, self._rules, closed_before_ns=closed_before_ns, stopping=stopping, now_ns=now_ns
         )

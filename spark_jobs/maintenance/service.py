@@ -24,10 +24,8 @@ class WorkSchedule:
     """Decides which work is due; the first run does everything."""
 
     def __init__(self, settings: JobSettings) -> None:
-        self._compaction_s, self._orphans_s = (
-            settings.maintenance_compaction_seconds,
-            settings.maintenance_orphans_seconds,
-        )
+        self._compaction_s = settings.maintenance_compaction_seconds
+        self._orphans_s = settings.maintenance_orphans_seconds
         self._compacted_at = self._cleaned_at = float("-inf")
 
     def due(self, now: float) -> MaintenanceWork:
@@ -48,7 +46,8 @@ class MaintenanceThread:
 
     def __init__(self, settings: JobSettings, counters: Counters) -> None:
         self._settings = settings
-        self._turns, self._schedule = MaintenanceRunner(settings, counters), WorkSchedule(settings)
+        self._turns = MaintenanceRunner(settings, counters)
+        self._schedule = WorkSchedule(settings)
         self._counters = counters
         self._closing = threading.Event()
         self._thread = threading.Thread(target=self._run, name=MAINTENANCE, daemon=True)

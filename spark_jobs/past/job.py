@@ -42,7 +42,8 @@ class PastJob(StreamJob[PastParameters, PastResult]):
         in_driver = 4 if context.is_cluster else _BATCH_RECORDS_MAX
         spec = StreamSpec(PAST, (context.topic(PAST_TOPIC),), 0, _BATCH_RECORDS_MAX, driver_records_max=in_driver)
         super().__init__(context, spec, past_step)
-        self._tables, self.turn = tables, TICK_WRITERS.turn
+        self._tables = tables
+        self.turn = TICK_WRITERS.turn
 
     def restore(self, identities: Mapping[str, LogIdentity]) -> dict[str, Mapping[int, int]]:
         [topic] = self.spec.topics

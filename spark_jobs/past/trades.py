@@ -41,7 +41,8 @@ def check_trades(message: market_pb2.PastRows) -> None:
 def trade_rows(record: RawRecord, message: market_pb2.PastRows) -> pa.Table:
     """Return the trades as a feed would have stored them after a gap."""
     times, prices, amounts = (np.frombuffer(one, "<i8") for one in (message.times, message.prices, message.amounts))
-    count, (quotes, quote_decimals, lacks_quote) = len(times), _quotes(message, prices, amounts)
+    count = len(times)
+    (quotes, quote_decimals, lacks_quote) = _quotes(message, prices, amounts)
 
     def same(value: object, kind: pa.DataType) -> pa.Array:
         return pa.repeat(pa.scalar(value, kind), count)

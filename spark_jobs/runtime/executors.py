@@ -59,7 +59,9 @@ class SparkBatch:
 
     def run(self, job: StreamJob[Any, Any], parameters: Sequence[Any]) -> list[ShardOutput]:
         """Run the step for every shard in one Spark job; return the outputs in shard order."""
-        session, step, shards = self.frame.sparkSession, job.step, len(parameters)
+        session = self.frame.sparkSession
+        step = job.step
+        shards = len(parameters)
         inputs = session.sparkContext.broadcast(list(zip(map(encoded, job.states), parameters, strict=True)))
 
         def task(rows):  # type: ignore[no-untyped-def]  # Spark would choose a calling convention by the hints

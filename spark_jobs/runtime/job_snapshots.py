@@ -48,14 +48,17 @@ class JobSnapshots:
     """
 
     def __init__(self, context: JobContext, job: str, identity: LogIdentity, *, output: str) -> None:
-        self._context, self._job, self._output = context, job, output
+        self._context = context
+        self._job = job
+        self._output = output
         self._source = (identity.cluster_id, identity.topic_id)
         settings = context.settings
         self._store = StateStore(settings.checkpoint_folder, job=job, properties=settings.catalog_properties)
 
     def restore(self, decode: Callable[[bytes], State]) -> RestoredJob[State] | None:
         """Return the newest usable snapshot, or None if the job has to rebuild its state from the log."""
-        context, snapshot = self._context, self._store.load()
+        context = self._context
+        snapshot = self._store.load()
         if snapshot is None:
             return None
         if (snapshot.cluster_id, snapshot.topic_id) != self._source:
@@ -68,7 +71,8 @@ class JobSnapshots:
             _LOG.error(f"{self._job}_state_refused", error=str(error))
             return None
         offsets = {name: resume_offsets(context.log, context.topic(name), c) for name, c in snapshot.cursors.items()}
-        oldest, saved = context.log.start_offsets(context.topic(TICK_TOPIC)), snapshot.cursors[TICK_TOPIC].offsets
+        oldest = context.log.start_offsets(context.topic(TICK_TOPIC))
+        saved = snapshot.cursors[TICK_TOPIC].offsets
         starts = {p: max(first, offsets[TICK_TOPIC].get(p, 0)) for p, first in enumerate(oldest)}
         broken = {p: start for p, start in starts.items() if start != saved.get(p, 0)}
         return RestoredJob(shards, offsets, broken, snapshot.pending)
@@ -87,7 +91,8 @@ class JobSnapshots:
         Raises:
             RetryableError: the log or the disk is unavailable.
         """
-        context, started = self._context, time.monotonic()
+        context = self._context
+        started = time.monotonic()
         saved = {
             name: cursors[context.topic(name)]
             for name in (*LOG_TOPICS, CONTROL_TOPIC)

@@ -21,7 +21,10 @@ class OutputTopic(Generic[M]):
     """Messages of one type in a topic; ``what`` names them in errors."""
 
     def __init__(self, log: EventLog, topic: str, kind: type[M], *, what: str) -> None:
-        self._log, self._topic, self._kind, self._what = log, topic, kind, what
+        self._log = log
+        self._topic = topic
+        self._kind = kind
+        self._what = what
         self._has_failed = False
 
     def read_back(self, starts: Mapping[int, int]) -> Iterator[tuple[M, LogRecord]]:

@@ -56,10 +56,16 @@ class JobQuery:
     """
 
     def __init__(self, session: SparkSession, job: StreamJob[Any, Any], *, is_after_damage: bool = False) -> None:
-        self._runner, self._name = StreamRunner(job), job.spec.name
+        self._runner = StreamRunner(job)
+        self._name = job.spec.name
         self.error: Exception | None = None
-        self._closing, self._is_behind, self._waiting = threading.Event(), threading.Event(), threading.Lock()
-        self._spec, self._batch_ids, self._planned, self._due_s = job.spec, count(), 0, 0.0
+        self._closing = threading.Event()
+        self._is_behind = threading.Event()
+        self._waiting = threading.Lock()
+        self._spec = job.spec
+        self._batch_ids = count()
+        self._planned = 0
+        self._due_s = 0.0
         with ExitStack() as opened:
             opened.callback(self._runner.close)
             self._runner.restore()
@@ -108,7 +114,8 @@ class JobQuery:
 
     def _follow_log(self) -> None:
         """Run small micro-batches until Spark is needed: its planning costs more than they do (decision 0002)."""
-        runner, limit = self._runner, self._spec.batch_records_max
+        runner = self._runner
+        limit = self._spec.batch_records_max
         self._planned = min(self._planned + limit, runner.records)
         while not runner.has_backlog and not self._closing.wait(max(0.0, self._due_s - time.monotonic())):
             if not self._spec.driver_records_max or not self._await_records():

@@ -75,7 +75,8 @@ def in_log_order(table: pa.Table) -> pa.Table:
     table = table.sort_by([("partition", "ascending"), ("offset", "ascending")])
     if "time_ms" not in table.column_names:
         return table
-    partitions, times = table["partition"].to_numpy(), table["time_ms"].to_numpy()
+    partitions = table["partition"].to_numpy()
+    times = table["time_ms"].to_numpy()
     # A clock that was set back changes no partition's order.
     bounds = np.flatnonzero(np.diff(partitions)) + 1
     reached = [np.maximum.accumulate(part) for part in np.split(times, bounds)]

@@ -14,7 +14,8 @@ from spark_jobs.runtime.stream_job import JobContext
 __all__ = ["LostTrades", "RefetchRequests"]
 
 _LOG = structlog.get_logger(__name__)
-_RETRY_NS, _RETRY_MAX_NS = 15 * NANOSECONDS, 600 * NANOSECONDS
+_RETRY_NS = 15 * NANOSECONDS
+_RETRY_MAX_NS = 600 * NANOSECONDS
 
 LostTrades = tuple[str, int, int, int, int]
 """Ticker, first and last id, and the times around them."""
@@ -24,12 +25,14 @@ class RefetchRequests:
     """Repeats each request until its trades have come: a notification may be lost, or the ticker may have no feed."""
 
     def __init__(self, context: JobContext, job: str) -> None:
-        self._context, self._job = context, job
+        self._context = context
+        self._job = job
         self._due: dict[LostTrades, tuple[int, int]] = {}
 
     def update(self, lost: Iterable[LostTrades]) -> None:
         """Take all that is missing now."""
-        before, self._due = self._due, {}
+        before = self._due
+        self._due = {}
         for one in lost:
             self._due[one] = before.get(one, (0, _RETRY_NS))
             if one not in before:

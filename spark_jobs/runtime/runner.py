@@ -36,7 +36,8 @@ __all__ = ["StreamRunner"]
 _LOG = structlog.get_logger(__name__)
 _PATIENT_MS = 2_000
 _RARE_COMMITS_MS = 20_000
-_PASS_RECORDS_MIN, _PASS_RECORDS_MAX = 100, 5_000
+_PASS_RECORDS_MIN = 100
+_PASS_RECORDS_MAX = 5_000
 
 OpenBatch = Callable[[Mapping[str, Mapping[int, int]]], SparkBatch]
 """Returns Spark's micro-batch from the given offsets on. Not called for small ones, which need nothing of the JVM."""
@@ -51,11 +52,15 @@ class StreamRunner:
     """
 
     def __init__(self, job: StreamJob[Any, Any]) -> None:
-        self.job, self._spec, self._counters = job, job.spec, job.context.counters
+        self.job = job
+        self._spec = job.spec
+        self._counters = job.context.counters
         self._readers: dict[str, TopicReader] = {}
         self._inputs: list[TopicReader] = []
         self._lock = threading.Lock()
-        self._is_consistent, self._is_closed, self._is_saved = False, False, True
+        self._is_consistent = False
+        self._is_closed = False
+        self._is_saved = True
         self._saved_at = time.monotonic()
         self.progress: QueryProgress | None = None
         self.records = 0
@@ -72,7 +77,8 @@ class StreamRunner:
         Raises:
             RetryableError: the log, the tables or the snapshots are unavailable.
         """
-        log, spec = self.job.context.log, self._spec
+        log = self.job.context.log
+        spec = self._spec
         log.ensure_topics(self.job.context.settings.topics())
         identities = {topic: log.identity(topic) for topic in (*spec.topics, spec.control_topic) if topic}
         starts = self.job.restore(identities)
@@ -129,12 +135,14 @@ class StreamRunner:
         Raises:
             RetryableError: the job has to be restored.
         """
-        started, name = time.monotonic(), self._spec.name
+        started = time.monotonic()
+        name = self._spec.name
         # The control topic comes last, so that it holds every order that was given before these records.
         for reader in self._readers.values():
             reader.refresh(is_following=open_batch is None)
-        for reader in self._inputs if each_max else ():
-            reader.limit(each_max)
+        if each_max:
+            for reader in self._inputs:
+                reader.limit(each_max)
         if not any(reader.pending for reader in self._readers.values()):
             # Spark has seen something: records that the driver has read ahead, or a change of the topic.
             self.verify()
@@ -142,7 +150,8 @@ class StreamRunner:
                 self._report(batch_id, 0, started, started)
             return True
         with self.job.turn, self._changing(), ExitStack() as running:
-            refreshed, pending = time.monotonic(), sum(reader.pending for reader in self._readers.values())
+            refreshed = time.monotonic()
+            pending = sum(reader.pending for reader in self._readers.values())
             self._counters.set(f"{name}.batch.running", 1)
             running.callback(self._counters.set, f"{name}.batch.running", 0)
             if (stepped := self._step(batch_id, open_batch, is_in_driver=each_max > 0)) is None:
@@ -152,7 +161,8 @@ class StreamRunner:
                 self.verify()
             self.job.publish(results, end)
             for reader in self._inputs:
-                before, reader.cursor = reader.pending, end.cursors[reader.topic]
+                before = reader.pending
+                reader.cursor = end.cursors[reader.topic]
                 self._counters.add(f"{name}.records", before - reader.pending)
             self._is_saved = False
         self._counters.add(f"{name}.batches.{'in_driver' if end.frame is None else 'in_executors'}")
@@ -196,7 +206,8 @@ class StreamRunner:
             is_due = 0 < self._spec.save_seconds <= time.monotonic() - self._saved_at
             if is_due and not (self._is_saved or self._is_closed):
                 self.job.save(self.cursors)
-                self._saved_at, self._is_saved = time.monotonic(), True
+                self._saved_at = time.monotonic()
+                self._is_saved = True
 
     def _report(self, batch_id: int, rows: int, started: float, refreshed: float) -> None:
         now = time.monotonic()
@@ -215,7 +226,8 @@ class StreamRunner:
     def _step(
         self, batch_id: int, open_batch: OpenBatch | None, *, is_in_driver: bool
     ) -> tuple[Sequence[Any], BatchEnd] | None:
-        job, spec = self.job, self._spec
+        job = self.job
+        spec = self._spec
         if job.is_idle and (skipped := self._skip(batch_id)):
             return skipped
         pending = sum(reader.pending for reader in self._inputs)
@@ -236,16 +248,15 @@ class StreamRunner:
         if self._fits_driver(min(pending, spec.batch_records_max), batch):
             records = batch.collect()
             self._count_ticks("in_driver", len(records), ticks_in(records))
-            results, ranges, frame = (
-                job.step_in_driver(job.parameters(control, 0), records),
-                offset_ranges(records),
-                None,
-            )
+            results = job.step_in_driver(job.parameters(control, 0), records)
+            ranges = offset_ranges(records)
+            frame = None
         else:
             outputs = batch.run(job, job.parameters(control, batch.cores))
             self._count_ticks("in_executors", sum(one.records for one in outputs), sum(one.ticks for one in outputs))
             job.states = [output.state for output in outputs]
-            results, frame = [output.result for output in outputs], batch.frame
+            results = [output.result for output in outputs]
+            frame = batch.frame
             ranges = [one for output in outputs for one in output.ranges]
         return results, BatchEnd(
             batch_id, {reader.topic: reader.cursor_after(ranges) for reader in self._inputs}, frame
@@ -276,7 +287,8 @@ class StreamRunner:
         return min(spec.driver_records_max, max(1, int(spec.driver_ticks_max / self._ticks_a_record)))
 
     def _fits_driver(self, records: int, batch: SparkBatch) -> bool:
-        records_max, bytes_max = self._driver_records_max, self._spec.driver_bytes_max
+        records_max = self._driver_records_max
+        bytes_max = self._spec.driver_bytes_max
         return records_max > 0 and (records <= records_max or (bytes_max > 0 and batch.size_bytes() <= bytes_max))
 
     def _follow(self, pending: int) -> pa.Table | None:
@@ -294,7 +306,8 @@ class StreamRunner:
         if self._spec.control_topic is None:
             return NO_RECORDS
         reader = self._readers[self._spec.control_topic]
-        records, reader.cursor = reader.read(), reader.end
+        records = reader.read()
+        reader.cursor = reader.end
         return records
 
     def _catch_up(self, reader: TopicReader) -> None:

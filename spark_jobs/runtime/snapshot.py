@@ -13,7 +13,8 @@ from relay.eventlog.cursor import LogCursor
 
 __all__ = ["JobSnapshot", "decode_snapshot", "encode_snapshot"]
 
-_MAGIC, _MAGIC_V1 = b"MRBSNAP2", b"MRBSNAP1"
+_MAGIC = b"MRBSNAP2"
+_MAGIC_V1 = b"MRBSNAP1"
 _OFFSETS_V1 = {
     "tick_offsets": TICK_TOPIC,
     "control_offsets": CONTROL_TOPIC,
@@ -50,7 +51,9 @@ def decode_snapshot(data: bytes) -> JobSnapshot:
     Raises:
         StorageError: it is damaged, or of an unknown format.
     """
-    magic, checksum, body = data[:8], data[8:12], data[12:]
+    magic = data[:8]
+    checksum = data[8:12]
+    body = data[12:]
     if magic not in (_MAGIC, _MAGIC_V1):
         raise StorageError(f"expected a snapshot to begin with {_MAGIC!r}, got {magic!r}")
     if zlib.crc32(body).to_bytes(4, "little") != checksum:

@@ -32,10 +32,15 @@ class DriverLease:
     def __init__(
         self, endpoints: str, jobs: Sequence[str], on_lost: Callable[[], None], key: KeyFile | None = None
     ) -> None:
-        self._jobs, self._on_lost, self._holder = jobs, on_lost, str(uuid.uuid4())
-        self.acquired, self.is_lost = threading.Event(), False
-        self._is_closing, self._until_ns = False, 0
-        self._context, limits = new_context(key=key), SocketLimits(send_queue_max=8, immediate=True)
+        self._jobs = jobs
+        self._on_lost = on_lost
+        self._holder = str(uuid.uuid4())
+        self.acquired = threading.Event()
+        self.is_lost = False
+        self._is_closing = False
+        self._until_ns = 0
+        self._context = new_context(key=key)
+        limits = SocketLimits(send_queue_max=8, immediate=True)
         self._sockets = [
             open_socket(self._context, SocketKind.DEALER, connect=[one], limits=limits, server="manager")
             for one in split_endpoints(endpoints)
@@ -53,7 +58,8 @@ class DriverLease:
         self._context.term()
 
     def _run(self) -> None:
-        poller, due_ns = Poller(self._sockets), 0
+        poller = Poller(self._sockets)
+        due_ns = 0
         while not self._is_closing:
             now_ns = time.monotonic_ns()
             if now_ns < self._until_ns:

@@ -50,7 +50,8 @@ class StateStore:
         Raises:
             RetryableError: the disk is full or away; the snapshots before stay.
         """
-        data, number = encode_snapshot(snapshot), self._number + 1
+        data = encode_snapshot(snapshot)
+        number = self._number + 1
         with _errors("writing", self._path(number)):
             if self._is_local:
                 self._write_local(Path(self._path(number)), data)

@@ -117,7 +117,9 @@ class StreamJob(ABC, Generic[Parameters, Result]):
     """
 
     def __init__(self, context: JobContext, spec: StreamSpec, step: StepFunction[Parameters, Result]) -> None:
-        self.context, self.spec, self.step = context, spec, step
+        self.context = context
+        self.spec = spec
+        self.step = step
         self.states: list[ShardState | bytes] = [b""]
         self.turn: AbstractContextManager[object] = nullcontext()
 

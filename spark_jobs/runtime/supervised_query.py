@@ -35,7 +35,9 @@ class SupervisedQuery:
     """
 
     def __init__(self, name: str, start: Callable[[], JobQuery], counters: Counters) -> None:
-        self.name, self._start, self._counters = name, start, counters
+        self.name = name
+        self._start = start
+        self._counters = counters
         self.has_run = False
         self.error: Exception | None = None
         self._running: JobQuery | None = None
@@ -97,7 +99,8 @@ class SupervisedQuery:
             self._lag = running.lag if self._cause or running.error else {}
             if running.error is None and self._is_active(running):
                 if running.progress:
-                    self._cause, self._failures = "", 0
+                    self._cause = ""
+                    self._failures = 0
                 self._progress = running.progress or self._progress
                 return
             error = running.error or running.query.exception() or RetryableError("the query was stopped")
@@ -112,12 +115,14 @@ class SupervisedQuery:
         except (RetryableError, StorageError, PySparkException) as refusal:
             self._failed(refusal)
         else:
-            self.has_run, self.error = True, None
+            self.has_run = True
+            self.error = None
             _LOG.info("query_started", job=self.name)
 
     def stop(self) -> None:
         """Stop the query."""
-        running, self._running = self._running, None
+        running = self._running
+        self._running = None
         if running is not None:
             try:
                 running.close()
@@ -144,7 +149,8 @@ class SupervisedQuery:
         return bool(running.query.isActive)
 
     def _failed(self, error: Exception) -> None:
-        self.error, self._cause = error, root_cause(error)
+        self._cause = root_cause(error)
+        self.error = error
         self._failures += 1
         self._storage_failures += isinstance(error, RelayError) and error.code == ErrorCode.STORAGE
         self._retry_at = time.monotonic() + _RETRY_S[min(self._failures, len(_RETRY_S)) - 1]

@@ -23,13 +23,18 @@ class TableSink:
     """The offsets that a job's tables have reached in one topic."""
 
     def __init__(self, tables: IcebergTables, job: str, topic: str, identity: LogIdentity, counters: Counters) -> None:
-        self._tables, self._job, self.topic, self._identity, self._counters = tables, job, topic, identity, counters
+        self._tables = tables
+        self._job = job
+        self.topic = topic
+        self._identity = identity
+        self._counters = counters
         self._stored: dict[str, SourceOffsets] = {}
 
     def stored(self, name: str) -> SourceOffsets:
         """Return a table's offsets."""
         if name not in self._stored:
-            cluster_id, topic_id = self._identity.cluster_id, self._identity.topic_id
+            cluster_id = self._identity.cluster_id
+            topic_id = self._identity.topic_id
             self._stored[name] = self._tables.offsets(name, job=self._job, cluster_id=cluster_id, topic_id=topic_id)
         return self._stored[name]
 
@@ -57,7 +62,8 @@ class TableSink:
 
     def keep_up(self, name: str, end: BatchEnd, *, behind_max: int) -> None:
         """Advance the offsets of a table that seldom gets rows, so that a restart rereads a bounded part of the log."""
-        known, reached = self.stored(name), self.reached(name, end)
+        known = self.stored(name)
+        reached = self.reached(name, end)
         if sum(reached.end_offsets.values()) - sum(known.end_offsets.values()) > behind_max:
             self._tables.move_offsets(name, known=known, reached=reached)
             self.committed(name, end)
@@ -74,7 +80,8 @@ class TableSink:
         """Append the rows that a table does not hold yet; return their number."""
         fresh = self.fresh(name, rows) if len(rows) else rows
         if len(fresh):
-            known, reached = self.stored(name), self.reached(name, end)
+            known = self.stored(name)
+            reached = self.reached(name, end)
             self._tables.append(name, fresh, reached=reached, batch_id=end.batch_id, known=known, covered=covered)
             self.committed(name, end)
         return len(fresh)

@@ -19,7 +19,8 @@ __all__ = ["BROKER_RESTART_S", "LogChangedError", "TopicReader", "resume_offsets
 _LOG = logging.getLogger(__name__)
 BROKER_RESTART_S = 1.0
 """A broker cannot come back with other records in less time."""
-_EMPTIED_START_MIN, _EMPTIED_JUMP_MIN = 10**15, 10**9
+_EMPTIED_START_MIN = 10**15
+_EMPTIED_JUMP_MIN = 10**9
 """The embedded log continues an emptied partition at the clock's microseconds (decision 0050)."""
 
 
@@ -44,9 +45,14 @@ class TopicReader:
     def __init__(
         self, log: EventLog, topic: str, identity: LogIdentity, starts: Mapping[int, int], counters: Counters, job: str
     ) -> None:
-        self._log, self.topic, self._identity, self._counters, self._job = log, topic, identity, counters, job
+        self._log = log
+        self.topic = topic
+        self._identity = identity
+        self._counters = counters
+        self._job = job
         self._follower: LogFollower | None = None
-        self._trusted_at, self.is_patient = 0.0, False
+        self._trusted_at = 0.0
+        self.is_patient = False
         offsets = {}
         for partition, oldest in enumerate(log.start_offsets(topic)):
             start = starts.get(partition, 0)
@@ -79,7 +85,8 @@ class TopicReader:
         ends = dict(enumerate(self._log.end_offsets(self.topic)))
         is_trusted = is_following and time.monotonic() - self._trusted_at < BROKER_RESTART_S
         if ends == self.cursor.offsets:
-            self.end, self._trusted_at = self.cursor, asked_at if is_trusted else 0.0
+            self.end = self.cursor
+            self._trusted_at = asked_at if is_trusted else 0.0
             return
         self._check_emptied(ends)
         self.end = end_cursor(self._log, self.topic, ends)
@@ -100,7 +107,8 @@ class TopicReader:
             LogChangedError: it does not, or it has more partitions.
             RetryableError: the log is unavailable.
         """
-        cursor, identity = self.cursor, self._log.identity(self.topic)
+        cursor = self.cursor
+        identity = self._log.identity(self.topic)
         if identity != self._identity:
             what = "has more partitions" if identity.topic_id == self._identity.topic_id else "was recreated"
             raise LogChangedError(f"topic {self.topic} {what}; the job restarts")
@@ -129,7 +137,8 @@ class TopicReader:
         Raises:
             LogChangedError: Spark has skipped records that retention removed.
         """
-        offsets, firsts = dict(self.cursor.offsets), dict[int, int]()
+        offsets = dict(self.cursor.offsets)
+        firsts = dict[int, int]()
         for topic, partition, first, end in ranges:
             if topic == self.topic:
                 firsts[partition] = min(first, firsts.get(partition, first))
@@ -144,7 +153,8 @@ class TopicReader:
 
     def close(self) -> None:
         """Stop reading ahead; the next :meth:`read` starts again at the cursor."""
-        follower, self._follower = self._follower, None
+        follower = self._follower
+        self._follower = None
         if follower is not None:
             follower.close()
 

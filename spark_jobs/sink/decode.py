@@ -64,7 +64,8 @@ def _reason(error: Exception) -> RejectReason:
 
 class _KindRows:
     def __init__(self, kind: Kind) -> None:
-        self._storage, self._type = kind.storage, pa.struct(kind.storage.columns)
+        self._storage = kind.storage
+        self._type = pa.struct(kind.storage.columns)
         self._rows: list[dict[str, Any]] = []
 
     def add(self, message: Any, record: RawRecord) -> None:
@@ -86,7 +87,8 @@ class _SeriesRows:
     """Converts many messages at once. If that fails, it halves them until it has found the invalid ones."""
 
     def __init__(self, kind: Kind, unfit: _Unfit) -> None:
-        self._storage, self._unfit = kind.storage, unfit
+        self._storage = kind.storage
+        self._unfit = unfit
         self._waiting: list[tuple[Any, RawRecord]] = []
         self._tables = [kind.storage.columns.empty_table()]
         self._checked: tuple[str, bytes | None] | None = None
@@ -107,7 +109,8 @@ class _SeriesRows:
         return pa.concat_tables(self._tables)
 
     def _flush(self) -> None:
-        waiting, self._waiting = self._waiting, []
+        waiting = self._waiting
+        self._waiting = []
         self._convert(waiting)
 
     def _convert(self, rows: Sequence[tuple[Any, RawRecord]]) -> None:

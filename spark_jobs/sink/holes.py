@@ -15,7 +15,8 @@ from spark_jobs.runtime.refetch import LostTrades
 
 __all__ = ["IdRun", "SinkHoles", "id_runs"]
 
-_SPANS_MAX, _HOLES_MAX = 10_000, 64
+_SPANS_MAX = 10_000
+_HOLES_MAX = 64
 
 IdRun = tuple[str, int, int, int, int]
 """Ticker, first and last of consecutive ids, and their times."""
@@ -26,11 +27,14 @@ def id_runs(ticks: pa.Table) -> list[IdRun]:
     if not len(ticks):
         return []
     tickers = ticks["ticker"].combine_chunks().dictionary_encode()
-    codes, numbers = tickers.indices.to_numpy(), ticks["trade_number"].to_numpy()
+    codes = tickers.indices.to_numpy()
+    numbers = ticks["trade_number"].to_numpy()
     order = np.lexsort((numbers, codes))
     cuts = np.flatnonzero((np.diff(codes[order]) != 0) | (np.diff(numbers[order]) > 1)) + 1
-    firsts, lasts = order[np.append(0, cuts)], order[np.append(cuts, len(order)) - 1]
-    names, times = tickers.take(firsts).to_pylist(), ticks["time_ns"].to_numpy()
+    firsts = order[np.append(0, cuts)]
+    lasts = order[np.append(cuts, len(order)) - 1]
+    names = tickers.take(firsts).to_pylist()
+    times = ticks["time_ns"].to_numpy()
     columns = (numbers[firsts], numbers[lasts], times[firsts], times[lasts])
     return list(zip(names, *(column.tolist() for column in columns), strict=True))
 
@@ -62,7 +66,8 @@ class SinkHoles:
             self._tickers[ticker].seen.add_span(first, last)
         for row in gaps.sort_by("log_offset").to_pylist():
             state = self._tickers[row["ticker"]]
-            ids, times = (row["first_number"], row["last_number"]), (row["from_ns"], row["to_ns"])
+            ids = (row["first_number"], row["last_number"])
+            times = (row["from_ns"], row["to_ns"])
             self._note(row["ticker"], state.finder.on_gap(GapNotice(GapStatus(row["state"]), *ids, *times), state.seen))
         for ticker, first, last, first_ns, last_ns in runs:
             state = self._tickers[ticker]

@@ -49,7 +49,9 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
             driver_ticks_max=ticks_max,
         )
         super().__init__(context, spec, sink_step)
-        self._tables, self._refetch, self._holes = tables, RefetchRequests(context, name), SinkHoles({})
+        self._tables = tables
+        self._refetch = RefetchRequests(context, name)
+        self._holes = SinkHoles({})
         if TICKS_TABLE in self._series:
             self.turn = TICK_WRITERS.turn
 
@@ -82,7 +84,8 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
         return records.selectExpr("*", f"int(coalesce({bucket} + {part}, 0) % {len(self.states)}) AS shard")
 
     def publish(self, results: Sequence[SinkResult], end: BatchEnd) -> None:
-        sink, counters = self._sink, self.context.counters
+        sink = self._sink
+        counters = self.context.counters
         # Series last: a reader who sees a tick after a gap sees the gap too, and a restart skips no bad record.
         for name in self._small:
             sink.append(name, pa.concat_tables([result.rows[name] for result in results]), end)
@@ -92,9 +95,11 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
         if len(spans := pa.concat_tables([result.spans for result in results])):
             self._tables.merge_spans(spans)
         for name in self._series:
-            written, added = [result.written[name][0] for result in results], 0
+            written = [result.written[name][0] for result in results]
+            added = 0
             if any(part.highest for part in written):
-                known, reached = sink.stored(name), sink.reached(name, end)
+                known = sink.stored(name)
+                reached = sink.reached(name, end)
                 added = self._tables.commit_series(name, written, reached=reached, batch_id=end.batch_id, known=known)
                 sink.committed(name, end)
             counters.add(f"{name}.rows", added)

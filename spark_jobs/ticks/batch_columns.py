@@ -36,7 +36,8 @@ class BatchColumns(NamedTuple):
 
     def quotes(self) -> tuple[NDArray[np.int64], NDArray[np.bool_]]:
         """Return price x amount, and where that has not overflowed."""
-        price, amount = self.rows["price"], self.rows["amount"]
+        price = self.rows["price"]
+        amount = self.rows["amount"]
         return price * amount, price <= INT64_MAX // amount
 
 
@@ -47,7 +48,8 @@ def slices(records: pa.Table) -> Iterator[pa.Table]:
 
 def batch_columns(records: pa.Table) -> BatchColumns:
     """Decode the batches among records, with the checks of :func:`~spark_jobs.ticks.checks.check_tick`."""
-    values, keys = records["value"].fill_null(b""), records["key"]
+    values = records["value"].fill_null(b"")
+    keys = records["key"]
     counts, rests = np.divmod(pc.binary_length(values).to_numpy() - HEADER.size, ROW.size)
     is_decoded = pc.starts_with(values, BATCH_PREFIX).to_numpy() & (rests == 0) & (counts > 0) & (counts <= ROWS_MAX)
     if invalid := [key for key in pc.unique(keys).to_pylist() if ticker_of(key or b"") is None]:
@@ -69,5 +71,6 @@ def batch_columns(records: pa.Table) -> BatchColumns:
     )
     if not is_valid.all():
         is_decoded[record[~is_valid]] = False
-        rows, record = rows[is_decoded[record]], record[is_decoded[record]]
+        rows = rows[is_decoded[record]]
+        record = record[is_decoded[record]]
     return BatchColumns(rows, record, is_decoded)

@@ -96,7 +96,8 @@ def ticks_of_columns(ticks: MessageColumns, given: dict[str, Any]) -> pa.Table:
 
 
 def _batch_values(records: pa.Table, columns: BatchColumns) -> dict[str, Any]:
-    rows, (quote, fits) = columns.rows, columns.quotes()
+    rows = columns.rows
+    (quote, fits) = columns.quotes()
     quote_decimals = rows["price_decimals"] + rows["amount_decimals"]
     places = records.select(["key", "partition", "offset"]).take(columns.record)
     return {name: np.ascontiguousarray(rows[name]) for name in (*_TICK_NAMES[2:7], "received_ns")} | {

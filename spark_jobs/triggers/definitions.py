@@ -22,7 +22,8 @@ class TermFence:
 
     def admit(self, request: trigger_pb2.CEPTriggerRequest) -> bool:
         """Return whether a record counts, and remove its term, which is no part of the definition."""
-        term, request.manager_term = request.manager_term, 0
+        term = request.manager_term
+        request.manager_term = 0
         if 0 < term < self._cancelled.get(request.trigger_id, 0):
             return False
         if term and request.action == trigger_pb2.CEPTriggerRequest.CANCEL:

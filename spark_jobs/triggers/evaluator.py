@@ -86,7 +86,8 @@ class TriggerEvaluator:
         self._sources_changed = False
         if state:
             saved = _DECODER.decode(state)
-            self.matcher, self._clients = Matcher.decode(saved.matcher, self._rules), saved.clients
+            self.matcher = Matcher.decode(saved.matcher, self._rules)
+            self._clients = saved.clients
             self._named = _named(self.matcher.sources)
             self._bars.restore(saved.bars)
             self._waits.update(saved.waits)
@@ -153,7 +154,8 @@ class TriggerEvaluator:
         self._follow_sources()
         fired: list[OwnedMatch] = []
         for event in events:
-            ticker, payload = event.ticker, event.payload
+            ticker = event.ticker
+            payload = event.payload
             if ticker not in self._named:
                 continue
             if isinstance(payload, TradeRun):
@@ -175,9 +177,11 @@ class TriggerEvaluator:
         for record in records:
             feeds = self._series.get(ticker := (record.key or b"").decode(errors="replace"), ())
             with suppress(ValueError, PeerError):
-                for message in messages_of(record) if feeds else ():
-                    for feed in feeds if _is_plausible(message, ticker) else ():
-                        self._note(feed.name, feed.take(self.matcher, message, record.offset), fired)
+                if feeds:
+                    for message in messages_of(record):
+                        if _is_plausible(message, ticker):
+                            for feed in feeds:
+                                self._note(feed.name, feed.take(self.matcher, message, record.offset), fired)
         return fired
 
     def encode(self) -> bytes:
@@ -198,7 +202,8 @@ class TriggerEvaluator:
 
     def _on_gap(self, ticker: str, gap: GapNotice, *, offset: int) -> None:
         self._bars.on_gap(ticker, gap, offset=offset)
-        gaps, wait = self._bars.tickers[ticker].gaps, self._waits[ticker]
+        gaps = self._bars.tickers[ticker].gaps
+        wait = self._waits[ticker]
         if gap.first is not None and gap.last is not None:
             wait.delay(gap.from_ns, gap.to_ns)
         wait.follow(gaps)
@@ -206,7 +211,8 @@ class TriggerEvaluator:
             self.matcher.lose(ticker, *span)
 
     def _on_heartbeat(self, ticker: str, heartbeat: BarHeartbeat, fired: list[OwnedMatch]) -> None:
-        known, wait = self._bars.tickers.get(ticker), self._waits[ticker]
+        known = self._bars.tickers.get(ticker)
+        wait = self._waits[ticker]
         before_ns, attempt = (known.reached_ns, known.attempt) if known else (0, -1)
         if known is not None and heartbeat.attempt == attempt:
             for notice in wait.overdue(known.gaps, heartbeat.reached_ns):
@@ -223,7 +229,8 @@ class TriggerEvaluator:
         wait.is_connected &= heartbeat.is_connected and heartbeat.attempt == attempt
         if state.reached_ns > before_ns:
             self._account_for(ticker, before_ns, has_traded=heartbeat.last_number is not None)
-            wait.is_connected, wait.is_broken = heartbeat.is_connected, False
+            wait.is_connected = heartbeat.is_connected
+            wait.is_broken = False
         wait.follow(state.gaps)
         for gap in state.gaps.awaited:
             wait.delay(gap.from_ns, state.reached_ns)
@@ -233,7 +240,8 @@ class TriggerEvaluator:
 
     def _account_for(self, ticker: str, before_ns: int, *, has_traded: bool) -> None:
         """Mark the time that a heartbeat has added as unseen if no gap message would tell of trades missed in it."""
-        state, wait = self._bars.tickers[ticker], self._waits[ticker]
+        state = self._bars.tickers[ticker]
+        wait = self._waits[ticker]
         known_from_ns = state.gaps.known_from_ns
         if wait.is_broken:
             self.matcher.lose(ticker, before_ns, state.reached_ns)
@@ -275,7 +283,8 @@ class TriggerEvaluator:
         """Make bars of what is named now, and of nothing else: what is not read cannot be known."""
         if not self._sources_changed:
             return
-        before, self._named = self._named, _named(self.matcher.sources)
+        before = self._named
+        self._named = _named(self.matcher.sources)
         self._sources_changed = False
         self._follow_series([feed for feeds in self._series.values() for feed in feeds])
         for ticker in before.keys() - self._named.keys():
@@ -286,7 +295,8 @@ class TriggerEvaluator:
                 self._bars.want(ticker)
 
     def _follow_series(self, known: Iterable[SeriesFeed]) -> None:
-        by_name, self._series = {feed.name: feed for feed in known}, {}
+        by_name = {feed.name: feed for feed in known}
+        self._series = {}
         for name in sorted({source.ticker for source in self.matcher.sources}):
             ticker, series = split_series(name)
             if series:

@@ -67,7 +67,8 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
             save_seconds=settings.triggers_state_seconds,
         )
         super().__init__(context, spec, triggers_step)
-        self._counters, self._lateness_ns = context.counters, settings.triggers_lateness_ms * 1_000_000
+        self._counters = context.counters
+        self._lateness_ns = settings.triggers_lateness_ms * 1_000_000
         self._ended: set[str] = set()
         self._definitions: dict[bytes, bytes] = {}
         self._fence = TermFence()
@@ -79,10 +80,13 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
         return not any(self._routes.tickers)
 
     def restore(self, identities: Mapping[str, LogIdentity]) -> dict[str, Mapping[int, int]]:
-        context, log = self.context, self.context.log
-        ticks, control = context.topic(TICK_TOPIC), context.topic(CONTROL_TOPIC)
+        context = self.context
+        log = self.context.log
+        ticks = context.topic(TICK_TOPIC)
+        control = context.topic(CONTROL_TOPIC)
         shards, offsets = self._restore_shards(identities[ticks])
-        self.states, self._routes = list(shards), TriggerRoutes(shards)
+        self.states = list(shards)
+        self._routes = TriggerRoutes(shards)
         # Before the definitions are read: the ticks of a trigger that is registered later lie behind these offsets.
         ends = {name: dict(enumerate(log.end_offsets(context.topic(name)))) for name in (TICK_TOPIC, *SERIES_TOPICS)}
         self._publisher = TriggerEventPublisher(
@@ -135,13 +139,15 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
             self._losses.clear()
 
     def _restore_shards(self, identity: LogIdentity) -> tuple[list[TriggerEvaluator], dict[str, dict[int, int]]]:
-        context, lateness_ns = self.context, self._lateness_ns
+        context = self.context
+        lateness_ns = self._lateness_ns
         count = context.settings.triggers_shards or (_CLUSTER_SHARDS if context.is_cluster else 1)
         self._snapshots = JobSnapshots(context, self.spec.name, identity, output=TRIGGER_TOPIC)
         saved = self._snapshots.restore(lambda data: TriggerEvaluator(data, lateness_ns=lateness_ns))
         if saved is None:
             return [TriggerEvaluator(lateness_ns=lateness_ns) for _ in range(count)], {}
-        shards, sizes = saved.shards, {len(saved.offsets[TICK_TOPIC]), identity.partitions}
+        shards = saved.shards
+        sizes = {len(saved.offsets[TICK_TOPIC]), identity.partitions}
         for shard in shards:
             shard.invalidate(
                 t for t in shard.tickers if any(partition_of(t.encode(), n) in saved.broken for n in sizes)

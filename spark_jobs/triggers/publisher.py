@@ -51,7 +51,8 @@ class TriggerEventPublisher:
     def __init__(
         self, *, log: EventLog, topic: str, notifier: ManagerNotifier, starts: Mapping[int, int], counters: Counters
     ) -> None:
-        self._notifier, self._counters = notifier, counters
+        self._notifier = notifier
+        self._counters = counters
         self._output = OutputTopic(log, topic, trigger_pb2.CEPTriggerEvent, what="trigger events")
         self._last: dict[str, _Last] = {}
         self._unannounced: deque[trigger_pb2.CEPTriggerEvent] = deque(maxlen=_AGAIN_MAX)
@@ -88,7 +89,8 @@ class TriggerEventPublisher:
             RetryableError: the log does not acknowledge; the job has to restart from its last state.
         """
         made_ns = time.time_ns()
-        fresh, known = [], 0
+        fresh = []
+        known = 0
         for one in fired:
             if self._is_new(one.match, made_ns):
                 event = event_message(one.match)
@@ -125,7 +127,8 @@ class TriggerEventPublisher:
         if last is None:
             last = self._last[trigger_id] = _Last(fired_at_ns, set(), made_ns)
         if fired_at_ns > last.fired_at_ns:
-            last.fired_at_ns, last.match_ids = fired_at_ns, set()
+            last.fired_at_ns = fired_at_ns
+            last.match_ids = set()
         if fired_at_ns == last.fired_at_ns:
             last.match_ids.add(match_id)
         last.made_ns = max(last.made_ns, made_ns)

@@ -45,7 +45,8 @@ class TriggerRoutes:
 
     def take_changes(self) -> list[list[TriggerChange]]:
         """Return and clear each shard's queue."""
-        changes, self._changes = self._changes, [[] for _ in self._changes]
+        changes = self._changes
+        self._changes = [[] for _ in self._changes]
         return changes
 
     def update(self, results: Sequence[TriggerResult]) -> None:

@@ -87,7 +87,8 @@ def home_shard(sources: Iterable[Source], shards: int) -> int:
 
 def split_shards(shards: Sequence[TriggerEvaluator], count: int, *, lateness_ns: int) -> list[TriggerEvaluator]:
     """Split shards into a multiple of their number: each part is a copy without the triggers of the others."""
-    states, parts = [shard.encode() for shard in shards], []
+    states = [shard.encode() for shard in shards]
+    parts = []
     for index in range(count):
         part = TriggerEvaluator(states[index % len(shards)], lateness_ns=lateness_ns)
         homes = {name: home_shard(compile_trigger(one).sources, count) for name, one in part.matcher.triggers.items()}

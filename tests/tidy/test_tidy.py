@@ -58,6 +58,28 @@ def test_no_binary_float_is_made_where_numbers_are_exact():
     assert not floats
 
 
+def assigns_several(node):
+    """A swap is one step, and so is the unpacking of one value."""
+    if not (
+        isinstance(node, ast.Assign) and isinstance(node.targets[0], ast.Tuple) and isinstance(node.value, ast.Tuple)
+    ):
+        return False
+    targets = sorted(map(ast.unparse, node.targets[0].elts))
+    is_unpacking = any(isinstance(one, ast.Starred) for one in (*node.targets[0].elts, *node.value.elts))
+    return not is_unpacking and targets != sorted(map(ast.unparse, node.value.elts))
+
+
+def test_the_platform_and_the_sdk_assign_one_thing_a_line():
+    several = [
+        f"{name_of(p)}:{node.lineno}"
+        for p in product()
+        if not name_of(p).startswith("accelerator/")
+        for node in ast.walk(ast.parse(p.read_text()))
+        if assigns_several(node)
+    ]
+    assert not several
+
+
 def test_no_test_sleeps():
     sleeping = [
         name_of(p)

@@ -135,7 +135,8 @@ def takes_lists(read: F) -> F:
         names = yield from expand_tickers(
             context, tickers, kind=stored, since_ns=start_ns, timeout_s=options["timeout_s"]
         )
-        found, unknown = ByTicker[Any](), dict[str, PeerError]()
+        found = ByTicker[Any]()
+        unknown = dict[str, PeerError]()
         for name in names:
             with noting_unknown(name, unknown):
                 found[name] = yield from read(context, name, *rest, **options)

@@ -17,7 +17,8 @@ class IsolatedBooks:
     """Wraps a connection's protocol, which names the ticker of a message that is cut short if its head has one."""
 
     def __init__(self, protocol: LiveProtocol, *, bytes_max: int) -> None:
-        self._protocol, self._bytes_max = protocol, bytes_max
+        self._protocol = protocol
+        self._bytes_max = bytes_max
         self._tickers: dict[str, None] = {}
 
     @classmethod

@@ -72,7 +72,9 @@ class ConnectionPlan:
         jitter: Jitter,
         address: AddressBudget | None = None,
     ) -> None:
-        self._make_protocol, self._rules, self._jitter = make_protocol, rules, jitter
+        self._make_protocol = make_protocol
+        self._rules = rules
+        self._jitter = jitter
         self._limits = make_protocol().limits
         self._gate = ConnectGate(self._limits, rules, jitter=jitter)
         self._tickers_max = min(self._limits.tickers_max, rules.tickers_max)
@@ -216,7 +218,8 @@ class ConnectionPlan:
                 newest = max(event.trades[0].number, event.trades[-1].number)
                 self._watches[event.ticker].on_trades(newest, now_ns, is_snapshot=event.is_snapshot)
                 if not event.is_snapshot:
-                    connection.trade_ns, connection.transit_ns = now_ns, received_ns - event.trades[-1].time_ns
+                    connection.trade_ns = now_ns
+                    connection.transit_ns = received_ns - event.trades[-1].time_ns
                 commands.append(event)
         return commands
 
@@ -287,8 +290,9 @@ class ConnectionPlan:
     def _open_by_ticker(self) -> dict[str, list[ConnectionState]]:
         found: dict[str, list[ConnectionState]] = {ticker: [] for ticker in self._watches}
         for connection in self._connections.values():
-            for ticker in connection.listings if connection.phase is ConnectionPhase.OPEN else ():
-                found[ticker].append(connection)
+            if connection.phase is ConnectionPhase.OPEN:
+                for ticker in connection.listings:
+                    found[ticker].append(connection)
         return found
 
     def _sweep(self, ticker: str, connections: Sequence[ConnectionState], now_ns: int) -> list[PlanCommand]:
@@ -309,7 +313,8 @@ class ConnectionPlan:
 
     def _stall(self, watch: TickerWatch, connections: Sequence[ConnectionState], now_ns: int) -> list[PlanCommand]:
         """Report it, and subscribe again; when that has failed before, on a new connection."""
-        ticker, connection = str(watch.listing.ticker), connections[-1]
+        ticker = str(watch.listing.ticker)
+        connection = connections[-1]
         watch.stalled(now_ns)
         for each in connections:
             each.confirmed.discard(ticker)
@@ -387,7 +392,8 @@ class ConnectionPlan:
         # One that is itself still taking over is left to its end.
         if connection.successor is None and connection.retire_ns is None and connection.replaces is None:
             successor = self._new_connection(dict(connection.listings), due_ns=due_ns)
-            successor.replaces, connection.successor = connection.number, successor.number
+            successor.replaces = connection.number
+            connection.successor = successor.number
 
     def _retire(self, connection: ConnectionState) -> list[PlanCommand]:
         """Close a connection that is not needed any more."""
@@ -422,7 +428,9 @@ class ConnectionPlan:
         again = self._new_connection(connection.listings, due_ns=due_ns)
         again.failures = failures
         if old is not None:
-            again.replaces, old.successor, old.retire_ns = old.number, again.number, None
+            again.replaces = old.number
+            old.successor = again.number
+            old.retire_ns = None
         return commands
 
     def _unlink(self, connection: ConnectionState) -> tuple[ConnectionState | None, ConnectionState | None]:

@@ -28,7 +28,9 @@ class ConnectGate:
     """
 
     def __init__(self, limits: LiveLimits, rules: PlanRules, *, jitter: Jitter) -> None:
-        self._limits, self._rules, self._jitter = limits, rules, jitter
+        self._limits = limits
+        self._rules = rules
+        self._jitter = jitter
         self._taken: deque[int] = deque()
         self._paused_until_ns = 0
         self._refusals = 0

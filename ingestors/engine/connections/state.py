@@ -136,7 +136,8 @@ class ConnectionState:
 
     def on_frame(self, received_ns: int, now_ns: int) -> None:
         """A frame came."""
-        self.active_ns, self.alive_wall_ns = now_ns, received_ns
+        self.active_ns = now_ns
+        self.alive_wall_ns = received_ns
         self._is_pinged = False
         if self.proof is not None:
             self.proof.on_frame(now_ns)
@@ -156,7 +157,8 @@ class ConnectionState:
             self._begun.add(change.ticker)
             self.books.add(change.ticker)
         else:
-            self.trade_ns, self.transit_ns = now_ns, change.received_ns - change.time_ns
+            self.trade_ns = now_ns
+            self.transit_ns = change.received_ns - change.time_ns
         return change
 
     def on_messages(self, event: Messages, now_ns: int) -> None:
@@ -214,7 +216,8 @@ class ConnectionState:
             self._is_rejected = False
             self.fresh += [self.listings[ticker] for ticker in self.awaiting]
         if self.fresh:
-            fresh, self.fresh = self.fresh, []
+            fresh = self.fresh
+            self.fresh = []
             self.awaiting.update((str(listing.ticker), now_ns) for listing in fresh)
             self._outbox.extend(self.protocol.subscribe(fresh))
         self._outbox.extend(self.protocol.on_timer(now_ns))

@@ -47,10 +47,12 @@ class TickerWatch:
 
     def on_trades(self, number: int, now_ns: int, *, is_snapshot: bool = False) -> None:
         """The socket delivered trades up to this id."""
-        self.active_ns, self.polls = now_ns, 0
+        self.active_ns = now_ns
+        self.polls = 0
         if self.newest is not None and number <= self.newest:
             return
-        self.newest, self.trade_ns = number, now_ns
+        self.newest = number
+        self.trade_ns = now_ns
         if not is_snapshot:
             self.stalls = 0
         if number >= self.evidence:
@@ -89,7 +91,8 @@ class TickerWatch:
 
     def polled(self, now_ns: int) -> None:
         """The exchange is being asked."""
-        self.polls, self.polled_ns = self.polls + 1, now_ns
+        self.polls = self.polls + 1
+        self.polled_ns = now_ns
 
     def stalled(self, now_ns: int) -> None:
         """It was stalled, and is subscribed again."""
@@ -102,7 +105,8 @@ class TickerWatch:
         if self.stalls > 1:
             # A new connection is the last remedy. The feed fetches these trades by REST, and a socket may never repeat
             # them, so only newer ones are evidence from here on.
-            self.newest, self.behind_ns = self.evidence, None
+            self.newest = self.evidence
+            self.behind_ns = None
 
     def patience_ns(self, wait_ns: int) -> int:
         """Return a wait that grows with each stall since the last trade."""

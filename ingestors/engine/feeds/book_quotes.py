@@ -13,7 +13,8 @@ class BookQuotes:
     """Follows the best levels of a book."""
 
     def __init__(self, ticker: str, journal: BookJournal) -> None:
-        self._ticker, self._journal = ticker, journal
+        self._ticker = ticker
+        self._journal = journal
         self._shown: object = None
 
     @property
@@ -24,7 +25,8 @@ class BookQuotes:
 
     def take(self) -> Quote | None:
         """Return a quote if the best levels have changed since the last call."""
-        journal, before = self._journal, self._shown
+        journal = self._journal
+        before = self._shown
         levels = journal.levels
         self._shown = None
         if levels is not None and self.is_known:

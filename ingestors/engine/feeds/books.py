@@ -25,7 +25,8 @@ from relay.protocol.scaled import INT64_MAX
 __all__ = ["BookAction", "BookEngine"]
 
 _SECOND_NS = 10**9
-BUFFERED_MAX, BUFFERED_BYTES_MAX = 10_000, 16 * 2**20
+BUFFERED_MAX = 10_000
+BUFFERED_BYTES_MAX = 16 * 2**20
 """Deltas that wait for a snapshot. Beyond that the oldest go, which only a newer snapshot can make up for."""
 _STALE_NS = 2 * _SECOND_NS
 """How much older than its request a snapshot may be."""
@@ -68,7 +69,10 @@ class BookEngine:
         is_fetched: bool = False,
         count: Callable[[str], None] = lambda _: None,
     ) -> None:
-        self.journal, self._decimals, self._is_fetched, self._count = journal, decimals, is_fetched, count
+        self.journal = journal
+        self._decimals = decimals
+        self._is_fetched = is_fetched
+        self._count = count
         self._buffered: deque[BookChange] = deque()
         self._fetched: BookChange | None = None
         self._is_connected = self._is_fetching = self._wants_refresh = False
@@ -199,7 +203,8 @@ class BookEngine:
         self.journal.may_cross = not is_trading
         if self.journal.has_stayed_crossed(now_ns):
             self.fail(CROSSED, now_ns)
-        is_valid, fetched = self.journal.levels is not None, self._fetched
+        is_valid = self.journal.levels is not None
+        fetched = self._fetched
         if not self._is_connected or self._is_fetching or (is_valid and not self._wants_refresh):
             return None
         if fetched is not None:
@@ -262,7 +267,9 @@ class BookEngine:
     def _overlaps(self, change: BookChange) -> bool:
         """Return whether a delta that does not follow the book applies anyway. A hole makes the book unavailable."""
         journal = self.journal
-        current, previous, sequence = journal.sequence or 0, change.previous or 0, change.sequence or 0
+        current = journal.sequence or 0
+        previous = change.previous or 0
+        sequence = change.sequence or 0
         if previous < current < sequence:
             return True
         if sequence <= current:
@@ -277,7 +284,8 @@ class BookEngine:
         return False
 
     def _join(self, snapshot: BookChange) -> None:
-        journal, number = self.journal, snapshot.sequence or 0
+        journal = self.journal
+        number = snapshot.sequence or 0
         later = [change for change in self._buffered if (change.sequence or 0) > number]
         if journal.levels is not None:
             if number <= (journal.sequence or 0):
@@ -294,38 +302,47 @@ class BookEngine:
 
     def _refresh(self, snapshot: BookChange, later: list[BookChange]) -> None:
         """Bring a snapshot up to the book's sequence and replace the book with it, without a gap."""
-        journal, levels, number = self.journal, PriceLevels(*self._decimals), snapshot.sequence or 0
+        journal = self.journal
+        levels = PriceLevels(*self._decimals)
+        number = snapshot.sequence or 0
         fault = _applied(levels, snapshot)
-        bounds, decimals = narrowed(levels, UNBOUNDED, snapshot.limit), levels.decimals
+        bounds = narrowed(levels, UNBOUNDED, snapshot.limit)
+        decimals = levels.decimals
         for change in sorted(later, key=lambda change: change.sequence or 0):
             if (change.previous or 0) <= number < (change.sequence or 0) <= (journal.sequence or 0):
-                fault, number = fault or _applied(levels, change), change.sequence or 0
+                fault = fault or _applied(levels, change)
+                number = change.sequence or 0
         if fault or number != journal.sequence or levels.decimals[0] != decimals[0]:
             self._reject(fault, snapshot.received_ns)
             return
         self._count("refreshed")
         self._forget_deltas()
         journal.snapshot(levels, journal.time_ns if journal.is_dated else 0, journal.received_ns, number, bounds)
-        self._wants_refresh, self._due_ns, self._failures = False, snapshot.received_ns + _REFRESH_NS, 0
+        self._wants_refresh = False
+        self._due_ns = snapshot.received_ns + _REFRESH_NS
+        self._failures = 0
         self._set_safe(levels)
 
     def _reject(self, reason: str, now_ns: int) -> None:
         self._count("snapshots.failed")
-        self._fetched, self._failures = None, self._failures + 1
+        self._fetched = None
+        self._failures = self._failures + 1
         if self.journal.levels is None:
             self.fail(reason, now_ns)
         else:
             self._due_ns = now_ns + max(_REFRESH_NS, self._pause_ns())
 
     def _start(self, snapshot: BookChange) -> None:
-        levels, journal = PriceLevels(*self._decimals), self.journal
+        levels = PriceLevels(*self._decimals)
+        journal = self.journal
         if fault := _applied(levels, snapshot):
             self._failures += journal.levels is None
             self.fail(fault, snapshot.received_ns)
             return
         levels.take_changes()
         was_valid = journal.levels is not None
-        self._connection, self._first_sequence = snapshot.connection or self._connection, None
+        self._connection = snapshot.connection or self._connection
+        self._first_sequence = None
         self._count("snapshots")
         bounds = narrowed(levels, UNBOUNDED, snapshot.limit)
         was_crossed = journal.crossed_ns > 0
@@ -343,7 +360,8 @@ class BookEngine:
 
     def _set_safe(self, levels: PriceLevels) -> None:
         """A new snapshot is due when a best price has used up half of its distance to the snapshot's edge."""
-        (bid, _, ask, _), (low, high) = levels.best(), self.journal.bounds
+        (bid, _, ask, _) = levels.best()
+        (low, high) = self.journal.bounds
         self.safe = 0 if low is None else (bid + low) // 2, INT64_MAX if high is None else (ask + high + 1) // 2
 
     def _watch(self, levels: PriceLevels, *, was_crossed: bool) -> None:
@@ -357,7 +375,8 @@ class BookEngine:
 
     def _forget_deltas(self) -> None:
         self._buffered.clear()
-        self._buffered_bytes, self._fetched = 0, None
+        self._buffered_bytes = 0
+        self._fetched = None
 
 
 def _size(change: BookChange) -> int:

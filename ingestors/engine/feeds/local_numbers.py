@@ -46,7 +46,8 @@ class LocalNumbering:
     """
 
     def __init__(self, resume_after: int | None = None, resumed_ns: int = 0) -> None:
-        self._number, self._floor_ns = resume_after or 0, resumed_ns
+        self._number = resume_after or 0
+        self._floor_ns = resumed_ns
         self._last: LiveTrade | None = None
         self._began_ns = 0
         self._seen: OrderedDict[str, None] = OrderedDict()
@@ -132,8 +133,11 @@ class LocalNumbering:
     def resume(self, recent: Sequence[LiveTrade]) -> tuple[list[LiveTrade], list[LiveTrade]]:
         """Go on with the run after a complete bridge. Return the missed trades, and those that were held."""
         self._seam = None
-        held, self._held, self.is_interrupted = self._held, [], False
-        last_ns, first = self._last.time_ns if self._last else 0, held[0] if held else None
+        held = self._held
+        self._held = []
+        self.is_interrupted = False
+        last_ns = self._last.time_ns if self._last else 0
+        first = held[0] if held else None
         ids = [trade.native_id for trade in recent]
         until = ids.index(first.native_id) if first else len(recent)
         # REST may order the trades of one time differently than the stream, so both edges go by time.
@@ -145,7 +149,10 @@ class LocalNumbering:
 
     def restart(self) -> list[LiveTrade]:
         """End the run. Return the held trades as the start of the next."""
-        held, self._held, self.is_interrupted, self._last = self._held, [], False, None
+        held = self._held
+        self._held = []
+        self.is_interrupted = False
+        self._last = None
         return self._numbered(held)
 
     def _after_seam(self, seam: Seam, trades: Sequence[LiveTrade]) -> list[LiveTrade]:

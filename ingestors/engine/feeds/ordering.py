@@ -47,10 +47,13 @@ class Latest:
             # Dropping it, and all that follow it, would leave an old state standing.
             raise OutOfSequence("the exchange's time fell by more than 3 s")
         if message.timestamp > self._time_ns:
-            self._time_ns, self._seen = message.timestamp, set()
+            self._time_ns = message.timestamp
+            self._seen = set()
         # While a connection is replaced, both deliver each message, with different times of receipt.
-        received_ns, message.received_at = message.received_at, 0
-        content, message.received_at = message.SerializeToString(), received_ns
+        received_ns = message.received_at
+        message.received_at = 0
+        content = message.SerializeToString()
+        message.received_at = received_ns
         if message.timestamp < self._time_ns or content in self._seen:
             return ()
         self._seen.add(content)
@@ -70,7 +73,8 @@ class Rising:
 
     def take(self, message: Any) -> Sequence[Any]:
         if message.sequence > self._sequence:
-            self._sequence, self._received_ns = message.sequence, message.received_at
+            self._sequence = message.sequence
+            self._received_ns = message.received_at
             return (message,)
         if message.sequence < self._sequence and message.received_at - self._received_ns > _OVERLAP_NS:
             raise OutOfSequence(f"the sequence fell from {self._sequence} to {message.sequence}")
@@ -86,12 +90,14 @@ class Merged:
         self._time_ns = 0
 
     def take(self, message: Any) -> Sequence[Any]:
-        time_ns, is_new = message.timestamp, message.timestamp > self._time_ns
+        time_ns = message.timestamp
+        is_new = message.timestamp > self._time_ns
         for field, value in message.ListFields():
             # Channels have their own delays, so each field has its own time.
             if field.name not in _COMMON_FIELDS and time_ns >= self._times_ns.get(field.name, 0):
                 is_new |= self._values.get(field.name) != value
-                self._values[field.name], self._times_ns[field.name] = value, time_ns
+                self._values[field.name] = value
+                self._times_ns[field.name] = time_ns
         self._time_ns = max(self._time_ns, time_ns)
         values = {name: value for name, value in self._values.items() if value}
         if not (is_new and values):
@@ -108,8 +114,10 @@ class Distinct:
         self._received_ns: dict[bytes, int] = {}
 
     def take(self, message: Any) -> Sequence[Any]:
-        received_ns, message.received_at = message.received_at, 0
-        content, message.received_at = message.SerializeToString(), received_ns
+        received_ns = message.received_at
+        message.received_at = 0
+        content = message.SerializeToString()
+        message.received_at = received_ns
         seen = self._received_ns
         while seen and seen[oldest := next(iter(seen))] < received_ns - _OVERLAP_NS:
             del seen[oldest]

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 __all__ = ["QuietTime"]
 
-_OFFSET_MIN_NS, _OFFSET_MAX_NS = 2 * 10**9, 600 * 10**9
+_OFFSET_MIN_NS = 2 * 10**9
+_OFFSET_MAX_NS = 600 * 10**9
 """A smaller offset is ordinary latency, and a larger one is a recording that is played."""
 
 
@@ -25,7 +26,8 @@ class QuietTime:
 
     def on_live(self, time_ns: int, received_ns: int = 0) -> None:
         """Take the newest trade of the socket. Without a time of receipt, the next :meth:`on_alive` stands for it."""
-        self.until_ns, self._live_ns = 0, 0 if received_ns else time_ns
+        self.until_ns = 0
+        self._live_ns = 0 if received_ns else time_ns
         if received_ns:
             self._behind_ns = max(0, received_ns - time_ns)
 
@@ -40,6 +42,7 @@ class QuietTime:
     def on_alive(self, wall_ns: int, *, margin_ns: int, newest_ns: int) -> None:
         """The connection has delivered everything that was sent before this local time."""
         if self._live_ns:
-            self._behind_ns, self._live_ns = max(0, wall_ns - self._live_ns), 0
+            self._behind_ns = max(0, wall_ns - self._live_ns)
+            self._live_ns = 0
         if (until_ns := wall_ns - self._behind_ns - margin_ns) > newest_ns:
             self.until_ns = max(self.until_ns, until_ns)

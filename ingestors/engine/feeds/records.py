@@ -51,13 +51,15 @@ class FeedRecords:
             amount_decimals=trade.amount_decimals,
         )
         if self.unit is None:
-            quote, decimals = trade.price * trade.amount, trade.price_decimals + trade.amount_decimals
+            quote = trade.price * trade.amount
+            decimals = trade.price_decimals + trade.amount_decimals
         else:
             quote, decimals = self.unit.scaled_quote(
                 trade.price, trade.price_decimals, trade.amount, trade.amount_decimals
             )
         if quote <= INT64_MAX:
-            tick.quote_amount, tick.quote_decimals = quote, decimals
+            tick.quote_amount = quote
+            tick.quote_decimals = decimals
         if is_backfill:
             tick.backfill = True
         if trade.sequence is not None:

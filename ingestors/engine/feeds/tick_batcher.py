@@ -47,6 +47,9 @@ class TickBatcher:
         """Return the open batch, if there is one."""
         if not self._trades:
             return None
-        trades, rows, self._trades, self._rows = self._trades, self._rows, [], []
+        trades = self._trades
+        rows = self._rows
+        self._trades = []
+        self._rows = []
         first, last = ((trade.number, trade.time_ns) for trade in (trades[0], trades[-1]))
         return TradeRecord(self._header + b"".join(rows), first, last, max(trade.time_ns for trade in trades))

@@ -65,7 +65,8 @@ class FeedEngine:
         rules: GapFillRules,
         count: Callable[[str, int], None],
     ) -> None:
-        self._rules, self._count = rules, count
+        self._rules = rules
+        self._count = count
         self._has_started = resume_after is not None
         self._next = 0 if resume_after is None else resume_after + 1
         self._buffered: dict[int, tuple[LiveTrade, int]] = {}
@@ -342,7 +343,8 @@ class FeedEngine:
 
     def _begin(self, first: LiveTrade) -> list[FeedCommand]:
         """The ticker's first trade ever: what the day traded before it is missing, and reported as a gap."""
-        self._has_started, self._next = True, first.number
+        self._has_started = True
+        self._next = first.number
         day_ns = first.time_ns // _DAY_NS * _DAY_NS
         before = (LostCause.DISCONNECT, None, first.number - 1, day_ns, first.time_ns)
         return [EmitGap(GapPhase.OPEN, *before), EmitGap(GapPhase.UNFILLABLE, *before)]
@@ -446,7 +448,9 @@ class FeedEngine:
 
     def _resume(self, last: int, to_ns: int) -> list[FeedCommand]:
         """Close the gap without an end: everything up to ``last`` has come, or is declared missing by itself."""
-        broken, self._interrupted, self._poll_due_ns = self._interrupted, None, None
+        broken = self._interrupted
+        self._interrupted = None
+        self._poll_due_ns = None
         if broken is None:
             return []
         self.state = FeedPhase.UP

@@ -28,7 +28,8 @@ from relay.protocol.ranges import Range, intersect, union
 
 __all__ = ["Absence", "Question", "RowBounds", "SearchPlan", "pause_ns", "probe_question"]
 
-_ANSWERS, _DENSE_ANSWERS = 2, 3
+_ANSWERS = 2
+_DENSE_ANSWERS = 3
 _COARSE_FACTOR_MIN = 8
 _FINE_SHAPES = {1: (2, 0), 4: (0, 2), 7: (1, 1)}
 """Fine rounds, and how many halves of a window's free room lie before the gap; the other way round behind it.
@@ -60,7 +61,8 @@ class RowBounds:
     def note(self, period_seconds: int, starts_ns: Sequence[int]) -> None:
         """Take the bucket starts of rows."""
         if starts_ns:
-            first_ns, end_ns = min(starts_ns), max(starts_ns) + period_seconds * NANOSECONDS
+            first_ns = min(starts_ns)
+            end_ns = max(starts_ns) + period_seconds * NANOSECONDS
             known = self._hulls.get(period_seconds, Range(first_ns, end_ns))
             self._hulls[period_seconds] = Range(min(known.start_ns, first_ns), max(known.end_ns, end_ns))
 
@@ -113,7 +115,9 @@ class Absence:
         """Take the buckets for which an answer had rows, and withdraw the denials that they refute."""
         self._rows_ns = sorted({*self._rows_ns, *starts_ns})
         if any(self._has_row(empty) for empty in self._levels[0]):
-            denials, self._denials, self._levels = self._denials, [], [[] for _ in self._levels]
+            denials = self._denials
+            self._denials = []
+            self._levels = [[] for _ in self._levels]
             for empties in denials:
                 self.deny(empties)
 

@@ -182,7 +182,8 @@ class HistoryEngine:
         """Take an answer to :class:`FindListing`; None when the exchange does not know."""
         self._asked_listing = True
         self._listed_ns = listed_ns
-        pending, self._pending = self._pending, None
+        pending = self._pending
+        self._pending = None
         if listed_ns is not None and self._reader is not None:
             self._start_at_listing(self._reader, listed_ns)
         return self._next(now_ns) if pending is None else self._accept(pending, now_ns)
@@ -216,7 +217,8 @@ class HistoryEngine:
                 return self._end(now_ns)
             if self._segments[0].span.start_ns < self._settled_ns:
                 # The bars of a batch ascend, and the listing matters again for older time.
-                self._settled_ns, self._asked_listing = 0, self._listed_ns is not None
+                self._settled_ns = 0
+                self._asked_listing = self._listed_ns is not None
                 return [*self.flush(now_ns), *self._next(now_ns)]
             self._open(self._segments.pop(0))
         pause_ns = self._reader.take_pause_ns()
@@ -232,9 +234,12 @@ class HistoryEngine:
         return FetchBars(self._reader.wanted(rows_hint=hint))
 
     def _open(self, segment: PlanSegment) -> None:
-        self._segment, self._settled_ns, self._cost = segment, segment.span.start_ns, None
+        self._segment = segment
+        self._settled_ns = segment.span.start_ns
+        self._cost = None
         if segment.kind is SegmentKind.TRADES:
-            unit, self._roller = AmountUnit.of(self._market), None
+            unit = AmountUnit.of(self._market)
+            self._roller = None
             self._reader = TradesReader(segment, counts=self.counts, unsettled_ns=self._unsettled_ns, unit=unit)
         else:
             self._reader = BarsReader(
@@ -263,9 +268,12 @@ class HistoryEngine:
         periods = tuple(one for one in self._capabilities.native_periods if one != period_seconds)
         self._capabilities = replace(self._capabilities, native_periods=periods)
         spans = [Range(self._settled_ns, self._segment.span.end_ns), *(segment.span for segment in self._segments)]
-        self._segments, self._reader, self._roller = [], None, None
+        self._segments = []
+        self._reader = None
+        self._roller = None
         if self._capabilities.may_drop_old_bars and period_seconds == self._segment.fetch_period_seconds:
-            self._listed_ns, self._asked_listing = None, False
+            self._listed_ns = None
+            self._asked_listing = False
         try:
             for span in spans:
                 self._segments += plan_segments(
@@ -340,7 +348,8 @@ class HistoryEngine:
         return [*map(EmitBatch, batches), Finish(True, self._writer.rows, code, message)]
 
     def _verdict(self) -> tuple[market_pb2.OHLCBatch.Status, str, str]:
-        writer, batch = self._writer, market_pb2.OHLCBatch
+        writer = self._writer
+        batch = market_pb2.OHLCBatch
         is_unproven = writer.problems == self.counts.unproven and not writer.rows
         if is_unproven and (writer.problems or self._unknown_from_ns is not None):
             text = f"no bars in the range, and no answer that proves it: {writer.first_problem or self._too_new()}"

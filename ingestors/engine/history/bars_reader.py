@@ -126,7 +126,8 @@ class BarsReader:
 
     def take_pause_ns(self) -> int:
         """Return how long to wait before the next request."""
-        taken, self._pause_ns = self._pause_ns, 0
+        taken = self._pause_ns
+        self._pause_ns = 0
         return taken
 
     def wanted(self, *, rows_hint: int | None = None) -> BarsWanted:
@@ -155,7 +156,8 @@ class BarsReader:
         self._bounds.note(wanted.period_seconds, placed.seen)
         if self._later is not None and self._stretch is not None:
             return self._on_later(self._later[0], placed, self._stretch)
-        probe, self._probe = self._probe, None
+        probe = self._probe
+        self._probe = None
         if probe is not None:
             self._probes += 1
             return self._on_probe(placed, probe)
@@ -297,7 +299,8 @@ class BarsReader:
         try:
             self._later = search, search.send(placed.buckets)
         except StopIteration as end:
-            self._later, self._is_past_newest = None, end.value is None
+            self._later = None
+            self._is_past_newest = end.value is None
             return self._settle(stretch)
         return None
 
@@ -309,7 +312,8 @@ class BarsReader:
         first_ns = min(placed.buckets, default=None)
         if first_ns is None and self._probes == 1:
             return None
-        self._probes, self._is_lost = 0, first_ns is None
+        self._probes = 0
+        self._is_lost = first_ns is None
         until_ns = probe.window.end_ns if first_ns is None else align_down_ns(first_ns, self._period_seconds)
         span = Range(self._cursor_ns, min(until_ns, self._end_ns))
         if not span:
@@ -329,7 +333,8 @@ class BarsReader:
         covered = subtract(span, [*gaps, *(Range(b, b + self._period_ns) for b in bad)])
         self._count_proven_gaps(covered, stretch)
         self._is_lost = bool(gaps and self._search.longest) and (self._is_past_newest or not stretch.answered)
-        self._cursor_ns, self._stretch = span.end_ns, None
+        self._cursor_ns = span.end_ns
+        self._stretch = None
         self._absence.forget_before(self._cursor_ns)
         return Settled(span, bars, bad, tuple(covered), reasons)
 

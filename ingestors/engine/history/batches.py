@@ -92,7 +92,8 @@ class BatchWriter:
 
     def set_settling(self, *, provisional_from_ns: int, seconds: int) -> None:
         """Write bars from a bucket start on as provisional instead of covered."""
-        self._provisional_ns, self._settling_seconds = provisional_from_ns, seconds
+        self._provisional_ns = provisional_from_ns
+        self._settling_seconds = seconds
 
     def add(self, settled: Settled) -> None:
         """Take a settled stretch of the wanted period."""
@@ -145,7 +146,8 @@ class BatchWriter:
 
     def _take(self) -> list[tuple[_Pending, bool]]:
         """Return the pending bars, the provisional ones apart: a batch holds only one kind."""
-        pending, self._pending = self._pending, _Pending()
+        pending = self._pending
+        self._pending = _Pending()
         edge_ns = self._provisional_ns
         old, young = (
             _Pending(
@@ -224,7 +226,8 @@ class BatchWriter:
         middle = len(batch.rows) // 2
         cut_ns = batch.rows[middle].timestamp
         covered = [Range(r.start, r.end) for r in batch.covered]
-        left, right = market_pb2.OHLCBatch(), market_pb2.OHLCBatch()
+        left = market_pb2.OHLCBatch()
+        right = market_pb2.OHLCBatch()
         left.CopyFrom(batch)
         right.CopyFrom(batch)
         del left.rows[middle:], right.rows[:middle]
@@ -302,7 +305,8 @@ def _groups_of_one_scale(bars: Sequence[FetchedBar], rows_max: int) -> list[list
     if (int(max(column(bars, "high"), default=0)) + 1) * 10**written <= INT64_MAX:
         return [list(bars[start : start + rows_max]) for start in range(0, len(bars), rows_max)]
     groups: list[list[FetchedBar]] = []
-    decimals, highest = 0, 0
+    decimals = 0
+    highest = 0
     for bar in bars:
         own = decimals_needed((bar.open, bar.high, bar.low, bar.close))
         need = max(decimals, own)
@@ -312,7 +316,8 @@ def _groups_of_one_scale(bars: Sequence[FetchedBar], rows_max: int) -> list[list
             need = own
             top = _whole(bar)
         groups[-1].append(bar)
-        decimals, highest = need, top
+        decimals = need
+        highest = top
     return groups
 
 

@@ -23,10 +23,12 @@ class TradesCost:
 
     def notice(self, settled_ns: int, now_ns: int) -> str:
         """Return the text, with an estimate from the progress up to ``settled_ns``."""
-        exchange, rows = self.capabilities.exchange, self.capabilities.history_rows
+        exchange = self.capabilities.exchange
+        rows = self.capabilities.history_rows
         limit = f"serves only its newest {rows} candles of a period" if rows else "has no candles of this period"
         text = f"{exchange} {limit}, so the bars before {format_ns(self.span.end_ns)} are built from trades"
-        done_ns, left_ns = settled_ns - self.span.start_ns, self.span.end_ns - settled_ns
+        done_ns = settled_ns - self.span.start_ns
+        left_ns = self.span.end_ns - settled_ns
         if done_ns > 0 and self.pages:
             minutes = -(-(now_ns - self.started_ns) * left_ns // done_ns // (60 * NANOSECONDS))
             time = f"{minutes} min" if minutes < 120 else f"{minutes // 60} h"

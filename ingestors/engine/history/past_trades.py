@@ -81,8 +81,11 @@ class TradeWalk:
         self, within: Range, first: int, last: int, *, quiet_until_ns: int, is_start_proved: bool = True
     ) -> None:
         self._quiet_until_ns = quiet_until_ns
-        self.within, self.next, self.last = within, first, last
-        self.next_ns, self.skipped = within.start_ns, 0
+        self.within = within
+        self.next = first
+        self.last = last
+        self.next_ns = within.start_ns
+        self.skipped = 0
         self._proved_ns: int | None = within.start_ns if is_start_proved else None
         self._newest: tuple[int, int] | None = None
         self._is_unbroken = is_start_proved
@@ -98,36 +101,43 @@ class TradeWalk:
         if not len(trades.times):
             return
         self.skip_to(trades.first)
-        self.next, self.next_ns = trades.last + 1, int(trades.times[-1])
+        self.next = trades.last + 1
+        self.next_ns = int(trades.times[-1])
         # Times may be slightly out of order, so the range is cut by position and its ids stay consecutive.
         started = np.flatnonzero(trades.times >= self.within.start_ns)
         start = 0 if self._newest is not None else int(started[0]) if len(started) else len(trades.times)
         if start and self._newest is None:
-            self._proved_ns, self._is_unbroken = self.within.start_ns, True
+            self._proved_ns = self.within.start_ns
+            self._is_unbroken = True
         before_end = np.flatnonzero(trades.times < self.within.end_ns)
         end = int(before_end[-1]) + 1 if len(before_end) else 0
         for at in range(start, end, RECORD_TRADES_MAX):
             yield self._record(trades.part(at, min(at + RECORD_TRADES_MAX, end)))
         if end < len(trades.times):
-            self.last, self._quiet_until_ns = min(self.last, trades.first + end - 1), self.within.end_ns
+            self.last = min(self.last, trades.first + end - 1)
+            self._quiet_until_ns = self.within.end_ns
 
     def skip_to(self, number: int) -> None:
         """Give up the ids below a number."""
         if number > self.next:
             self.skipped += number - self.next
-            self.next, self._proved_ns, self._is_unbroken = number, None, False
+            self.next = number
+            self._proved_ns = None
+            self._is_unbroken = False
 
     def finish(self) -> market_pb2.PastRows:
         """Return the record that vouches for the time after the last trade, if no id is missing there."""
         self.skip_to(self.last + 1)
-        record, end_ns = market_pb2.PastRows(), min(self.within.end_ns, self._quiet_until_ns)
+        record = market_pb2.PastRows()
+        end_ns = min(self.within.end_ns, self._quiet_until_ns)
         if self._proved_ns is not None and self._proved_ns < end_ns:
             record.covered.CopyFrom(common_pb2.TimeRange(start=self._proved_ns, end=end_ns))
             record.spans.add(start=self._proved_ns, end=end_ns, last_number=self._newest and self._newest[0])
         return record
 
     def _record(self, trades: TradeColumns) -> market_pb2.PastRows:
-        first_ns, last_ns = int(trades.times[0]), int(trades.times[-1])
+        first_ns = int(trades.times[0])
+        last_ns = int(trades.times[-1])
         record = _columns_record(trades)
         record.first_number = trades.first
         record.block_numbers.extend(number for number in trades.blocks if trades.first <= number <= trades.last)
@@ -137,7 +147,8 @@ class TradeWalk:
         start_ns = first_ns + 1 if self._proved_ns is None else self._proved_ns
         if start_ns < last_ns:
             record.covered.CopyFrom(common_pb2.TimeRange(start=start_ns, end=last_ns))
-        self._proved_ns, self._newest = max(start_ns, last_ns), (trades.last, last_ns)
+        self._proved_ns = max(start_ns, last_ns)
+        self._newest = (trades.last, last_ns)
         return record
 
 

@@ -74,7 +74,8 @@ def plan_segments(span: Range, period_seconds: int, capabilities: Capabilities, 
     reach_rows = capabilities.history_rows - 1 - _HISTORY_ROWS_SLACK
     edge_ns = align_down_ns(server_ns, native) - reach_rows * native * NANOSECONDS
     edge_ns = min(max(align_up_ns(edge_ns, period_seconds), span.start_ns), span.end_ns)
-    old, recent = Range(span.start_ns, edge_ns), Range(edge_ns, span.end_ns)
+    old = Range(span.start_ns, edge_ns)
+    recent = Range(edge_ns, span.end_ns)
     if old and not capabilities.trades_by_time:
         raise PeerError(
             f"{capabilities.exchange} serves only the newest {capabilities.history_rows} bars of "

@@ -75,7 +75,8 @@ class Roller:
 def merge_bars(start_ns: int, group: Sequence[FetchedBar]) -> FetchedBar:
     """Return the sum of ascending bars."""
     priced = [bar for bar in group if bar.is_traded] or group
-    first, last = priced[0], priced[-1]
+    first = priced[0]
+    last = priced[-1]
     return replace(
         first,
         start_ns=start_ns,

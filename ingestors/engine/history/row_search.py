@@ -75,7 +75,8 @@ class RowSearch:
 
     def _bisect(self, low_ns: int) -> Search[int | None]:
         """Find the retention edge after ``low_ns``, where longer periods have rows and this one has none."""
-        high_ns, best = self._now_ns, None
+        high_ns = self._now_ns
+        best = None
         while high_ns - low_ns > self._length_ns(self._period):
             middle_ns = align_up_ns((low_ns + high_ns) // 2, self._period)
             found = next(iter((yield self._from(self._period, middle_ns))), None)
@@ -97,17 +98,20 @@ class RowSearch:
                 known_ns = starts[0]
                 break
         # Some exchanges refuse a whole window that begins before their edge.
-        low_ns, high_ns = max(from_ns, known_ns - length_ns), known_ns
+        low_ns = max(from_ns, known_ns - length_ns)
+        high_ns = known_ns
         while (middle_ns := align_down_ns((low_ns + high_ns) // 2, self._period)) > low_ns:
             if starts := (yield self._from(self._period, middle_ns)):
-                high_ns, known_ns = middle_ns, min(known_ns, starts[0])
+                high_ns = middle_ns
+                known_ns = min(known_ns, starts[0])
             else:
                 low_ns = middle_ns
         return known_ns
 
     def _first_traded(self, from_ns: int) -> Search[Sequence[int] | None]:
         """Return the first answer of the longest period that has rows. Bisection would miss a market that paused."""
-        from_ns, length_ns = align_down_ns(from_ns, self._longest), self._length_ns(self._longest)
+        from_ns = align_down_ns(from_ns, self._longest)
+        length_ns = self._length_ns(self._longest)
         step_ns = max(length_ns, (self._now_ns - from_ns) // _SCAN_WINDOWS_MAX)
         for start_ns in range(from_ns, self._now_ns, step_ns):
             if starts := (yield self._from(self._longest, start_ns)):
@@ -131,7 +135,8 @@ class RowSearch:
                     break
             if not starts:
                 return None
-            start_ns, outer = starts[pick], inner
+            start_ns = starts[pick]
+            outer = inner
         return start_ns
 
     def _length_ns(self, period_seconds: int) -> int:

@@ -71,7 +71,8 @@ def place_rows(page: BarsPage, window: Range, period_seconds: int) -> PlacedRows
         bucket_ns = _bucket(placed, sent.start_ns, window, period_seconds, reason="time out of range")
         if bucket_ns is None:
             continue
-        row, problem = sent, bar_problem(sent)
+        row = sent
+        problem = bar_problem(sent)
         if problem is not None and (row := _rounded(sent)) != sent and bar_problem(row) is None:
             problem = None
             placed.rounded += 1

@@ -112,7 +112,8 @@ class TradeBars:
         covered = subtract(span, unproven)
         # A bar with a trade left out would be a wrong bar: the whole bucket waits for a better answer.
         bars = tuple(bar for bar in made if any(r.start_ns <= bar.start_ns < r.end_ns for r in covered))
-        unplaced, self._unplaced = tuple(self._unplaced), []
+        unplaced = tuple(self._unplaced)
+        self._unplaced = []
         self._gaps = [gap for gap in self._gaps if gap.end_ns > until_ns]
         self.settled_ns = until_ns
         return Settled(span, () if unplaced else bars, bad, () if unplaced else tuple(covered), unplaced)
@@ -125,10 +126,13 @@ def _id_order(trade_id: str) -> tuple[int, str]:
 
 def _extend(bucket: _Bucket, trade: Trade, key: tuple[int, int, str]) -> None:
     if key <= bucket.first:
-        bucket.first, bucket.open = key, trade.price
+        bucket.first = key
+        bucket.open = trade.price
     if key >= bucket.last:
-        bucket.last, bucket.close = key, trade.price
-    bucket.high, bucket.low = max(bucket.high, trade.price), min(bucket.low, trade.price)
+        bucket.last = key
+        bucket.close = trade.price
+    bucket.high = max(bucket.high, trade.price)
+    bucket.low = min(bucket.low, trade.price)
     if trade.taker_buy:
         bucket.buy = EXACT.add(bucket.buy, trade.amount)
     else:

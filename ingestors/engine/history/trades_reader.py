@@ -87,7 +87,8 @@ class TradesReader:
 
     def take_pause_ns(self) -> int:
         """Return how long to wait before the next request."""
-        taken, self._pause_ns = self._pause_ns, 0
+        taken = self._pause_ns
+        self._pause_ns = 0
         return taken
 
     def wanted(self) -> TradesWanted:
@@ -130,7 +131,8 @@ class TradesReader:
         return replace(settled, covered=tuple(rest for part in settled.covered for rest in subtract(part, late)))
 
     def _is_known(self, trade: Trade) -> bool:
-        number, last = _number(trade), _number(self._last)
+        number = _number(trade)
+        last = _number(self._last)
         if number is not None and last is not None:
             return number <= last
         return trade.trade_id in self._seen
@@ -154,7 +156,8 @@ class TradesReader:
             return False
         if self._last.trade_id in ids or ids == self._unconfirmed:
             return True
-        last, first = _number(self._last), min((n for n in map(_number, trades) if n is not None), default=None)
+        last = _number(self._last)
+        first = min((n for n in map(_number, trades) if n is not None), default=None)
         return last is not None and first is not None and last < first <= last + 1 + bad
 
     def _gaps(self, fresh: Iterable[Trade], bad: int) -> list[tuple[Trade, Trade]]:
@@ -208,7 +211,9 @@ class TradesReader:
         sane = [trade for trade in fresh if is_sane_time(trade.time_ns)]
         self._last = max(sane, key=lambda t: (_number(t) or 0, t.time_ns), default=self._last)
         self._seen = frozenset(trade.trade_id for trade in page.trades)
-        self._cursor, self._by_time, self._tries = page.cursor, False, 0
+        self._cursor = page.cursor
+        self._by_time = False
+        self._tries = 0
         latest_ns = max((trade.time_ns for trade in sane), default=0)
         # Trades of the newest instant may go on in the next page, so only what lies before it is known.
         return self._bars.settle(align_down_ns(latest_ns, self._period_seconds))

@@ -94,7 +94,8 @@ def statistics_records(
         (part.contracts if row.ticker.settle else part.tickers).append(message)
         size += added
     for index, part in enumerate(parts):
-        part.part_index, part.part_count = index, len(parts)
+        part.part_index = index
+        part.part_count = len(parts)
     return parts
 
 

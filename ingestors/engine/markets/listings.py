@@ -41,7 +41,8 @@ def market_record(listing: Listing, capabilities: Capabilities, *, updated_at_ns
     )
     if ticker.settle:
         market.market_type = market_pb2.Market.SWAP if listing.expires_ns is None else market_pb2.Market.FUTURE
-        market.contract_size, market.is_inverse = plain_text(listing.unit.size), listing.unit.is_inverse
+        market.contract_size = plain_text(listing.unit.size)
+        market.is_inverse = listing.unit.is_inverse
         market.contract_asset = ticker.quote if listing.unit.is_inverse else ticker.base
     return market
 

@@ -203,7 +203,9 @@ class SlotEngine:
         """Take what the log has acknowledged of a job; ``last_event_ns`` is the newest bar's or trade's time."""
         job = self._jobs.get(key)
         if job is not None:
-            job.rows, job.covered, job.last_event_ns = rows, tuple(covered), last_event_ns
+            job.rows = rows
+            job.covered = tuple(covered)
+            job.last_event_ns = last_event_ns
             # Until the manager has a trade id, a successor would begin afresh and leave the time between unfilled.
             job.has_news |= bool(logged.trade_id) and not job.logged.trade_id
             job.logged = logged
@@ -426,7 +428,8 @@ class SlotEngine:
             if now_ns - job.heartbeat_ns < every_ns and not job.has_news:
                 continue
             job.has_news = False
-            job.previous_heartbeat_ns, job.heartbeat_ns = job.heartbeat_ns, now_ns
+            job.previous_heartbeat_ns = job.heartbeat_ns
+            job.heartbeat_ns = now_ns
             self._unanswered[key] = job
             heartbeat = work_pb2.WorkHeartbeat(
                 job_id=key.job_id,

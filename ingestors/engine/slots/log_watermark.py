@@ -39,7 +39,8 @@ class LogWatermark:
     """
 
     def __init__(self, base: int | None = None, time_ns: int = 0, until_ns: int = 0) -> None:
-        self._base, self._time_ns = base, time_ns
+        self._base = base
+        self._time_ns = time_ns
         self._bound = (-1 if base is None else base, until_ns)
         self._times: deque[tuple[int, int]] = deque(maxlen=_TIMES_MAX)
         self._spans = IntervalSet()

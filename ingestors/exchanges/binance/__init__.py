@@ -45,13 +45,15 @@ def _open_rest(context: AdapterContext[BinanceSettings]) -> RestSide:
 
 
 def _open_past(context: AdapterContext[BinanceSettings], host: HostClient) -> PastSide:
-    config, stream = context.config, context.config.own.stream
+    config = context.config
+    stream = context.config.own.stream
     filler = BinanceFiller(host, clock=context.clock, stream=stream)
     if not config.own.archive_url:
         return PastSide(filler, advice=_FILES if _would_help(config, config.own.archive_url) else "")
     url = config.url("archive_url")
     transport = context.transport or transport_for(url, config.proxy_url)
-    url, folder = f"{url.rstrip('/')}/data/spot", config.download_folder
+    url = f"{url.rstrip('/')}/data/spot"
+    folder = config.download_folder
     return PastSide(filler, BinanceArchive(url, transport, stream=stream, folder=folder, counters=context.counters))
 
 

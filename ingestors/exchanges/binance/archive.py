@@ -61,11 +61,15 @@ class BinanceArchive:
     def __init__(
         self, url: str, transport: httpx.AsyncBaseTransport, *, stream: BinanceStream, folder: Path, counters: Counters
     ) -> None:
-        self._url, self._stream, self._folder, self._counters = url, stream, folder, counters
+        self._url = url
+        self._stream = stream
+        self._folder = folder
+        self._counters = counters
         self._http = httpx.AsyncClient(transport=transport, timeout=30, headers={"User-Agent": USER_AGENT})
 
     def trade_files(self, listing: Listing, within: Range, *, now_ns: int) -> Sequence[ArchiveFile]:
-        symbol, kind = quote(listing.native_symbol, safe=""), f"{self._stream}s"
+        symbol = quote(listing.native_symbol, safe="")
+        kind = f"{self._stream}s"
         found: list[ArchiveFile] = []
         for month in _months(f"{kind}/{symbol}/{symbol}-{kind}", within, now_ns):
             days = [day for day in month.parts if _overlap_ns(day.span, within) >= _TRADES_MIN_NS]
@@ -119,7 +123,8 @@ class BinanceArchive:
             raise ArchiveError(f"{file.path}: {error}") from error
 
     async def _download(self, url: str, target: IO[bytes]) -> None:
-        stated, digest = bytearray(), hashlib.sha256()
+        stated = bytearray()
+        digest = hashlib.sha256()
         async for chunk in self._chunks(f"{url}.CHECKSUM", 1_000):
             stated += chunk
         async for chunk in self._chunks(url, _FILE_BYTES_MAX):
@@ -142,12 +147,17 @@ class _Bars:
     """Keeps the rows of one file at a time."""
 
     def __init__(self, archive: BinanceArchive, symbol: str, within: Range, now_ns: int) -> None:
-        self._archive, self._symbol, self._within, self._now_ns = archive, symbol, within, now_ns
-        self._path, self._rows = "", dict[int, bytes]()
+        self._archive = archive
+        self._symbol = symbol
+        self._within = within
+        self._now_ns = now_ns
+        self._path = ""
+        self._rows = dict[int, bytes]()
         self._failures = 0
 
     async def page(self, wanted: BarsWanted) -> BarsPage | None:
-        period_ns, rows = wanted.period_seconds * NANOSECONDS, list[bytes]()
+        period_ns = wanted.period_seconds * NANOSECONDS
+        rows = list[bytes]()
         # The API sends a row for every bucket, so only an unbroken series is certain to be its answer.
         for start_ns in range(wanted.window.start_ns, wanted.window.end_ns, period_ns)[: wanted.rows_max]:
             if start_ns not in self._rows:
@@ -168,14 +178,16 @@ class _Bars:
             # An archive that cannot be reached would cost a timeout for each file.
             if is_worth and file.span.start_ns <= start_ns < file.span.end_ns and self._failures < 3:
                 if file.path != self._path:
-                    self._path, self._rows = file.path, {}
+                    self._path = file.path
+                    self._rows = {}
                     await self._read(file)
                 return
 
     async def _read(self, file: ArchiveFile) -> None:
         try:
             async with self._archive.opened(file) as text:
-                self._rows, self._failures = await asyncio.to_thread(_rows_by_start, text), 0
+                self._rows = await asyncio.to_thread(_rows_by_start, text)
+                self._failures = 0
         except ArchiveError:
             self._failures += 1
 

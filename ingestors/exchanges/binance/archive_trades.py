@@ -21,7 +21,8 @@ _BLOCK_BYTES = 4 * 2**20
 _DECIMALS = 8
 _NUMBER = pa.decimal128(30, _DECIMALS)
 _TYPES = (pa.int64(), _NUMBER, _NUMBER, pa.int64(), pa.bool_())
-_SINGLE, _AGGREGATED = ("f0", "f1", "f2", "f4", "f5"), ("f0", "f1", "f2", "f5", "f6")
+_SINGLE = ("f0", "f1", "f2", "f4", "f5")
+_AGGREGATED = ("f0", "f1", "f2", "f5", "f6")
 """Where id, price, amount, time and "the buyer was the maker" are."""
 _MICROSECONDS_FROM = 10**14
 """Files have milliseconds until the end of 2024, and microseconds since."""
@@ -49,7 +50,8 @@ def read_trades(text: IO[bytes], *, is_aggregated: bool, scale: Scale) -> Iterat
 
 
 def _runs(rows: pa.Table, scale: Scale) -> Iterator[TradeColumns]:
-    numbers, times = rows[0].to_numpy(), rows[3].to_numpy()
+    numbers = rows[0].to_numpy()
+    times = rows[3].to_numpy()
     prices, price_decimals = _units(rows[1].chunk(0), scale.price_decimals)
     amounts, amount_decimals = _units(rows[2].chunk(0), scale.amount_decimals)
     unit_ns = np.where(times < _MICROSECONDS_FROM, 1_000_000, 1_000)

@@ -78,7 +78,8 @@ class BinanceBookProtocol(OtherStream):
             return self._declined(data, received_ns, error)
         if (scale := self._scales.get(event.s)) is None:
             return ()
-        bids, asks = bytes(event.b), bytes(event.a)
+        bids = bytes(event.b)
+        asks = bytes(event.a)
         return (BookChange(scale.ticker, bids, asks, time_ns, received_ns, sequence=event.u, previous=event.U - 1),)
 
 
@@ -93,7 +94,8 @@ class BinanceQuoteProtocol(OtherStream):
             event = _TICKERS.decode(data).data
             if (scale := self._scales.get(event.s)) is None:
                 return ()
-            bid, ask = (bytes(event.b), bytes(event.B)), (bytes(event.a), bytes(event.A))
+            bid = (bytes(event.b), bytes(event.B))
+            ask = (bytes(event.a), bytes(event.A))
             quote = make_quote(scale, bid, ask, time_ns=0, received_ns=received_ns, sequence=event.u)
         except (*UNREADABLE, *BAD) as error:
             return self._declined(data, received_ns, error)

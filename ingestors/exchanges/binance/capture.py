@@ -72,7 +72,8 @@ class _Connection(CapturedConnection):
         return f"{unified(symbol, is_contract=is_usdm(self.url))}.BINANCE"
 
     def on_message(self, text: bytes, received_ns: int) -> Iterable[tuple[str, FeedEvent]]:
-        symbol, event = head_text(text, b"s"), head_text(text, b"e") or "bookTicker" * (b'"B":' in text)
+        symbol = head_text(text, b"s")
+        event = head_text(text, b"e") or ("bookTicker" if b'"B":' in text else "")
         protocols = _USDM_PROTOCOLS if is_usdm(self.url) else _PROTOCOLS
         # Aggregates have ids of their own, which must not be mixed with those of single trades.
         is_second = event == "aggTrade" and "trade" in protocols and "@trade" in self.url
@@ -92,8 +93,10 @@ class _Connection(CapturedConnection):
             self.names |= {one["symbol"]: f"{one['baseAsset']}/{one['quoteAsset']}.BINANCE" for one in markets}
         if not parts.path.endswith("/depth") or b"lastUpdateId" not in text[:64]:
             return ()
-        query, answer = parse_qs(parts.query), msgspec.json.decode(text)
-        symbol, longest = query["symbol"][0].upper(), max(len(answer["bids"]), len(answer["asks"]))
+        query = parse_qs(parts.query)
+        answer = msgspec.json.decode(text)
+        symbol = query["symbol"][0].upper()
+        longest = max(len(answer["bids"]), len(answer["asks"]))
         # Without a stated limit, a side is whole only if the other shows that it could have been longer.
         limit = self.options.depth or int(query.get("limit", [longest if longest in _LIMITS else 100])[0])
         return [("book", read_snapshot(self.names.get(symbol) or self.ticker_of(symbol), answer, received_ns, limit))]

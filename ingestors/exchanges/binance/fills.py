@@ -33,7 +33,8 @@ class BinanceFiller:
     """
 
     def __init__(self, host: HostClient, *, clock: Clock, stream: BinanceStream = "trade") -> None:
-        self._host, self._clock = host, clock
+        self._host = host
+        self._clock = clock
         self._is_single = stream == "trade"
         self._path, self._weight = ("/api/v3/historicalTrades", 25) if self._is_single else ("/api/v3/aggTrades", 4)
 

@@ -76,7 +76,8 @@ class BinanceAdapter:
     """Implements :class:`~ingestors.exchanges.port.ExchangeAdapter`."""
 
     def __init__(self, host: HostClient, *, exchange: str = "BINANCE", endpoints: Endpoints | None = None) -> None:
-        self._host, self._api = host, endpoints or Endpoints()
+        self._host = host
+        self._api = endpoints or Endpoints()
         self._long_idle: set[str] = set()
         self._listed_ns: dict[str, int | None] = {}
         self._capabilities = Capabilities(
@@ -240,7 +241,8 @@ def _plain_bars(rows: Sequence[Any]) -> tuple[FetchedBar, ...]:
 
 
 def _bar(row: list[Any]) -> FetchedBar:
-    volume, buy_volume = number(row[5]), optional_number(row[9])
+    volume = number(row[5])
+    buy_volume = optional_number(row[9])
     return FetchedBar(
         start_ns=_time_ns(row[0]),
         open=number(row[1]),

@@ -11,7 +11,8 @@ from ingestors.exchanges.settings import BookChannel, ExchangeSettings
 
 __all__ = ["ARCHIVE", "MARKET_DATA_HOST", "VISION", "BinanceSettings"]
 
-VISION, ARCHIVE = "binance.vision", "binance-archive"
+VISION = "binance.vision"
+ARCHIVE = "binance-archive"
 """Names in ``ingestor.public_data``."""
 MARKET_DATA_HOST = "data-api.binance.vision"
 

@@ -136,7 +136,8 @@ class BinanceProtocol:
 
     def on_timer(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - the port's signature
         """Ask again, one by one, for the streams of a request that was refused as a whole."""
-        again, self._again = self._again, []
+        again = self._again
+        self._again = []
         return [text for listing in again for text in self._requests("SUBSCRIBE", (listing,))]
 
     def _requests(self, method: str, listings: Sequence[Listing]) -> list[bytes]:

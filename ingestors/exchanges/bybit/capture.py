@@ -36,7 +36,9 @@ class _Bybit(CapturedConnection):
     def ticker_of(self, symbol: str) -> str:
         if (found := _SYMBOL.fullmatch(symbol)) is None:
             raise ValueError(f"expected a symbol that ends with a known quote asset, got {symbol[:40]!r}")
-        base, quote, category = found[1], found[2].replace("PERP", "USDC"), _category(self.url)
+        base = found[1]
+        quote = found[2].replace("PERP", "USDC")
+        category = _category(self.url)
         expiry = f"-{datetime.strptime(found[3], '%d%b%y'):%y%m%d}" if found[3] else ""  # noqa: DTZ007
         suffix = "" if category == "spot" else f":{base if category == 'inverse' else quote}{expiry}"
         return f"{base}/{quote}{suffix}.BYBIT"

@@ -44,7 +44,8 @@ class BybitDerivatives(BybitProtocol):
     def _events(self, scale: Scale, message: BybitMessage, received_ns: int) -> Sequence[FeedEvent]:
         if (row := _TICKERS.decode(message.data)) == _UNCHANGED:
             return ()
-        hours, coming_ms = row.funding_interval_hour, row.next_funding_time
+        hours = row.funding_interval_hour
+        coming_ms = row.next_funding_time
         change = make_derivative(
             scale.ticker,
             time_ns=ticks_ns(message.ts),

@@ -84,7 +84,8 @@ class BybitProtocol(ChannelProtocol):
         connects_window_ns=300 * NANOSECONDS,
         silence_ns=45 * NANOSECONDS,
     )
-    ping, ping_ns = b'{"op":"ping"}', 20 * NANOSECONDS
+    ping = b'{"op":"ping"}'
+    ping_ns = 20 * NANOSECONDS
     symbol_pattern = re.compile(rb'"topic":"[\w.]*\.([^".]*)"')
     topic: ClassVar[str]
 
@@ -120,7 +121,8 @@ class BybitProtocol(ChannelProtocol):
         asked = [self._scales[symbol] for symbol in self._asked.pop(message.req_id, ()) if symbol in self._scales]
         if message.success:
             return [Subscribed(scale.ticker) for scale in asked]
-        text, match = f"Bybit refused the subscription: {message.ret_msg}", _NAMED_TOPIC.search(message.ret_msg)
+        text = f"Bybit refused the subscription: {message.ret_msg}"
+        match = _NAMED_TOPIC.search(message.ret_msg)
         events: list[FeedEvent] = []
         if match is not None and (named := self._scales.get(match[1])) is not None:
             is_known = "already subscribed" in message.ret_msg
@@ -163,8 +165,10 @@ class BybitBooks(BybitProtocol):
     depth = 200
 
     def _events(self, scale: Scale, message: BybitMessage, received_ns: int) -> Sequence[FeedEvent]:
-        row, is_snapshot = _BOOKS.decode(message.data), message.type == "snapshot"
-        time_ns, previous = ticks_ns(message.cts or message.ts), None if is_snapshot else row.u - 1
+        row = _BOOKS.decode(message.data)
+        is_snapshot = message.type == "snapshot"
+        time_ns = ticks_ns(message.cts or message.ts)
+        previous = None if is_snapshot else row.u - 1
         return (
             BookChange(
                 scale.ticker,
@@ -195,7 +199,8 @@ class BybitQuotes(BybitProtocol):
     def _events(self, scale: Scale, message: BybitMessage, received_ns: int) -> Sequence[FeedEvent]:
         if message.type != "snapshot":
             raise ValueError(f"expected a snapshot of the best levels, got {message.type[:20]!r}")
-        row, time_ns = _BEST.decode(message.data), ticks_ns(message.cts or message.ts)
+        row = _BEST.decode(message.data)
+        time_ns = ticks_ns(message.cts or message.ts)
         bid, ask = ((bytes(side[0][0]), bytes(side[0][1])) if side else None for side in (row.b, row.a))
         quote = make_quote(scale, bid, ask, time_ns=time_ns, received_ns=received_ns, sequence=row.u)
         return (Messages(scale.ticker, (quote,)),)

@@ -59,7 +59,8 @@ def guard(
     One call of ccxt may make several requests, so the hook is its ``fetch``. Its own throttle stays on for the weights
     of the endpoints.
     """
-    clock, config = context.clock, context.config
+    clock = context.clock
+    config = context.config
     base_url = config.url("base_url").rstrip("/")
     per_minute = max(1, int(60_000 / max(1, getattr(client, "rateLimit", 1_000))))
     budget = HostBudget(limits or BudgetLimits(per_minute, max(1, per_minute // 60)), jitter=context.jitter)
@@ -75,14 +76,16 @@ def guard(
     async def fetch(url: str, method: str = "GET", headers: object = None, body: str | None = None) -> Any:
         if base_url:
             url = base_url + _ORIGIN.sub("", url)
-        gate.host, gate.url = urlsplit(url).hostname or config.name, url
+        gate.host = urlsplit(url).hostname or config.name
+        gate.url = url
         proxy = proxy_for(url, config.proxy_url)
         if proxy and not proxy.lower().startswith("http"):
             raise unusable_proxy(proxy)
         await gate.admit(weight_of(body or ""))
         _RESPONSE.set(None)
         client.aiohttp_proxy = proxy
-        result, outcome = None, CallOutcome(OutcomeKind.OK)
+        result = None
+        outcome = CallOutcome(OutcomeKind.OK)
         try:
             result = await type(client).fetch(client, url, method, headers, body)
         except Exception as error:
@@ -98,7 +101,8 @@ def guard(
         gate.check(outcome, url.partition("?")[0])
         return result
 
-    client.on_rest_response, client.fetch = on_response, fetch
+    client.on_rest_response = on_response
+    client.fetch = fetch
     # The same authorities as for the other exchanges; ccxt's own context ignores SSL_CERT_FILE.
     client.ssl_context = trust_store()
     client.timeout = config.timeout_seconds * 1_000

@@ -46,7 +46,8 @@ _MILLISECOND_NS = 1_000_000
 _AHEAD_MAX_NS = 120 * NANOSECONDS
 """A local clock may be this far ahead of an answer's date, which is coarse and may come from a cache."""
 _ONLY_TRADES = tuple((kind, "only trades and candles come through ccxt") for kind in ("book", "quote"))
-_PRECISION_DECIMAL_PLACES, _PRECISION_TICK_SIZE = 2, 4
+_PRECISION_DECIMAL_PLACES = 2
+_PRECISION_TICK_SIZE = 4
 
 
 def open_ccxt(
@@ -200,10 +201,12 @@ class CcxtAdapter:
         """A bar of the period before ``before_ns``, else the first one after it."""
         rows = RowSearch(period_seconds, self._capabilities, now_ns=(now_ns := await self.server_time_ns()))
         run = partial(self._run, listing, period_seconds=period_seconds)
-        key, from_ns = (listing.native_symbol, period_seconds), before_ns
+        key = (listing.native_symbol, period_seconds)
+        from_ns = before_ns
         if (unserved := self._unserved.get(key)) is not None and unserved.start_ns <= before_ns <= unserved.end_ns:
             # A retention edge moves on, so the search goes on from the remembered one.
-            before_ns, from_ns = unserved.start_ns, unserved.end_ns
+            before_ns = unserved.start_ns
+            from_ns = unserved.end_ns
         else:
             kept_seconds = self._limits.kept_seconds(period_seconds)
             edge_ns = 0 if kept_seconds is None else align_up_ns(now_ns - kept_seconds * NANOSECONDS, period_seconds)

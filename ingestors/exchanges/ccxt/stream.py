@@ -43,7 +43,8 @@ __all__ = ["CcxtStream"]
 
 _ORIGIN = re.compile(r"^\w+://[^/?]*")
 _CACHED_TRADES = 10_000
-_RETRY_NS, _RETRY_MAX_NS = 250_000_000, 60_000_000_000
+_RETRY_NS = 250_000_000
+_RETRY_MAX_NS = 60_000_000_000
 _UNSUPPORTED = {"NotSupported", "AuthenticationError", "BadSymbol"}
 
 
@@ -64,7 +65,9 @@ class CcxtStream:
     lanes = None
 
     def __init__(self, context: AdapterContext[CcxtSettings], adapter: CcxtAdapter) -> None:
-        self._config, self._clock, self._adapter = context.config, context.clock, adapter
+        self._config = context.config
+        self._clock = context.clock
+        self._adapter = adapter
         self._client: Any = None
         self._opening = asyncio.Lock()
         self._watches: dict[str, _Watch] = {}
@@ -107,8 +110,10 @@ class CcxtStream:
             await self._client.close()
 
     async def _run(self, watch: _Watch) -> None:
-        ticker, failures = str(watch.listing.ticker), 0
-        watch.since_ns, client = self._clock.wall_ns(), None
+        ticker = str(watch.listing.ticker)
+        failures = 0
+        watch.since_ns = self._clock.wall_ns()
+        client = None
         while True:
             try:
                 client = client or await self._open(watch.listing.native_symbol)
@@ -134,7 +139,8 @@ class CcxtStream:
             failures += 1
 
     def _deliver(self, watch: _Watch, rows: Sequence[Mapping[str, Any]]) -> None:
-        ticker, watch.alive_ns = str(watch.listing.ticker), self._clock.wall_ns()
+        ticker = str(watch.listing.ticker)
+        watch.alive_ns = self._clock.wall_ns()
         try:
             trades = self._read(rows, watch.listing)
         except (*BAD, LookupError) as error:
@@ -144,7 +150,8 @@ class CcxtStream:
         if len(rows) >= _CACHED_TRADES:
             watch.consumer(BadTrade(ticker, f"ccxt keeps only {_CACHED_TRADES} trades for a slow reader"))
         if not watch.is_up:
-            watch.is_up, watch.fault = True, ""
+            watch.is_up = True
+            watch.fault = ""
             watch.consumer(Connected(ticker))
         # Some exchanges begin with past trades, and ccxt does not mark them.
         for is_past in (True, False):
@@ -152,14 +159,18 @@ class CcxtStream:
                 watch.consumer(Trades(ticker, part, is_past))
 
     def _lose(self, watch: _Watch, text: str) -> None:
-        watch.fault, watch.since_ns = text, self._clock.wall_ns()
+        watch.fault = text
+        watch.since_ns = self._clock.wall_ns()
         if watch.is_up:
             watch.is_up = False
             watch.consumer(Disconnected(str(watch.listing.ticker), LostCause.DISCONNECT))
 
     def _read(self, rows: Iterable[Mapping[str, Any]], listing: Listing) -> list[LiveTrade]:
         """Ids may be absent or shared, so a trade is told apart by all of its fields."""
-        scale, received_ns, seen, trades = Scale.of(listing), self._clock.wall_ns(), Counter[str](), []
+        scale = Scale.of(listing)
+        received_ns = self._clock.wall_ns()
+        seen = Counter[str]()
+        trades = []
         for row in rows:
             trade = make_unnumbered(
                 scale,
@@ -197,10 +208,12 @@ class CcxtStream:
 
     def _prepared(self, client: Any) -> Any:
         """Keep numbers as text, and give the client our URLs, proxy, authorities and rate budget."""
-        kind, base_url = type(client), self._config.url("socket_url").rstrip("/")
+        kind = type(client)
+        base_url = self._config.url("socket_url").rstrip("/")
         keep_numbers_as_text(client)
         keep_to_spot(client)
-        client.fetch, client.ssl_context = self._adapter.client.fetch, trust_store()
+        client.fetch = self._adapter.client.fetch
+        client.ssl_context = trust_store()
         client.throttle = self._adapter.client.throttle
 
         def connection(url: str) -> Any:
@@ -230,5 +243,7 @@ class CcxtStream:
 
             return on_end
 
-        client.client, client.on_error, client.on_close = connection, ended("on_error"), ended("on_close")
+        client.client = connection
+        client.on_error = ended("on_error")
+        client.on_close = ended("on_close")
         return client

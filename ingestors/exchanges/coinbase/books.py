@@ -46,11 +46,13 @@ class CoinbaseBookProtocol(CoinbaseProtocol):
             time_ns = self._times.ns(message.time) if message.time else 0
         except (*UNREADABLE, *BAD) as error:
             return self._declined(data, received_ns, error)
-        bids, asks = bytes(message.bids), bytes(message.asks)
+        bids = bytes(message.bids)
+        asks = bytes(message.asks)
         return (BookChange(scale.ticker, bids, asks, time_ns, received_ns, is_snapshot=True),)
 
     def _declined(self, data: bytes, received_ns: int, error: Exception) -> Sequence[FeedEvent]:
-        kind, product = head_text(data, b"type"), head_text(data, b"product_id")
+        kind = head_text(data, b"type")
+        product = head_text(data, b"product_id")
         if kind in ("heartbeat", "match", "last_match", "ticker"):
             return ()
         if kind not in ("snapshot", "l2update"):

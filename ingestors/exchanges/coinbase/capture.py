@@ -26,7 +26,8 @@ class _Coinbase(CapturedConnection):
         return f"{symbol.replace('-', '/')}.COINBASE"
 
     def on_message(self, text: bytes, received_ns: int) -> Iterable[tuple[str, FeedEvent]]:
-        products, channel = [name.decode() for name in _PRODUCTS.findall(text)], head_text(text, b"channel")
+        products = [name.decode() for name in _PRODUCTS.findall(text)]
+        channel = head_text(text, b"channel")
         if channel:
             # The books' protocol sees every message, because one sequence counts them all.
             events = list(self.parsed("book", CoinbaseAdvancedBookProtocol, products, text, received_ns))

@@ -28,7 +28,8 @@ class CoinbaseFiller:
     """
 
     def __init__(self, host: HostClient, *, clock: Clock) -> None:
-        self._host, self._clock = host, clock
+        self._host = host
+        self._clock = clock
 
     async def fill(
         self, listing: Listing, *, first: int, last: int | None, after_time_ns: int

@@ -29,14 +29,18 @@ class UnnamedRefusals:
 
     def take_due(self) -> list[Listing]:
         """Return the products to subscribe now, each in a request of its own."""
-        due, self._due = [name for name in self._due if name in self._pending], []
+        due = [name for name in self._due if name in self._pending]
+        self._due = []
         if due:
-            self._asked, self._errors = due, 0
+            self._asked = due
+            self._errors = 0
         return [self._pending[name] for name in due]
 
     def reset(self) -> None:
         """Forget the round: everything that is pending will be asked for again."""
-        self._due, self._asked, self._rounds = [], [], 0
+        self._due = []
+        self._asked = []
+        self._rounds = 0
 
     def on_confirmed(self) -> list[FeedEvent]:
         """A product was confirmed, and has left ``pending``."""
@@ -51,7 +55,9 @@ class UnnamedRefusals:
             return self._conclude()
         if not self._pending or (len(self._pending) == 1 and not self._is_to_blame(list(self._pending))):
             return [RequestRejected(text)]
-        self._due, self._asked, self._rounds = list(self._pending), [], 1
+        self._due = list(self._pending)
+        self._asked = []
+        self._rounds = 1
         return []
 
     def _left(self) -> list[str]:
@@ -69,7 +75,8 @@ class UnnamedRefusals:
         if not self._is_to_blame(left):
             return [RequestRejected(self._text)]
         if self._rounds < _ROUNDS:
-            self._due, self._rounds = left, self._rounds + 1
+            self._due = left
+            self._rounds = self._rounds + 1
             return []
         # Not UNKNOWN_SYMBOL: the exchange lists the product and gave no reason, so the feed is tried again later.
         return [Refused(str(self._pending.pop(name).ticker), ErrorCode.EXCHANGE_ERROR, self._text) for name in left]

@@ -118,7 +118,8 @@ class CoinbaseProtocol:
 
     def on_timer(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - the port's signature
         """Ask again for the products of a request that was refused because of others in it."""
-        again, self._again = self._again, []
+        again = self._again
+        self._again = []
         return (
             self.subscribe(again) if again else [self._request("subscribe", [one]) for one in self._unnamed.take_due()]
         )

@@ -21,7 +21,8 @@ class DeribitFiller:
     """Implements :class:`~ingestors.exchanges.trade_paging.LiveFiller`."""
 
     def __init__(self, host: HostClient, *, clock: Clock) -> None:
-        self._host, self._clock = host, clock
+        self._host = host
+        self._clock = clock
 
     def fill(
         self, listing: Listing, *, first: int, last: int | None, after_time_ns: int

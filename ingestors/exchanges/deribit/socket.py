@@ -93,7 +93,8 @@ class DeribitProtocol(ChannelProtocol):
         connects_window_ns=60 * NANOSECONDS,
         silence_ns=30 * NANOSECONDS,
     )
-    ping, ping_ns = b'{"jsonrpc":"2.0","id":0,"method":"public/test","params":{}}', 10 * NANOSECONDS
+    ping = b'{"jsonrpc":"2.0","id":0,"method":"public/test","params":{}}'
+    ping_ns = 10 * NANOSECONDS
     symbol_pattern = re.compile(rb'"channel":"\w+\.([^".]*)[".]')
     channel: ClassVar[str]
     interval: ClassVar[str] = ".100ms"
@@ -177,7 +178,9 @@ class DeribitBooks(DeribitProtocol):
         is_snapshot = row.type == "snapshot"
         if not is_snapshot and row.prev_change_id is None:
             raise ValueError("expected prev_change_id in a change")
-        bids, asks, time_ns = bytes(row.bids), bytes(row.asks), ticks_ns(row.timestamp)
+        bids = bytes(row.bids)
+        asks = bytes(row.asks)
+        time_ns = ticks_ns(row.timestamp)
         previous = None if is_snapshot else row.prev_change_id
         return (BookChange(scale.ticker, bids, asks, time_ns, received_ns, is_snapshot, row.change_id, previous),)
 
@@ -185,7 +188,8 @@ class DeribitBooks(DeribitProtocol):
 class DeribitQuotes(DeribitProtocol):
     """An empty side has the price null or 0."""
 
-    channel, interval = "quote", ""
+    channel = "quote"
+    interval = ""
 
     def _events(self, scale: Scale, data: msgspec.Raw, received_ns: int) -> Sequence[FeedEvent]:
         row = _QUOTES.decode(data)

@@ -25,7 +25,9 @@ from relay.protocol.codes import ErrorCode
 
 __all__ = ["HyperliquidAdapter"]
 
-_SPOT_DECIMALS, _PERPETUAL_DECIMALS, _PRICE_DIGITS = 8, 6, 5
+_SPOT_DECIMALS = 8
+_PERPETUAL_DECIMALS = 6
+_PRICE_DIGITS = 5
 _NO_LIQUIDATIONS = (("liquidation", "Hyperliquid has no public channel for liquidations"),)
 _Row = Mapping[str, Any]
 
@@ -99,7 +101,8 @@ class HyperliquidAdapter(OwnMarketsAdapter):
         )
 
     def _perpetual(self, settle: str, row: _Row) -> Listing:
-        name, size_decimals = str(row["name"]), whole(row["szDecimals"])
+        name = str(row["name"])
+        size_decimals = whole(row["szDecimals"])
         return replace(
             self._contract(name, name.replace(":", "-"), settle, settle, expiry_ms=None),
             status=ListingStatus.HALTED if row.get("isDelisted") else ListingStatus.ACTIVE,
@@ -114,7 +117,8 @@ def _parts(answer: object) -> tuple[_Row, list[_Row], list[_Row]]:
     if len(parts) < 2:
         raise PeerError(f"expected markets and their states, got {answer!r:.80}", code=ErrorCode.BAD_ANSWER)
     meta = as_object(parts[0], "markets")
-    universe, states = as_list(meta.get("universe"), "markets"), as_list(parts[1], "states")
+    universe = as_list(meta.get("universe"), "markets")
+    states = as_list(parts[1], "states")
     return meta, list(map(_object_or_empty, universe)), list(map(_object_or_empty, states))
 
 

@@ -91,7 +91,8 @@ class HyperliquidProtocol(ChannelProtocol):
         silence_ns=45 * NANOSECONDS,
         polls_per_minute=6,
     )
-    ping, ping_ns = b'{"method":"ping"}', 20 * NANOSECONDS
+    ping = b'{"method":"ping"}'
+    ping_ns = 20 * NANOSECONDS
     symbol_pattern = re.compile(rb'"coin":"([^"]*)"')
     channel: ClassVar[str]
     options: ClassVar[Mapping[str, bool]] = {}

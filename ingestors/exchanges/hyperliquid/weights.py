@@ -10,7 +10,8 @@ from relay.protocol.periods import parse_period
 __all__ = ["query_weight"]
 
 _HOUR_MS = 3_600_000
-_CANDLES_MAX, _SETTLEMENTS_MAX = 5_000, 500
+_CANDLES_MAX = 5_000
+_SETTLEMENTS_MAX = 500
 
 
 def query_weight(query: Mapping[str, Any]) -> int:

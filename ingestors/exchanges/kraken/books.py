@@ -60,7 +60,8 @@ class _Checksum:
     """
 
     def __init__(self, scale: Scale) -> None:
-        self._precisions, self._is_proved = (scale.price_decimals, scale.amount_decimals), False
+        self._precisions = (scale.price_decimals, scale.amount_decimals)
+        self._is_proved = False
 
     def __call__(self, levels: PriceLevels, expected: int) -> bool:
         if levels.crc32(_CHECKED_LEVELS, *self._precisions) != expected:
@@ -90,13 +91,15 @@ class KrakenBookProtocol(_OtherChannel):
 
     def __init__(self, depth: int = 100) -> None:
         super().__init__()
-        self._channel, self._depth = {"channel": "book", "depth": depth}, depth
+        self._channel = {"channel": "book", "depth": depth}
+        self._depth = depth
         self._checksums: dict[str, _Checksum] = {}
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
         try:
             message = _BOOKS.decode(data)
-            is_snapshot, changes = message.type == "snapshot", []
+            is_snapshot = message.type == "snapshot"
+            changes = []
             for row in message.data:
                 if (scale := self._scales.get(row.symbol)) is None:
                     continue
@@ -106,7 +109,8 @@ class KrakenBookProtocol(_OtherChannel):
                 change = BookChange(scale.ticker, bytes(row.bids), bytes(row.asks), time_ns, received_ns, is_snapshot)
                 change.depth = self._depth
                 if row.checksum is not None:
-                    change.verify, change.checksum = self._checksums.get(row.symbol), row.checksum
+                    change.verify = self._checksums.get(row.symbol)
+                    change.checksum = row.checksum
                 changes.append(change)
         except (*UNREADABLE, *BAD) as error:
             return self._declined(data, received_ns, error)
@@ -125,7 +129,8 @@ class KrakenQuoteProtocol(_OtherChannel):
         try:
             for row in _TICKERS.decode(data).data:
                 if (scale := self._scales.get(row.symbol)) is not None:
-                    bid, ask = (bytes(row.bid), bytes(row.bid_qty)), (bytes(row.ask), bytes(row.ask_qty))
+                    bid = (bytes(row.bid), bytes(row.bid_qty))
+                    ask = (bytes(row.ask), bytes(row.ask_qty))
                     # A market without orders has zeros, and the start of the epoch as its time.
                     has_time = row.timestamp and not row.timestamp.startswith("1970-01-01T00:00:00")
                     time_ns = self._times.ns(row.timestamp) if has_time else 0

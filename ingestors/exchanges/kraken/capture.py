@@ -45,7 +45,8 @@ class _Kraken(CapturedConnection):
         try:
             if text.startswith(b"["):
                 text = self._of_version_1(msgspec.json.decode(text))
-            symbols, channel = [name.decode() for name in _SYMBOLS.findall(text)], head_text(text, b"channel")
+            symbols = [name.decode() for name in _SYMBOLS.findall(text)]
+            channel = head_text(text, b"channel")
             if head_text(text, b"method"):
                 depth = msgspec.json.decode(text).get("result", {}).get("depth")
                 self._depths |= dict.fromkeys(symbols, int(depth)) if depth else {}
@@ -69,10 +70,12 @@ class _Kraken(CapturedConnection):
     def _of_version_1(self, message: list[Any]) -> bytes:
         _, *parts, channel, symbol = message
         name, _, depth = channel.partition("-")
-        kind, rows = "update", list[dict[str, Any]]()
+        kind = "update"
+        rows = list[dict[str, Any]]()
         if name == "book":
             self._depths[symbol] = int(depth)
-            kind, rows = "snapshot" if {"as", "bs"} & parts[0].keys() else kind, [_book(parts)]
+            kind = "snapshot" if {"as", "bs"} & parts[0].keys() else kind
+            rows = [_book(parts)]
         elif name == "trade":
             self.has_trade_ids = False
             rows = [
@@ -82,10 +85,8 @@ class _Kraken(CapturedConnection):
             ]
         elif name == "spread":
             bid, ask, time, bid_qty, ask_qty = parts[0]
-            name, rows = (
-                "ticker",
-                [{"bid": bid, "ask": ask, "bid_qty": bid_qty, "ask_qty": ask_qty, "timestamp": _iso([time])}],
-            )
+            name = "ticker"
+            rows = [{"bid": bid, "ask": ask, "bid_qty": bid_qty, "ask_qty": ask_qty, "timestamp": _iso([time])}]
         return msgspec.json.encode({"channel": name, "type": kind, "data": [{"symbol": symbol, **row} for row in rows]})
 
 

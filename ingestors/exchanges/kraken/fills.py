@@ -28,13 +28,15 @@ class KrakenFiller:
     """
 
     def __init__(self, host: HostClient, *, clock: Clock) -> None:
-        self._host, self._clock = host, clock
+        self._host = host
+        self._clock = clock
 
     async def fill(
         self, listing: Listing, *, first: int, last: int | None, after_time_ns: int
     ) -> AsyncIterator[Sequence[LiveTrade]]:
         """Cursors go back to the exchange as they came."""
-        since, reached = cursor_before(after_time_ns), first - 1
+        since = cursor_before(after_time_ns)
+        reached = first - 1
         if after_time_ns <= 0:
             since = await self._since_before(listing, first)
         if last is None:

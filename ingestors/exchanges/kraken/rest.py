@@ -241,7 +241,8 @@ def read_kraken_entry(entry: Mapping[str, Any], listing: Listing, *, time_ns: in
     Its opening price is that of the UTC day, not of the 24 hours, so there is neither an open nor a change. The quote
     volume is volume x vwap, which is how vwap is defined; it is as exact as the exchange's rounded vwap.
     """
-    volume, vwap = _second(entry, "v"), _second(entry, "p")
+    volume = _second(entry, "v")
+    vwap = _second(entry, "p")
     trades = entry.get("t")
     return DayStatistics(
         ticker=listing.ticker,

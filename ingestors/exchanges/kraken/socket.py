@@ -178,13 +178,15 @@ class KrakenProtocol:
         rows: Iterable[_Row]
         try:
             message = _TRADES.decode(data)
-            kind, rows = message.type, message.data
+            kind = message.type
+            rows = message.data
         except UNREADABLE as error:
             try:
                 loose = _LOOSE.decode(data)
             except UNREADABLE:
                 return (BadTrade("", f"unreadable message: {error}; {excerpt(data)}"),)
-            kind, rows = loose.type, decoded_each(loose.data, _ROWS, ticker="", bad=bad)
+            kind = loose.type
+            rows = decoded_each(loose.data, _ROWS, ticker="", bad=bad)
         by_ticker: dict[str, list[LiveTrade]] = {}
         for row in rows:
             scale = self._scales.get(row.symbol)

@@ -39,7 +39,9 @@ _AHEAD_NS = 8 * HOUR_NS
 """Days of trades and months of funding begin at midnight in UTC+8. Days of books are those of UTC."""
 _API_NS = 80 * DAY_NS
 """The API keeps three months."""
-_TRADES, _FUNDING, _BOOKS = 1, 3, 4
+_TRADES = 1
+_FUNDING = 3
+_BOOKS = 4
 _MILLISECOND_NS = 10**6
 
 

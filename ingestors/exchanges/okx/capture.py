@@ -48,7 +48,8 @@ class _AnyBooks(OkxBooks):
         changes = super()._events(scale, message, received_ns)
         for change, row in zip(changes, _CHECKED.decode(message.data), strict=True):
             if isinstance(change, BookChange) and change.sequence is None:
-                change.verify, change.checksum = _agrees, row.checksum
+                change.verify = _agrees
+                change.checksum = row.checksum
                 if not change.is_snapshot and change.time_ns < self._newest_ns.get(change.ticker, 0):
                     raise ValueError("expected updates in the order of their times")
                 self._newest_ns[change.ticker] = change.time_ns
@@ -85,10 +86,11 @@ class _Okx(CapturedConnection):
         return is_contract(ticker)
 
     def on_answer(self, url: str, text: bytes, received_ns: int) -> Iterable[tuple[str, FeedEvent]]:  # noqa: ARG002
-        for one in msgspec.json.decode(text).get("data", ()) if "/public/instruments" in url else ():
-            if one.get("ctVal") and one.get("instType") in ("SWAP", "FUTURES"):
-                size = parse_number(one["ctVal"]) * parse_number(one.get("ctMult") or "1")
-                self.units[self.ticker_of(one["instId"])] = AmountUnit(size, one["ctValCcy"] == "USD")
+        if "/public/instruments" in url:
+            for one in msgspec.json.decode(text).get("data", ()):
+                if one.get("ctVal") and one.get("instType") in ("SWAP", "FUTURES"):
+                    size = parse_number(one["ctVal"]) * parse_number(one.get("ctMult") or "1")
+                    self.units[self.ticker_of(one["instId"])] = AmountUnit(size, one["ctValCcy"] == "USD")
         return ()
 
     def on_message(self, text: bytes, received_ns: int) -> Iterable[tuple[str, FeedEvent]]:

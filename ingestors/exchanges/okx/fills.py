@@ -19,14 +19,16 @@ from relay.protocol.times import format_ns
 __all__ = ["OkxFiller"]
 
 _PAGE_ROWS = 100
-_BY_ID, _BY_TIME = 1, 2
+_BY_ID = 1
+_BY_TIME = 2
 
 
 class OkxFiller:
     """Implements :class:`~ingestors.exchanges.trade_paging.PastTradeSource`."""
 
     def __init__(self, host: HostClient, *, clock: Clock) -> None:
-        self._host, self._clock = host, clock
+        self._host = host
+        self._clock = clock
 
     def fill(
         self, listing: Listing, *, first: int, last: int | None, after_time_ns: int

@@ -92,7 +92,8 @@ class OkxProtocol(ChannelProtocol):
         connects_window_ns=NANOSECONDS,
         silence_ns=30 * NANOSECONDS,
     )
-    ping, ping_ns = b"ping", 10 * NANOSECONDS
+    ping = b"ping"
+    ping_ns = 10 * NANOSECONDS
     symbol_pattern = re.compile(rb'"instId":"([^"]*)"')
     channel: ClassVar[str]
 
@@ -182,7 +183,8 @@ class OkxBooks(OkxProtocol):
     needs_sequence = True
 
     def _events(self, scale: Scale, message: OkxMessage, received_ns: int) -> Sequence[FeedEvent]:
-        is_snapshot, rows = message.action == "snapshot", _BOOKS.decode(message.data)
+        is_snapshot = message.action == "snapshot"
+        rows = _BOOKS.decode(message.data)
         if self.needs_sequence and any(row.seq_id is None or row.prev_seq_id is None for row in rows):
             raise ValueError("expected seqId and prevSeqId")
         return [

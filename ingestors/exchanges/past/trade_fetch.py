@@ -211,7 +211,8 @@ class TradesFetch:
 
     async def _check_ids(self, stored: market_pb2.TradeReference) -> None:
         """Single and aggregated trades have ids of their own, and one ticker must not get both."""
-        first_at, second_ns = partial(self._past.trades.first_at, self._listing), align_down_ns(stored.timestamp, 1)
+        first_at = partial(self._past.trades.first_at, self._listing)
+        second_ns = align_down_ns(stored.timestamp, 1)
         first = await self._ask(partial(first_at, second_ns - NANOSECONDS))
         after = await self._ask(partial(first_at, second_ns + 2 * NANOSECONDS))
         if first is None:

@@ -23,9 +23,11 @@ class ModelBook:
     """At each step, the last trade's price is the best ask if the taker bought, and the best bid if it sold."""
 
     def __init__(self, market: MarketSource) -> None:
-        self._market, listing = market, market.listing
+        self._market = market
+        listing = market.listing
         self._key = purpose_key(0, listing.alias_of or listing.symbol, "book")
-        self._origin, self._finer_from = 0, 2**62
+        self._origin = 0
+        self._finer_from = 2**62
         first = market.trades(0, 1)
         self._spacing = max(1, first[0].price_units // _SPACING_PARTS) if first else 1
         self._lot = max(1, first[0].size_units // 100) if first else 1
@@ -61,7 +63,8 @@ class ModelBook:
         """It makes no difference."""
 
     def _step(self, position: int, bids: dict[int, int], asks: dict[int, int], *, is_snapshot: bool) -> BookStep:
-        listing, sequence = self._market.listing, max(1, position - self._origin) * _SEQUENCE_STEP
+        listing = self._market.listing
+        sequence = max(1, position - self._origin) * _SEQUENCE_STEP
         decimals = listing.price_decimals + (position >= self._finer_from), listing.size_decimals
         return BookStep(position * STEP_NS, sequence, sequence - _SEQUENCE_STEP, decimals, bids, asks, is_snapshot)
 
@@ -78,7 +81,9 @@ class ModelBook:
         count = self._market.position_at(position * STEP_NS + 1)
         if not (last := self._market.trades(max(0, count - 1), count)):
             return {}, {}
-        bid, spacing, sides = last[0].price_units - last[0].taker_buy, self._spacing, []
+        bid = last[0].price_units - last[0].taker_buy
+        spacing = self._spacing
+        sides = []
         for best, sign in ((bid, -1), (bid + 1, 1)):
             grid = sign * (sign * best // spacing + np.arange(1, _LEVELS, dtype=np.int64)) * spacing
             prices = np.concatenate(([best], grid))

@@ -21,10 +21,8 @@ class RecordedBook:
         self.decimals = max(row.price_decimals for row in kept), max(row.amount_decimals for row in kept)
         self._steps: list[BookStep] = []
         for row in kept:
-            price, amount = (
-                10 ** (self.decimals[0] - row.price_decimals),
-                10 ** (self.decimals[1] - row.amount_decimals),
-            )
+            price = 10 ** (self.decimals[0] - row.price_decimals)
+            amount = 10 ** (self.decimals[1] - row.amount_decimals)
             bids, asks = (
                 {price * units: amount * size for units, size in zip(accumulate(steps), amounts, strict=True)}
                 for steps, amounts in ((row.bid_prices, row.bid_amounts), (row.ask_prices, row.ask_amounts))
@@ -59,7 +57,8 @@ class RecordedBook:
 
         The recording does not know the levels outside its snapshot's range, so it has no newer one to offer.
         """
-        position, self._subscribed = self._subscribed, None
+        position = self._subscribed
+        self._subscribed = None
         return self.state(self._snapshot_before(self.position_at(time_ns)) if position is None else position).best()
 
     def on_subscribed(self, position: int) -> None:

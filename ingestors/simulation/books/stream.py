@@ -30,9 +30,11 @@ class BookStream:
     """
 
     def __init__(self, name: str, market: MarketSource) -> None:
-        self.name, self.market = name, market
+        self.name = name
+        self.market = market
         self.sessions: dict[BookSession, None] = {}
-        self.position, self.state = 0, BookStep(0, 0, 0, (0, 0), {}, {})
+        self.position = 0
+        self.state = BookStep(0, 0, 0, (0, 0), {}, {})
 
     def join(self, session: BookSession, *, now_ns: int) -> None:
         """Subscribe a session; the first one starts at the book of now."""
@@ -51,7 +53,8 @@ class BookStream:
         """Yield the steps that came to exist, moving past each."""
         book = self.market.book
         for position in range(self.position + 1, min(book.position_at(now_ns), self.position + _TURN_STEPS_MAX) + 1):
-            step, self.position = book.step(position), position
+            step = book.step(position)
+            self.position = position
             is_replaced = step.is_snapshot or step.decimals != self.state.decimals
             self.state = book.state(position) if is_replaced else applied(self.state, step)
             yield step

@@ -93,7 +93,8 @@ class GatewayFacts:
         transports = [common_pb2.Transport(kind=common_pb2.Transport.TCP, address=self.address)]
         if self.broadcast_name:
             shared = common_pb2.Transport(kind=common_pb2.Transport.SHM, host_id=self.host_id)
-            shared.address, shared.record_versions[:] = self.broadcast_name, [VERSION, SBE_VERSION]
+            shared.address = self.broadcast_name
+            shared.record_versions[:] = [VERSION, SBE_VERSION]
             transports.append(shared)
         udp = common_pb2.Transport.UDP
         if self.udp_group:
@@ -115,7 +116,9 @@ class GatewayEngine:
     """
 
     def __init__(self, facts: GatewayFacts, limits: EnvelopeLimits, count: Callable[[str], None]) -> None:
-        self._facts, self._limits, self._count = facts, limits, count
+        self._facts = facts
+        self._limits = limits
+        self._count = count
         self._stamper = Stamper(facts.relay_epoch)
         self._manager_seen_ns: int | None = None
         self._heartbeat_due_ns = self._manager_term = 0
@@ -148,7 +151,8 @@ class GatewayEngine:
         if term == self._manager_term:
             return []
         self._count("manager.leader_changes")
-        self._manager_term, self._manager_seen_ns = term, now_ns
+        self._manager_term = term
+        self._manager_seen_ns = now_ns
         self._heartbeat_due_ns = self.in_flight = 0
         return self.on_timer(now_ns)
 

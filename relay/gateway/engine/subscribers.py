@@ -117,7 +117,8 @@ class Subscriber:
     def _check(self, caller: Caller, topic: bytes) -> str:
         if is_refused_subscription(topic):
             raise AccessError(f"{topic[:80]!r} is too long, internal, or a prefix of private topics")
-        ticker, limits = authorize_subscription(caller, topic), caller.user.limits
+        ticker = authorize_subscription(caller, topic)
+        limits = caller.user.limits
         # A client at its limit still needs its barrier and its notices.
         is_essential = topic.startswith((b"PROBE:", b"RESPONSE:", b"HEARTBEAT"))
         if len(self._held) >= limits.subscriptions + (8 if is_essential else 0):

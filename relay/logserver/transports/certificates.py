@@ -16,7 +16,8 @@ __all__ = ["load_certificate", "write_self_signed"]
 
 def load_certificate(settings: EventLogSettings) -> ssl.SSLContext | None:
     """Return the configured certificate, creating it first if it is to be self-signed."""
-    certificate, key = settings.tls_certificate, settings.tls_key
+    certificate = settings.tls_certificate
+    key = settings.tls_key
     if certificate is None or key is None:
         return None
     if settings.tls_self_signed and not certificate.exists() and not key.exists():
@@ -45,8 +46,10 @@ def write_self_signed(certificate: Path, key: Path, names: tuple[str, ...]) -> N
         except ValueError:
             return x509.DNSName(name)
 
-    private, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
-    subject, validity = x509.Name.from_rfc4514_string("CN=relay eventlog"), (now - timedelta(1), now + timedelta(824))
+    private = ec.generate_private_key(ec.SECP256R1())
+    now = datetime.now(UTC)
+    subject = x509.Name.from_rfc4514_string("CN=relay eventlog")
+    validity = (now - timedelta(1), now + timedelta(824))
     signed = (
         x509.CertificateBuilder(subject, subject, private.public_key(), x509.random_serial_number(), *validity)
         .add_extension(x509.SubjectAlternativeName(list(map(alternative, names))), critical=False)

@@ -104,10 +104,12 @@ def _create(log: RemoteLog, _: str, topic: _NewTopic) -> object:
 
 
 def _send(log: RemoteLog, topic: str, request: _Send) -> object:
-    count, batches = log.partition_count(topic), defaultdict[int, BatchBuilder](BatchBuilder)
+    count = log.partition_count(topic)
+    batches = defaultdict[int, BatchBuilder](BatchBuilder)
     unkeyed = random.randrange(count)
     for message in request.messages:
-        key, value = _bytes(message.key, request.encoding), _bytes(message.value, request.encoding)
+        key = _bytes(message.key, request.encoding)
+        value = _bytes(message.value, request.encoding)
         time_ns = message.timestamp_ns
         chosen = unkeyed if key is None else crc32(key) % count
         batches[chosen if request.partition is None else request.partition].push(
@@ -126,7 +128,8 @@ def _send(log: RemoteLog, topic: str, request: _Send) -> object:
 
 
 def _poll(log: RemoteLog, topic: str, request: _Poll) -> object:
-    place, offset = (topic, request.partition), request.offset
+    place = (topic, request.partition)
+    offset = request.offset
     if sum(given is not None for given in (offset, request.timestamp_ms, request.group)) > 1:
         raise invalid("expected at most one of offset, timestamp_ms and group")
     if offset is None:

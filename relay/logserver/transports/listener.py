@@ -22,7 +22,9 @@ class Listener:
     ) -> None:
         self._socket = socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET)
         self._socket.setblocking(False)
-        self._tls, self._limit, self._clock = tls, limit, clock
+        self._tls = tls
+        self._limit = limit
+        self._clock = clock
         self._open: dict[int, tuple[socket.socket, float]] = {}
         self.accepted = self.refused = 0
 

@@ -19,9 +19,13 @@ from relay_accel.wire.nanomq import TcpFrame, TcpHeader, TcpType
 
 __all__ = ["PubSubServer"]
 
-_LOGIN, _FLAGS = "$login", "nanomq.flags"
-_LOGIN_BYTES_MAX, _FRAME_BYTES_MAX, _SUBSCRIPTIONS_MAX = 1024, 1 << 20, 16
-_ACK, _START = struct.Struct("<IQ"), struct.Struct("<Q")
+_LOGIN = "$login"
+_FLAGS = "nanomq.flags"
+_LOGIN_BYTES_MAX = 1024
+_FRAME_BYTES_MAX = 1 << 20
+_SUBSCRIPTIONS_MAX = 16
+_ACK = struct.Struct("<IQ")
+_START = struct.Struct("<Q")
 _END = (1 << 64) - 1
 _FAILURES = (AccelError, WireError, OSError)
 
@@ -57,7 +61,9 @@ class _Subscription:
     def __init__(self, log: RemoteLog, topic: str, group: str, start: int) -> None:
         if group and start not in (0, _END):
             raise invalid("a group continues from its commits; expected a start of 0 or 2**64 - 1")
-        self.topic, self.group, self.is_ending = topic, group, False
+        self.topic = topic
+        self.group = group
+        self.is_ending = False
         self.delivered: dict[int, int] = {}
         self.acknowledged: dict[int, int] = {}
         self._subscriber = Subscriber(log, topic, group=group or None, start="end" if start == _END else "first")
@@ -85,7 +91,9 @@ class PubSubServer:
     """Serves one port. ``limit`` bounds the subscriptions of all connections together."""
 
     def __init__(self, upstream: Upstream, listener: Listener, limit: int, *, needs_login: bool) -> None:
-        self.upstream, self.listener, self.needs_login = upstream, listener, needs_login
+        self.upstream = upstream
+        self.listener = listener
+        self.needs_login = needs_login
         self.slots = asyncio.Semaphore(limit)
 
     async def serve(self) -> None:
@@ -97,7 +105,9 @@ class PubSubServer:
 
 class _Session:
     def __init__(self, server: PubSubServer, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._server, self._reader, self._writer = server, reader, writer
+        self._server = server
+        self._reader = reader
+        self._writer = writer
         self._subscriptions: dict[str, tuple[_Subscription, asyncio.Task[None]]] = {}
 
     async def run(self) -> None:
@@ -152,7 +162,8 @@ class _Session:
         elif topic not in self._subscriptions:
             raise invalid("this connection does not subscribe to the topic")
         elif kind == TcpType.ACK:
-            (partition, last), (subscription, _) = _unpack(_ACK, rest), self._subscriptions[topic]
+            (partition, last) = _unpack(_ACK, rest)
+            (subscription, _) = self._subscriptions[topic]
             if not (subscription.group and 0 < last <= subscription.delivered.get(partition, 0)):
                 raise invalid("expected the partition and id of a message that was delivered to a group")
             subscription.acknowledged[partition] = last
@@ -163,7 +174,8 @@ class _Session:
             self._confirm(topic)
 
     async def _publish(self, log: RemoteLog, topic: str, data: bytes) -> None:
-        message, batch = nanomq.Message.decode(data), BatchBuilder()
+        message = nanomq.Message.decode(data)
+        batch = BatchBuilder()
         if len(data) != 64 + len(message.payload):
             raise invalid("expected one message in a frame, got more bytes")
         time_ns = message.timestamp_ns or None

@@ -24,7 +24,9 @@ class Transports:
     """Runs until ``opened`` closes. ``port`` is the Kafka server on loopback that they all lead to."""
 
     def __init__(self, settings: EventLogSettings, port: int, keys: KeysFolder | None, opened: ExitStack) -> None:
-        self._settings, self._upstream, self._needs_login = settings, Upstream(port, keys), keys is not None
+        self._settings = settings
+        self._upstream = Upstream(port, keys)
+        self._needs_login = keys is not None
         self._tunnels: list[Tunnel] = []
         self._listeners: dict[str, Listener] = {}
         try:
@@ -52,8 +54,11 @@ class Transports:
         }
 
     def _bind(self, opened: ExitStack) -> None:
-        settings, target = self._settings, f"127.0.0.1:{self._upstream.port}"
-        tls, host, limit = load_certificate(settings), settings.transport_host, settings.transport_connections_max
+        settings = self._settings
+        target = f"127.0.0.1:{self._upstream.port}"
+        tls = load_certificate(settings)
+        host = settings.transport_host
+        limit = settings.transport_connections_max
         for name, port in settings.transport_ports.items():
             try:
                 if name in ("tls", "quic"):

@@ -36,7 +36,8 @@ class Upstream:
     """Keeps recent logins open. The server ends those whose password or token is withdrawn."""
 
     def __init__(self, port: int, keys: KeysFolder | None) -> None:
-        self.port, self._keys = port, keys
+        self.port = port
+        self._keys = keys
         self._connect = lru_cache(_LOGINS_KEPT)(partial(RemoteLog, f"127.0.0.1:{port}", timeout=10))
         self._attempts = lru_cache(10_000)(lambda _: TokenBucket(_ATTEMPTS_A_MINUTE, _ATTEMPTS_A_MINUTE, seconds=60))
 

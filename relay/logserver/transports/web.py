@@ -50,7 +50,9 @@ class WebServer:
     def __init__(
         self, settings: EventLogSettings, upstream: Upstream, listener: Listener, *, is_websocket: bool
     ) -> None:
-        self._settings, self._upstream, self._listener = settings, upstream, listener
+        self._settings = settings
+        self._upstream = upstream
+        self._listener = listener
         self._slots = asyncio.Semaphore(settings.transport_connections_max)
         self._app = web.Application(middlewares=[self._guard], client_max_size=_BODY_BYTES_MAX)
         if is_websocket:
@@ -67,7 +69,8 @@ class WebServer:
 
     @web.middleware
     async def _guard(self, request: web.Request, handler: Handler) -> web.StreamResponse:
-        origin, headers = request.headers.get("Origin"), {"Cache-Control": "no-store"}
+        origin = request.headers.get("Origin")
+        headers = {"Cache-Control": "no-store"}
         try:
             if host_name(request.headers.get("Host", "")) not in self._settings.server_names:
                 raise RefusedError("ACCESS_DENIED", "unknown Host; add the name to the setting transport_names")
@@ -84,7 +87,8 @@ class WebServer:
             code = {404: "NOT_FOUND", 413: "TOO_LARGE"}.get(error.status, "INVALID_ARGUMENT")
             response = web.json_response({"code": code, "message": error.text}, status=error.status)
         except (AccelError, OSError) as error:
-            code, text = code_of(error), "; ".join([str(error), *getattr(error, "__notes__", ())])
+            code = code_of(error)
+            text = "; ".join([str(error), *getattr(error, "__notes__", ())])
             response = web.json_response({"code": code, "message": text}, status=_STATUS.get(code, 503))
             if code == "LOGIN_FAILED":
                 headers["WWW-Authenticate"] = "Bearer"
@@ -140,7 +144,8 @@ async def _respond(reader: asyncio.StreamReader, websocket: web.WebSocketRespons
             while left:
                 part = await reader.readexactly(min(left, WEBSOCKET_BYTES_MAX - len(head)))
                 await asyncio.wait_for(websocket.send_bytes(head + part), STALL_S)
-                head, left = b"", left - len(part)
+                head = b""
+                left = left - len(part)
     with suppress(OSError):
         await asyncio.wait_for(websocket.close(), STALL_S)
 

@@ -13,7 +13,8 @@ from relay.manager.engine.commands import Change
 __all__ = ["FIRST", "LAST", "VERSION", "Prune", "check_version", "decode_batch", "encode_batch"]
 
 VERSION = 1
-FIRST, LAST = 1, 2
+FIRST = 1
+LAST = 2
 """Flags of a command: a batch that is too long for one is split."""
 _PART_BYTES = 512 * 1024
 

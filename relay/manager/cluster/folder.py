@@ -52,7 +52,8 @@ def explained(settings: ManagerSettings) -> Iterator[None]:
 @contextmanager
 def open_replica(settings: ManagerSettings) -> Iterator[Replica]:
     """Lock the manager's files. The replica starts as a copy of a single manager's table, if there is one."""
-    path, content = settings.store_path, b""
+    path = settings.store_path
+    content = b""
     with _locked(settings):
         if path.exists() and not settings.is_member:
             if not settings.cluster:

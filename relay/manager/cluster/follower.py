@@ -25,7 +25,8 @@ class Follower:
     """Answers requests with UNAVAILABLE, and remembers whom to tell if this manager is elected."""
 
     def __init__(self, sockets: ManagerSockets, publisher: Publisher) -> None:
-        self._sockets, self._publisher = sockets, publisher
+        self._sockets = sockets
+        self._publisher = publisher
         self._gateways: deque[Route] = deque(maxlen=_KEPT_MAX)
         self._ingestors: deque[Route] = deque(maxlen=_KEPT_MAX)
         self._results: deque[Sequence[bytes]] = deque(maxlen=_KEPT_MAX)

@@ -44,14 +44,18 @@ class ClusterMember:
     """Each term of leadership gets a new service, which starts from the job table as a restarted manager does."""
 
     def __init__(self, resources: Resources, node: Node[Applied], replica: Replica) -> None:
-        self._resources, self._node, self._replica = resources, node, replica
+        self._resources = resources
+        self._node = node
+        self._replica = replica
         sockets = resources.sockets
         self._publisher = Publisher(sockets.publish, epoch=1, counters=resources.counters)
         self._follower = Follower(sockets, self._publisher)
         inputs = sockets.requests, sockets.work, sockets.notifications, sockets.publish
-        self._poller, self._sockets_poller = Poller([*inputs, resources.waker.fileno(), node.fileno()]), Poller(inputs)
+        self._poller = Poller([*inputs, resources.waker.fileno(), node.fileno()])
+        self._sockets_poller = Poller(inputs)
         self._service_status: Callable[[], dict[str, object]] = dict
-        self._report_due_ns, self._refusal = 0, ""
+        self._report_due_ns = 0
+        self._refusal = ""
 
     def run(self, is_stopping: Callable[[], bool]) -> None:
         """Serve until told to stop."""
@@ -76,8 +80,10 @@ class ClusterMember:
         }
 
     def _lead(self, is_stopping: Callable[[], bool]) -> None:
-        resources, store = self._resources, ReplicatedJobStore(self._node, self._replica)
-        pool, service = resources.new_pool(), None
+        resources = self._resources
+        store = ReplicatedJobStore(self._node, self._replica)
+        pool = resources.new_pool()
+        service = None
         _log.info("leadership_won", term=store.term)
         try:
             service = resources.new_service(store, pool, Leadership(store.term, store.confirm, self._publisher))
@@ -109,7 +115,8 @@ class ClusterMember:
         return ready
 
     def _report(self) -> None:
-        status, counters = self._node.status(), self._resources.counters
+        status = self._node.status()
+        counters = self._resources.counters
         counters.set("manager.leader", int(status.role == "leader"))
         counters.set("manager.cluster.term", status.term)
         counters.set("manager.cluster.lag", max((member.lag or 0 for member in status.members), default=0))

@@ -13,7 +13,8 @@ from relay_accel.raft import Node, Status
 
 __all__ = ["request_removal", "serve_removal"]
 
-_REQUEST, _REPLY = "remove.request", "remove.reply"
+_REQUEST = "remove.request"
+_REPLY = "remove.reply"
 _WAIT_S = 15
 
 

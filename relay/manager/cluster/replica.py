@@ -27,7 +27,8 @@ class Replica:
     """This node's copy of the job table: a scratch file that is rebuilt from the Raft log at each start."""
 
     def __init__(self, path: Path, content: bytes = b"") -> None:
-        self._path, self._parts = path, b""
+        self._path = path
+        self._parts = b""
         self.table = self._open(content)
 
     def apply(self, command: bytes) -> Applied:
@@ -37,7 +38,8 @@ class Replica:
         self._parts = (b"" if command[1] & FIRST else self._parts) + command[2:]
         if not command[1] & LAST:
             return 0
-        changes, self._parts = decode_batch(self._parts), b""
+        changes = decode_batch(self._parts)
+        self._parts = b""
         try:
             self.table.commit([change for change in changes if not isinstance(change, Prune)])
         except ConflictError as error:
@@ -79,7 +81,8 @@ class ReplicatedJobStore:
     """
 
     def __init__(self, node: Node[Applied], replica: Replica) -> None:
-        self._node, self._replica = node, replica
+        self._node = node
+        self._replica = replica
         self.confirmed_ns = time.monotonic_ns()
         with node.read() as term:
             self.term = term

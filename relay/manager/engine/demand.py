@@ -55,7 +55,8 @@ class DemandTracker:
         if parsed is None:
             return False
         # Bars are made from ticks, whose feed has the name of its ticker.
-        feed, period_seconds = parsed.feed, parsed.period_seconds
+        feed = parsed.feed
+        period_seconds = parsed.period_seconds
         before = feed in self._topics
         if on:
             self._topics.setdefault(feed, set()).add(topic)
@@ -89,12 +90,14 @@ class PeriodGrace:
     """
 
     def __init__(self, grace_ns: int, *, periods_max: int = WANTED_PERIODS_MAX) -> None:
-        self._grace_ns, self._periods_max = grace_ns, periods_max
+        self._grace_ns = grace_ns
+        self._periods_max = periods_max
         self._seen_ns: dict[str, dict[int, int]] = {}
 
     def wanted(self, subscribed: Mapping[str, frozenset[int]], now_ns: int) -> dict[str, frozenset[int]]:
         """Return the subscribed periods and, as far as the bound leaves room, the recently subscribed ones."""
-        before, self._seen_ns = self._seen_ns, {}
+        before = self._seen_ns
+        self._seen_ns = {}
         for ticker in before.keys() | subscribed.keys():
             seen = dict.fromkeys(subscribed.get(ticker, ()), now_ns)
             for period_seconds, seen_ns in before.get(ticker, {}).items():

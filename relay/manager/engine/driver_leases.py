@@ -18,7 +18,9 @@ class DriverLeases:
     """
 
     def __init__(self, *, term: int, lease_ns: int, now_ns: int) -> None:
-        self._term, self._lease_ns, self._open_ns = term, lease_ns, now_ns + lease_ns
+        self._term = term
+        self._lease_ns = lease_ns
+        self._open_ns = now_ns + lease_ns
         self._leases: dict[str, tuple[str, int]] = {}
 
     def answer(self, query: work_pb2.LeaderQuery, *, now_ns: int) -> work_pb2.LeaderReply:

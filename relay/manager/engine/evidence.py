@@ -224,7 +224,8 @@ def conclude(job: Job, evidence: Evidence) -> tuple[_STATUS.Status, str, str]:
     code = job.error_code or (last.error_code if last else "")
     text = job.error_message or (last.error_message if last else "")
     if not code:
-        code, text = ErrorCode.NO_DATA, "the exchange returned only part of the range; the rest is in missing"
+        code = ErrorCode.NO_DATA
+        text = "the exchange returned only part of the range; the rest is in missing"
     if evidence.covered:
         return _STATUS.PARTIAL, code, text
     if code in _NOTHING_THERE or (last is not None and last.status == "NOT_FOUND"):

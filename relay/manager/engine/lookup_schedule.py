@@ -16,7 +16,8 @@ __all__ = ["LookupSchedule"]
 _LONG_BARS_MIN = 20_000
 """Some twenty pages."""
 _INTERVAL_NS_PER_BAR = NANOSECONDS // 50_000
-_INTERVAL_NS_MIN, _INTERVAL_NS_MAX = 2 * NANOSECONDS, 30 * NANOSECONDS
+_INTERVAL_NS_MIN = 2 * NANOSECONDS
+_INTERVAL_NS_MAX = 30 * NANOSECONDS
 _DELIVERED_INTERVAL_NS_MAX = 5 * NANOSECONDS
 """All is in the log: the next look may be the last, so it comes sooner."""
 

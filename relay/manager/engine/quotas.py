@@ -28,7 +28,8 @@ class Quotas:
         table: Callable[[], AccessTable] = AccessTable,
         on_refused: Callable[[Caller, AccessError], None] = lambda *_: None,
     ) -> None:
-        self._table, self._on_refused = table, on_refused
+        self._table = table
+        self._on_refused = on_refused
         self._rows: dict[str, TokenBucket] = {}
         self._trades: dict[str, TokenBucket] = {}
 
@@ -36,7 +37,8 @@ class Quotas:
         """Charge a new history request."""
         if (owner := self._owner(request.request_id)) is None:
             return
-        mark, limits = owner.user.mark, owner.user.limits
+        mark = owner.user.mark
+        limits = owner.user.limits
         if sum(mark_of(one) == mark for one in running_ids) >= limits.running:
             error = self._refusal(owner, "running", "wait for a history request to end")
             raise RetryableError(str(error), code=error.code)
@@ -50,7 +52,8 @@ class Quotas:
 
     def take_rows(self, owner: Caller, rows: int, *, now_ns: int) -> int:
         """Charge bars to a user's daily limit; return 0, or how many nanoseconds to wait for them."""
-        mark, rows_per_day = owner.user.mark, owner.user.limits.rows_per_day
+        mark = owner.user.mark
+        rows_per_day = owner.user.limits.rows_per_day
         if mark not in self._rows or self._rows[mark].burst != rows_per_day:
             self._rows[mark] = TokenBucket(rows_per_day, rows_per_day, seconds=86_400)
         return self._rows[mark].take(now_ns, rows)

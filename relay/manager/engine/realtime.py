@@ -59,7 +59,10 @@ class RealtimeTable:
     """
 
     def __init__(self, broker: Broker, rules: RealtimeRules, *, exchanges: set[str], new_id: Callable[[], str]) -> None:
-        self._broker, self._rules, self._exchanges, self._new_id = broker, rules, exchanges, new_id
+        self._broker = broker
+        self._rules = rules
+        self._exchanges = exchanges
+        self._new_id = new_id
         self._jobs: dict[str, RealtimeJob] = {}
         self._by_feed: dict[str, str] = {}
         self._wanted: frozenset[str] = frozenset()

@@ -23,7 +23,8 @@ __all__ = ["STALL_NS", "Cause", "FeedStates", "Problem", "RecordingHealth", "res
 
 STALL_NS = 120 * NANOSECONDS
 """Longer than a restart of the platform or a reconnect takes."""
-_PROBLEMS_MAX, _REASON_MAX = 100, 500
+_PROBLEMS_MAX = 100
+_REASON_MAX = 500
 
 
 class Cause(StrEnum):

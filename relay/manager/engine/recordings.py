@@ -78,7 +78,8 @@ class RecordingList:
     """
 
     def __init__(self, stored: Iterable[Recording], *, exchanges: set[str], quotas: Quotas) -> None:
-        self._exchanges, self._quotas = exchanges, quotas
+        self._exchanges = exchanges
+        self._quotas = quotas
         self.entries = {_key(recording): Entry(recording) for recording in stored}
         self.feeds: frozenset[str] = frozenset()
 
@@ -153,7 +154,8 @@ class RecordingList:
         }
         # The oldest entries come first, so that a new one cannot push a running one over its owner's limit.
         for entry in sorted(self.entries.values(), key=lambda one: (one.recording.added_at, one.key)):
-            name, mark = entry.recording.name, entry.recording.owner_mark
+            name = entry.recording.name
+            mark = entry.recording.owner_mark
             entry.owner = owners[mark]
             matching = [one for one in markets or () if matches_market(one, name)] if "*" in name else [name]
             refusal = ""
@@ -161,7 +163,8 @@ class RecordingList:
                 matching, refusal = _skip_unserved(entry, matching, markets or {})
             entry.ended = {} if mark in former else _ended_of(entry, ended)
             if mark in former:
-                entry.tickers, entry.problem = [], "its owner was removed; add it again with another key"
+                entry.tickers = []
+                entry.problem = "its owner was removed; add it again with another key"
             elif refusal and not matching:
                 entry.tickers = []
                 entry.problem = f"no matching market is served; {refusal}"
@@ -177,7 +180,8 @@ class RecordingList:
     def _merged(self, new: Recording) -> Entry:
         if (known := self.entries.get(_key(new))) is not None:
             old = known.recording
-            new.kinds[:], new.periods[:] = sorted({*old.kinds, *new.kinds}), sorted({*old.periods, *new.periods})
+            new.kinds[:] = sorted({*old.kinds, *new.kinds})
+            new.periods[:] = sorted({*old.periods, *new.periods})
             new.since = min(filter(None, (old.since, new.since)), default=0)
             new = checked_recording(new, now_ns=new.added_at)
             new.added_at = old.added_at
@@ -241,7 +245,8 @@ def _ended_of(entry: Entry, ended: EndedMarkets) -> dict[str, int]:
 
 def _admitted(entry: Entry, matching: list[str], live: Collection[str]) -> tuple[list[str], str]:
     """Return the tickers that an entry's owner may record beside those in ``live``, and why any are left out."""
-    owner, recording = entry.owner, entry.recording
+    owner = entry.owner
+    recording = entry.recording
     if owner is not None:
         if lacking := _lacking_roles(owner, recording):
             return [], f"its owner lacks the role {lacking[0]}"

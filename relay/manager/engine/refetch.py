@@ -88,7 +88,8 @@ def repair_jobs(
 
 
 def _pieces(premature: PrematureRange) -> Iterator[Range]:
-    span, step_ns = premature.span, _REPAIR_BARS_MAX * premature.period_seconds * NANOSECONDS
+    span = premature.span
+    step_ns = _REPAIR_BARS_MAX * premature.period_seconds * NANOSECONDS
     return (
         Range(max(span.start_ns, end_ns - step_ns), end_ns) for end_ns in range(span.end_ns, span.start_ns, -step_ns)
     )

@@ -35,7 +35,8 @@ __all__ = ["REPLAY_BYTES_MAX", "RepairCollector", "RepairWanted", "read_replay"]
 
 REPLAY_BYTES_MAX = 800_000
 """Of the records in one answer: a frame of the request path holds a megabyte."""
-_LIMIT_DEFAULT, _LIMIT_MAX = 1_000, 5_000
+_LIMIT_DEFAULT = 1_000
+_LIMIT_MAX = 5_000
 _ID_OF = {
     **{name: kind.type_id for name, kind in KINDS.items() if kind.is_repaired},
     "ohlc": MessageType.OHLC,
@@ -98,7 +99,8 @@ def read_replay(message: request_pb2.ReplayRequest) -> RepairWanted:
             )
         )
     if message.from_trade_id or message.to_trade_id:
-        first, last = _trade_id(message.from_trade_id), _trade_id(message.to_trade_id)
+        first = _trade_id(message.from_trade_id)
+        last = _trade_id(message.to_trade_id)
         return _checked(RepairWanted(topic, "trade_id", first, last, limit=limit))
     if message.start:
         last = message.end or 2**63 - 1
@@ -190,7 +192,8 @@ class RepairCollector:
     def pause(self, offset: int, row: int = 0) -> None:
         """Say that the log was not read to its end; the answer to a replay by time tells where to go on."""
         if self._wanted.by == "time" and not self.is_full:
-            self.is_full, self._next_from = True, offset * ROWS_MAX + row
+            self.is_full = True
+            self._next_from = offset * ROWS_MAX + row
 
     def answer(self) -> request_pb2.ReplayResponse:
         """Return what was found: by number ascending, by time in the order of the log."""
@@ -222,7 +225,8 @@ class RepairCollector:
 
     def _messages(self, records: Iterable[tuple[int, bytes]]) -> Iterator[tuple[int, int, int | None, bytes]]:
         """Yield offset, row, number and value. Of a tick batch only the wanted rows are encoded."""
-        wanted, ticker = self._wanted, self._wanted.key.decode()
+        wanted = self._wanted
+        ticker = self._wanted.key.decode()
         for offset, value in records:
             if wanted.topic.kind == "tick" and value.startswith(_TICK_RECORDS):
                 yield from self._ticks_of(offset, value)
@@ -231,7 +235,8 @@ class RepairCollector:
                 yield offset, 0, self._number(offset, value), value
                 continue
             with suppress(PeerError, ValueError):
-                rows, epoch = batch_rows(value), batch_epoch(value)
+                rows = batch_rows(value)
+                epoch = batch_epoch(value)
                 if not self._is_batch_asked(value, epoch) or (wanted.takes_batches and self._take_batch(value)):
                     continue
                 for index, row in enumerate(rows):
@@ -254,7 +259,8 @@ class RepairCollector:
         if wanted.by == "sequence" and epoch != wanted.epoch:
             return False
         first, last = batch_ends(value)
-        low, high = self._row_number(first), self._row_number(last)
+        low = self._row_number(first)
+        high = self._row_number(last)
         self._in_range(low, is_backfill=bool(first.flags & BACKFILL))
         return low <= wanted.last and high >= wanted.first and self._fits_page(low)
 

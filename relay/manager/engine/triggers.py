@@ -42,7 +42,8 @@ LIST_MAX = 1_000
 _LIST_BYTES_MAX = 800_000
 """Of the definitions in one answer: a frame of the request path holds a megabyte."""
 _EXPIRIES_SPARE = 1_000
-_Request, _Ack = trigger_pb2.CEPTriggerRequest, trigger_pb2.CEPTriggerAck
+_Request = trigger_pb2.CEPTriggerRequest
+_Ack = trigger_pb2.CEPTriggerAck
 _State = TriggerState
 _COMPARED = ("client_id", "pattern", "cooldown_ms", "one_shot", "expires_at", "notify_user")
 
@@ -84,7 +85,8 @@ class TriggerRegistry:
 
     def __init__(self, rules: TriggerRules, *, exchanges: set[str], quotas: Quotas | None = None) -> None:
         self._quotas = quotas or Quotas()
-        self._rules, self._exchanges = rules, exchanges
+        self._rules = rules
+        self._exchanges = exchanges
         self._active: dict[str, _Active] = {}
         self._ids: list[str] = []
         self._ended: dict[str, StoredTrigger] = {}
@@ -116,7 +118,8 @@ class TriggerRegistry:
 
     def take_demand_change(self) -> bool:
         """Return whether the tickers may have changed since the last call."""
-        changed, self._has_demand_changed = self._has_demand_changed, False
+        changed = self._has_demand_changed
+        self._has_demand_changed = False
         return changed
 
     def restore(self, triggers: Iterable[StoredTrigger]) -> None:
@@ -167,7 +170,8 @@ class TriggerRegistry:
             self._former_marks = marks
             for trigger_id in [one for one in self._ids if mark_of(one) in marks]:
                 commands += self._end(trigger_id, _State.CANCELLED, now_ns=now_ns)
-        fired, self._fired = self._fired, set()
+        fired = self._fired
+        self._fired = set()
         for trigger_id in sorted(fired & self._active.keys()):
             commands += self._end(trigger_id, _State.FIRED, now_ns=now_ns)
         while self._expiries and self._expiries[0][0] <= now_ns:
@@ -192,7 +196,8 @@ class TriggerRegistry:
         registered = SendReply(
             routing, _Ack(trigger_id=trigger_id, status=_Ack.REGISTERED, topic=trigger_topic(trigger_id))
         )
-        active, ended = self._active.get(trigger_id), self._ended.get(trigger_id)
+        active = self._active.get(trigger_id)
+        ended = self._ended.get(trigger_id)
         known = active.stored if active is not None else ended
         if known is not None and known.state in (_State.ACTIVE, _State.FIRED):
             _check_same(message, definition, known)
@@ -244,7 +249,8 @@ class TriggerRegistry:
             _checked_id("client_id", message.client_id, ErrorCode.INVALID_CLIENT_ID)
         if message.trigger_id:
             _checked_id("trigger_id", message.trigger_id, ErrorCode.INVALID_REQUEST_ID)
-        found, size = _Ack(trigger_id=message.trigger_id, status=_Ack.LISTED), 0
+        found = _Ack(trigger_id=message.trigger_id, status=_Ack.LISTED)
+        size = 0
         for trigger_id in islice(self._ids, bisect_right(self._ids, message.trigger_id), None):
             active = self._active[trigger_id]
             if message.client_id and active.client_id != message.client_id:
@@ -323,7 +329,8 @@ class TriggerRegistry:
             else:
                 self._users.pop(ticker, None)
             if held == 0 or (held == 1 and count == 1):
-                self._tickers, self._has_demand_changed = None, True
+                self._tickers = None
+                self._has_demand_changed = True
 
 
 def _checked_id(name: str, text: str, code: ErrorCode) -> str:

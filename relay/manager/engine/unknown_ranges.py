@@ -15,7 +15,8 @@ __all__ = ["UnknownRanges"]
 
 _FIRST_WAIT_NS = 30 * NANOSECONDS
 _WAIT_MAX_NS = 3_600 * NANOSECONDS
-_SERIES_MAX, _RANGES_MAX = 10_000, 100
+_SERIES_MAX = 10_000
+_RANGES_MAX = 100
 _CODES = frozenset({ErrorCode.NO_DATA, ErrorCode.BEFORE_LISTING, ErrorCode.BAD_ANSWER})
 
 
@@ -46,10 +47,11 @@ class UnknownRanges:
             # coverage may be that of earlier fetches, so only the first stretch counts.
             settled = Range(0, min(settled.end_ns, min((span.end_ns for span in evidence.covered), default=0)))
         found = []
-        for span in intersect(settled, missing_of(job, evidence, job.fetch)) if last.error_code in _CODES else ():
-            before_ns = max((one.wait_ns for one in known if intersect(span, [one.span])), default=0)
-            wait_ns = min(max(2 * before_ns, _FIRST_WAIT_NS), _WAIT_MAX_NS)
-            found.append(_Unknown(span, last.error_code, last.error_message, wait_ns, now_ns + wait_ns))
+        if last.error_code in _CODES:
+            for span in intersect(settled, missing_of(job, evidence, job.fetch)):
+                before_ns = max((one.wait_ns for one in known if intersect(span, [one.span])), default=0)
+                wait_ns = min(max(2 * before_ns, _FIRST_WAIT_NS), _WAIT_MAX_NS)
+                found.append(_Unknown(span, last.error_code, last.error_message, wait_ns, now_ns + wait_ns))
         # A new bar is the evidence that the time before it lacked.
         newest_ns = job.fetch.start_ns if last.total_rows else 0
         kept = [

@@ -207,7 +207,8 @@ class WorkEngine:
     def _rejected(self, message: work_pb2.WorkReject, *, now_ns: int) -> list[Command]:
         name = self._handovers.lease_name(message.job_id, message.attempt)
         lease = self._broker.reject(name, message.attempt, now_ns=now_ns)
-        live, job = self._realtime.jobs.get(message.job_id), self._table.jobs.get(message.job_id)
+        live = self._realtime.jobs.get(message.job_id)
+        job = self._table.jobs.get(message.job_id)
         found = live or job
         if lease is None or found is None:
             return []
@@ -298,15 +299,14 @@ def is_sound(message: Message) -> bool:
 def _describe(job: Job, message: work_pb2.DataRequest) -> None:
     """Say what is to be fetched. With a limit only the covered beginning can be skipped: its bars are counted."""
     params = message.historical
-    params.start_time, params.end_time, params.period_seconds = (
-        job.fetch.start_ns,
-        job.fetch.end_ns,
-        job.period_seconds,
-    )
+    params.start_time = job.fetch.start_ns
+    params.end_time = job.fetch.end_ns
+    params.period_seconds = job.period_seconds
     params.refresh = job.refresh
     params.kind = job.data_kind
     if job.trade_number >= 0:
-        params.trade.number, params.trade.timestamp = job.trade_number, job.trade_ns
+        params.trade.number = job.trade_number
+        params.trade.timestamp = job.trade_ns
     if job.limit is None:
         message.covered.extend(to_wire(union((*job.stored, *job.logged))))
     else:

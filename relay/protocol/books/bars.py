@@ -36,13 +36,19 @@ _State = tuple[int, int, list[int | None]]
 class _Bar:
     def __init__(self, mids: int) -> None:
         self.open = self.high = self.low = self.close = mids
-        self.valid_ns, self.spreads, self.spread_max = 0, 0, -(2**200)
-        self.depths, self.depths_ns = [0] * len(_DEPTHS), [0] * len(_DEPTHS)
+        self.valid_ns = 0
+        self.spreads = 0
+        self.spread_max = -(2**200)
+        self.depths = [0] * len(_DEPTHS)
+        self.depths_ns = [0] * len(_DEPTHS)
 
     def add(self, state: _State, held_ns: int) -> None:
         mids, spread, depths = state
-        self.high, self.low, self.close = max(self.high, mids), min(self.low, mids), mids
-        self.valid_ns, self.spreads = self.valid_ns + held_ns, self.spreads + spread * held_ns
+        self.high = max(self.high, mids)
+        self.low = min(self.low, mids)
+        self.close = mids
+        self.valid_ns = self.valid_ns + held_ns
+        self.spreads = self.spreads + spread * held_ns
         self.spread_max = max(self.spread_max, spread)
         for at, depth in enumerate(depths):
             if depth is not None:
@@ -61,9 +67,11 @@ class _Bar:
 
 def bar_table(read: ReadPage, ticker: str, span: Range, period_seconds: int) -> pa.Table:
     """Return the bars of a range that begins on the period's grid. A period without a two-sided book has none."""
-    bars, period_ns = dict[int, _Bar](), period_seconds * NANOSECONDS
+    bars = dict[int, _Bar]()
+    period_ns = period_seconds * NANOSECONDS
     for state, since_ns, until_ns in _states(read, span):
-        start_ns, end_ns = max(since_ns, span.start_ns), min(until_ns, span.end_ns)
+        start_ns = max(since_ns, span.start_ns)
+        end_ns = min(until_ns, span.end_ns)
         while start_ns < end_ns:
             bar_ns = start_ns - (start_ns - span.start_ns) % period_ns
             held_ns = min(end_ns, bar_ns + period_ns) - start_ns
@@ -76,19 +84,23 @@ def bar_table(read: ReadPage, ticker: str, span: Range, period_seconds: int) -> 
 
 def _states(read: ReadPage, span: Range) -> Iterator[tuple[_State, int, int]]:
     """Yield each complete, two-sided state of the book, and from when to when it held."""
-    cursor, since_ns = BookCursor(), 0
+    cursor = BookCursor()
+    since_ns = 0
     state: _State | None = None
     for stretch in stretches_of(read, Range(span.start_ns, span.end_ns + 1)):
-        start, state = stretch.index_at(span.start_ns), state if stretch.is_continued else None
+        start = stretch.index_at(span.start_ns)
+        state = state if stretch.is_continued else None
         if start > stretch.start:
             cursor.play(stretch.page, stretch.start, start)
-            state, since_ns = _measured(cursor), span.start_ns
+            state = _measured(cursor)
+            since_ns = span.start_ns
         for time_ns in cursor.each(stretch, start, stretch.end):
             if state is not None:
                 yield state, since_ns, time_ns
             if time_ns >= span.end_ns:
                 return
-            state, since_ns = _measured(cursor), time_ns
+            state = _measured(cursor)
+            since_ns = time_ns
 
 
 def _measured(cursor: BookCursor) -> _State | None:
@@ -100,7 +112,8 @@ def _measured(cursor: BookCursor) -> _State | None:
     price, amount = (10 ** (STORED_DECIMALS - decimals) for decimals in levels.decimals)
     depths: list[int | None] = []
     for points in _BASIS_POINTS:
-        lowest, highest = -(-(bid + ask) * (10_000 - points) // 20_000), (bid + ask) * (10_000 + points) // 20_000
+        lowest = -(-(bid + ask) * (10_000 - points) // 20_000)
+        highest = (bid + ask) * (10_000 + points) // 20_000
         depths.append(amount * levels.amount_to(False, lowest) if low is None or low <= lowest else None)
         is_known = high is None or high >= highest
         depths.append(amount * levels.amount_to(True, min(highest, 2**63 - 1)) if is_known else None)

@@ -79,7 +79,9 @@ class BookJournal:
         attempt: int = 0,
         amount_unit: str = "",
     ) -> None:
-        self._ticker, self._attempt, self._first_number = ticker, attempt, first_number
+        self._ticker = ticker
+        self._attempt = attempt
+        self._first_number = first_number
         self._write = store
         self._send = publish
         self._amount_unit = amount_unit
@@ -92,7 +94,8 @@ class BookJournal:
         self._held: list[bytes] | None = None
         self._is_misdated = False
         self.levels: PriceLevels | None = None
-        self.bounds, self.reason = UNBOUNDED, "waiting for the exchange's first snapshot"
+        self.bounds = UNBOUNDED
+        self.reason = "waiting for the exchange's first snapshot"
         self.sequence: int | None = None
         self.time_ns = self.received_ns = self.published = self.runs = 0
         self._number = self._row_ns = self._whole_ns = self._room_bytes = 0
@@ -168,7 +171,8 @@ class BookJournal:
         if received_ns and time_ns:
             self._check_time(time_ns, received_ns, earliest_ns=max(self.time_ns - STEP_NS, self._quiet_ns + 1))
         if self._undated and time_ns:
-            bodies, self._undated = self._undated, []
+            bodies = self._undated
+            self._undated = []
             self.time_ns = max(time_ns, self._row_ns)
             # In protobuf, a later field replaces an earlier one.
             dated = BookUpdate(timestamp=self.time_ns).SerializeToString()
@@ -191,7 +195,8 @@ class BookJournal:
             self._replace(levels, time_ns, received_ns, sequence, (low, high))
             return
         self._row_ns = max(self._row_ns, time_ns)
-        self.time_ns, self.received_ns = self._row_ns, received_ns
+        self.time_ns = self._row_ns
+        self.received_ns = received_ns
         if sequence is not None:
             self.sequence = sequence
         if whole := levels.take_delta(self._start, self._row_ns, received_ns, sequence, self._number + 1):
@@ -268,8 +273,12 @@ class BookJournal:
 
     def invalidate(self, reason: str, received_ns: int) -> None:
         """End the run. The gap starts at the last row, or at the last update if the reason shows a loss."""
-        was_valid, self.levels, self.reason = self.levels is not None, None, reason[:_REASON_LENGTH_MAX]
-        self.received_ns, self.sequence, self._undated = received_ns, None, []
+        was_valid = self.levels is not None
+        self.levels = None
+        self.reason = reason[:_REASON_LENGTH_MAX]
+        self.received_ns = received_ns
+        self.sequence = None
+        self._undated = []
         if was_valid:
             [body] = self._numbered(self._head(BookUpdate.INVALID, self._row_ns or received_ns), [b""])
             self.published = self._number
@@ -303,9 +312,13 @@ class BookJournal:
             self._undated = []
             self._row_ns = self._quiet_ns = 0
             self.runs += 1
-        self.levels, self.bounds, self.reason, self._decimals = levels, bounds, "", levels.decimals
+        self.levels = levels
+        self.bounds = bounds
+        self.reason = ""
+        self._decimals = levels.decimals
         self.time_ns = max(time_ns, self._row_ns) if time_ns else received_ns
-        self.received_ns, self.sequence = received_ns, sequence
+        self.received_ns = received_ns
+        self.sequence = sequence
         bodies = self._whole_rows(BookUpdate.SNAPSHOT, self.time_ns)
         self.published = self._number
         for body in bodies:
@@ -365,7 +378,8 @@ class BookJournal:
             ticker=self._ticker, kind=kind, timestamp=time_ns, received_at=self.received_ns, sequence=self.sequence
         )
         if kind in (BookUpdate.SNAPSHOT, BookUpdate.INVALID):
-            head.attempt, head.reason = self._attempt, self.reason
+            head.attempt = self._attempt
+            head.reason = self.reason
         if kind == BookUpdate.SNAPSHOT:
             head.amount_unit = self._amount_unit
         if kind in (BookUpdate.SNAPSHOT, BookUpdate.CHECKPOINT):

@@ -40,7 +40,8 @@ _USUAL_DEPTHS = (5, 10, 20, 25, 50, 100, 200, 400, 500, 1_000)
 
 def is_within(best: tuple[int, int, int, int], bounds: Bounds) -> bool:
     """Return whether the best levels are certainly the exchange's."""
-    (bid, bid_amount, ask, ask_amount), (low, high) = best, bounds
+    (bid, bid_amount, ask, ask_amount) = best
+    (low, high) = bounds
     return (low is None or (bid_amount > 0 and bid >= low)) and (high is None or (ask_amount > 0 and ask <= high))
 
 

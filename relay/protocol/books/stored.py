@@ -151,7 +151,8 @@ class BookCursor:
     def each(self, stretch: Stretch, start: int, end: int) -> Iterator[int]:
         """Play rows one update at a time, and yield the time of each."""
         page = stretch.page
-        starts, rows = set(page.starts.tolist()), page.levels
+        starts = set(page.starts.tolist())
+        rows = page.levels
         for index, time_ns, more in zip(
             range(start, end), page.times[start:end].tolist(), page.more[start:end].tolist(), strict=True
         ):
@@ -214,7 +215,8 @@ def pages_of(read: ReadPage, span: Range) -> Iterator[tuple[list[Stretch], int]]
         if len(found := _starts(rows)):
             start_ns = rows["time_ns"][int(found[-1])].as_py()
         heads = Range(end_ns, heads.end_ns)
-    following, newest_ns = None, 0
+    following = None
+    newest_ns = 0
     withdrawals = Withdrawals(read)
     crossings = _Crossings()
     for limit_ns in (span.end_ns + QUIET_NS // 5, span.end_ns + 3 * QUIET_NS, span.end_ns + CHECKPOINT_NS):
@@ -298,10 +300,12 @@ def last_update_ns(read: ReadPage, cursor: BookCursor) -> int:
 
 def sampled(stretches: Iterable[Stretch], times: Iterable[int]) -> Iterator[BookCursor | None]:
     """Yield the book at each of the ascending times, None where it is not known. The cursor moves on afterwards."""
-    cursor, wanted = BookCursor(), iter(times)
+    cursor = BookCursor()
+    wanted = iter(times)
     time_ns = next(wanted, None)
     for stretch in stretches:
-        played, first_ns = stretch.start, stretch.first_ns
+        played = stretch.start
+        first_ns = stretch.first_ns
         while time_ns is not None and time_ns <= stretch.until_ns:
             cursor.play(stretch.page, played, played := stretch.index_at(time_ns + 1))
             yield cursor if stretch.is_continued or time_ns >= first_ns else None

@@ -70,12 +70,15 @@ class PriceLevels:
 
     def best(self) -> tuple[int, int, int, int]:
         """Return price and amount of the best bid, then of the best ask; zeros for an empty side."""
-        (bids, asks), amounts = self._ranks, self._amounts
+        (bids, asks) = self._ranks
+        amounts = self._amounts
         return *((bids[-1], amounts[0][-1]) if bids else (0, 0)), *((-asks[-1], amounts[1][-1]) if asks else (0, 0))
 
     def side(self, is_ask: bool, start: int, end: int) -> list[_Level]:
         """Return a slice of a side's levels, best first."""
-        ranks, amounts, sign = self._ranks[is_ask], self._amounts[is_ask], _SIGNS[is_ask]
+        ranks = self._ranks[is_ask]
+        amounts = self._amounts[is_ask]
+        sign = _SIGNS[is_ask]
         return [(sign * ranks[~at], amounts[~at]) for at in range(start, min(end, len(ranks)))]
 
     def apply_json(self, bids: bytes, asks: bytes | None, depth: int) -> bool:
@@ -142,7 +145,8 @@ class PriceLevels:
 
     def take_changes(self) -> list[bytes]:
         """Return what :meth:`apply_json` has last changed in the same form, with the levels that it cut."""
-        (bids, asks), self._changes = self._changes, [{}, {}]
+        (bids, asks) = self._changes
+        self._changes = [{}, {}]
         return self._encoded(sorted(bids.items(), reverse=True), sorted(asks.items()))
 
     def take_delta(
@@ -179,7 +183,9 @@ class PriceLevels:
             raise ValueError(f"expected at most {LEVELS_MAX} levels on a side")
 
     def _apply(self, side: int, changes: dict[int, int]) -> None:
-        ranks, amounts, sign = self._ranks[side], self._amounts[side], _SIGNS[side]
+        ranks = self._ranks[side]
+        amounts = self._amounts[side]
+        sign = _SIGNS[side]
         if len(changes) > _INSERTS_MAX:
             merged = dict(zip(ranks, amounts, strict=True)) | {sign * price: size for price, size in changes.items()}
             ranks[:] = sorted(rank for rank, amount in merged.items() if amount)
@@ -201,13 +207,15 @@ class PriceLevels:
             return [[_units((units, 0), decimals) for units in side] for side in sides]
 
         grown = scaled(self._ranks, prices - self.decimals[0]), scaled(self._amounts, amounts - self.decimals[1])
-        (self._ranks, self._amounts), self.decimals = grown, (prices, amounts)
+        (self._ranks, self._amounts) = grown
+        self.decimals = (prices, amounts)
 
     def _encoded(self, bids: list[_Level], asks: list[_Level]) -> list[bytes]:
         parts = []
         for start in range(0, max(1, len(bids) + len(asks)), _PART_LEVELS_MAX):
             end = start + _PART_LEVELS_MAX
-            own_bids, own_asks = bids[start:end], asks[max(0, start - len(bids)) : max(0, end - len(bids))]
+            own_bids = bids[start:end]
+            own_asks = asks[max(0, start - len(bids)) : max(0, end - len(bids))]
             update = BookUpdate(
                 price_decimals=self.decimals[0],
                 amount_decimals=self.decimals[1],

@@ -26,13 +26,17 @@ def update_pages(read: ReadPage, span: Range) -> Iterator[tuple[pa.Table, list[R
 
     Each update is one row, with the bounds and the depth that are in force. Checkpoints and empty deltas are left out.
     """
-    cursor, has_begun, proved_ns = BookCursor(), False, 0
+    cursor = BookCursor()
+    has_begun = False
+    proved_ns = 0
     limits = UNBOUNDED, 0
     for stretches, end_ns in pages_of(read, span):
-        tables, proved = [_COLUMNS.empty_table()], []
+        tables = [_COLUMNS.empty_table()]
+        proved = []
         for stretch in stretches:
             proved.append(Range(proved_ns if stretch.is_continued else stretch.first_ns, stretch.until_ns + 1))
-            proved_ns, start = stretch.until_ns + 1, stretch.index_at(span.start_ns)
+            proved_ns = stretch.until_ns + 1
+            start = stretch.index_at(span.start_ns)
             if not has_begun:
                 cursor.play(stretch.page, stretch.start, start)
                 has_begun = stretch.until_ns >= span.start_ns
@@ -50,7 +54,8 @@ def level_table(updates: pa.Table) -> pa.Table:
     A level beyond ``complete_from`` or ``complete_to`` is right, but others around it may be missing. With a ``depth``,
     only so many levels of a side are known.
     """
-    updates, parts = updates.combine_chunks(), []
+    updates = updates.combine_chunks()
+    parts = []
     decimals = [updates[name].to_numpy().astype(np.int64) for name in ("price_decimals", "amount_decimals")]
     for side in ("bid", "ask"):
         rows = pc.list_parent_indices(updates[f"{side}_prices"]).to_numpy()
@@ -83,7 +88,8 @@ def snapshot_row(cursor: BookCursor, time_ns: int) -> pa.Table:
     row["complete_from"], row["complete_to"] = bounds
     for side in ("bid", "ask"):
         levels = cursor.levels.side(side == "ask", 0, LEVELS_MAX)
-        row[f"{side}_prices"], row[f"{side}_amounts"] = [one[0] for one in levels], [one[1] for one in levels]
+        row[f"{side}_prices"] = [one[0] for one in levels]
+        row[f"{side}_amounts"] = [one[1] for one in levels]
     return pa.Table.from_pylist([row], _COLUMNS)
 
 
@@ -118,7 +124,8 @@ def _joined(rows: pa.Table) -> pa.Table:
     is_first = rows["part"].to_numpy() == 0
     if is_first.all():
         return rows
-    heads, bounds = rows.filter(is_first), np.append(np.flatnonzero(is_first), len(rows))
+    heads = rows.filter(is_first)
+    bounds = np.append(np.flatnonzero(is_first), len(rows))
     columns = {name: heads[name] for name in _COLUMNS.names} | {"more": pa.repeat(pa.scalar(value=False), len(heads))}
     for name in LEVEL_COLUMNS:
         lists = rows[name].chunk(0)

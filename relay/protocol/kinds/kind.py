@@ -26,7 +26,8 @@ class Record:
     __slots__ = ("kind", "message")
 
     def __init__(self, kind: Kind, message: Any) -> None:
-        self.kind, self.message = kind, message
+        self.kind = kind
+        self.message = message
 
     @property
     def ticker(self) -> str:

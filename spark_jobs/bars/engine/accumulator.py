@@ -34,10 +34,13 @@ class Accumulator(msgspec.Struct):
     @classmethod
     def of(cls, trade: BarTrade) -> Accumulator:
         """Return the bucket of one trade."""
-        key, price = (trade.time_ns, trade.number, trade.offset), trade.price
-        quote, quote_decimals = trade.quote, trade.quote_decimals
+        key = (trade.time_ns, trade.number, trade.offset)
+        price = trade.price
+        quote = trade.quote
+        quote_decimals = trade.quote_decimals
         if quote is None:
-            quote, quote_decimals = price * trade.amount, trade.price_decimals + trade.amount_decimals
+            quote = price * trade.amount
+            quote_decimals = trade.price_decimals + trade.amount_decimals
         buy = trade.amount if trade.taker_buy else 0
         decimals = trade.price_decimals, trade.amount_decimals, quote_decimals
         return cls(*decimals, key, key, price, price, price, price, buy, trade.amount - buy, quote, 1)
@@ -54,10 +57,13 @@ class Accumulator(msgspec.Struct):
             other = msgspec.structs.replace(other)
             Accumulator._refine(other, self.price_decimals, self.amount_decimals, self.quote_decimals)
         if other.last > self.last:
-            self.last, self.close = other.last, other.close
+            self.last = other.last
+            self.close = other.close
         if other.first < self.first:
-            self.first, self.open = other.first, other.open
-        self.high, self.low = max(self.high, other.high), min(self.low, other.low)
+            self.first = other.first
+            self.open = other.open
+        self.high = max(self.high, other.high)
+        self.low = min(self.low, other.low)
         self.buy += other.buy
         self.sell += other.sell
         self.quote += other.quote
@@ -99,7 +105,8 @@ class Accumulator(msgspec.Struct):
             self.price_decimals = price_decimals
         if amount_decimals > self.amount_decimals:
             factor = 10 ** (amount_decimals - self.amount_decimals)
-            self.buy, self.sell = self.buy * factor, self.sell * factor
+            self.buy = self.buy * factor
+            self.sell = self.sell * factor
             self.amount_decimals = amount_decimals
         if quote_decimals > self.quote_decimals:
             self.quote *= 10 ** (quote_decimals - self.quote_decimals)

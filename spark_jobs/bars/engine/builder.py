@@ -33,7 +33,8 @@ class BarBuilder:
     """
 
     def __init__(self, rules: BarRules, periods: Callable[[str], Iterable[int]]) -> None:
-        self._rules, self._periods = rules, periods
+        self._rules = rules
+        self._periods = periods
         self._tickers: dict[str, TickerBars] = {}
         self._moving: set[str] = set()
         self._down: set[str] = set()
@@ -117,7 +118,8 @@ class BarBuilder:
 
     def running(self) -> list[MadeBar]:
         """Return all open bars that have changed since the last call."""
-        moving, self._moving = sorted(self._moving), set()
+        moving = sorted(self._moving)
+        self._moving = set()
         return [bar for ticker in moving for bar in self._tickers[ticker].running()]
 
     def encode(self) -> bytes:
@@ -131,7 +133,8 @@ class BarBuilder:
         Raises:
             StorageError: it is cut short, damaged, or of another version.
         """
-        head, body = state[: len(_MAGIC)], state[len(_MAGIC) + 4 :]
+        head = state[: len(_MAGIC)]
+        body = state[len(_MAGIC) + 4 :]
         if head != _MAGIC and head not in _OLDER:
             raise StorageError(f"expected the state of bars to begin with {_MAGIC!r}, got {head!r}")
         if zlib.crc32(body).to_bytes(4, "little") != state[len(_MAGIC) : len(_MAGIC) + 4]:

@@ -174,7 +174,8 @@ class Series(msgspec.Struct):
 
     def _publish(self, start: int, bucket: _BarBucket, gaps: GapTimeline) -> list[MadeBar | Recompute]:
         """Close a bucket; return its bar, unless the same was published before."""
-        before, incomplete = bucket.published, gaps.is_incomplete(start, start + self.period_ns)
+        before = bucket.published
+        incomplete = gaps.is_incomplete(start, start + self.period_ns)
         if before is not None and (before.trades, before.incomplete) == (bucket.sums.trades, incomplete):
             self.closed[start] = _packed(bucket)
             return []

@@ -126,7 +126,8 @@ class TickerBars(msgspec.Struct):
         """Make up for records that the log has lost: trades, and the messages that open or close a gap."""
         gaps = self.gaps
         if heartbeat.attempt == self.attempt:
-            before, limit_ns = list(gaps.open), heartbeat.reached_ns - FILL_WAIT_NS
+            before = list(gaps.open)
+            limit_ns = heartbeat.reached_ns - FILL_WAIT_NS
             gaps.open = [gap for gap in before if gap.last is None or gap.to_ns >= limit_ns]
             gaps.holes += self._left_behind(before)
             overdue = [hole for hole in gaps.holes if hole.to_ns < limit_ns]

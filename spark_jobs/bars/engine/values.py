@@ -133,11 +133,10 @@ class PendingBucket(NamedTuple):
 
     def within(self, ends: Mapping[int, int]) -> PendingBucket:
         """Return it without offsets that the log has lost, at or after ``ends``: the sink may never reach those."""
-        bucket, end = self.bucket, ends.get(self.partition)
+        bucket = self.bucket
+        end = ends.get(self.partition)
         if end is None:
             return self
-        trade_offset, gap_offset = (
-            min(bucket.trade_offset, end - 1),
-            bucket.gap_offset if bucket.gap_offset < end else -1,
-        )
+        trade_offset = min(bucket.trade_offset, end - 1)
+        gap_offset = bucket.gap_offset if bucket.gap_offset < end else -1
         return self._replace(bucket=bucket._replace(trade_offset=trade_offset, gap_offset=gap_offset))

@@ -31,14 +31,17 @@ class Backlog:
 
     def __init__(self, buffered_max: int, overflow: str, counts: Counter[str]) -> None:
         self.buffered = 0
-        self._buffered_max, self._overflow, self._counts = buffered_max, overflow, counts
+        self._buffered_max = buffered_max
+        self._overflow = overflow
+        self._counts = counts
         self._holders: dict[str, BacklogShare] = {}
         self._noted: dict[str, int] = {}
         self._is_relieving = False
 
     def add(self, trigger_id: str, holder: BacklogShare) -> None:
         """Take a trigger in, with what it holds."""
-        self._holders[trigger_id], self._noted[trigger_id] = holder, holder.buffered
+        self._holders[trigger_id] = holder
+        self._noted[trigger_id] = holder.buffered
         self.buffered += holder.buffered
 
     def remove(self, trigger_id: str) -> None:

@@ -70,7 +70,8 @@ class BarEventSource:
         self.listeners = SourceListeners()
         key = (EventKind.BAR, *state.source)
         self.trail = Trail(state.trail, key, times_max=rules.trail_max, counts=counts)
-        self._rules, self._counts = rules, counts
+        self._rules = rules
+        self._counts = counts
         self._conditions: list[tuple[SourceListener, int, BarTest | BarSurge]] = []
         self._average_max = 0
 
@@ -81,7 +82,8 @@ class BarEventSource:
     def lose(self, from_ns: int, to_ns: int) -> None:
         """Record that trades between two times are missing, and with them the bars that they belong to."""
         period = self.state.source.period_seconds
-        period_ns, origin_ns = period * NANOSECONDS, origin_seconds(period) * NANOSECONDS
+        period_ns = period * NANOSECONDS
+        origin_ns = origin_seconds(period) * NANOSECONDS
         self.state.buffer.lose(*(at - (at - origin_ns) % period_ns + period_ns for at in (from_ns, to_ns)))
 
     @property

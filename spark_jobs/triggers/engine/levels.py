@@ -35,7 +35,8 @@ class _Levels:
 
     def remove(self, level: int, listener: SourceListener) -> None:
         """Take a listener's entries of a level out, if there are any."""
-        low, high = bisect_left(self.levels, level), bisect_right(self.levels, level)
+        low = bisect_left(self.levels, level)
+        high = bisect_right(self.levels, level)
         kept = [entry for entry in self.entries[low:high] if entry[0] is not listener]
         self.levels[low:high] = [level] * len(kept)
         self.entries[low:high] = kept
@@ -109,7 +110,8 @@ class RatioSeries(_Levels):
 
     def move(self, value: int | None, hits: Hits) -> None:
         """Take the number of the next tick; note the conditions that hold and did not at the tick before."""
-        before, self.value = self.value, value
+        before = self.value
+        self.value = value
         if value is None or not self.levels or (before is not None and value <= before):
             return
         low = 0 if before is None else bisect_right(self.levels, before)
@@ -123,7 +125,8 @@ class MoveSeries(RatioSeries):
         super().__init__()
         self.reach_ns = window_ns
         self.grows_with_reach = reference is Reference.EXTREME
-        self._is_up, self._is_down = direction is not Direction.DOWN, direction is not Direction.UP
+        self._is_up = direction is not Direction.DOWN
+        self._is_down = direction is not Direction.UP
 
     def at(self, window: TickWindow, time_ns: int, price: int, start_ns: int) -> int | None:
         """Return the move up to a tick; None without a reference above 0."""
@@ -150,7 +153,8 @@ class SurgeSeries(RatioSeries):
     def __init__(self, window_ns: int, count: int) -> None:
         super().__init__()
         self.reach_ns = window_ns * (count + 1)
-        self._window_ns, self._count = window_ns, count
+        self._window_ns = window_ns
+        self._count = count
 
     def at(self, window: TickWindow, time_ns: int, price: int, start_ns: int) -> int | None:  # noqa: ARG002
         """Return the number at a tick, as if all windows lay behind the start; None when nothing was traded in them."""

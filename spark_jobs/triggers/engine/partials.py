@@ -65,9 +65,13 @@ class PartialMatches:
         counts: Counter[str],
     ) -> None:
         self.state = state
-        self._stages, self._tail, self._pattern = pattern.stages, pattern.tail, pattern
+        self._stages = pattern.stages
+        self._tail = pattern.tail
+        self._pattern = pattern
         self._last = len(pattern.stages)
-        self._partials_max, self._is_whole, self._counts = partials_max, is_whole, counts
+        self._partials_max = partials_max
+        self._is_whole = is_whole
+        self._counts = counts
         self._claims = self._tail is not None or any(stage.absent for stage in self._stages)
         self._is_blind = False
 
@@ -130,15 +134,18 @@ class PartialMatches:
             self.state.places[:] = [[] for _ in self.state.places]
 
     def _move(self, place: int, item: MatchItem, mask: int, done: list[Complete]) -> None:
-        places, stage = self.state.places, self._stages[place]
-        moving, is_hit = places[place], bool(mask & stage.signals)
+        places = self.state.places
+        stage = self._stages[place]
+        moving = places[place]
+        is_hit = bool(mask & stage.signals)
         if mask & stage.not_next:
             moving = places[place] = [p for p in moving if p.entered != self.state.seen - 1]
         if is_hit or stage.is_next or mask & stage.not_between:
             places[place] = []
-        for partial in moving if is_hit else ():
-            if self._is_known(stage.absent, partial, item.time_ns + 1):
-                self._enter(place + 1, [*partial.matched, Matched(stage.step, item)], done, item)
+        if is_hit:
+            for partial in moving:
+                if self._is_known(stage.absent, partial, item.time_ns + 1):
+                    self._enter(place + 1, [*partial.matched, Matched(stage.step, item)], done, item)
 
     def _enter(self, place: int, matched: list[Matched], done: list[Complete], item: MatchItem) -> None:
         if place == self._last and self._tail is None:
@@ -165,7 +172,8 @@ class PartialMatches:
 
     def _drop_overdue(self, time_ns: int) -> None:
         for place in range(1, self._last):
-            waiting, stage = self.state.places[place], self._stages[place]
+            waiting = self.state.places[place]
+            stage = self._stages[place]
             while waiting and self._is_overdue(stage, waiting[0], time_ns):
                 waiting.pop(0)
         if self._tail is not None and not self._tail.not_between:

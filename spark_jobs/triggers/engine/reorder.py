@@ -86,7 +86,8 @@ class EventReorderBuffer(msgspec.Struct, Generic[E], omit_defaults=True):
 
     def release(self, rules: MatcherRules) -> list[E]:
         """Return what is before the frontier, in order."""
-        waiting, frontier_ns = self.waiting, self.frontier_ns
+        waiting = self.waiting
+        frontier_ns = self.frontier_ns
         ready = [(event, number) for number, event in waiting.items() if event.time_ns < frontier_ns]
         ready.sort()
         for _, number in ready:

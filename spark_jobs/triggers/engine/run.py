@@ -100,11 +100,17 @@ class TriggerRun:
         partial_matches: Backlog,
         counts: Counter[str],
     ) -> None:
-        self.pattern, self.state = pattern, state
-        self.trigger_id, self.start_ns, self.fresh = state.trigger.trigger_id, state.start_ns, state.fresh
+        self.pattern = pattern
+        self.state = state
+        self.trigger_id = state.trigger.trigger_id
+        self.start_ns = state.start_ns
+        self.fresh = state.fresh
         self.is_over = False
-        self._sources, self._rules, self._counts = sources, rules, counts
-        self._backlog, self._partial_matches = backlog, partial_matches
+        self._sources = sources
+        self._rules = rules
+        self._counts = counts
+        self._backlog = backlog
+        self._partial_matches = partial_matches
         self._only = next(iter(sources.values())) if len(sources) == 1 else None
         self._derived = [
             (signal, condition)

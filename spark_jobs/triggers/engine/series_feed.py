@@ -50,5 +50,6 @@ class SeriesFeed(msgspec.Struct, array_like=True):
             matcher.lose(self.name, self.known_ns, row.timestamp - 1)
         if series.is_slow and 0 <= self.number != row.number - 1:
             self.late = [*self.late, row.number][-_LATE_MAX:]
-        self.number, self.known_ns = row.number, max(self.known_ns, row.timestamp)
+        self.number = row.number
+        self.known_ns = max(self.known_ns, row.timestamp)
         return matcher.on_tick(TickEvent(self.name, row.timestamp, row.number, *value, 0, 0, offset))

@@ -57,7 +57,8 @@ class TickEventSource:
         self.state = state
         self.listeners = SourceListeners()
         self.trail = Trail(state.trail, (EventKind.TICK, state.ticker), times_max=rules.trail_max, counts=counts)
-        self._rules, self._counts = rules, counts
+        self._rules = rules
+        self._counts = counts
         self._crosses = CrossIndex()
         self._new_crosses: list[tuple[SourceListener, int, Cross]] = []
         self._series: dict[Move | TickSurge, RatioSeries] = {}
@@ -167,7 +168,8 @@ class TickEventSource:
         self.trail.trim()
 
     def _emit_silences(self, checked_ns: int, until_ns: int, out: list[MatcherOutput]) -> None:
-        state, unseen = self.state, self.state.buffer.unseen
+        state = self.state
+        unseen = self.state.buffer.unseen
         for due_ns, duration_ns, hits in self._silences.ended(state.last_ns, checked_ns, until_ns, unseen):
             if due_ns >= state.buffer.watermark_ns:
                 self._counts["unsure"] += len(hits)  # ahead of the watermark, so the silence is not proven
@@ -189,7 +191,8 @@ class TickEventSource:
         elif price != state.price:
             if self._crosses:
                 self._crosses.cross(state.price_before, state.price, price, hits)
-            state.price_before, state.price = state.price, price
+            state.price_before = state.price
+            state.price = price
         if self._new_crosses:
             self._enter_crosses(tick.time_ns, price)
         if self._series:
@@ -224,7 +227,8 @@ class TickEventSource:
         self._new_crosses = kept
 
     def _judge_ratios(self, tick: TickEvent, price: int, hits: Hits) -> None:
-        window, time_ns = self.state.window, tick.time_ns
+        window = self.state.window
+        time_ns = tick.time_ns
         amount = tick.amount * _POWERS[tick.amount_decimals]
         over = window.push(time_ns, price, amount, self._reach, self._rules.window_ticks_max)
         if over:

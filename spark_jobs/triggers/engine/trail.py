@@ -37,8 +37,10 @@ class Trail:
     """
 
     def __init__(self, times: list[int], key: tuple[int | str, ...], *, times_max: int, counts: Counter[str]) -> None:
-        self._times, self._key = times, key
-        self._times_max, self._counts = times_max, counts
+        self._times = times
+        self._key = key
+        self._times_max = times_max
+        self._counts = counts
         self._followers: dict[str, TrailReader] = {}
 
     def add(self, follower: TrailReader) -> None:

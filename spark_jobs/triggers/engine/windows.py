@@ -33,7 +33,9 @@ class Extremes(msgspec.Struct, omit_defaults=True):
 
     def push(self, time_ns: int, value: int) -> None:
         """Add a value; times do not fall. Amortised constant."""
-        signed, times, values = value * self.sign, self.times, self.values
+        signed = value * self.sign
+        times = self.times
+        values = self.values
         while len(values) > self.head and values[-1] <= signed:
             times.pop()
             values.pop()
@@ -114,7 +116,8 @@ class TickWindow(msgspec.Struct, omit_defaults=True):
     def grow(self, reach: Reach) -> None:
         """Keep from now on what conditions need."""
         if reach.extremes_ns and self.lows is None:
-            self.lows, self.highs = Extremes(-1), Extremes(1)
+            self.lows = Extremes(-1)
+            self.highs = Extremes(1)
         if reach.history_ns and self.history is None:
             self.history = TickHistory()
 

@@ -313,7 +313,8 @@ class AsyncBookCalls:
             flow = fetched_book(self._context, ticker, at_ns, checked_depth(depth), fetching, timeout_s=timeout)
             return await run_async(flow)
         _check_not_fetched(fetch=fetch)
-        timeout_s, reason = _seconds(self._context, timeout), _SILENT
+        timeout_s = _seconds(self._context, timeout)
+        reason = _SILENT
         async with self.books(checked_ticker(ticker), depth=depth, timeout=timeout) as books:
             with suppress(TimeoutError):
                 async with asyncio.timeout(timeout_s):

@@ -48,13 +48,16 @@ class Feed:
     """
 
     def __init__(self, topic: str, subscription: Subscription[Any]) -> None:
-        self.topic, self.subscription, self.used_s = topic, subscription, time.monotonic()
+        self.topic = topic
+        self.subscription = subscription
+        self.used_s = time.monotonic()
         self.news: deque[tuple[int, Any]] = deque(maxlen=KEPT_ROWS if "|tick" in topic or "|ohlc" in topic else 1)
         self.trades: dict[str, list[Any]] = {}
         self.running = RunningCandles()
         self.whole_from_ns: int | None = None
         self.losses = self.lag_ms = 0
-        self._opened_s, self._was_current = self.used_s, False
+        self._opened_s = self.used_s
+        self._was_current = False
         self.doubt = ""
         self.error: RelayError | None = None
 
@@ -97,7 +100,9 @@ class Feeds:
 
     def __init__(self, client: Client) -> None:
         self.changed = threading.Condition()
-        self._client, self._numbers, self._opening = client, itertools.count(1), threading.Lock()
+        self._client = client
+        self._numbers = itertools.count(1)
+        self._opening = threading.Lock()
         self._feeds: dict[str, Feed] = {}
 
     def get(self, topic: str, *, timeout_s: float) -> Feed:
@@ -150,7 +155,8 @@ class Feeds:
         elif isinstance(item, Loss | Overrun) or (
             isinstance(item, Gap) and item.state == "UNFILLABLE" and item.from_trade_id
         ):
-            feed.whole_from_ns, feed.losses = None, feed.losses + 1
+            feed.whole_from_ns = None
+            feed.losses = feed.losses + 1
         elif isinstance(item, Book):
             feed.doubt = ""
             feed.news.append((next(self._numbers), book_row(item)))

@@ -54,7 +54,8 @@ def market_row(market: Symbol) -> dict[str, Any]:
     def number(text: str) -> float | None:
         return float(text) if text else None
 
-    symbol, is_contract = market.ticker.rpartition(".")[0], market.settle is not None
+    symbol = market.ticker.rpartition(".")[0]
+    is_contract = market.settle is not None
     kind = "spot" if not is_contract else "future" if "-" in symbol.partition(":")[2] else "swap"
     minima = {"amount": market.min_amount, "cost": market.min_notional, "price": "", "leverage": ""}
     return {

@@ -30,7 +30,8 @@ _QUESTION_S = 10
 
 
 class _Server(socketserver.ThreadingTCPServer):
-    daemon_threads, request_queue_size = True, 1_024
+    daemon_threads = True
+    request_queue_size = 1_024
 
     def __init__(self, source: Source) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
@@ -42,7 +43,8 @@ class _Server(socketserver.ThreadingTCPServer):
 
 class _Handler(socketserver.StreamRequestHandler):
     server: _Server
-    timeout, disable_nagle_algorithm = _QUESTION_S, True
+    timeout = _QUESTION_S
+    disable_nagle_algorithm = True
 
     def handle(self) -> None:
         # The program may end while it waits.

@@ -32,7 +32,8 @@ class RunningCandles:
 
     def forget(self) -> None:
         """Trades may have been missed."""
-        self._candles, self._last_ns = dict.fromkeys(self._candles), None
+        self._candles = dict.fromkeys(self._candles)
+        self._last_ns = None
 
     def get(self, period_seconds: int, start_ns: int) -> list[Any] | None:
         """Return the candle that begins at a time, if it is known. Its period is followed from now on."""

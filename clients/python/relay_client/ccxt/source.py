@@ -33,8 +33,11 @@ _ERRORS = {
 }
 _FETCH_S = 120
 """Fetched rows pass through the log and the tables, which may take longer than ccxt's own timeout."""
-_START_S, _TURN_S, _POLL_S = 30, 1.0, 0.1
-_MINUTE_NS, _DAY_NS = 60 * NANOSECONDS, 86_400 * NANOSECONDS
+_START_S = 30
+_TURN_S = 1.0
+_POLL_S = 0.1
+_MINUTE_NS = 60 * NANOSECONDS
+_DAY_NS = 86_400 * NANOSECONDS
 _STATE_S = 10
 """Some exchanges send a first quote only when it changes."""
 _CANDLE_SETTLES_NS = 2 * _MINUTE_NS
@@ -47,7 +50,8 @@ class Source:
     """Any number of threads may ask at once."""
 
     def __init__(self, client: Client, *, accepts_simulated: bool) -> None:
-        self._client, self._accepts_simulated = client, accepts_simulated
+        self._client = client
+        self._accepts_simulated = accepts_simulated
         self._feeds = Feeds(client)
         self._served: set[str] = set()
         self._polls: Counter[str] = Counter()
@@ -55,7 +59,9 @@ class Source:
     def answer(self, question: dict[str, Any]) -> dict[str, Any]:
         """Return ``{"result": …}``, or ``{"error": NAME, "text": …}``."""
         asked = dict(question)
-        call, exchange, timeout_s = asked.pop("call"), asked.pop("exchange"), asked.pop("timeout_s")
+        call = asked.pop("call")
+        exchange = asked.pop("exchange")
+        timeout_s = asked.pop("timeout_s")
         try:
             now_ns = self.check(exchange, timeout_s=timeout_s)
             if call == "check":
@@ -111,7 +117,8 @@ class Source:
     def _candles(
         self, now_ns: int, ticker: str, period: int, since: int | None, until: int | None, limit: int
     ) -> list[Any]:
-        running_ns, period_ns = align_down_ns(now_ns, period), period * NANOSECONDS
+        running_ns = align_down_ns(now_ns, period)
+        period_ns = period * NANOSECONDS
         last_ns = running_ns if until is None else min(running_ns, align_down_ns(until * MS, period))
         start_ns = max(TIME_NS_MIN, last_ns - (limit - 1) * period_ns if since is None else since * MS)
         if start_ns > last_ns:
@@ -161,7 +168,8 @@ class Source:
                 else self._before(ticker, end_ns, limit)[0][-limit:]
             )
         rows: list[Any] = []
-        start_ns, step_ns = max(TIME_NS_MIN, since * MS), _MINUTE_NS
+        start_ns = max(TIME_NS_MIN, since * MS)
+        step_ns = _MINUTE_NS
         end_ns = min(end_ns, start_ns + _DAY_NS)
         if first_id is not None and start_ns < end_ns:
             same_time = self._stored_trades(ticker, start_ns, start_ns + MS, None)
@@ -171,14 +179,17 @@ class Source:
             # Whole minutes, so that the next page finds its start stored.
             stop_ns = min(align_down_ns(start_ns + step_ns, 60), end_ns)
             rows += self._stored_trades(ticker, start_ns, stop_ns, limit - len(rows))
-            start_ns, step_ns = stop_ns, _next_step(step_ns, len(rows), limit)
+            start_ns = stop_ns
+            step_ns = _next_step(step_ns, len(rows), limit)
         return rows
 
     def _newest_trades(self, ticker: str, limit: int) -> list[Any]:
         """The past is fetched once, and the live feed keeps it current, so that polling costs the exchange nothing."""
-        feed, limit = self._current(f"{ticker}|tick"), min(limit, KEPT_ROWS)
+        feed = self._current(f"{ticker}|tick")
+        limit = min(limit, KEPT_ROWS)
         with self._feeds.changed:
-            known_ns, losses = feed.whole_from_ns, feed.losses
+            known_ns = feed.whole_from_ns
+            losses = feed.losses
             count = sum(row[0] * MS >= known_ns for row in feed.trades.values()) if known_ns else 0
         now_ns = self._client.probe().server_time_ns
         if known_ns is None or (count < limit and known_ns > now_ns - _DAY_NS):
@@ -193,12 +204,14 @@ class Source:
     def _before(self, ticker: str, end_ns: int, limit: int) -> tuple[list[Any], int]:
         """Return at least ``limit`` trades before a time, or those of a day, and the time from which they are."""
         rows: list[Any] = []
-        start_ns, step_ns = end_ns, _MINUTE_NS
+        start_ns = end_ns
+        step_ns = _MINUTE_NS
         while len(rows) < limit and start_ns > end_ns - _DAY_NS:
             # Whole minutes, so that several programs ask for the same ranges.
             first_ns = align_down_ns(max(start_ns - step_ns, end_ns - _DAY_NS), 60)
             rows[:0] = self._stored_trades(ticker, first_ns, start_ns, None)
-            start_ns, step_ns = first_ns, _next_step(end_ns - first_ns, len(rows), limit)
+            start_ns = first_ns
+            step_ns = _next_step(end_ns - first_ns, len(rows), limit)
         return rows, start_ns
 
     def _stored_trades(self, ticker: str, start_ns: int, end_ns: int, limit: int | None) -> list[Any]:

@@ -19,7 +19,9 @@ if TYPE_CHECKING:
 
 __all__ = ["ChartCandle", "draw_candles", "draw_chart"]
 
-_UP, _DOWN, _WICK = "█", "░", "│"
+_UP = "█"
+_DOWN = "░"
+_WICK = "│"
 _COLUMNS_MIN = 10
 
 
@@ -55,12 +57,14 @@ def draw_chart(bars: pa.Table, *, width: int, height: int) -> str:
 
 def draw_candles(candles: Sequence[ChartCandle], *, height: int) -> list[str]:
     """Return lines from the top; a filled body rose, a shaded one fell."""
-    top, bottom = max(c.high for c in candles), min(c.low for c in candles)
+    top = max(c.high for c in candles)
+    bottom = min(c.low for c in candles)
     lines = [[" "] * len(candles) for _ in range(height)]
     for column, candle in enumerate(candles):
         for row in range(_row(candle.high, top, bottom, height), _row(candle.low, top, bottom, height) + 1):
             lines[row][column] = _WICK
-        upper, lower = max(candle.open, candle.close), min(candle.open, candle.close)
+        upper = max(candle.open, candle.close)
+        lower = min(candle.open, candle.close)
         for row in range(_row(upper, top, bottom, height), _row(lower, top, bottom, height) + 1):
             lines[row][column] = _UP if candle.close >= candle.open else _DOWN
     return ["".join(line).rstrip() for line in lines]
@@ -84,6 +88,7 @@ def _gathered(bars: pa.Table, columns: int) -> list[ChartCandle]:
         part = bars.slice(begin, end - begin)
         with_trades = part.filter(traded.slice(begin, end - begin))
         part = with_trades if len(with_trades) else part
-        high, low = pc.max(part["high"]).as_py(), pc.min(part["low"]).as_py()
+        high = pc.max(part["high"]).as_py()
+        low = pc.min(part["low"]).as_py()
         candles.append(ChartCandle(part["open"][0].as_py(), high, low, part["close"][len(part) - 1].as_py()))
     return candles

@@ -100,7 +100,8 @@ def command(
         note_simulation(client)
     for topic, count in counts.items():
         missing = sources[topic].missing if topic in sources else ()
-        click.echo(f"{topic}: {count} rows" + f"; missing {describe(missing)}" * bool(missing), err=True)
+        lack = f"; missing {describe(missing)}" if missing else ""
+        click.echo(f"{topic}: {count} rows{lack}", err=True)
         if missing and topic in added:
             advice = f"relay data fetch {topic.ticker} --kind {topic.kind}"
             click.echo(f"  a futures backtest needs them for its funding fees; `{advice}` fetches them", err=True)

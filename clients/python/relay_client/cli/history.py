@@ -67,10 +67,8 @@ def command(
     each = list(bars.values()) if isinstance(bars, dict) else [bars]
     if output is not None:
         write_file(bars, output)
-        click.echo(
-            f"{sum(map(len, each))} {'simulated ' * any(one.is_simulated for one in each)}bars written to {output}",
-            err=True,
-        )
+        what = "simulated bars" if any(one.is_simulated for one in each) else "bars"
+        click.echo(f"{sum(map(len, each))} {what} written to {output}", err=True)
     if as_json:
         write_json(bars, sys.stdout)
     for one in each:

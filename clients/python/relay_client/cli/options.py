@@ -71,7 +71,8 @@ def open_client(
 def note_simulation(client: Client) -> None:
     """Print a notice on standard error if the relay's prices are simulated."""
     if (info := client.probe()).is_simulated:
-        click.echo("prices are simulated" + f", except {info.recorded_ticker}" * bool(info.recorded_ticker), err=True)
+        exception = f", except {info.recorded_ticker}" if info.recorded_ticker else ""
+        click.echo(f"prices are simulated{exception}", err=True)
 
 
 def _print_waiting(known: Callable[[], Client | None]) -> None:

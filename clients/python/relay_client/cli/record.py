@@ -61,7 +61,8 @@ def add(
             click.echo(f"recording {added.name}: {_what(added)}")
         for entry in _started(client, names, timeout):
             if "*" in entry.name:
-                click.echo(f"{entry.name} stands for {len(entry.tickers)} market{'s' * (len(entry.tickers) != 1)} now")
+                markets = "market" if len(entry.tickers) == 1 else "markets"
+                click.echo(f"{entry.name} stands for {len(entry.tickers)} {markets} now")
             _show_problems(entry)
         note_simulation(client)
 

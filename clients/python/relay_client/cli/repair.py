@@ -44,7 +44,8 @@ def command(settling: str | None, timeout: int | None, *, dry_run: bool, **optio
             line = f"{one.ticker} {format_period(one.period_seconds)} {span}"
             if not dry_run:
                 count, is_done, text = _repair(client, one, timeout)
-                changed, failed = changed + count, failed + (not is_done)
+                changed = changed + count
+                failed = failed + (not is_done)
                 line += f": {text}"
             click.echo(line)
     click.echo(f"{len(unproven)} ranges were stored as empty without evidence")
@@ -59,7 +60,8 @@ def _repair(client: Client, one: PrematureRange, timeout: int | None) -> tuple[i
     """Return how many rows changed, whether the range is repaired, and what to tell the user."""
     if one.settles_ns > time.time_ns():
         return 0, False, f"not settled until {format_ns(one.settles_ns)}"
-    changed, warnings = 0, []
+    changed = 0
+    warnings = []
     step_ns = _BARS_MAX * one.period_seconds * NANOSECONDS
     for start_ns in range(one.span.start_ns, one.span.end_ns, step_ns):
         end_ns = min(start_ns + step_ns, one.span.end_ns)

@@ -62,7 +62,8 @@ def command(
     span = _day(day, now_ns=time.time_ns())
     with open_client(**options) as client:
         asked: dict[str, Any] = {"start": span.start_ns, "end": span.end_ns, "unit": "ns", "timeout": timeout}
-        found, unknown = [], dict[str, PeerError]()
+        found = []
+        unknown = dict[str, PeerError]()
         for name in client.tickers(tickers, kind="tick", timeout=timeout):
             with noting_unknown(name, unknown):
                 found.append((client.completeness(name, **asked), client.checks.disagreements(name, **asked)))
@@ -136,9 +137,8 @@ def _details(report: Completeness, bars: Sequence[Disagreement]) -> list[str]:
             continue
         end = format_ns(gap.to_ns) if gap.to_ns else "now"
         ids = f"ids {gap.first if gap.first is not None else '?'} to {gap.last if gap.last is not None else '?'}"
-        lines.append(
-            f"gap {gap.state} {gap.cause}: {format_ns(gap.from_ns)} to {end}" + f", {ids}" * (report.evidence == "ids")
-        )
+        line = f"gap {gap.state} {gap.cause}: {format_ns(gap.from_ns)} to {end}"
+        lines.append(f"{line}, {ids}" if report.evidence == "ids" else line)
     for bar in bars:
         values = "; ".join(f"{name} {made:f} from ticks, {kept:f} fetched" for name, (made, kept) in bar.values.items())
         lines.append(f"bar {format_period(bar.period_seconds)} {bar.start:%Y-%m-%dT%H:%M:%SZ} disagrees: {values}")

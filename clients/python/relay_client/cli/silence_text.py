@@ -31,7 +31,8 @@ class SilenceNotice:
         """
         if not self._awaited or elapsed_s < _PATIENCE_S:
             return []
-        silent, self._awaited = sorted(self._awaited), set[str]()
+        silent = sorted(self._awaited)
+        self._awaited = set[str]()
         return [
             f"{topic}: no bar has arrived. The bars job builds them from live trades: is it running (`relay status` "
             "shows the jobs of `relay up`, `relay job bars` starts one), and does the ticker trade (watch the ticker)?"

@@ -76,7 +76,8 @@ def _show(found: ExchangeStatistics, rows: list[TickerStatistics], limit: int) -
         numbers = (row.last, row.change_percent, row.high, row.low, row.volume, row.usd_volume, row.trades)
         cells = ["" if number is None else str(_text(number)) for number in numbers]
         if row.is_estimate:
-            cells[-2], table.caption = f"~{cells[-2]}", "~ estimated: the exchange sends no exact quote volume"
+            cells[-2] = f"~{cells[-2]}"
+            table.caption = "~ estimated: the exchange sends no exact quote volume"
         table.add_row(row.ticker, *cells)
     table_console().print(table)
 

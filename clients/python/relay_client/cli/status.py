@@ -15,19 +15,22 @@ from relay_client.common.settings import ClientSettings
 
 __all__ = ["describe_relay"]
 
-_WAIT_S, _DEFAULT_ADDRESS_WAIT_S = 5, 1
+_WAIT_S = 5
+_DEFAULT_ADDRESS_WAIT_S = 1
 
 
 def describe_relay(config: Path | None, *, as_json: bool) -> int | None:
     """Describe the client's relay and return the exit code; None if none is set and none answers on this machine."""
     settings = load_settings(ClientSettings, config_file=config)
-    address, key = settings.requests_at, settings.own_key()
+    address = settings.requests_at
+    key = settings.own_key()
     is_set = address != ClientSettings.model_construct().requests_at
     try:
         with Client(settings=settings, transport="tcp") as client:
             client.probe(timeout=_WAIT_S if is_set else _DEFAULT_ADDRESS_WAIT_S)
             sent_ns = time.time_ns()
-            info, round_trip_ms = client.probe(timeout=_WAIT_S), (time.time_ns() - sent_ns) / 1e6
+            info = client.probe(timeout=_WAIT_S)
+            round_trip_ms = (time.time_ns() - sent_ns) / 1e6
     except (AccessError, RetryableError) as error:
         if not is_set:
             return None

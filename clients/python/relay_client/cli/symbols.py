@@ -56,7 +56,8 @@ def command(
     also an unknown ticker), 4 try again.
     """
     if search:
-        exchange, text = exchange or text.upper(), search
+        exchange = exchange or text.upper()
+        text = search
     if is_history and not ticker:
         raise click.UsageError("expected --ticker with --history: it applies to one market")
     with open_client(**options) as client:
@@ -104,7 +105,8 @@ def _show_history(states: list[SymbolState], *, as_json: bool) -> None:
         click.echo(json.dumps([asdict(state) for state in states]))
         return
     for state in states:
-        symbol, end = state.symbol, "now" if state.valid_to_ns is None else format_ns(state.valid_to_ns)
+        symbol = state.symbol
+        end = "now" if state.valid_to_ns is None else format_ns(state.valid_to_ns)
         alias = f", alias of {symbol.alias_of}" if symbol.alias_of else ""
         steps = f"price step {symbol.price_increment or 'unknown'}, amount step {symbol.amount_increment or 'unknown'}"
         click.echo(

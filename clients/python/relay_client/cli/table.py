@@ -24,7 +24,8 @@ def bars_table(bars: History) -> Table:
     """Return a table of the first and last rows, all rows when there are few."""
     query = bars.query
     title = f"{query.ticker}  {format_period(query.period_seconds)}  {len(bars)} bars  {bars.status}"
-    title += "  (simulated prices)" * bars.is_simulated
+    if bars.is_simulated:
+        title += "  (simulated prices)"
     table = Table(title=title, title_justify="left", box=box.SIMPLE_HEAD, padding=(0, 1, 0, 0))
     table.add_column("start (UTC)", no_wrap=True)
     for name in (*_NUMBERS, "trades"):

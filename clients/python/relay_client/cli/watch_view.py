@@ -105,7 +105,8 @@ class WatchView:
 
     def render(self) -> Group:
         """Return what is shown now."""
-        now_ns, states = time.time_ns(), self._subscription.states
+        now_ns = time.time_ns()
+        states = self._subscription.states
         table = Table(box=box.SIMPLE_HEAD, padding=(0, 1, 0, 0))
         table.add_column("ticker", no_wrap=True)
         for name in _COLUMNS:

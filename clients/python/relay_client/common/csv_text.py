@@ -51,7 +51,8 @@ def _json_text(value: object) -> str:
 
 
 def _quoted(column: pa.Array) -> pa.Array:
-    text, types = as_text(column), pa.types
+    text = as_text(column)
+    types = pa.types
     if any(check(column.type) for check in (types.is_decimal, types.is_integer, types.is_floating, types.is_timestamp)):
         return text
     is_formula = pc.and_not(

@@ -17,10 +17,12 @@ import pyarrow.compute as pc
 
 __all__ = ["DecimalDtype"]
 
-_STORED, _OPERAND = pa.decimal128(38, 18), pa.decimal256(37, 18)
+_STORED = pa.decimal128(38, 18)
+_OPERAND = pa.decimal256(37, 18)
 """The product or quotient of two operands has 75 digits; Arrow's limit is 76."""
 _Plain: Any = pd.arrays.ArrowExtensionArray
-_WIDE, _STEP = Context(prec=76), Decimal("1e-18")
+_WIDE = Context(prec=76)
+_STEP = Decimal("1e-18")
 _RUNNING = {"cumsum": _WIDE.add, "cumprod": _WIDE.multiply, "cummin": _WIDE.min, "cummax": _WIDE.max}
 
 
@@ -43,10 +45,8 @@ def _widening(name: str) -> Callable[[Any, Any], Any]:
     def operate(self: Any, other: Any) -> Any:
         if isinstance(other, pd.Series | pd.DataFrame | pd.Index):
             return NotImplemented
-        left, right = (
-            _operand(self, is_divisor=name == "__rtruediv__"),
-            _operand(other, is_divisor=name == "__truediv__"),
-        )
+        left = _operand(self, is_divisor=name == "__rtruediv__")
+        right = _operand(other, is_divisor=name == "__truediv__")
         result = pa.array(getattr(left, name)(right))
         return DecimalArray(_stored(result)) if pa.types.is_decimal(result.type) else _Plain(result)
 
@@ -61,10 +61,14 @@ class DecimalArray(_Plain):  # type: ignore[misc]
         if values.type == _STORED:
             self._dtype = DecimalDtype(_STORED)
 
-    __add__, __radd__ = _widening("__add__"), _widening("__radd__")
-    __sub__, __rsub__ = _widening("__sub__"), _widening("__rsub__")
-    __mul__, __rmul__ = _widening("__mul__"), _widening("__rmul__")
-    __truediv__, __rtruediv__ = _widening("__truediv__"), _widening("__rtruediv__")
+    __add__ = _widening("__add__")
+    __radd__ = _widening("__radd__")
+    __sub__ = _widening("__sub__")
+    __rsub__ = _widening("__rsub__")
+    __mul__ = _widening("__mul__")
+    __rmul__ = _widening("__rmul__")
+    __truediv__ = _widening("__truediv__")
+    __rtruediv__ = _widening("__rtruediv__")
 
     def _accumulate(self, name: str, *, skipna: bool = True, **options: Any) -> Any:
         """Arrow has no cumulative functions for decimals."""

@@ -97,7 +97,8 @@ async def run_async(flow: Flow[T]) -> T:
 
 async def _done(step: Until) -> None:
     """Wait without wrapping: a wrapper that is dropped would complain of an error that nobody has read."""
-    loop, changed = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    changed = asyncio.Event()
 
     def wake(_: Future[Any]) -> None:
         with suppress(RuntimeError):  # the loop has ended: nobody waits

@@ -44,7 +44,8 @@ class Tabular:
             numbers: ``exact`` for Arrow-backed decimals, ``decimal`` for Python Decimals, or ``float`` for 64-bit
                 floats, which round but support all of pandas.
         """
-        pandas, table = extra("pandas"), self._numbered(numbers)
+        pandas = extra("pandas")
+        table = self._numbered(numbers)
         import pyarrow as pa
 
         from relay_client.common.decimal_array import DecimalDtype

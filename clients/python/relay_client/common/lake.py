@@ -75,7 +75,8 @@ class Lake:
         self._settings = settings
         self._lock = threading.Lock()
         self._idle: list[tuple[_Location, Tables]] = []
-        self._pid, self._is_closed = os.getpid(), False
+        self._pid = os.getpid()
+        self._is_closed = False
 
     @contextmanager
     def reader(self, reply: request_pb2.ProbeReply) -> Iterator[Tables]:
@@ -121,7 +122,8 @@ class Lake:
         """Close what is idle. A replay can outlive its client, and then opens a reader for each page."""
         with self._lock:
             self._is_closed = True
-            idle, self._idle = self._idle, []
+            idle = self._idle
+            self._idle = []
         for _, tables in idle:
             tables.close()
 
@@ -154,6 +156,7 @@ def _with_user(uri: str, settings: ClientSettings) -> str:
         return uri
     from urllib.parse import quote
 
-    user, password = settings.catalog_user, settings.catalog_password.get_secret_value()
+    user = settings.catalog_user
+    password = settings.catalog_password.get_secret_value()
     login = quote(user, safe="") + (f":{quote(password, safe='')}" if password else "")
     return f"{scheme}{separator}{login}@{rest}"

@@ -29,7 +29,9 @@ from relay_client.common.settings import ClientSettings
 
 __all__ = ["ReaderLink"]
 
-_PING_S, _SILENCE_S, _RETRY_S = 0.5, 5.0, 0.25
+_PING_S = 0.5
+_SILENCE_S = 5.0
+_RETRY_S = 0.25
 
 
 @dataclass(slots=True)
@@ -46,8 +48,11 @@ class ReaderLink:
     """Reads from one of several readers. One thread at a time; close it after an error."""
 
     def __init__(self, endpoints: Sequence[str], settings: ClientSettings) -> None:
-        self._endpoints, self._settings = deque(random.sample(endpoints, len(endpoints))), settings
-        self._ids, self._opened, self._silence_s = itertools.count(1), ExitStack(), _SILENCE_S
+        self._endpoints = deque(random.sample(endpoints, len(endpoints)))
+        self._settings = settings
+        self._ids = itertools.count(1)
+        self._opened = ExitStack()
+        self._silence_s = _SILENCE_S
         self._connect()
 
     def close(self) -> None:
@@ -62,7 +67,8 @@ class ReaderLink:
             try:
                 for page in self._pages(request, is_one_page=is_one_page):
                     pages.append(page)
-                    request.start, progress_s = page.header.next_start, time.monotonic()
+                    request.start = page.header.next_start
+                    progress_s = time.monotonic()
                     if request.HasField("limit"):
                         request.limit -= sum(map(len, page.parts))
                 if is_one_page or not request.start:
@@ -110,7 +116,8 @@ class ReaderLink:
 
     def _ask(self, request: ReadRequest, start_ns: int) -> int:
         page = copy.copy(request)
-        page.read_id, page.start = next(self._ids), start_ns
+        page.read_id = next(self._ids)
+        page.start = start_ns
         page.compress = not is_loopback(self._endpoints[0].removeprefix("tcp://").rpartition(":")[0])
         send(self._socket, encode(page))
         return page.read_id

@@ -45,7 +45,9 @@ class ItemBuffer:
     """
 
     def __init__(self, items_max: int, policy: BufferPolicy, *, is_conflating: bool = False) -> None:
-        self._items_max, self._policy, self._is_conflating = items_max, policy, is_conflating
+        self._items_max = items_max
+        self._policy = policy
+        self._is_conflating = is_conflating
         self._items: deque[Any] = deque()
         self._newest: dict[tuple[object, ...], Any] = {}
         self._dropped = self._size = 0
@@ -136,7 +138,8 @@ class ItemBuffer:
             return
         with self._changed:
             if not self._is_closed:
-                self._is_closed, self._error = True, error
+                self._is_closed = True
+                self._error = error
                 if self._direct is not None and error is not None:
                     self._direct([CallbackFailed(str(error))])
             self._emit()
@@ -167,10 +170,12 @@ class ItemBuffer:
     def _pop(self, count: int, *, is_newest: bool = False) -> list[Any]:
         items = self._items
         if count >= self._size:
-            popped, self._size = list(items), 0
+            popped = list(items)
+            self._size = 0
             items.clear()
             return popped
-        popped, self._size = [], self._size - count
+        popped = []
+        self._size = self._size - count
         while count > 0:
             item = items.pop() if is_newest else items.popleft()
             size = _size(item)
@@ -185,7 +190,8 @@ class ItemBuffer:
         return popped
 
     def _overrun(self) -> Overrun:
-        count, self._dropped = self._dropped, 0
+        count = self._dropped
+        self._dropped = 0
         return Overrun(count)
 
     def _drop(self, count: int) -> bool:
@@ -201,7 +207,8 @@ class ItemBuffer:
         if has_updates and self._policy is BufferPolicy.DROP_OLDEST:
             # The later ones would be applied to a book that has missed something.
             kept = [item for item in self._items if type(item) is not BookUpdate]
-            count, self._size = count + len(self._items) - len(kept), self._size - len(self._items) + len(kept)
+            count = count + len(self._items) - len(kept)
+            self._size = self._size - len(self._items) + len(kept)
             self._items = deque(kept)
         self._dropped += count
         self.dropped_total += count
@@ -216,7 +223,8 @@ class ItemBuffer:
                 self._newest = {key: one for key, one in self._newest.items() if key[:2] != (item.ticker, Book)}
                 self._items.append(item)
             elif isinstance(item, Tick):
-                key, time_ns = (item.ticker, 0), item.time_ns
+                key = (item.ticker, 0)
+                time_ns = item.time_ns
                 known = self._newest.get(key)
                 self.conflated_total += known is not None
                 if known is None or known.time_ns <= time_ns:

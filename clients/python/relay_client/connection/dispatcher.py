@@ -127,13 +127,16 @@ class LiveFeeds:
     """
 
     def __init__(self, ask: Ask, count: Callable[[str], None]) -> None:
-        self._count, self._repairs = count, RepairRequests(ask, count, self._on_answered)
+        self._repairs = RepairRequests(ask, count, self._on_answered)
+        self._count = count
         self._sbe: SbeReader | None = None
         self._feeds: list[LiveFeed] = []
         self._routes: dict[bytes, _Route] = {}
         self._tick_due_ns = _NEVER_NS
         self._doubles: set[bytes] | None = None
-        self._lanes, self._has_broadcast, self._pause_ns = open_lanes(), False, _TICK_NS
+        self._lanes = open_lanes()
+        self._has_broadcast = False
+        self._pause_ns = _TICK_NS
 
     @property
     def replay_timeout_ns(self) -> int:
@@ -173,7 +176,8 @@ class LiveFeeds:
             # After a stall the socket has a backlog, and the broadcast is read only once that is worked off.
             doubles = self._doubles if self._sbe is None and is_on_socket() else None
             if (is_steady or doubles is not None) and self._lanes is not None and not isinstance(records, list):
-                start, index = index, self._lanes.deliver(records, index, skips_foreign=is_broadcast)
+                start = index
+                index = self._lanes.deliver(records, index, skips_foreign=is_broadcast)
                 if doubles is not None and len(doubles) < _DOUBLES_MAX:
                     doubles.update(record[2:] for record in records.part(start, index).payloads())
             if index < len(records):
@@ -216,7 +220,8 @@ class LiveFeeds:
 
     def expect_doubles(self, *, on: bool) -> None:
         """Set whether the socket's messages will arrive again in the broadcast."""
-        self._doubles, self._has_broadcast = set() if on else None, on
+        self._doubles = set() if on else None
+        self._has_broadcast = on
 
     def take_records(self, records: list[bytes] | Batch, now_ns: int) -> None:
         """Take records of the relay's broadcast (proto/spec/0013), which also holds other clients' topics."""
@@ -286,11 +291,12 @@ class LiveFeeds:
         """Return the snapshot topics that the client must subscribe now, and those that it needs no more."""
         begun: list[bytes] = []
         ended: list[bytes] = []
-        for feed in self._feeds if now_ns >= self._tick_due_ns else ():
-            if type(feed.group) is FeedGroup:
-                new, old = feed.group.join_requests(now_ns)
-                begun += [name for name in new if self._route(name, feed)]
-                ended += [name for name in old if self._unroute(name, feed)]
+        if now_ns >= self._tick_due_ns:
+            for feed in self._feeds:
+                if type(feed.group) is FeedGroup:
+                    new, old = feed.group.join_requests(now_ns)
+                    begun += [name for name in new if self._route(name, feed)]
+                    ended += [name for name in old if self._unroute(name, feed)]
         return begun, ended
 
     def _on_answered(self, now_ns: int) -> None:
@@ -308,7 +314,8 @@ class LiveFeeds:
     def _key(self, record: bytes) -> bytes | None:
         """Return the key that identifies a duplicate record; None if it is not a message for this client."""
         body_at = 2 + int.from_bytes(record[:2], "little")
-        topic, version = record[2:body_at], record[body_at : body_at + 1]
+        topic = record[2:body_at]
+        version = record[body_at : body_at + 1]
         route = self._routes.get(topic)
         if route is None or version != (SBE_VERSION_FRAME if route.is_sbe else VERSION_FRAME):
             return None
@@ -319,7 +326,8 @@ class LiveFeeds:
 
     def _without_doubles(self, records: Iterable[bytes]) -> list[bytes]:
         """Socket and broadcast have the same order, so the first new message ends the duplicates."""
-        kept, doubles = [], self._doubles
+        kept = []
+        doubles = self._doubles
         for record in records:
             if doubles is not None and (key := self._key(record)) is not None:
                 if key in doubles:

@@ -55,7 +55,9 @@ class Receiver:
     """
 
     def __init__(self, settings: ClientSettings, live: LiveFeeds, count: Callable[[str], None]) -> None:
-        self._settings, self._live, self._count = settings, live, count
+        self._settings = settings
+        self._live = live
+        self._count = count
         self.poller = Poller()
         self._reader: RecordSource | None = None
         self._opening_until_ns: int | None = None
@@ -140,7 +142,9 @@ class Receiver:
                     break
         self._live.expect_doubles(on=False)
         reader.close()
-        self._reader, self._is_reading, self._opening_until_ns = None, False, None
+        self._reader = None
+        self._is_reading = False
+        self._opening_until_ns = None
 
     def wait(self, wait_ns: int, used: tuple[Socket, ...] | None = None) -> set[Socket | int]:
         """Wait for input or the timeout, and return the sockets that have input."""
@@ -160,7 +164,8 @@ class Receiver:
 
     def receive(self) -> Received:
         """Pass on what the broadcast holds, up to a bound."""
-        reader, now_ns = self._reader, time.monotonic_ns()
+        reader = self._reader
+        now_ns = time.monotonic_ns()
         if reader is not None and self._opening_until_ns is not None:
             return self._await_stream(reader, is_overdue=now_ns >= self._opening_until_ns)
         if reader is None or not self._is_reading:

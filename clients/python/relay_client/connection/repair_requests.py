@@ -21,7 +21,9 @@ __all__ = ["Ask", "Feed", "RepairRequests"]
 
 _IN_FLIGHT_MAX = 16
 _FULL_BUFFER_PAUSE_NS = 50_000_000
-_TIMEOUT_NS, _EACH_NS, _TIMEOUT_MAX_NS = 5_000_000_000, 250_000_000, 60_000_000_000
+_TIMEOUT_NS = 5_000_000_000
+_EACH_NS = 250_000_000
+_TIMEOUT_MAX_NS = 60_000_000_000
 Ask = Callable[[Message], Future[Message]]
 
 
@@ -39,7 +41,9 @@ class RepairRequests:
     """The requests in flight; ``on_answered`` is called with the time of each answer."""
 
     def __init__(self, ask: Ask, count: Callable[[str], None], on_answered: Callable[[int], None]) -> None:
-        self._ask, self._count, self._on_answered = ask, count, on_answered
+        self._ask = ask
+        self._count = count
+        self._on_answered = on_answered
         self._in_flight = self._awaited = self._asked_ns = 0
 
     @property
@@ -90,7 +94,8 @@ class RepairRequests:
         feed.on_records(question, self._records(question, response), response.next_from if is_more else 0, now_ns)
 
     def _records(self, question: RepairQuestion, response: request_pb2.ReplayResponse) -> list[Any]:
-        type_id, found = type_of(question.topic.encode()), list[Any]()
+        type_id = type_of(question.topic.encode())
+        found = list[Any]()
         takes_batches = question.to_wire().takes_batches
         for record in response.records:
             if takes_batches and record.startswith(BATCH_PREFIX):

@@ -227,7 +227,9 @@ class Session:
 
     def _ask_live(self, message: Message) -> Future[Message]:
         """Send a live feed's request, in the client's thread."""
-        key, future, now_ns = next(self._keys), Future[Message](), time.monotonic_ns()
+        key = next(self._keys)
+        future = Future[Message]()
+        now_ns = time.monotonic_ns()
         self._futures[key] = future
         self._execute(self._engine.ask(key, message, deadline_ns=now_ns + self._live.replay_timeout_ns, now_ns=now_ns))
         return future
@@ -279,12 +281,14 @@ class Session:
 
     def _receive_until(self, due_ns: int) -> None:
         """Serve market data alone, until something else needs the thread."""
-        receiver, sub = self._receiver, self._sub.descriptor
+        receiver = self._receiver
+        sub = self._sub.descriptor
         used: tuple[Socket, ...] | None = None
         self._has_engine_run = False
         while not self._has_engine_run:
             wait_ns = min(due_ns, self._live.due_ns()) - time.monotonic_ns()
-            ready, used = receiver.wait(wait_ns, used), ()
+            ready = receiver.wait(wait_ns, used)
+            used = ()
             self._receive_broadcast()
             if sub in ready:
                 used = (sub,)
@@ -309,7 +313,9 @@ class Session:
 
     def _receive_all(self) -> None:
         """Receive a burst of published messages. Those of live feeds take a fast path."""
-        live, now_ns, route = self._live, time.monotonic_ns(), self._engine.route
+        live = self._live
+        now_ns = time.monotonic_ns()
+        route = self._engine.route
         live_count = len(records := self._sub.take_batch())
         for frames in map(split_record, live.declined(records, is_on_socket=lambda: route.transport == "tcp")):
             if not (route.is_muted(frames[0]) or live.take(frames, now_ns)):

@@ -24,7 +24,8 @@ from relay_client.events.outbox import Outbox
 
 __all__ = ["Delivery"]
 
-_PORT, _HELLO_S = 5570, 1.0
+_PORT = 5570
+_HELLO_S = 1.0
 _THROTTLE_S = 0.25
 _BYTES_PER_S = 2_000_000
 """Half of what a gateway allows a connection."""
@@ -36,13 +37,19 @@ class Delivery:
     """Sends the outbox one batch at a time. The public methods may be called from any thread."""
 
     def __init__(self, gateways: Sequence[ClientContext], user: str, outbox: Outbox, *, trusted_network: bool) -> None:
-        self._user, self._outbox = user, outbox
-        self.has_session, self.counters = False, Counter[str]()
-        self._changed, self._is_closing = threading.Condition(), False
+        self._user = user
+        self._outbox = outbox
+        self.has_session = False
+        self.counters = Counter[str]()
+        self._changed = threading.Condition()
+        self._is_closing = False
         self._fast: deque[UserEvent] = deque()
-        self._allowance, self._resume_s = TokenBucket(FAST_PER_SECOND, _FAST_BURST), 0.0
+        self._allowance = TokenBucket(FAST_PER_SECOND, _FAST_BURST)
+        self._resume_s = 0.0
         self._in_flight: dict[str, UserEvent] = {}
-        self._hello_s, self._asked_s, self._awaits_hello = 0.0, 0.0, False
+        self._hello_s = 0.0
+        self._asked_s = 0.0
+        self._awaits_hello = False
         with ExitStack() as opened:
             self._link = opened.enter_context(closing(EventLink(gateways)))
             self._xpub = self._bind(gateways, trusted_network=trusted_network)
@@ -106,7 +113,8 @@ class Delivery:
         host = "*" if is_remote and (key or trusted_network) else "127.0.0.1"
 
         def bind(port: int | str) -> Socket:
-            rules, limits = PortRules("producer", (Role.GATEWAY,)), SocketLimits(frame_bytes_max=512)
+            rules = PortRules("producer", (Role.GATEWAY,))
+            limits = SocketLimits(frame_bytes_max=512)
             return authenticator.bind(SocketKind.XPUB, f"tcp://{host}:{port}", rules, limits=limits)
 
         try:
@@ -125,7 +133,9 @@ class Delivery:
                 except RelayError as error:
                     self._link.failed(error)
                 if not self._link.is_open:
-                    self._in_flight, self._hello_s, self._awaits_hello = {}, 0.0, False
+                    self._in_flight = {}
+                    self._hello_s = 0.0
+                    self._awaits_hello = False
                 self._changed.notify_all()
 
     def _publish(self) -> None:
@@ -165,7 +175,8 @@ class Delivery:
             self._link.failed()
             return
         if now_s >= self._hello_s:
-            self._hello_s, self._awaits_hello = now_s + _HELLO_S, True
+            self._hello_s = now_s + _HELLO_S
+            self._awaits_hello = True
             self._link.send(ProducerHello(user_id=self._user, port=self.port))
         if self._outbox and not self._in_flight and now_s >= self._resume_s:
             self._in_flight = {event.event_id: event for event in self._outbox.oldest(BATCH_MAX)}

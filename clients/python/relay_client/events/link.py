@@ -24,7 +24,8 @@ from relay_client.connection.context import ClientContext
 
 __all__ = ["EventLink", "user_of"]
 
-_PAUSE_S, _PAUSE_MAX_S = 0.05, 2.0
+_PAUSE_S = 0.05
+_PAUSE_MAX_S = 2.0
 
 
 def user_of(context: ClientContext, user: str | None = None) -> str:
@@ -49,12 +50,14 @@ class EventLink:
         self._gateways = deque(gateways)
         self.reply_s = gateways[0].settings.reply_timeout_ms / 1000
         self.error: RelayError | None = None
-        self.context, self.waker = new_context(sockets_max=16, key=gateways[0].settings.own_key()), Waker()
+        self.context = new_context(sockets_max=16, key=gateways[0].settings.own_key())
+        self.waker = Waker()
         self.poller = Poller([self.waker.fileno()])
         self._socket: Socket | None = None
         self._refusal: RefusalCheck | None = None
         self._probe: Future[Message] | None = None
-        self._pause_s, self._retry_at_s = _PAUSE_S, 0.0
+        self._pause_s = _PAUSE_S
+        self._retry_at_s = 0.0
 
     @property
     def is_open(self) -> bool:
@@ -83,7 +86,8 @@ class EventLink:
         return messages
 
     def succeeded(self) -> None:
-        self.error, self._pause_s = None, _PAUSE_S
+        self.error = None
+        self._pause_s = _PAUSE_S
 
     def failed(self, error: RelayError | None = None) -> None:
         """Move to the next gateway after a growing pause."""
@@ -93,7 +97,8 @@ class EventLink:
         )
         self._disconnect()
         self._gateways.rotate(-1)
-        self._retry_at_s, self._pause_s = time.monotonic() + self._pause_s, min(2 * self._pause_s, _PAUSE_MAX_S)
+        self._retry_at_s = time.monotonic() + self._pause_s
+        self._pause_s = min(2 * self._pause_s, _PAUSE_MAX_S)
 
     def close(self) -> None:
         self._disconnect()
@@ -110,7 +115,8 @@ class EventLink:
         announced = cast("ProbeReply", self._probe.result()).events_port
         if not (port := gateway.settings.events_port or announced):
             raise RelayError("this gateway does not serve user events; upgrade it", code="NOT_IMPLEMENTED")
-        endpoint, limits = f"tcp://{gateway.settings.gateway_host}:{port}", SocketLimits(frame_bytes_max=1024 * 1024)
+        endpoint = f"tcp://{gateway.settings.gateway_host}:{port}"
+        limits = SocketLimits(frame_bytes_max=1024 * 1024)
         self._socket = open_socket(
             self.context,
             SocketKind.DEALER,

@@ -13,7 +13,8 @@ from relay.protocol.v1.user_event_pb2 import UserEvent
 
 __all__ = ["Outbox"]
 
-_APPLICATION_ID, _VERSION = 0x4D524F42, 1
+_APPLICATION_ID = 0x4D524F42
+_VERSION = 1
 
 
 class Outbox:
@@ -21,7 +22,8 @@ class Outbox:
 
     def __init__(self, path: str | Path | None, *, events_max: int = 100_000, bytes_max: int = 256_000_000) -> None:
         self._path = Path(path).expanduser() if path else ":memory:"
-        self._events_max, self._bytes_max = events_max, bytes_max
+        self._events_max = events_max
+        self._bytes_max = bytes_max
         with self._errors():
             self._db = sqlite3.connect(self._path, timeout=1.0, check_same_thread=False)
             try:
@@ -30,7 +32,8 @@ class Outbox:
             except BaseException:
                 self._db.close()
                 raise
-        self._count, self._bytes = int(count), int(size)
+        self._count = int(count)
+        self._bytes = int(size)
 
     def __len__(self) -> int:
         return self._count

@@ -54,7 +54,9 @@ class UserEvents:
         trusted_network: bool = False,
         settings: ClientSettings | None = None,
     ) -> None:
-        self._is_durable, self._is_closed, self._pid = bool(outbox), False, os.getpid()
+        self._is_durable = bool(outbox)
+        self._is_closed = False
+        self._pid = os.getpid()
         addresses = [gateways] if isinstance(gateways, str) else items("gateways", gateways)
         each = [_settings_for(address, key, settings) for address in addresses or [""]]
         self._settings = each[0]

@@ -22,7 +22,8 @@ from relay_client.events.values import UserEvent
 
 __all__ = ["EventSession"]
 
-_RENEW_S, _CLOSE_S = 1.0, 5.0
+_RENEW_S = 1.0
+_CLOSE_S = 5.0
 _FAST_MAX = 1_000
 
 
@@ -30,14 +31,21 @@ class EventSession:
     """Keeps one query in flight, whose cursor advances with each page, so a reconnect repeats nothing."""
 
     def __init__(self, context: ClientContext, query: InboxQuery) -> None:
-        self._context, self._query, self._follows = context, query, query.listen
-        self._link, self._lock = EventLink([context]), threading.RLock()
+        self._context = context
+        self._query = query
+        self._follows = query.listen
+        self._link = EventLink([context])
+        self._lock = threading.RLock()
         self._entries: deque[InboxEntry] = deque()
         self._handled: dict[str, None] = {}
         self._changed: Future[None] = Future()
         self._error: RelayError | None = None
-        self._has_more, self._is_asking, self._has_ended, self._was_answered = True, False, False, False
-        self._asked_s, self._answered_s = 0.0, time.monotonic()
+        self._has_more = True
+        self._is_asking = False
+        self._has_ended = False
+        self._was_answered = False
+        self._asked_s = 0.0
+        self._answered_s = time.monotonic()
         self._close_by_s: float | None = None
         self._thread = threading.Thread(target=self._run, name="relay-events", daemon=True)
         self._thread.start()
@@ -63,7 +71,8 @@ class EventSession:
         if not self._thread.is_alive():
             return
         with self._lock:
-            self._close_by_s, self._has_ended = time.monotonic() + _CLOSE_S, True
+            self._close_by_s = time.monotonic() + _CLOSE_S
+            self._has_ended = True
             self._entries.clear()
         self._link.waker.wake()
         if threading.current_thread() is not self._thread:
@@ -117,9 +126,12 @@ class EventSession:
                 self._context.session.counters.add("events.dropped")
 
     def _on_page(self, page: InboxPage) -> None:
-        query, entries = self._query, sorted(page.entries, key=lambda entry: entry.stored_at)
+        query = self._query
+        entries = sorted(page.entries, key=lambda entry: entry.stored_at)
         self._link.succeeded()
-        self._is_asking, self._was_answered, self._answered_s = False, True, time.monotonic()
+        self._is_asking = False
+        self._was_answered = True
+        self._answered_s = time.monotonic()
         for event_id in query.acknowledge:
             self._handled.pop(event_id, None)
         if not query.HasField("acknowledged_after"):
@@ -127,17 +139,20 @@ class EventSession:
             query.acknowledged_after = page.head
         if entries and not self._has_ended:
             self._entries += entries
-            query.after, self._has_more = entries[-1].stored_at, True
+            query.after = entries[-1].stored_at
+            self._has_more = True
         if not self._follows and (query.newest_first or (query.limit and not entries)):
             self._has_ended = True
         query.newest_first = False
 
     def _ask(self, now_s: float) -> None:
-        link, query = self._link, self._query
+        link = self._link
+        query = self._query
         if self._is_asking and link.is_open and now_s - self._asked_s > link.reply_s:
             link.failed()
         if not link.is_open:
-            self._is_asking, self._has_more = False, True
+            self._is_asking = False
+            self._has_more = True
             is_late = now_s - self._answered_s > self._context.settings.request_timeout_seconds
             is_patient = not is_late or (self._follows and self._was_answered)
             if link.error is not None and not (is_patient and isinstance(link.error, RetryableError)):
@@ -151,6 +166,9 @@ class EventSession:
             if not query.newest_first:
                 query.limit = BATCH_MAX if has_room else 0
             query.query_id += 1
-            query.listen, query.acknowledge[:] = listen, list(islice(self._handled, BATCH_MAX))
-            self._is_asking, self._asked_s, self._has_more = True, now_s, not has_room
+            query.listen = listen
+            query.acknowledge[:] = list(islice(self._handled, BATCH_MAX))
+            self._is_asking = True
+            self._asked_s = now_s
+            self._has_more = not has_room
             link.send(query)

@@ -24,14 +24,16 @@ __all__ = ["AsyncEventCalls", "AsyncEventStream", "EventCalls", "EventStream"]
 class _Stream:
     def __init__(self, owner: object, context: ClientContext, query: InboxQuery, *, acknowledge: bool) -> None:
         context.session.check_usable()
-        self._owner, self._acknowledges = owner, flag("acknowledge", acknowledge)
+        self._owner = owner
+        self._acknowledges = flag("acknowledge", acknowledge)
         self._previous: UserEvent | None = None
         self._session = EventSession(context, query)
         self._close = weakref.finalize(self, self._session.close)
         context.event_sessions.add(self._session)
 
     def _next(self, timeout_s: float | None) -> Flow[UserEvent | None]:
-        previous, self._previous = self._previous, None
+        previous = self._previous
+        self._previous = None
         if previous is not None and self._acknowledges:
             with suppress(RelayError):  # closed by another thread: the event comes again in the next session
                 previous.acknowledge()
@@ -139,5 +141,6 @@ def _query(user: str, since: TimeLike | None, newest: int | None, *, follow: boo
         query.after = query.acknowledged_after = max(0, parse_time_ns(since, unit=None, what="since") - 1)
     if newest is not None:
         query.limit = whole("newest", newest, low=1, high=BATCH_MAX)
-        query.newest_first, query.acknowledged_after = True, 0
+        query.newest_first = True
+        query.acknowledged_after = 0
     return query

@@ -59,13 +59,18 @@ def with_unit(batches: Iterable[pa.RecordBatch], unit: AmountUnit | None) -> Ite
 def freqtrade_path(folder: Path, topic: MarketTopic) -> Path:
     """Return a topic's file in the data folder of one exchange."""
     pair = str(topic.ticker).rpartition(".")[0]
-    name, is_future, seconds = re.sub(r"[/ .@$+:]", "_", pair), ":" in pair, topic.period_seconds
+    name = re.sub(r"[/ .@$+:]", "_", pair)
+    is_future = ":" in pair
+    seconds = topic.period_seconds
     if topic.kind in _HOURLY:
         return folder / "futures" / f"{name}-1h-{_HOURLY[topic.kind]}.feather"
+    if is_future:
+        folder /= "futures"
     if seconds is None:
-        return folder / ("futures" * is_future) / f"{name}-trades.feather"
+        return folder / f"{name}-trades.feather"
     timeframe = next(f"{seconds // size}{unit}" for unit, size in _TIMEFRAMES if not seconds % size)
-    return folder / ("futures" * is_future) / f"{name}-{timeframe}{'-futures' * is_future}.feather"
+    ending = "-futures" if is_future else ""
+    return folder / f"{name}-{timeframe}{ending}.feather"
 
 
 def freqtrade_rows(rows: pa.RecordBatch, unit: AmountUnit = BASE_UNIT) -> pa.RecordBatch:

@@ -20,7 +20,8 @@ _LEVELS = pa.schema(
     {"timestamp": pa.int64(), "local_timestamp": pa.int64(), "is_snapshot": pa.bool_(), "side": pa.string()}
     | dict.fromkeys(("price", "amount"), STORED_NUMBER)
 )
-_LEVELS_AT_ONCE, _UPDATES_AT_ONCE = 50_000, 256
+_LEVELS_AT_ONCE = 50_000
+_UPDATES_AT_ONCE = 256
 _Level = tuple[int, int, bool, str, Decimal, Decimal]
 
 

@@ -42,7 +42,8 @@ class BarChecks:
 
     def __init__(self, owner: object, context: ClientContext) -> None:
         # A client closes itself when its last reference goes.
-        self._owner, self._context = owner, context
+        self._owner = owner
+        self._context = context
 
     def disagreements(
         self,
@@ -76,7 +77,8 @@ class AsyncBarChecks:
     """The same checks of :class:`~relay_client.AsyncClient`."""
 
     def __init__(self, owner: object, context: ClientContext) -> None:
-        self._owner, self._context = owner, context
+        self._owner = owner
+        self._context = context
 
     async def disagreements(
         self,

@@ -58,7 +58,8 @@ def find_derivable(
 
 def with_derived(context: ClientContext, found: History, *, now_ns: int) -> Flow[History]:
     """Return a history with those of its missing, closed bars that the tables can supply."""
-    query, before = found.query, found
+    query = found.query
+    before = found
     closed = Range(0, align_down_ns(now_ns, query.period_seconds))
     if _buckets(found, closed):
         found = yield from context.read(partial(_from_bars, found=found, closed=closed), timeout_s=None)
@@ -67,13 +68,16 @@ def with_derived(context: ClientContext, found: History, *, now_ns: int) -> Flow
         found = _joined(found, *made)
     if found is before:
         return found
-    is_short, bars = bool(intersect(closed, found.missing)), found.to_arrow().slice(0, query.limit)
+    is_short = bool(intersect(closed, found.missing))
+    bars = found.to_arrow().slice(0, query.limit)
     status = RequestStatus.PARTIAL if is_short else RequestStatus.OK if len(bars) else RequestStatus.NOT_FOUND
     return replace(found, status=status, warning=found.warning * is_short, _bars=bars)
 
 
 def _from_bars(tables: Tables, *, found: History, closed: Range) -> History:
-    query, period, lacking = found.query, found.query.period_seconds, _buckets(found, closed)
+    query = found.query
+    period = found.query.period_seconds
+    lacking = _buckets(found, closed)
     hull = Range(lacking[0].start_ns, lacking[-1].end_ns)
     for shorter in _parts(tables, query.ticker, period, hull):
         if lacking := _buckets(found, closed):
@@ -101,7 +105,8 @@ def _joined(found: History, bars: pa.Table, covered: Sequence[Range], provisiona
 
     if not (len(bars) or covered):
         return found
-    stored, whole = found.to_arrow(), bars["start"].filter(pc.invert(bars["incomplete"]))
+    stored = found.to_arrow()
+    whole = bars["start"].filter(pc.invert(bars["incomplete"]))
     stored = stored.filter(pc.invert(pc.and_(stored["incomplete"], pc.is_in(stored["start"], value_set=whole))))
     bars = bars.filter(pc.invert(pc.is_in(bars["start"], value_set=stored["start"])))
     return replace(

@@ -74,7 +74,8 @@ def history_query(
         SettingsError: with the code of the argument that is wrong.
     """
     context.session.check_usable()
-    parsed_ticker, period_seconds = checked_ticker(ticker), checked_period(period)
+    parsed_ticker = checked_ticker(ticker)
+    period_seconds = checked_period(period)
     if limit is not None:
         limit = whole("limit", limit, low=1, high=context.settings.rows_per_request_max, code=ErrorCode.INVALID_LIMIT)
     now_ns = time.time_ns()
@@ -87,7 +88,8 @@ def history_query(
         # "The last two hours" are those of closed bars: the running one is not asked for.
         now_ns = align_down_ns(now_ns, period_seconds)
     start_ns, end_ns = parse_range(start=start, end=end, last=last, unit=unit, now_ns=now_ns)
-    refresh, fetch = flag("refresh", refresh), flag("fetch", fetch)
+    refresh = flag("refresh", refresh)
+    fetch = flag("fetch", fetch)
     if refresh and not fetch:
         raise SettingsError("expected either refresh=True or fetch=False, got both; leave one out")
     query = HistoryQuery(parsed_ticker, period_seconds, start_ns, end_ns, limit, refresh, fetch)
@@ -115,7 +117,8 @@ def history(
     # An absent gateway should show sooner than a slow request.
     locate_s = min(deadline.left_s(), settings.request_timeout_seconds)
     reply = yield from answer_of(context.session.locate(timeout_s=locate_s), context.session)
-    located_ns, left_s = time.monotonic_ns(), deadline.left_s()
+    located_ns = time.monotonic_ns()
+    left_s = deadline.left_s()
     # Importing the table libraries takes seconds on a cold machine, which the deadline does not count.
     yield from call(lambda: load_readers(reply, settings))
     deadline.reset(left_s)
@@ -206,7 +209,8 @@ def histories(
                 context, query_of(cast("str", tickers)), timeout_s=timeout_s, on_progress=on_progress
             )
         )
-    first, settings = query_of(_ANY_TICKER), context.settings
+    first = query_of(_ANY_TICKER)
+    settings = context.settings
     names = yield from expand_tickers(
         context,
         tickers,
@@ -218,16 +222,19 @@ def histories(
     queries = [replace(first, ticker=name) for name in names]
     wait_s = seconds("timeout", timeout_s, settings.history_timeout_seconds)
     reply = yield from context.located(timeout_s=min(wait_s, settings.request_timeout_seconds))
-    deadline, found, unknown = Deadline(wait_s), Histories(), dict[str, PeerError]()
+    deadline = Deadline(wait_s)
+    found = Histories()
+    unknown = dict[str, PeerError]()
     # The exchanges work side by side on requests that are submitted ahead; each later call joins its running job.
-    for query in queries[1:] if first.limit is None and first.fetch and not first.refresh else ():
-        stored = yield from call(partial(_stored_state, context, reply, query))
-        for span in _plan(context, query, stored.covered, reply.server_time)[:1]:
-            if _plan(context, query, stored.reusable, reply.server_time):
-                deadline.check(f"{query.ticker} was not requested yet")
-                ahead = replace(query, start_ns=span.start_ns, end_ns=span.end_ns)
-                with noting_unknown(query.ticker, {}):
-                    yield from submit(context, ahead, request_id=None, timeout_s=deadline.left_s())
+    if first.limit is None and first.fetch and not first.refresh:
+        for query in queries[1:]:
+            stored = yield from call(partial(_stored_state, context, reply, query))
+            for span in _plan(context, query, stored.covered, reply.server_time)[:1]:
+                if _plan(context, query, stored.reusable, reply.server_time):
+                    deadline.check(f"{query.ticker} was not requested yet")
+                    ahead = replace(query, start_ns=span.start_ns, end_ns=span.end_ns)
+                    with noting_unknown(query.ticker, {}):
+                        yield from submit(context, ahead, request_id=None, timeout_s=deadline.left_s())
     for query in queries:
         deadline.check(f"{len(found)} of {len(queries)} tickers are done")
         with noting_unknown(query.ticker, unknown):
@@ -248,7 +255,8 @@ def _closed_ns(reply: request_pb2.ProbeReply, query: HistoryQuery) -> int:
 
 
 def _plan(context: ClientContext, query: HistoryQuery, known: Sequence[Range], now_ns: int) -> list[Range]:
-    most, rows_max = context.settings.requests_max, context.settings.rows_per_request_max
+    most = context.settings.requests_max
+    rows_max = context.settings.rows_per_request_max
     return plan_requests(query, known, now_ns=now_ns, requests_max=most, rows_max=rows_max)
 
 
@@ -320,7 +328,8 @@ def _fetch(
     limit: int | None,
 ) -> Flow[list[Outcome]]:
     """Submit the ranges of one history and wait for all their outcomes."""
-    closed_ns, period = _closed_ns(reply, query), query.period_seconds
+    closed_ns = _closed_ns(reply, query)
+    period = query.period_seconds
     wanted = Range(query.wanted.start_ns, min(query.end_ns, closed_ns))
 
     def covered_ns() -> int:

@@ -28,7 +28,9 @@ class RecordPages:
     """The pages of one kind. It holds no connection between them, and may be used by several threads."""
 
     def __init__(self, context: ClientContext, reply: request_pb2.ProbeReply, kind: Kind) -> None:
-        self._context, self._reply, self.kind = context, reply, kind
+        self._context = context
+        self._reply = reply
+        self.kind = kind
         self._snapshot: SeriesSnapshot | None = None
 
     def read(self, ticker: str, span: Range, rows: int, columns: pa.Schema | None) -> tuple[pa.Table, int]:

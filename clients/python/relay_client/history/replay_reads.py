@@ -107,8 +107,12 @@ class ReplayReads:
         self._book_depth = _checked_book_depth(depth, topics, books=flag("books", books))
         self._fetch = flag("fetch", fetch)
         check_choice("numbers", numbers, ("decimal", "scaled"))
-        self._context, self._start, self._end, self._timeout_s = context, start, end, timeout_s
-        self._topics, self._is_scaled = topics, numbers == "scaled"
+        self._context = context
+        self._start = start
+        self._end = end
+        self._timeout_s = timeout_s
+        self._topics = topics
+        self._is_scaled = numbers == "scaled"
         self._opened: dict[str, tuple[RecordPages, dict[str, Completeness]]] = {}
 
     @cached_property
@@ -117,10 +121,13 @@ class ReplayReads:
 
     def records(self, feed: str) -> Flow[StoredTrack]:
         """Open the stored records of ``TICKER|kind``, or a ticker's ticks."""
-        context, timeout_s, (ticker, name) = self._context, self._timeout_s, split_feed(feed)
+        context = self._context
+        timeout_s = self._timeout_s
+        (ticker, name) = split_feed(feed)
         if name not in self._opened:
             # The evidence of all tickers is read at once, and before any row.
-            kind, tickers = checked_kind(name), [str(one.ticker) for one in self._topics if one.kind == name]
+            kind = checked_kind(name)
+            tickers = [str(one.ticker) for one in self._topics if one.kind == name]
             if self._fetch and kind in (TICK, BOOK):
                 for one in tickers:
                     fetched = yield from fetch_rows(context, one, kind, self._span, timeout_s=timeout_s)

@@ -52,8 +52,13 @@ class RequestRun:
         rows: int = 0,
         cost: str = "",
     ) -> None:
-        self._context, self._deadline, self._on_progress, self._quiet_s = context, deadline, on_progress, 0
-        self._covered_ns, self._wanted_ns, self._cost = covered_ns, wanted_ns, (rows, cost)
+        self._context = context
+        self._deadline = deadline
+        self._on_progress = on_progress
+        self._quiet_s = 0
+        self._covered_ns = covered_ns
+        self._wanted_ns = wanted_ns
+        self._cost = (rows, cost)
 
     def run(self, requests: Sequence[SubmitHistoricalRequest]) -> Flow[list[HistoryReadyNotification]]:
         """Return the requests' outcomes, in the same order."""
@@ -85,9 +90,11 @@ class RequestRun:
     def _until_fewer(self, watches: Sequence[Pending[Any]], count: int, *, total: int) -> Flow[None]:
         """Wait until fewer than this many requests run. The first report comes before the first request."""
         while True:
-            running, elapsed_s = [one.future for one in watches if not one.future.done()], self._deadline.elapsed_s()
+            running = [one.future for one in watches if not one.future.done()]
+            elapsed_s = self._deadline.elapsed_s()
             if self._on_progress is not None and self._covered_ns is not None and elapsed_s >= self._quiet_s:
-                covered_ns, done = (yield from call(self._covered_ns)), len(watches) - len(running)
+                covered_ns = yield from call(self._covered_ns)
+                done = len(watches) - len(running)
                 self._on_progress(Progress(done, total, covered_ns, self._wanted_ns, elapsed_s, *self._cost))
             if len(running) < count:
                 return None

@@ -78,10 +78,11 @@ class History(Tabular):
         return _bar(row_at(self._bars, index))
 
     def __repr__(self) -> str:
-        query, missing = self.query, f", missing {describe(self.missing)}" if self.missing else ""
+        query = self.query
+        missing = f", missing {describe(self.missing)}" if self.missing else ""
         return (
             f"History({query.ticker}, {query.period_seconds} s, {from_ns(query.start_ns)} to {from_ns(query.end_ns)}: "
-            f"{len(self)} {'simulated ' * self.is_simulated}bars, {self.status}{missing})"
+            f"{len(self)} {'simulated ' if self.is_simulated else ''}bars, {self.status}{missing})"
         )
 
     def head(self, count: int) -> list[Bar]:
@@ -178,7 +179,7 @@ class Histories(dict[str, History], Tabular):
     def _caption(self) -> str:
         partial = [ticker for ticker, one in self.items() if one.missing]
         missing = f", missing time in {len(partial):,}, such as {partial[0]}" if partial else ""
-        simulated = "simulated " * any(one.is_simulated for one in self.values())
+        simulated = "simulated " if any(one.is_simulated for one in self.values()) else ""
         return f"Histories({len(self):,} tickers: {sum(map(len, self.values())):,} {simulated}bars{missing})"
 
     def _index(self) -> list[str]:

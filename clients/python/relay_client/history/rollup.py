@@ -96,10 +96,13 @@ def _rolled(
     import pyarrow as pa
     import pyarrow.compute as pc
 
-    schema, starts_us = bars.schema, bars["start"].cast(pa.int64())
+    schema = bars.schema
+    starts_us = bars["start"].cast(pa.int64())
     inside = starts_inside(starts_us, whole)
-    bars, starts_us = bars.filter(inside), starts_us.filter(inside)
-    period_us, grid_us = period_seconds * 1_000_000, grid_ns // 1_000
+    bars = bars.filter(inside)
+    starts_us = starts_us.filter(inside)
+    period_us = period_seconds * 1_000_000
+    grid_us = grid_ns // 1_000
     # Nothing lies before 1970 minus the grid, so truncation is the floor.
     bucket = pc.add(pc.multiply(pc.divide(pc.subtract(starts_us, grid_us), period_us), period_us), grid_us)
     sources = _price_sources(bars, bucket)
@@ -125,7 +128,8 @@ def _rolled(
             ]
         )
     )
-    first, last = bars.take(grouped["row_min"]), bars.take(grouped["row_max"])
+    first = bars.take(grouped["row_min"])
+    last = bars.take(grouped["row_max"])
     found = {name.rpartition("_")[0]: grouped[name] for name in grouped.column_names if "_" in name}
     count = grouped.num_rows
     columns = {

@@ -64,7 +64,8 @@ def with_running_bar(
     """Return the closed bars of a query, and after them the running one. It is asked for last, so that it is fresh."""
     import pyarrow as pa
 
-    period, closed = query.period_seconds, replace(query, running=False)
+    period = query.period_seconds
+    closed = replace(query, running=False)
     start_ns = align_down_ns(time.time_ns(), period)
     # A range that was cut at the last closed bar reaches on to the running one.
     found = yield from read_closed(replace(closed, end_ns=max(query.end_ns, start_ns)))
@@ -73,7 +74,8 @@ def with_running_bar(
     wait_s = seconds("timeout", timeout_s, context.settings.history_timeout_seconds)
     if (bar := (yield from running_bar(context, query.ticker, period, start_ns, timeout_s=wait_s))) is None:
         return found
-    bars, bucket = found.to_arrow(), Range(start_ns, start_ns + period * NANOSECONDS)
+    bars = found.to_arrow()
+    bucket = Range(start_ns, start_ns + period * NANOSECONDS)
     if len(found) and found[-1].start >= bar.start:
         return found
     relay = yield from context.located(timeout_s=None)

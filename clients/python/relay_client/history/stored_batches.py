@@ -98,7 +98,8 @@ def read_batches(
 ) -> Flow[StoredBatches]:
     """Read what is missing of a range. Its rows are read while they are iterated."""
     span = Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns()))
-    ticker, period = str(wanted.ticker), wanted.period_seconds
+    ticker = str(wanted.ticker)
+    period = wanted.period_seconds
     context.session.check_usable()
     reply = yield from context.located(timeout_s=timeout_s)
     if period is None:
@@ -123,14 +124,16 @@ def read_batches(
     )
     if not (served := [*found.delivered, *derivable.ranges]):
         yield from check_readable(context, ticker, timeout_s=timeout_s)
-    schema, bars = pa.schema(map(OHLC_COLUMNS.field, BAR_COLUMNS)), partial(_bars, context, reply, wanted, derivable)
+    schema = pa.schema(map(OHLC_COLUMNS.field, BAR_COLUMNS))
+    bars = partial(_bars, context, reply, wanted, derivable)
     return StoredBatches(str(wanted), starts, schema, tuple(subtract(starts, served)), None, bars)
 
 
 def _bars(
     context: ClientContext, reply: request_pb2.ProbeReply, topic: MarketTopic, derivable: Derivable, span: Range
 ) -> _Page:
-    ticker, period = str(topic.ticker), topic.period_seconds or 0
+    ticker = str(topic.ticker)
+    period = topic.period_seconds or 0
     end_ns = min(span.end_ns, span.start_ns + PAGE_ROWS // 2 * period * NANOSECONDS)
     if ahead := intersect(span, derivable.ranges):
         # The shorter bars are in memory too, so they are what a page counts.

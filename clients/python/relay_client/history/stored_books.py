@@ -59,7 +59,8 @@ class _StoredBooks(Tabular, Generic[T]):
 
     def __repr__(self) -> str:
         state = f"missing {describe(self.missing)}" if self.missing else self.status
-        return f"{type(self).__name__}({self.ticker}: {len(self)}{' simulated' * self.is_simulated}, {state})"
+        simulated = " simulated" if self.is_simulated else ""
+        return f"{type(self).__name__}({self.ticker}: {len(self)}{simulated}, {state})"
 
     @property
     def amount_unit(self) -> AmountUnit | None:

@@ -66,7 +66,9 @@ class StoredRecords(Tabular, Generic[T]):
         state = f"missing {describe(self.missing)}" if self.missing else self.status
         if self.missing and self.completeness.is_lossless:
             state += "; nothing was lost since the recording began"
-        what = "simulated " * self.is_simulated + self.kind.storage.table
+        what = self.kind.storage.table
+        if self.is_simulated:
+            what = f"simulated {what}"
         return f"{type(self).__name__}({self.ticker}: {len(self)} {what}, {state})"
 
     @property

@@ -66,7 +66,8 @@ def count_changes(before: History, after: History) -> int:
 
     from relay.tables.merge import differing_bars
 
-    old, new = before.to_arrow(), after.to_arrow()
+    old = before.to_arrow()
+    new = after.to_arrow()
     kept: int = pc.sum(pc.is_in(new["start"], value_set=old["start"]), min_count=0).as_py()
     return len(new) - kept + len(differing_bars(old, new))
 

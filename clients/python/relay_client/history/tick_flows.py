@@ -111,7 +111,8 @@ def read_completeness(
 ) -> Flow[Completeness]:
     """Read how complete the ticks of a range are, from their numbers and times alone."""
     span = Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns()))
-    found, ticker = checked_kind(kind), checked_ticker(ticker)
+    found = checked_kind(kind)
+    ticker = checked_ticker(ticker)
     report = (yield from read_reports(context, found, [ticker], span, timeout_s=timeout_s))[ticker]
     yield from check_reported(context, report, timeout_s=timeout_s)
     return (yield from upheld(context, found, report, timeout_s=timeout_s))
@@ -158,12 +159,14 @@ def read_measured(
 ) -> tuple[Completeness, pa.Table]:
     """Return the report of a range and its rows."""
     # The rows are read last. What is committed between the reads can then only leave the report too cautious.
-    report, number = _claims(tables, kind, [ticker], span, now_ns)[ticker], kind.storage.number
+    report = _claims(tables, kind, [ticker], span, now_ns)[ticker]
+    number = kind.storage.number
     if (snapshot := tables.snapshot(kind)) is None:
         neighbors = tables.read_neighbors(kind, ticker, within=span)
         rows = tables.read_records(kind, [ticker], within=span)
     else:
-        neighbors, rows = snapshot.neighbors(ticker, span), snapshot.read(ticker, span)
+        neighbors = snapshot.neighbors(ticker, span)
+        rows = snapshot.read(ticker, span)
     parts = [rows.slice(start, _CACHED_ROWS) for start in range(0, len(rows), _CACHED_ROWS)]
     runs = joined(run for part in parts for run in runs_of(part, number))
     unnumbered = len(rows) - sum(run.last - run.first + 1 for run in runs)
@@ -177,11 +180,13 @@ def _read_rows(
 
     if limit is None:
         return read_measured(tables, kind, ticker, span, now_ns=now_ns)
-    report, pages = reports_of(tables, kind, [ticker], span, now_ns=now_ns)[ticker], []
+    report = reports_of(tables, kind, [ticker], span, now_ns=now_ns)[ticker]
+    pages = []
     while span and limit > 0:
         rows, end_ns = tables.read_page(kind, ticker, within=span, rows=min(max(limit, _CACHED_ROWS), 2**31))
         pages.append(rows.slice(0, limit))
-        span, limit = Range(end_ns, span.end_ns), limit - len(rows)
+        span = Range(end_ns, span.end_ns)
+        limit = limit - len(rows)
     return report, pa.concat_tables(pages) if pages else kind.storage.columns.empty_table()
 
 
@@ -189,13 +194,16 @@ def reports_of(
     tables: Tables, kind: Kind, tickers: Sequence[str], span: Range, *, now_ns: int
 ) -> dict[str, Completeness]:
     """Return the completeness of each ticker."""
-    claims, snapshot, found = _claims(tables, kind, tickers, span, now_ns), tables.snapshot(kind), {}
+    claims = _claims(tables, kind, tickers, span, now_ns)
+    snapshot = tables.snapshot(kind)
+    found = {}
     for ticker, report in claims.items():
         if snapshot is None:
             neighbors = tables.read_neighbors(kind, ticker, within=span)
             runs, unnumbered = tables.read_runs(kind, ticker, within=span)
         else:
-            neighbors, (runs, unnumbered) = snapshot.neighbors(ticker, span), snapshot.runs(ticker, span)
+            neighbors = snapshot.neighbors(ticker, span)
+            (runs, unnumbered) = snapshot.runs(ticker, span)
         found[ticker] = report(runs=runs, unnumbered=unnumbered, neighbors=runs_of(neighbors, kind.storage.number))
     return found
 

@@ -32,7 +32,8 @@ class TickPage:
     """
 
     def __init__(self, rows: pa.Table, decimals: tuple[int, int] | None = None) -> None:
-        self.rows, self.is_scaled = rows, decimals is not None
+        self.rows = rows
+        self.is_scaled = decimals is not None
         self.values = _Columns(rows)
         self._decimals_min = dict(zip(_NUMBERS, decimals or (0, 0), strict=True))
 
@@ -139,8 +140,10 @@ class _StoredTick(Tick):
     _row: int
 
     origin = Origin.HISTORY
-    taker_buy, backfill = _column("taker_buy"), _column("backfill")
-    received_ns, sequence = _column("received_ns"), _column("sequence")
+    taker_buy = _column("taker_buy")
+    backfill = _column("backfill")
+    received_ns = _column("received_ns")
+    sequence = _column("sequence")
 
     @property
     def ticker(self) -> str:

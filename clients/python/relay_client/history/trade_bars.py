@@ -37,10 +37,13 @@ def bars_of_trades(
 
     from relay.tables.trade_sums import TRADE_COLUMNS
 
-    ticker, period, hull = query.ticker, query.period_seconds, Range(wanted[0].start_ns, wanted[-1].end_ns)
+    ticker = query.ticker
+    period = query.period_seconds
+    hull = Range(wanted[0].start_ns, wanted[-1].end_ns)
     report = (yield from read_reports(context, TICK, [ticker], hull, timeout_s=None))[ticker]
     covered = proved_buckets(report, wanted, period)
-    pages, parts = RecordPages(context, (yield from context.located(timeout_s=None)), TICK), list["pa.Table"]()
+    pages = RecordPages(context, (yield from context.located(timeout_s=None)), TICK)
+    parts = list["pa.Table"]()
     if report.stored:
         sums = (_of_page(page, period) for span in wanted for page in pages.each(ticker, span, TRADE_COLUMNS))
         while (part := (yield from call(partial(next, sums, None)))) is not None:

@@ -24,7 +24,8 @@ _COLORS = {"missing": "tab:red", "provisional": "tab:orange"}
 
 def plot_bars(bars: pa.Table, query: HistoryQuery, shaded: Mapping[str, Iterable[Range]]) -> Any:
     """Draw bars whose numbers are floats, and return the price axes."""
-    pyplot, dates = extra("matplotlib.pyplot", "plot"), extra("matplotlib.dates", "plot")
+    pyplot = extra("matplotlib.pyplot", "plot")
+    dates = extra("matplotlib.dates", "plot")
     _, (prices, volumes) = pyplot.subplots(2, sharex=True, height_ratios=(3, 1), figsize=(10, 5), layout="constrained")
     width = query.period_seconds / 86_400
     middle = dates.date2num(bars["start"].to_numpy()) + width / 2

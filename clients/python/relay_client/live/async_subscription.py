@@ -44,10 +44,13 @@ class AsyncSubscription(Generic[Item]):
         timeout: float | None,
         context: ClientContext | None = None,
     ) -> None:
-        self._core, self._check, self._timeout = SubscriptionCore(session, plan, context), check, timeout
+        self._core = SubscriptionCore(session, plan, context)
+        self._check = check
+        self._timeout = timeout
         self._chunk: Iterator[Any] = iter(())
         self._unsorted: Iterator[Any] = iter(())
-        self._has_started, self._startup = False, Startup()
+        self._has_started = False
+        self._startup = Startup()
         self._finalizer = weakref.finalize(self, self._core.close)
 
     @property
@@ -204,7 +207,8 @@ class AsyncSubscription(Generic[Item]):
 
 async def take(buffer: ItemBuffer, **options: Any) -> Sequence[Any] | None:
     """Take what is there, or wait for the client's thread to bring more; None at the end."""
-    loop, came = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    came = asyncio.Event()
 
     def wake() -> None:
         with suppress(RuntimeError):  # the loop has ended: nobody waits

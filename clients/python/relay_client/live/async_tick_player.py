@@ -55,15 +55,19 @@ class AsyncTickPlayer:
         speed: float | None,
         is_scaled: bool = False,
     ) -> None:
-        self._pace, self._wanted = Pace(speed), stored_topics(topics)
-        self._ticks, self._bars, self._is_scaled = ticks, bars, is_scaled
+        self._pace = Pace(speed)
+        self._wanted = stored_topics(topics)
+        self._ticks = ticks
+        self._bars = bars
+        self._is_scaled = is_scaled
         self._reading: asyncio.Future[None] | None = None
         self._ready: deque[pa.RecordBatch] = deque()
         self._ready_times: tuple[int, int] | None = None
         self._playback: Playback | None = None
         self._closed = asyncio.Event()
         self._due: Item | FeedEvent | None = None
-        self._played, self._startup = 0, Startup()
+        self._played = 0
+        self._startup = Startup()
 
     @property
     def topics(self) -> list[str]:
@@ -185,7 +189,8 @@ class AsyncTickPlayer:
             sources: list[Source] = []
             unknown: dict[str, PeerError] = {}
             for topic in self._wanted:
-                ticker, period_seconds = str(topic.ticker), topic.period_seconds
+                ticker = str(topic.ticker)
+                period_seconds = topic.period_seconds
                 with noting_unknown(ticker, unknown):
                     feed = feed_name(ticker, topic.kind)
                     read = self._ticks(feed) if period_seconds is None else self._bars(ticker, period_seconds)

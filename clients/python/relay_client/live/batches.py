@@ -59,9 +59,13 @@ class Batcher:
 
     def __init__(self, kind: Kind, *, is_scaled: bool, max_rows: int = 1, max_seconds: float = 1.0) -> None:
         check_limits(max_rows, max_seconds)
-        self._kind, self._is_scaled, self._max_rows, self._max_seconds = kind, is_scaled, max_rows, max_seconds
+        self._kind = kind
+        self._is_scaled = is_scaled
+        self._max_rows = max_rows
+        self._max_seconds = max_seconds
         self._items: list[Any] = []
-        self._due, self._rows = 0.0, 0
+        self._due = 0.0
+        self._rows = 0
 
     @property
     def left_s(self) -> float | None:
@@ -86,7 +90,9 @@ class Batcher:
 
     def flush(self) -> pa.RecordBatch | None:
         """Return what was collected, if anything."""
-        items, self._items, self._rows = self._items, [], 0
+        items = self._items
+        self._items = []
+        self._rows = 0
         if not items:
             return None
         return _mixed_batch(items, is_scaled=self._is_scaled) if self._kind is TICK else _kind_batch(self._kind, items)
@@ -185,7 +191,8 @@ def _mixed_batch(items: list[Any], *, is_scaled: bool) -> pa.RecordBatch:
 def _run_batch(runs: list[LiveRun], *, is_scaled: bool) -> pa.RecordBatch:
     from relay_accel._native import _ticks
 
-    schema, bodies = SCALED_COLUMNS if is_scaled else DECIMAL_COLUMNS, [run.bodies for run in runs]
+    schema = SCALED_COLUMNS if is_scaled else DECIMAL_COLUMNS
+    bodies = [run.bodies for run in runs]
     rows = sum(map(len, bodies))
     columns = {"backfill": pa.repeat(False, rows), "origin": pa.repeat(str(Origin.LIVE), rows)}
     for name, buffers in _ticks.columns(bodies, is_scaled):
@@ -208,7 +215,8 @@ def _repaired_batch(runs: list[RepairedRun], *, is_scaled: bool) -> pa.RecordBat
     if is_scaled:
         columns |= {name: rows[name] for name in ("price", "price_decimals", "amount", "amount_decimals")}
         return pa.RecordBatch.from_pydict(columns, schema=SCALED_COLUMNS)
-    prices, amounts = rows["price"], rows["amount"]
+    prices = rows["price"]
+    amounts = rows["amount"]
     decimals = rows["price_decimals"].astype(int) + rows["amount_decimals"]
     if decimals.max() > STORED_DECIMALS or min(prices.min(), amounts.min()) < 0:
         return record_batch([tick for run in runs for tick in run.ticks()], is_scaled=False)

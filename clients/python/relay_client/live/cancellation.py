@@ -15,7 +15,8 @@ class Items(Generic[T]):
     """Iterates over a function's results. A generator would be finished by a cancellation, and then report an end."""
 
     def __init__(self, next_item: Callable[[], Awaitable[T]]) -> None:
-        self._next_item, self._is_closed = next_item, False
+        self._next_item = next_item
+        self._is_closed = False
 
     def __aiter__(self) -> Self:
         return self

@@ -50,7 +50,8 @@ class SubscriptionCore:
     """
 
     def __init__(self, session: Session, plan: Plan, context: ClientContext | None = None) -> None:
-        self._session, self.plan = session, plan
+        self._session = session
+        self.plan = plan
         self._topics = {str(topic): topic for topic in plan.topics}
         self.buffer = ItemBuffer(plan.buffer_max, plan.policy, is_conflating=plan.is_conflating)
         self._group = FeedGroup(plan.rules, is_scaled=plan.is_scaled, is_strict=plan.is_strict, shape=plan.shape)
@@ -103,8 +104,9 @@ class SubscriptionCore:
             topic for topic in topics_of(topics, self.plan.bare_kind) if self._topics.pop(str(topic), None) is not None
         ]
         self._session.unfollow(self._feed, gone)
-        for topic in _of_bars(gone) if self._bars else ():
-            self._bars.remove(topic)  # type: ignore[union-attr]
+        if self._bars:
+            for topic in _of_bars(gone):
+                self._bars.remove(topic)  # type: ignore[union-attr]
 
     def check_start(self, topics: TopicsLike, start: TimeLike | int | None) -> None:
         """Raise when a start is given for a topic that has begun: it is too late for history.

@@ -32,7 +32,8 @@ class EventQueue:
 
     def take(self) -> list[FeedEvent]:
         """Return the events since the last call."""
-        self.has_reader, found = True, []
+        self.has_reader = True
+        found = []
         with suppress(IndexError):
             while True:
                 found.append(self._events.popleft())

@@ -119,7 +119,8 @@ def new_plan(
     check_choice("numbers", numbers, ("decimal", "scaled"))
     check_choice("policy", policy, tuple(BufferPolicy))
     buffer_max = whole("buffer_max", buffer_max, low=1, high=_BUFFER_LIMIT)
-    conflate, repair = flag("conflate", conflate), flag("repair", repair)
+    conflate = flag("conflate", conflate)
+    repair = flag("repair", repair)
     if conflate and (start is not None or order == "strict"):
         raise SettingsError("expected conflate without start and strict order: it keeps only the newest of each topic")
     rules = FeedRules(

@@ -48,7 +48,8 @@ class Playback:
         if unknown and not sources:
             raise next(iter(unknown.values()))
         warn_unknown(unknown)
-        self.unknown, self._is_scaled = tuple(unknown), is_scaled
+        self.unknown = tuple(unknown)
+        self._is_scaled = is_scaled
         holes = [source.holes for source in sources if isinstance(source, Track | StoredTrack) and source.holes]
         self._unreported = {_topic_of(of_topic[0]): of_topic for of_topic in holes}
         left_out = [StateChanged(t, FeedState.DOWN, FeedState.CONNECTING, f"{e.code}: {e}") for t, e in unknown.items()]
@@ -61,7 +62,8 @@ class Playback:
         ]
         self._times: list[int] = []
         self._merge: Merge | None = Merge(readers)
-        self._window, self._played = Window(), 0
+        self._window = Window()
+        self._played = 0
         self._entries: list[Any] = []
         self._left: Iterator[Any] = iter(())
         self._items = self._left
@@ -124,8 +126,9 @@ class Playback:
         self._show(rest)
         times = []
         for page, start, end in head.parts:
-            for event in page.items(start, end) if page.is_events else ():
-                self.note(event)
+            if page.is_events:
+                for event in page.items(start, end):
+                    self.note(event)
             times += [] if page.is_events else [int(page.times[start]), int(page.times[end - 1])]
         return batch_of(head, kind, is_scaled=self._is_scaled), (min(times), max(times)) if times else None
 
@@ -142,7 +145,9 @@ class Playback:
 
     def close(self) -> None:
         """End, also the iterators that :meth:`run` has returned."""
-        self._is_closed, self._merge, self._played = True, None, self.played()
+        self._played = self.played()
+        self._is_closed = True
+        self._merge = None
         self._show(self._window.split(0)[0])
 
     @property
@@ -152,7 +157,9 @@ class Playback:
     def _show(self, window: Window) -> None:
         self._entries.clear()
         self._times = []
-        self._window, self._entries, self._items = window, [], iter(())
+        self._window = window
+        self._entries = []
+        self._items = iter(())
 
     def _started(self) -> Iterator[Any]:
         if not self._entries and not self._is_closed:
@@ -162,7 +169,8 @@ class Playback:
     def events(self) -> list[FeedEvent]:
         """Return the events since the last call. A program that reads them gets no more warnings."""
         self._unreported.clear()
-        events, self._events = self._events, []
+        events = self._events
+        self._events = []
         return events
 
 

@@ -47,7 +47,8 @@ class Subscription(Generic[Item]):
         context: ClientContext | None = None,
     ) -> None:
         # The check is the client's: a client that nobody else holds lives as long as its subscriptions.
-        self._core, self._check = SubscriptionCore(session, plan, context), check
+        self._core = SubscriptionCore(session, plan, context)
+        self._check = check
         self._chunk: Iterator[Any] = iter(())
         self._unsorted: Iterator[Any] = iter(())
         self._thread: threading.Thread | None = None

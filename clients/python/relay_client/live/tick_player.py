@@ -62,11 +62,13 @@ def open_player(
     Raises:
         SettingsError: an argument is wrong, or a topic holds nothing that is stored.
     """
-    pace, wanted = Pace(speed), stored_topics(topics)
+    pace = Pace(speed)
+    wanted = stored_topics(topics)
     sources: list[Source] = []
     unknown: dict[str, PeerError] = {}
     for topic in wanted:
-        ticker, period_seconds = str(topic.ticker), topic.period_seconds
+        ticker = str(topic.ticker)
+        period_seconds = topic.period_seconds
         with noting_unknown(ticker, unknown):
             sources.append(
                 ticks(feed_name(ticker, topic.kind)) if period_seconds is None else bars(ticker, period_seconds)
@@ -140,7 +142,8 @@ class TickPlayer:
         is_scaled: bool = False,
     ) -> None:
         self._playback = Playback(sources, unknown or {}, is_scaled=is_scaled)
-        self._topics, self._pace = list(topics), pace
+        self._topics = list(topics)
+        self._pace = pace
         self._thread: threading.Thread | None = None
         self._ready: deque[pa.RecordBatch] = deque()
         self._closed = threading.Event()
@@ -199,7 +202,8 @@ class TickPlayer:
         from relay_client.live.batches import check_limits
 
         check_limits(max_rows, max_seconds)
-        wanted, playback = batch_kind(kind, self.topics), self._playback
+        wanted = batch_kind(kind, self.topics)
+        playback = self._playback
         while not self._closed.is_set() and (self._ready or not playback.has_ended):
             if self._ready:
                 yield self._ready.popleft()

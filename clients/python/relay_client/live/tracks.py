@@ -20,7 +20,9 @@ from relay_client.history.tick_page import TickPage, merged_ticks
 
 __all__ = ["Merge", "Page", "Part", "Window", "pages_of_items"]
 
-_WINDOW_ROWS, _FIRST_WINDOW_ROWS, _PAGE_ITEMS = 65_536, 4_096, 1_024
+_WINDOW_ROWS = 65_536
+_FIRST_WINDOW_ROWS = 4_096
+_PAGE_ITEMS = 1_024
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +64,8 @@ class Window:
         if not (parts := [part for part in parts if part.start < part.end]):
             return cls()
         times = np.concatenate([page.times[start:end] for page, start, end in parts])
-        first_ns, bits = int(times.min()), len(times).bit_length()
+        first_ns = int(times.min())
+        bits = len(times).bit_length()
         if (int(times.max()) - first_ns) >> (63 - bits):
             return cls(parts, np.argsort(times, kind="stable"))
         # With the position in the low bits, the sort needs neither stability nor indices, and is several times faster.
@@ -117,9 +120,11 @@ class Window:
 
 class _Track:
     def __init__(self, read: Callable[[int], Page], *, is_slow: bool) -> None:
-        self._read, self._is_slow = read, is_slow
+        self._read = read
+        self._is_slow = is_slow
         self._next: Future[Page] | None = None
-        self.page, self.at = Page(np.empty(0, np.int64), -1, lambda *_: iter(())), 0
+        self.page = Page(np.empty(0, np.int64), -1, lambda *_: iter(()))
+        self.at = 0
 
     def read_ahead(self) -> None:
         if self._is_slow and self._next is None and self.page.end_ns < INT64_MAX:
@@ -128,8 +133,10 @@ class _Track:
     def fill(self) -> bool:
         """Return whether items are left. After an error, the same page is read again."""
         while self.at == len(self.page.times) and self.page.end_ns < INT64_MAX:
-            ahead, self._next = self._next, None
-            self.page, self.at = ahead.result() if ahead else self._read(self.page.end_ns), 0
+            ahead = self._next
+            self._next = None
+            self.page = ahead.result() if ahead else self._read(self.page.end_ns)
+            self.at = 0
         return self.at < len(self.page.times)
 
 
@@ -151,7 +158,8 @@ class Merge:
         self._tracks = [track for track in self._tracks if track.fill()]
         if not self._tracks:
             return Window()
-        share, self._rows = max(256, self._rows // len(self._tracks)), _WINDOW_ROWS
+        share = max(256, self._rows // len(self._tracks))
+        self._rows = _WINDOW_ROWS
         last_ns = min(
             int(one.page.times[one.at + share]) if one.at + share < len(one.page.times) else one.page.end_ns - 1
             for one in self._tracks
@@ -166,7 +174,8 @@ def pages_of_items(timed: Iterable[tuple[int, Any]], *, is_events: bool) -> Call
     """Return a reader of pages for objects with their ascending times."""
 
     def pages() -> Iterator[Page]:
-        times, held = list[int](), list[Any]()
+        times = list[int]()
+        held = list[Any]()
 
         def page(end_ns: int) -> Page:
             return Page(np.array(times, np.int64), end_ns, lambda a, b, of=held: iter(of[a:b]), is_events=is_events)  # type: ignore[misc]
@@ -175,7 +184,8 @@ def pages_of_items(timed: Iterable[tuple[int, Any]], *, is_events: bool) -> Call
         for time_ns, alike in groupby(timed, itemgetter(0)):
             if len(held) >= _PAGE_ITEMS and time_ns > reached_ns:
                 yield page(time_ns)
-                times, held = [], []
+                times = []
+                held = []
             reached_ns = max(reached_ns, time_ns)
             held += map(itemgetter(1), alike)
             times += [reached_ns] * (len(held) - len(times))

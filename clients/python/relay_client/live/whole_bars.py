@@ -58,15 +58,21 @@ class WholeBars:
     """Has the two methods of a buffer that the client's thread calls. Its own threads ask the relay."""
 
     def __init__(self, context: ClientContext, buffer: ItemBuffer, *, items_max: int) -> None:
-        self._context, self._buffer, self._room = context, buffer, max(1, items_max // 2)
+        self._context = context
+        self._buffer = buffer
+        self._room = max(1, items_max // 2)
         self._topics: dict[tuple[str, int], _Topic] = {}
-        self._lock, self._closed = threading.RLock(), threading.Event()
-        self._seeding, self._is_reading, self._is_ticking = 0, False, False
+        self._lock = threading.RLock()
+        self._closed = threading.Event()
+        self._seeding = 0
+        self._is_reading = False
+        self._is_ticking = False
         self._has_dropped = False
 
     def add(self, topic: MarketTopic, start_ns: int | None) -> None:
         """Begin a topic of bars, with history from a time on."""
-        ticker, period = str(topic.ticker), topic.period_seconds or 0
+        ticker = str(topic.ticker)
+        period = topic.period_seconds or 0
         seed = BarSeed(time.time_ns()) if period >= _SEEDED_SECONDS_MIN else None
         with self._lock:
             self._topics[ticker, period] = _Topic(
@@ -100,7 +106,8 @@ class WholeBars:
                 topic = self._topics.get((item.ticker, item.period_seconds)) if type(item) is Bar else None
                 out += [item] if topic is None else self._ready(topic, [item])
             self._put(out)
-            has_dropped, self._has_dropped = self._has_dropped, False
+            has_dropped = self._has_dropped
+            self._has_dropped = False
             return has_dropped
 
     def _put(self, items: Sequence[Any]) -> None:
@@ -120,7 +127,8 @@ class WholeBars:
             bars = topic.seed.release(now_ns)
         if topic.join is None:
             return bars
-        was_live, bars = topic.join.is_live, topic.join.take(bars, now_ns)
+        was_live = topic.join.is_live
+        bars = topic.join.take(bars, now_ns)
         if was_live or not bars:
             return bars
         return [
@@ -139,7 +147,8 @@ class WholeBars:
             wait_s = _TICK_S * (1 + len(busy) // 100)
 
     def _ask(self, busy: Sequence[_Topic]) -> None:
-        now_ns, reads = time.time_ns(), list[tuple[_Topic, BarJoin, Range]]()
+        now_ns = time.time_ns()
+        reads = list[tuple[_Topic, BarJoin, Range]]()
         for topic in busy:
             if ready := self._ready(topic, []):
                 self._put(ready)
@@ -153,7 +162,9 @@ class WholeBars:
             _start(partial(self._read, reads))
 
     def _seed(self, seed: BarSeed, bar: Bar) -> None:
-        whole, is_final, until = None, False, int(bar.last_trade_id or 0)
+        whole = None
+        is_final = False
+        until = int(bar.last_trade_id or 0)
         try:
             flow = running_bar(
                 self._context, bar.ticker, bar.period_seconds, start_ns_of(bar), until=until, timeout_s=_SEED_WAIT_S

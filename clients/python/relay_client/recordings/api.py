@@ -17,7 +17,8 @@ class Recordings:
 
     def __init__(self, owner: object, context: ClientContext) -> None:
         # A client closes itself when its last reference goes.
-        self._owner, self._context = owner, context
+        self._owner = owner
+        self._context = context
 
     def add(
         self,
@@ -67,7 +68,8 @@ class AsyncRecordings:
     """The same calls of :class:`~relay_client.AsyncClient`."""
 
     def __init__(self, owner: object, context: ClientContext) -> None:
-        self._owner, self._context = owner, context
+        self._owner = owner
+        self._context = context
 
     async def add(
         self,

@@ -94,7 +94,8 @@ def completeness(context: ClientContext, entry: Recording, *, timeout_s: float |
     """Read the share of an entry's time that is proved to be stored, for each kind and period."""
     if not isinstance(entry, Recording):
         raise SettingsError(f"expected a Recording of recordings.list(), got {type(entry).__name__}")
-    now_ns, added_ns = time.time_ns(), parse_time_ns(entry.added_at)
+    now_ns = time.time_ns()
+    added_ns = parse_time_ns(entry.added_at)
 
     def read(tables: Tables) -> dict[str, tuple[list[StoredSeries], int, int]]:
         found = {}

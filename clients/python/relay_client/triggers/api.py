@@ -58,7 +58,8 @@ class _Reading:
     """The code that blocking and async reading share."""
 
     def __init__(self, stream: TriggerStream, owner: object) -> None:
-        self._buffer, self._owner = stream.buffer, owner
+        self._buffer = stream.buffer
+        self._owner = owner
         self._chunk: deque[TriggerEvent] = deque()
         self._losses: deque[TriggerLoss | Overrun] = deque(maxlen=_LOSSES_MAX)
         self._finalizer = weakref.finalize(self, stream.close)
@@ -146,7 +147,8 @@ class Triggers:
     """A client's calls for triggers; see :attr:`relay_client.Client.triggers`."""
 
     def __init__(self, owner: object, flows: ClientContext) -> None:
-        self._owner, self._context = owner, flows
+        self._owner = owner
+        self._context = flows
 
     def register(
         self,
@@ -237,7 +239,8 @@ class AsyncTriggers:
     """The same calls for asyncio; see :class:`Triggers` for arguments and errors."""
 
     def __init__(self, owner: object, flows: ClientContext) -> None:
-        self._owner, self._context = owner, flows
+        self._owner = owner
+        self._context = flows
 
     async def register(
         self,

@@ -53,7 +53,8 @@ PatternLike: TypeAlias = PatternBuilder | trigger_pb2.Pattern
 BUFFER_MAX = 10_000
 _BUFFER_BOUND = 10_000_000
 _TRIGGERS_BOUND = 100_000
-_Request, _Ack = trigger_pb2.CEPTriggerRequest, trigger_pb2.CEPTriggerAck
+_Request = trigger_pb2.CEPTriggerRequest
+_Ack = trigger_pb2.CEPTriggerAck
 
 
 @dataclass(frozen=True, slots=True)

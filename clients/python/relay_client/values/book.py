@@ -50,7 +50,8 @@ class Side(Sequence[Level]):
     __slots__ = ("_count", "_is_ask", "_levels")
 
     def __init__(self, levels: PriceLevels, *, is_ask: bool, count: int | None = None) -> None:
-        self._levels, self._is_ask = levels, is_ask
+        self._levels = levels
+        self._is_ask = is_ask
         self._count = levels.counts[is_ask] if count is None else count
 
     def __len__(self) -> int:
@@ -79,7 +80,9 @@ class Side(Sequence[Level]):
 
     def __repr__(self) -> str:
         shown = [f"{plain_text(price)} x {plain_text(amount)}" for price, amount in self[:5]]
-        return f"[{', '.join(shown + [f'{len(self) - 5} more'] * (len(self) > 5))}]"
+        if len(self) > 5:
+            shown.append(f"{len(self) - 5} more")
+        return f"[{', '.join(shown)}]"
 
     def _level(self, units: tuple[int, int]) -> Level:
         prices, amounts = self._levels.decimals
@@ -110,8 +113,13 @@ class Book(Tabular):
         bounds: Bounds = UNBOUNDED,
         unit: str = "",
     ) -> None:
-        self.ticker, self._levels, self.depth, self._bounds = ticker, levels.copy(depth), depth, bounds
-        self.time_ns, self.received_ns, self.sequence = time_ns, received_ns, sequence
+        self.ticker = ticker
+        self._levels = levels.copy(depth)
+        self.depth = depth
+        self._bounds = bounds
+        self.time_ns = time_ns
+        self.received_ns = received_ns
+        self.sequence = sequence
         self._unit = unit
         self._counts: tuple[int, int] | None = None
 

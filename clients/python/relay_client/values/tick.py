@@ -32,7 +32,9 @@ class Tick:
     __slots__ = ("_is_scaled", "_message", "origin")
 
     def __init__(self, message: market_pb2.Tick, origin: Origin = Origin.LIVE, is_scaled: bool = False) -> None:
-        self._message, self.origin, self._is_scaled = message, origin, is_scaled
+        self._message = message
+        self.origin = origin
+        self._is_scaled = is_scaled
 
     @property
     def ticker(self) -> str:

@@ -74,7 +74,9 @@ class LiveRun(TickRun):
         return len(self.bodies)
 
     def ticks(self) -> list[Tick]:
-        parse, origin, is_scaled = market_pb2.Tick.FromString, Origin.LIVE, self.is_scaled
+        parse = market_pb2.Tick.FromString
+        origin = Origin.LIVE
+        is_scaled = self.is_scaled
         return [Tick(parse(body), origin, is_scaled) for body in self.bodies.payloads()]
 
     def part(self, start: int, end: int) -> LiveRun:

@@ -43,7 +43,8 @@ _STATIC = Path(__file__).with_name("static")
 
 def create_app(client: AsyncClient, settings: WebSettings) -> FastAPI:
     """Return the application; it closes the client when it shuts down."""
-    keys, key = settings.open_keys(), settings.own_key()
+    keys = settings.open_keys()
+    key = settings.own_key()
     logins = Logins(settings.tokens_file, keys=keys)
     check_password = PasswordCheck(logins)
     # Status pages are internal, so the environment's proxy does not apply.

@@ -87,15 +87,18 @@ def data_routes(client: AsyncClient) -> APIRouter:
         days: Annotated[int, Query(ge=1, le=366)] = 42,
     ) -> Calendar:
         """What is stored, with the completeness of each day up to `last_day`, which is today by default."""
-        caller, now = require(Role.READ), datetime.now(UTC)
+        caller = require(Role.READ)
+        now = datetime.now(UTC)
         with parameter("tickers"):
             found = [one for one in await client.inventory(tickers) if caller.may_use(one.ticker)]
         first_day = (last_day or now.date()) - timedelta(days - 1)
-        first_ns, now_ns = (first_day - date(1970, 1, 1)).days * _DAY_NS, int(now.timestamp()) * NANOSECONDS
+        first_ns = (first_day - date(1970, 1, 1)).days * _DAY_NS
+        now_ns = int(now.timestamp()) * NANOSECONDS
         series = [
             _days(one, range(first_ns, first_ns + days * _DAY_NS, _DAY_NS), now_ns) for one in found[:_SERIES_MAX]
         ]
-        rows, size_bytes = sum(one.rows for one in found), sum(one.size_bytes for one in found)
+        rows = sum(one.rows for one in found)
+        size_bytes = sum(one.size_bytes for one in found)
         return Calendar(first_day=first_day, count=len(found), rows=rows, size_bytes=size_bytes, series=series)
 
     @router.post("/fetch-ticks")

@@ -39,7 +39,9 @@ class Guard:
     """ASGI middleware for HTTP and WebSocket requests."""
 
     def __init__(self, app: ASGIApp, settings: WebSettings, logins: Logins) -> None:
-        self._app, self._settings, self._logins = app, settings, logins
+        self._app = app
+        self._settings = settings
+        self._logins = logins
         self._hosts = {host_name(host) for host in ("localhost", settings.address, *settings.hosts)} - {""}
         self._running: Counter[str] = Counter()
         self._rates: dict[str, RequestRate] = {}
@@ -75,7 +77,9 @@ class Guard:
             self._running -= Counter([key])
 
     def _check(self, request: HTTPConnection) -> None:
-        path, headers, proxies = request.scope["path"], request.headers, self._settings.behind_proxy
+        path = request.scope["path"]
+        headers = request.headers
+        proxies = self._settings.behind_proxy
         if path == "/health":
             return
         if proxies and (request.client is None or ip_address(request.client.host) not in proxies):
@@ -121,12 +125,14 @@ def _check_single(request: HTTPConnection) -> None:
 
 async def _with_bounded_body(receive: Receive) -> Receive:
     """Read the whole body, and return a ``receive`` that yields it again."""
-    body, has_more = b"", True
+    body = b""
+    has_more = True
     try:
         async with asyncio.timeout(REQUEST_SECONDS):
             while has_more:
                 message = await receive()
-                body, has_more = body + message.get("body", b""), message.get("more_body", False)
+                body = body + message.get("body", b"")
+                has_more = message.get("more_body", False)
                 if len(body) > BODY_BYTES_MAX:
                     raise ApiError(413, "INVALID_REQUEST", f"expected at most {BODY_BYTES_MAX} bytes", "body")
     except TimeoutError:

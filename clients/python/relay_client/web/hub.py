@@ -35,7 +35,8 @@ class _SharedFeed:
     def __init__(self, client: AsyncClient, topic: str) -> None:
         self.subscribers: set[Subscriber] = set()
         self.retained: dict[str, Update] = {}
-        self._client, self._topic = client, topic
+        self._client = client
+        self._topic = topic
         self.task = asyncio.create_task(self._run())
 
     async def _run(self) -> None:
@@ -71,7 +72,8 @@ class Hub:
     """Subscribes a topic for its first client and unsubscribes after the last."""
 
     def __init__(self, client: AsyncClient, topics_max: int) -> None:
-        self._client, self._topics_max = client, topics_max
+        self._client = client
+        self._topics_max = topics_max
         self._feeds: dict[str, _SharedFeed] = {}
 
     @contextmanager

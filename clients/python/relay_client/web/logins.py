@@ -45,7 +45,9 @@ class Logins:
     def __init__(
         self, file: Path | None, clock: Callable[[], float] = time.time, *, keys: KeysFolder | None = None
     ) -> None:
-        self._file, self._clock, self.keys = file, clock, keys
+        self._file = file
+        self._clock = clock
+        self.keys = keys
         self.is_required = file is not None or keys is not None
         self._secret = secrets.token_bytes(32)
         self._sessions: dict[str, dict[str, _Lookup]] = {}
@@ -94,7 +96,8 @@ class Logins:
     def _open(self, lookup: _Lookup) -> str | None:
         if (caller := lookup()) is None:
             return None
-        sessions, session_id = self._sessions.setdefault(caller.name, {}), secrets.token_hex(16)
+        sessions = self._sessions.setdefault(caller.name, {})
+        session_id = secrets.token_hex(16)
         if len(sessions) >= _SESSIONS_PER_USER_MAX:
             del sessions[next(iter(sessions))]
         sessions[session_id] = lookup

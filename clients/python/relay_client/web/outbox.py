@@ -39,5 +39,6 @@ class Outbox:
             json.dumps({"type": "conflated", "topic": topic, "count": n}) for topic, n in self._dropped.items() if n
         ]
         texts += (update.text for update in self._pending)
-        self._pending, self._dropped = [], Counter()
+        self._pending = []
+        self._dropped = Counter()
         return f"[{','.join(texts)}]"

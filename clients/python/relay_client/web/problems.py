@@ -34,7 +34,8 @@ class ApiError(Exception):
         super().__init__(message)
         # JSON input may hold lone surrogates, which UTF-8 cannot encode.
         text = redact(message)[:_MESSAGE_MAX].encode(errors="replace").decode()
-        self.status, self.problem = status, Problem(code=code, message=text, field=field)
+        self.status = status
+        self.problem = Problem(code=code, message=text, field=field)
 
     def response(self) -> JSONResponse:
         headers = {401: {"WWW-Authenticate": "Bearer"}, 429: {"Retry-After": "1"}}.get(self.status)

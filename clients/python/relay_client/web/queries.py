@@ -42,7 +42,8 @@ class SpanQuery(BaseModel):
         """Return the checked ticker and range as arguments for the SDK."""
         with parameter("ticker"):
             ticker = checked_ticker(self.ticker)
-        start_text, end_text = iso_text("start", self.start), iso_text("end", self.end)
+        start_text = iso_text("start", self.start)
+        end_text = iso_text("end", self.end)
         if end_text is not None:
             with parameter("end"):
                 parse_time_ns(end_text, what="end")

@@ -19,16 +19,21 @@ __all__ = ["Ranges"]
 _PATHS = frozenset(f"/api/{name}" for name in ("history", "ticks", "records", "symbols", "statistics"))
 _RANGE = re.compile(r"bytes=(\d{0,18})-(\d{0,18})", re.ASCII)
 _PART_BYTES = 2**20
-_KEPT_MAX, _KEPT_SECONDS = 8, 60
+_KEPT_MAX = 8
+_KEPT_SECONDS = 60
 
 
 class _Answer:
     """A whole response in a temporary file, which goes with the last reference."""
 
     def __init__(self) -> None:
-        self.status, self.size, self.made_s, self.caller = 500, 0, time.monotonic(), CALLER.get(None)
+        self.status = 500
+        self.size = 0
+        self.made_s = time.monotonic()
+        self.caller = CALLER.get(None)
         self.headers: list[tuple[bytes, bytes]] = []
-        self._file, self._hash = tempfile.SpooledTemporaryFile(_PART_BYTES), hashlib.sha256()  # noqa: SIM115
+        self._file = tempfile.SpooledTemporaryFile(_PART_BYTES)  # noqa: SIM115
+        self._hash = hashlib.sha256()
         weakref.finalize(self, self._file.close)
 
     @property
@@ -63,16 +68,20 @@ class Ranges:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http" or scope["path"] not in _PATHS or scope["method"] not in ("GET", "HEAD"):
             return await self._app(scope, receive, send)
-        headers, is_head = Headers(scope=scope), scope["method"] == "HEAD"
+        headers = Headers(scope=scope)
+        is_head = scope["method"] == "HEAD"
         asked = _RANGE.fullmatch(headers.get("range", ""))
         if not is_head and not (asked and any(asked.groups())):
             return await self._app(scope, receive, send)
         answer = await self._answer(scope, receive, is_fresh=is_head)
-        status, span, extra = answer.status, range(answer.size), {}
+        status = answer.status
+        span = range(answer.size)
+        extra = {}
         if status == 200:
             extra = {"accept-ranges": "bytes", "etag": answer.tag}
             if headers.get("if-match", "*") not in ("*", answer.tag):
-                status, span = 412, range(0)
+                status = 412
+                span = range(0)
             elif asked and not is_head and headers.get("if-range", answer.tag) == answer.tag:
                 span = _part(span, asked[1], asked[2])
                 status = 206 if span else 416
@@ -81,12 +90,14 @@ class Ranges:
             (name.encode(), value.encode()) for name, value in (extra | {"content-length": str(len(span))}).items()
         ]
         await send({"type": "http.response.start", "status": status, "headers": answer.headers + added})
-        for part in () if is_head else answer.parts(span):
-            await send({"type": "http.response.body", "body": part, "more_body": True})
+        if not (is_head):
+            for part in answer.parts(span):
+                await send({"type": "http.response.body", "body": part, "more_body": True})
         return await send({"type": "http.response.body"})
 
     async def _answer(self, scope: Scope, receive: Receive, *, is_fresh: bool) -> _Answer:
-        oldest_s, caller = time.monotonic() - _KEPT_SECONDS, CALLER.get(None)
+        oldest_s = time.monotonic() - _KEPT_SECONDS
+        caller = CALLER.get(None)
         self._kept = {key: one for key, one in list(self._kept.items())[-_KEPT_MAX:] if one.made_s > oldest_s}
         key = scope["path"], scope["query_string"], caller.name if caller else ""
         if not is_fresh and (kept := self._kept.get(key)) is not None and kept.caller == caller:
@@ -95,7 +106,8 @@ class Ranges:
         await self._app({**scope, "method": "GET"}, receive, answer.take)
         self._kept.pop(key, None)
         if answer.status == 200:
-            answer.made_s, self._kept[key] = time.monotonic(), answer
+            answer.made_s = time.monotonic()
+            self._kept[key] = answer
         return answer
 
 

@@ -38,7 +38,8 @@ def record_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> API
             found = await client.ticks(**span)
         # More may have been stored since they were counted.
         query.check_size(len(found), rows_max(query.format), "ticks")
-        stored, report = found.to_arrow(), found.completeness
+        stored = found.to_arrow()
+        report = found.completeness
         rows = stored.select(["ticker", "time_ns", "price", "amount", "taker_buy", "backfill"])
         rows = rows.add_column(1, "trade_id", stored["trade_number"].cast(pa.string()))
         rows = rows.append_column("quote_amount", stored["quote_amount"])

@@ -16,7 +16,8 @@ from relay_client.web.settings import WebSettings
 
 __all__ = ["PasswordCheck", "session_routes"]
 
-_PER_ADDRESS, _PER_USER = 120, 10
+_PER_ADDRESS = 120
+_PER_USER = 10
 
 
 class Credentials(BaseModel):
@@ -42,7 +43,8 @@ class PasswordCheck:
         self._attempts = lru_cache(10_000)(lambda _who, most: TokenBucket(most, most, seconds=60))
 
     async def __call__(self, request: Request, user: str, password: str) -> Caller | None:
-        address, keys = request.client.host if request.client else "", self._logins.keys
+        address = request.client.host if request.client else ""
+        keys = self._logins.keys
         for who, most in ((address, _PER_ADDRESS), (f"{address} {user[:50]}", _PER_USER)):
             if self._attempts(who, most).take(time.monotonic_ns()):
                 raise ApiError(429, "OVERLOADED", f"more than {most} login attempts a minute; wait, or use a token")

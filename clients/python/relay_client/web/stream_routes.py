@@ -44,7 +44,8 @@ def stream_routes(hub: Hub, logins: Logins) -> APIRouter:
 
     @router.websocket("/stream")
     async def connect(socket: WebSocket) -> None:
-        outbox, ready = Outbox(), asyncio.Event()
+        outbox = Outbox()
+        ready = asyncio.Event()
 
         def deliver(update: Update) -> None:
             outbox.put(update)
@@ -54,7 +55,8 @@ def stream_routes(hub: Hub, logins: Logins) -> APIRouter:
             now = logins.caller(socket)
             return now is not None and (now.user.roles, now.user.tickers) == (caller.user.roles, caller.user.tickers)
 
-        caller, topics = require(Role.SUBSCRIBE), _checked(socket.query_params.getlist("topic"))
+        caller = require(Role.SUBSCRIBE)
+        topics = _checked(socket.query_params.getlist("topic"))
         with _counted(caller, topics, feeds_by_user[caller.name]), hub.subscribed(topics, deliver):
             await socket.accept()
             sender = asyncio.create_task(_send(socket, outbox, ready, is_admitted))

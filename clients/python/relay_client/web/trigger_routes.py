@@ -63,7 +63,8 @@ class EventSummary(BaseModel):
 
 
 def trigger_routes(client: AsyncClient) -> APIRouter:
-    router, recent = APIRouter(tags=["triggers"]), RecentFirings(client)
+    router = APIRouter(tags=["triggers"])
+    recent = RecentFirings(client)
 
     @router.get("/triggers")
     async def list_triggers() -> list[TriggerSummary]:
@@ -122,5 +123,6 @@ def _levels(message: Message) -> Iterator[tuple[str, str]]:
     if isinstance(message, ThresholdCondition):
         yield message.ticker, message.price
     for field, value in message.ListFields():
-        for inner in () if field.message_type is None else (value,) if isinstance(value, Message) else value:
-            yield from _levels(inner)
+        if field.message_type is not None:
+            for inner in (value,) if isinstance(value, Message) else value:
+                yield from _levels(inner)

@@ -51,7 +51,8 @@ def user_routes(keys: KeysFolder, check_password: PasswordCheck) -> APIRouter:
     @router.get("")
     def list_users() -> list[dict[str, Any]]:
         """Users with their rights, keys and tokens: all of them with `read_users`, or else only the caller."""
-        caller, users = CALLER.get(), keys.table().users.items()
+        caller = CALLER.get()
+        users = keys.table().users.items()
         return [describe_user(n, user) for n, user in users if n == caller.name or caller.is_permitted("read_users")]
 
     @router.post("", status_code=204)

@@ -29,7 +29,8 @@ def book_event(kind: str, stream: BookStream, step: BookStep, *, unit_ns: int) -
         return f'{{{head},"U":{step.previous + 1},"u":{step.sequence},"b":[{bids}],"a":[{asks}]}}'
     book = stream.state
     price, amount = (number_writer(decimals, PLACES) for decimals in book.decimals)
-    bid, ask = max(book.bids, default=0), min(book.asks, default=0)
+    bid = max(book.bids, default=0)
+    ask = min(book.asks, default=0)
     bids = f'"b":"{price(bid)}","B":"{amount(book.bids.get(bid, 0))}"'
     return (
         f'{{"u":{step.sequence},"s":"{stream.name}",{bids},"a":"{price(ask)}","A":"{amount(book.asks.get(ask, 0))}"}}'

@@ -22,10 +22,12 @@ __all__ = [
     "unit_ns_of",
 ]
 
-_MILLISECOND_NS, _MICROSECOND_NS = 10**6, 10**3
+_MILLISECOND_NS = 10**6
+_MICROSECOND_NS = 10**3
 _MICROSECONDS_FROM = 10**14
 _FIXED_INTERVALS = ("1s", "1m", "3m", "5m", "15m", "30m", "1h", "2h", "4h", "6h", "8h", "12h", "1d", "3d", "1w")
-_LIMIT, _LIMIT_MAX = 500, 1_000
+_LIMIT = 500
+_LIMIT_MAX = 1_000
 _ZONE = re.compile(r"([+-]?)(\d{1,2})(?::(\d{2}))?", re.ASCII)
 _MISSING = "Mandatory parameter '{}' was not sent, was empty/null, or malformed."
 
@@ -50,7 +52,8 @@ def refused(code: int, message: str) -> RefusedCall:
 
 def check_known(call: RestRequest, *known: str) -> None:
     """Refuse parameters that the endpoint does not read."""
-    read, sent = sum(name in known for name in call.parameters), len(call.parameters)
+    read = sum(name in known for name in call.parameters)
+    sent = len(call.parameters)
     if read < sent:
         raise refused(-1104, f"Not all sent parameters were read; read '{read}' parameter(s) but was sent '{sent}'.")
 
@@ -93,7 +96,8 @@ def _zone_seconds(call: RestRequest) -> int:
 
 def bounds_of(call: RestRequest) -> Bounds:
     """Return startTime and endTime, milliseconds or microseconds by size; none when the start is to be ignored."""
-    start, end = _instant(call, "startTime"), _instant(call, "endTime")
+    start = _instant(call, "startTime")
+    end = _instant(call, "endTime")
     bounds = Bounds(None if start is None else start[0], None if end is None else end[1])
     return Bounds(None, None) if call.ignores_start else bounds
 

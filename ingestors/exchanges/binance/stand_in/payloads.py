@@ -33,7 +33,9 @@ def kline_row(row: Candle, listing: SimulatedListing, *, end_ns: int, unit_ns: i
 
     What a recording does not hold (quote and taker volumes, count) is 0: the shape has no way to leave it out.
     """
-    price, size, quote = listing.price_decimals, listing.size_decimals, listing.quote_decimals
+    price = listing.price_decimals
+    size = listing.size_decimals
+    quote = listing.quote_decimals
     return [
         row.start_ns // unit_ns,
         fixed_text(row.open_units, price, PLACES),
@@ -143,7 +145,8 @@ def symbol_entry(listing: SimulatedListing, *, now_ns: int) -> dict[str, object]
 def binance_day(day: DayWindow) -> dict[str, object]:
     """Return a row of ``ticker/24hr``."""
     listing = day.listing
-    price, size = listing.price_decimals, listing.size_decimals
+    price = listing.price_decimals
+    size = listing.size_decimals
     change = day.last_units - day.open_units
     percent = ratio_units(change * 10 ** (PERCENT_PLACES + 2), day.open_units)
     return {

@@ -119,7 +119,8 @@ class BinanceRest:
 
     def _depth(self, call: RestRequest) -> RestResponse:
         check_known(call, "symbol", "limit")
-        book, limit = self._market(symbol_of(call), call).book, min(integer_of(call, "limit") or 100, 5_000)
+        book = self._market(symbol_of(call), call).book
+        limit = min(integer_of(call, "limit") or 100, 5_000)
         return RestResponse(200, self._depth_answer(book.fetched(call.visible.until_ns - 1, limit)))
 
     def _depth_answer(self, book: BookStep) -> bytes:
@@ -153,7 +154,8 @@ class BinanceRest:
 
     def _klines(self, call: RestRequest) -> RestResponse:
         check_known(call, "symbol", "interval", "startTime", "endTime", "timeZone", "limit")
-        source, grid = self._market(symbol_of(call), call), grid_of(call)
+        source = self._market(symbol_of(call), call)
+        grid = grid_of(call)
         unit_ns = unit_ns_of(call)
         rows = [
             kline_row(row, source.listing, end_ns=grid.step_ns(grid.floor_ns(row.start_ns), 1), unit_ns=unit_ns)
@@ -163,7 +165,8 @@ class BinanceRest:
 
     def _agg_trades(self, call: RestRequest) -> RestResponse:
         check_known(call, "symbol", "fromId", "startTime", "endTime", "limit")
-        source, bounds = self._market(symbol_of(call), call), bounds_of(call)
+        source = self._market(symbol_of(call), call)
+        bounds = bounds_of(call)
         if "fromId" in call.parameters and (bounds.start_ns is not None or bounds.end_ns is not None):
             raise refused(-1128, "Combination of optional parameters invalid.")
         end = source.position_at(call.visible.until_ns)
@@ -212,7 +215,9 @@ def _limited(status: int, seconds: int, message: str) -> RestResponse:
 
 def _candles(call: RestRequest, source: MarketSource, grid: Grid) -> list[Candle]:
     """Range rule: no start = the newest up to the end; with a start = the oldest from it, capped at the end."""
-    bounds, limit, visible = bounds_of(call), limit_of(call), call.visible
+    bounds = bounds_of(call)
+    limit = limit_of(call)
+    visible = call.visible
     end_ns = visible.until_ns if bounds.end_ns is None else bounds.end_ns + 1
     choose = newest_candles if bounds.start_ns is None else oldest_candles
     return choose(source, grid, start_ns=bounds.start_ns or 0, end_ns=end_ns, limit=limit, visible=visible, flat=True)
@@ -226,7 +231,8 @@ def _from_id(call: RestRequest, source: MarketSource, offset: int = 0) -> int | 
 def _trade_page(
     call: RestRequest, source: MarketSource, *, start: int | None, end: int, row: _TradeRow
 ) -> RestResponse:
-    limit, unit_ns = limit_of(call), unit_ns_of(call)
+    limit = limit_of(call)
+    unit_ns = unit_ns_of(call)
     first = max(end - limit, 0) if start is None else start
     trades = bent(source.trades(first, min(first + limit, end)), call)
     return json_answer([row(trade, source.listing, unit_ns=unit_ns) for trade in trades])

@@ -22,7 +22,9 @@ KEY_HEADER = "X-MBX-APIKEY"
 SIMULATED_KEY = "simulated-key"
 """The one key that is accepted."""
 _MICROSECOND_NS = 1_000
-_TEMPLATE, _SCHEMA, _VERSION = 10_000, 1, 0
+_TEMPLATE = 10_000
+_SCHEMA = 1
+_VERSION = 0
 _ROOT = struct.Struct("<qqbb")
 _HEADER = struct.Struct("<HHHH")
 _GROUP = struct.Struct("<HI")
@@ -43,8 +45,10 @@ class BinanceSbeSession(BinanceSession):
 
 def trades_event(feed: MarketFeed, trades: Sequence[SimulatedTrade], *, event_us: int, time_us: int) -> Binary:
     """Return a ``TradesStreamEvent``; times in microseconds, numbers with eight decimals or those of the listing."""
-    listing, symbol = feed.source.listing, feed.name.encode()
-    price_decimals, size_decimals = max(listing.price_decimals, PLACES), max(listing.size_decimals, PLACES)
+    listing = feed.source.listing
+    symbol = feed.name.encode()
+    price_decimals = max(listing.price_decimals, PLACES)
+    size_decimals = max(listing.size_decimals, PLACES)
     price_factor = 10 ** (price_decimals - listing.price_decimals)
     size_factor = 10 ** (size_decimals - listing.size_decimals)
     entries = (

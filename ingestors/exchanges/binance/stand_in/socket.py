@@ -19,9 +19,11 @@ from ingestors.simulation.trade_texts import number_writer
 __all__ = ["BinanceSession"]
 
 _KINDS = ("trade", "aggTrade")
-_SECOND_NS, _MILLISECOND_NS = 10**9, 10**6
+_SECOND_NS = 10**9
+_MILLISECOND_NS = 10**6
 _METHODS = "SUBSCRIBE, UNSUBSCRIBE, LIST_SUBSCRIPTIONS, SET_PROPERTY, GET_PROPERTY"
-_POLICY, _GOING_AWAY = 1008, 1001
+_POLICY = 1008
+_GOING_AWAY = 1001
 
 
 class BinanceSession(SocketSession):
@@ -84,7 +86,8 @@ class BinanceSession(SocketSession):
 
     def turned(self, moment: Moment) -> Sequence[ToSend]:
         """Return the next ping, or the end of an old or unanswering connection."""
-        limits, wall_ns = self._limits, moment.wall_ns
+        limits = self._limits
+        wall_ns = moment.wall_ns
         if wall_ns - self._opened_ns >= limits.life_ms * _MILLISECOND_NS:
             return [CloseSession(_GOING_AWAY, "24 hours are over")]
         waits = self._waits_since_ns
@@ -139,14 +142,17 @@ class BinanceSession(SocketSession):
             feed.book.leave(self)
 
     def _events(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], stream: str, moment: Moment) -> list[bytes]:
-        listing, unit_ns = feed.source.listing, self._unit_ns
-        price, size = number_writer(listing.price_decimals, PLACES), number_writer(listing.size_decimals, PLACES)
+        listing = feed.source.listing
+        unit_ns = self._unit_ns
+        price = number_writer(listing.price_decimals, PLACES)
+        size = number_writer(listing.size_decimals, PLACES)
         is_trade = stream.endswith("@trade")
         head = f'{{"e":"{"trade" if is_trade else "aggTrade"}","E":{moment.now_ns // unit_ns},"s":"{feed.name}",'
         head += '"t":' if is_trade else '"a":'
         tail = '"M":true}'
         if self._is_wrapped:
-            head, tail = f'{{"stream":"{stream}","data":{head}', f"{tail}}}"
+            head = f'{{"stream":"{stream}","data":{head}'
+            tail = f"{tail}}}"
         texts = []
         for trade in trades:
             number = trade.trade_id if is_trade else trade.trade_id + self.aggregate_offset
@@ -177,7 +183,9 @@ class BinanceSession(SocketSession):
         wrong = _wrong_part(asked)
         if wrong is not None:
             return _failure(*wrong)
-        number, method, streams = asked.get("id"), asked["method"], asked.get("params")
+        number = asked.get("id")
+        method = asked["method"]
+        streams = asked.get("params")
         if method == "LIST_SUBSCRIPTIONS":
             return msgspec.json.encode({"result": list(self._streams), "id": number})
         if method == "UNSUBSCRIBE":
@@ -212,7 +220,9 @@ def _wrong_part(asked: object) -> tuple[int, str, int | None] | None:
     """Return code and text for what is wrong with a control message."""
     if not isinstance(asked, dict):
         return 2, "Invalid request: property name must be a string", None
-    number, method, streams = asked.get("id"), asked.get("method"), asked.get("params")
+    number = asked.get("id")
+    method = asked.get("method")
+    streams = asked.get("params")
     if number is not None and (isinstance(number, bool) or not isinstance(number, int) or number < 0):
         return 2, "Invalid request: request ID must be an unsigned integer", None
     if method not in ("SUBSCRIBE", "UNSUBSCRIBE", "LIST_SUBSCRIPTIONS"):

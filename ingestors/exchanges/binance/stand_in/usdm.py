@@ -33,7 +33,8 @@ from ingestors.simulation.socket_values import Moment, SessionLimits, ToSend
 
 __all__ = ["UsdmRest", "UsdmSession"]
 
-_MILLISECOND_NS, _SECOND_NS = 10**6, 10**9
+_MILLISECOND_NS = 10**6
+_SECOND_NS = 10**9
 _WEIGHTS = {"klines": 5, "aggTrades": 20, "depth": 20, "24hr": 40}
 _PUBLIC = ("depth@100ms", "depth@0ms", "bookTicker")
 _LIQUIDATED_EVERY = 10
@@ -102,7 +103,8 @@ class UsdmRest(BinanceRest):
 
     def _funding_rates(self, call: RestRequest) -> RestResponse:
         check_known(call, "symbol", "startTime", "endTime", "limit")
-        source, bounds = self._market(symbol_of(call), call), bounds_of(call)
+        source = self._market(symbol_of(call), call)
+        bounds = bounds_of(call)
         span = (bounds.start_ns or 0) // _MILLISECOND_NS, (bounds.end_ns or call.now_ns) // _MILLISECOND_NS
         found = islice(settlements(source, span, now_ns=call.now_ns), min(integer_of(call, "limit") or 100, 1_000))
         return json_answer([{"symbol": symbol_of(call), "fundingTime": at, "fundingRate": rate} for at, rate in found])
@@ -136,7 +138,8 @@ class UsdmSession(BinanceSession):
         self, feeds: Mapping[str, MarketFeed], *, limits: SessionLimits, streams: Sequence[str], is_market: bool
     ) -> None:
         super().__init__(feeds, limits=limits, streams=streams, is_wrapped=True)
-        self._is_market, self._marked_second = is_market, 0
+        self._is_market = is_market
+        self._marked_second = 0
 
     def turned(self, moment: Moment) -> Sequence[ToSend]:
         """Add the mark prices of a new second."""
@@ -153,18 +156,20 @@ class UsdmSession(BinanceSession):
 
     def traded(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
         """Add the liquidations."""
-        texts, listing = list(super().traded(feed, trades, moment)), feed.source.listing
-        for trade in trades if (stream := f"{feed.name.lower()}@forceOrder") in self._streams else ():
-            if trade.trade_id % _LIQUIDATED_EVERY == 0:
-                order = {
-                    "s": feed.name,
-                    "S": "BUY" if trade.taker_buy else "SELL",
-                    "ap": fixed_text(trade.price_units, listing.price_decimals, PLACES),
-                    "z": fixed_text(trade.size_units, listing.size_decimals, PLACES),
-                    "T": trade.time_ns // _MILLISECOND_NS,
-                }
-                event = {"e": "forceOrder", "E": moment.now_ns // _MILLISECOND_NS, "o": order}
-                texts.append(msgspec.json.encode({"stream": stream, "data": event}))
+        texts = list(super().traded(feed, trades, moment))
+        listing = feed.source.listing
+        if (stream := f"{feed.name.lower()}@forceOrder") in self._streams:
+            for trade in trades:
+                if trade.trade_id % _LIQUIDATED_EVERY == 0:
+                    order = {
+                        "s": feed.name,
+                        "S": "BUY" if trade.taker_buy else "SELL",
+                        "ap": fixed_text(trade.price_units, listing.price_decimals, PLACES),
+                        "z": fixed_text(trade.size_units, listing.size_decimals, PLACES),
+                        "T": trade.time_ns // _MILLISECOND_NS,
+                    }
+                    event = {"e": "forceOrder", "E": moment.now_ns // _MILLISECOND_NS, "o": order}
+                    texts.append(msgspec.json.encode({"stream": stream, "data": event}))
         return texts
 
     def booked(self, stream: BookStream, step: BookStep, moment: Moment) -> Sequence[bytes]:  # noqa: ARG002

@@ -24,7 +24,9 @@ class WeightWindow:
         """Count a call."""
         minute = wall_ns // (_MINUTE_SECONDS * _SECOND_NS)
         if minute != self._minute:
-            self._minute, self.used, self._refusals = minute, 0, 0
+            self._minute = minute
+            self.used = 0
+            self._refusals = 0
         self.used += weight
         if self.used > self._limits.binance_weight_per_minute:
             self._refusals += 1

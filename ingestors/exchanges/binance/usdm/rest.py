@@ -61,7 +61,8 @@ class UsdmAdapter(BinanceAdapter):
         return await asyncio.to_thread(read_listings, entries, self._listing, name_key="symbol")
 
     def _listing(self, entry: Mapping[str, Any]) -> Listing | None:
-        listing, (_, _, date) = super()._listing(entry), str(entry["symbol"]).partition("_")
+        listing = super()._listing(entry)
+        (_, _, date) = str(entry["symbol"]).partition("_")
         settle = f"{entry['marginAsset']}-{date}" if date else str(entry["marginAsset"])
         ticker = make_ticker(str(entry["baseAsset"]), str(entry["quoteAsset"]), self._capabilities.exchange, settle)
         if entry["marginAsset"] == entry["baseAsset"]:
@@ -81,7 +82,8 @@ class UsdmFiller:
     """Aggregates by id. Single trades are not used: their ids include insurance fund trades, which REST omits."""
 
     def __init__(self, host: HostClient, *, clock: Clock) -> None:
-        self._host, self._clock = host, clock
+        self._host = host
+        self._clock = clock
 
     async def fill(
         self, listing: Listing, *, first: int, last: int | None, after_time_ns: int
@@ -121,7 +123,9 @@ class UsdmPolls:
     """What no stream has: open interest, and the funding interval."""
 
     def __init__(self, host: HostClient, *, clock: Clock) -> None:
-        self._host, self._clock, self._turn = host, clock, asyncio.Lock()
+        self._host = host
+        self._clock = clock
+        self._turn = asyncio.Lock()
         self._hours: dict[str, int] | None = None
         self._due_ns = 0
 
@@ -141,7 +145,8 @@ class UsdmPolls:
     async def _intervals(self) -> Mapping[str, int] | None:
         async with self._turn:
             if self._clock.monotonic_ns() >= self._due_ns:
-                self._hours, self._due_ns = None, self._clock.monotonic_ns() + _INTERVALS_FRESH_NS
+                self._hours = None
+                self._due_ns = self._clock.monotonic_ns() + _INTERVALS_FRESH_NS
                 try:
                     answer = await self._host.get("/fapi/v1/fundingInfo", is_background=True)
                 except ExchangeError:

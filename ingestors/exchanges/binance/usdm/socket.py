@@ -117,10 +117,14 @@ class _Stream(OtherStream):
 class UsdmBooks(_Stream):
     """Each delta names the one before in ``pu``."""
 
-    name, path, decoder = "depth@100ms", "/public/stream", msgspec.json.Decoder(_Wrapped[_Depth])
+    name = "depth@100ms"
+    path = "/public/stream"
+    decoder = msgspec.json.Decoder(_Wrapped[_Depth])
 
     def _read(self, event: _Depth, scale: Scale, received_ns: int) -> FeedEvent:
-        bids, asks, time_ns = bytes(event.b), bytes(event.a), ticks_ns(event.T)
+        bids = bytes(event.b)
+        asks = bytes(event.a)
+        time_ns = ticks_ns(event.T)
         return BookChange(scale.ticker, bids, asks, time_ns, received_ns, sequence=event.u, previous=event.pu)
 
 
@@ -133,10 +137,13 @@ class UsdmFastBooks(UsdmBooks):
 class UsdmQuotes(_Stream):
     """Unlike spot quotes, these have the exchange's time."""
 
-    name, path, decoder = "bookTicker", "/public/stream", msgspec.json.Decoder(_Wrapped[_Ticker])
+    name = "bookTicker"
+    path = "/public/stream"
+    decoder = msgspec.json.Decoder(_Wrapped[_Ticker])
 
     def _read(self, event: _Ticker, scale: Scale, received_ns: int) -> FeedEvent:
-        bid, ask = (bytes(event.b), bytes(event.B)), (bytes(event.a), bytes(event.A))
+        bid = (bytes(event.b), bytes(event.B))
+        ask = (bytes(event.a), bytes(event.A))
         quote = make_quote(scale, bid, ask, time_ns=ticks_ns(event.T), received_ns=received_ns, sequence=event.u)
         return Messages(scale.ticker, (quote,))
 
@@ -144,7 +151,8 @@ class UsdmQuotes(_Stream):
 class UsdmMarks(_Stream):
     """Mark price, index price and funding, each second. A dated contract has no funding time."""
 
-    name, decoder = "markPrice@1s", msgspec.json.Decoder(_Wrapped[_Mark])
+    name = "markPrice@1s"
+    decoder = msgspec.json.Decoder(_Wrapped[_Mark])
 
     def _read(self, event: _Mark, scale: Scale, received_ns: int) -> FeedEvent:
         message = make_derivative(
@@ -162,7 +170,8 @@ class UsdmMarks(_Stream):
 class UsdmLiquidations(_Stream):
     """At most one a second. ``S`` is the side of the order that closed the position."""
 
-    name, decoder = "forceOrder", msgspec.json.Decoder(_Wrapped[_ForceOrder])
+    name = "forceOrder"
+    decoder = msgspec.json.Decoder(_Wrapped[_ForceOrder])
 
     def _read(self, event: _ForceOrder, scale: Scale, received_ns: int) -> FeedEvent:
         order = event.o

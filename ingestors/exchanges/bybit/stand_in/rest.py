@@ -64,20 +64,23 @@ class BybitRest(PlainRest):
 
     def _instruments(self, call: RestRequest) -> RestResponse:
         rows: list[object] = []
-        for symbol, source in self._of_category(call).items() if "status" not in call.parameters else ():
-            own, (price, amount) = source.listing, steps_of(source.listing)
-            row: dict[str, object] = {"symbol": symbol, "status": "Trading", "baseCoin": own.base}
-            row |= {"quoteCoin": own.quote, "priceFilter": {"tickSize": price}}
-            row["lotSizeFilter"] = {"qtyStep" if own.settle else "basePrecision": amount, "minOrderQty": amount}
-            if own.settle:
-                kind = ("Inverse" if is_inverse(own) else "Linear") + ("Futures" if own.expiry else "Perpetual")
-                row["deliveryTime"] = f"{own.expiry.timestamp():.0f}000" if own.expiry else "0"
-                row |= {"contractType": kind, "settleCoin": own.settle, "fundingInterval": 480}
-            rows.append(row)
+        if "status" not in call.parameters:
+            for symbol, source in self._of_category(call).items():
+                own = source.listing
+                (price, amount) = steps_of(source.listing)
+                row: dict[str, object] = {"symbol": symbol, "status": "Trading", "baseCoin": own.base}
+                row |= {"quoteCoin": own.quote, "priceFilter": {"tickSize": price}}
+                row["lotSizeFilter"] = {"qtyStep" if own.settle else "basePrecision": amount, "minOrderQty": amount}
+                if own.settle:
+                    kind = ("Inverse" if is_inverse(own) else "Linear") + ("Futures" if own.expiry else "Perpetual")
+                    row["deliveryTime"] = f"{own.expiry.timestamp():.0f}000" if own.expiry else "0"
+                    row |= {"contractType": kind, "settleCoin": own.settle, "fundingInterval": 480}
+                rows.append(row)
         return _answer(call, rows)
 
     def _bars(self, call: RestRequest) -> RestResponse:
-        query, source = call.parameters, self._asked(call)
+        query = call.parameters
+        source = self._asked(call)
         seconds = 86_400 if query.get("interval") == "D" else 60 * int(query.get("interval", 1))
         span = int(query.get("start", 0)), int(query.get("end", call.now_ns // MS_NS)) + 1
         limit = min(int(query.get("limit", 200)), 1_000)

@@ -44,7 +44,8 @@ class BybitSession(ChannelSession):
     def received(self, text: bytes, moment: Moment) -> Sequence[ToSend]:
         """Answer a request."""
         asked = asked_object(text)
-        action, topics = asked.get("op"), asked.get("args")
+        action = asked.get("op")
+        topics = asked.get("args")
 
         def answer(text: str, *, success: bool) -> bytes:
             return msgspec.json.encode(
@@ -71,7 +72,8 @@ class BybitSession(ChannelSession):
         return [*first, answer("", success=True)]
 
     def _trades(self, feed: MarketFeed, trades: Sequence[TradeTexts], moment: Moment) -> list[bytes]:
-        own, symbol = feed.source.listing, feed.name.partition("/")[2]
+        own = feed.source.listing
+        symbol = feed.name.partition("/")[2]
         rows = [
             {"T": one.time_ms, "s": symbol, "S": "Buy" if one.taker_buy else "Sell", "v": one.amount, "p": one.price}
             | {"i": trade_id(own, one.number), "BT": False, "seq": sequence_of(one.number)}
@@ -85,7 +87,9 @@ class BybitSession(ChannelSession):
         fields = {"markPrice": state.price, "indexPrice": state.price, "fundingRate": state.rate}
         fields |= {"fundingIntervalHour": str(state.hours), "nextFundingTime": str(state.settlement_ms)}
         fields |= {"openInterest": str(2 * Decimal(state.open_interest)), "singleOpenInterest": state.open_interest}
-        before, self._states[name], symbol = self._states.get(name, {}), fields, name.partition("/")[2]
+        before = self._states.get(name, {})
+        self._states[name] = fields
+        symbol = name.partition("/")[2]
         head = {"topic": f"tickers.{symbol}", "type": "delta" if before else "snapshot", "ts": state.time_ms}
         return [msgspec.json.encode(head | {"data": {"symbol": symbol, **dict(fields.items() - before.items())}})]
 

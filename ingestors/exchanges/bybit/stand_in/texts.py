@@ -17,7 +17,9 @@ def trade_id(listing: SimulatedListing, number: int) -> str:
 
 def book_message(depth: int, name: str, step: BookStep, update: int) -> bytes:
     """Return a snapshot or a delta of the market ``category/symbol``."""
-    (bids, asks), symbol, time_ms = level_texts(step, '%s["%s","%s"]'), name.partition("/")[2], step.time_ns // MS_NS
+    (bids, asks) = level_texts(step, '%s["%s","%s"]')
+    symbol = name.partition("/")[2]
+    time_ms = step.time_ns // MS_NS
     head = f'"topic":"orderbook.{depth}.{symbol}","type":"{"snapshot" if step.is_snapshot else "delta"}","ts":{time_ms}'
     data = f'"s":"{symbol}","b":[{bids}],"a":[{asks}],"u":{update},"seq":{step.sequence}'
     return f'{{{head},"data":{{{data}}},"cts":{time_ms}}}'.encode()

@@ -56,7 +56,8 @@ class CoinbaseAdvancedBookProtocol(CoinbaseAdvancedProtocol):
         return events
 
     def _changes(self, message: _Message, event: _Event, received_ns: int) -> list[BookChange]:
-        levels, is_snapshot = bytes(event.updates), event.type == "snapshot"
+        levels = bytes(event.updates)
+        is_snapshot = event.type == "snapshot"
         at = levels.rfind(_TIME_KEY)
         text = levels[at + len(_TIME_KEY) :].partition(b'"')[2].partition(b'"')[0].decode() if at >= 0 else ""
         # Some snapshots are dated 1970.
@@ -68,7 +69,8 @@ class CoinbaseAdvancedBookProtocol(CoinbaseAdvancedProtocol):
     def _declined(self, data: bytes, received_ns: int, error: Exception) -> Sequence[FeedEvent]:
         if head_text(data, b"channel") != "l2_data":
             return super().on_message(data, received_ns)
-        text, number = f"unreadable message: {error}; {excerpt(data)}", head_text(data, b"sequence_num")
+        text = f"unreadable message: {error}; {excerpt(data)}"
+        number = head_text(data, b"sequence_num")
         product = head_text(data, b"product_id")
         tickers = [scale.ticker for scale in self._scales.get(product, {}).values()] if product else [""]
         faults = [BadTrade(ticker, text) for ticker in tickers]

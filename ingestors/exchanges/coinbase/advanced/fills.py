@@ -34,7 +34,8 @@ class CoinbaseAdvancedFiller:
     """
 
     def __init__(self, host: HostClient, *, clock: Clock) -> None:
-        self._host, self._clock = host, clock
+        self._host = host
+        self._clock = clock
 
     async def fill(
         self, listing: Listing, *, first: int, last: int | None, after_time_ns: int
@@ -44,7 +45,9 @@ class CoinbaseAdvancedFiller:
             return
         end = newest[-1].number if last is None else last
         start_ns = after_time_ns if after_time_ns > 0 else await self._start_before(listing, first, newest[-1].time_ns)
-        start, seconds, reached = start_ns // NANOSECONDS, 60, first - 1
+        start = start_ns // NANOSECONDS
+        seconds = 60
+        reached = first - 1
         for _ in range(PAGES_MAX):
             if reached >= end or start > newest[-1].time_ns // NANOSECONDS:
                 break

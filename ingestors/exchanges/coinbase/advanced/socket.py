@@ -149,7 +149,8 @@ class CoinbaseAdvancedProtocol:
             expected = message.sequence_num if self._sequence is None else self._sequence + 1
             if message.sequence_num < expected:
                 return ()
-            lost, self._sequence = message.sequence_num - expected, message.sequence_num
+            lost = message.sequence_num - expected
+            self._sequence = message.sequence_num
         events: list[FeedEvent] = []
         if message.channel == _TRADES == self._channel:
             for event in message.events:
@@ -164,14 +165,16 @@ class CoinbaseAdvancedProtocol:
 
     def on_timer(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - the port's signature
         """Ask again for the products of a request that was refused because of others in it, and for heartbeats."""
-        again, self._again = self._again, []
+        again = self._again
+        self._again = []
         if again:
             return self.subscribe(again)
         alone = [_request("subscribe", self._channel, [listing]) for listing in self._unnamed.take_due()]
         return alone + self._heartbeats() if self._scales else []
 
     def _heartbeats(self) -> list[bytes]:
-        is_wanted, self._wants_heartbeats = self._wants_heartbeats, False
+        is_wanted = self._wants_heartbeats
+        self._wants_heartbeats = False
         return [_request("subscribe", "heartbeats", ())] if is_wanted else []
 
     def _trades(self, event: _Event, received_ns: int, events: list[FeedEvent]) -> None:

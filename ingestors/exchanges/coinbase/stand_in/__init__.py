@@ -39,7 +39,8 @@ def _read_advanced(value: object) -> Iterator[CapturedTrade]:
     if isinstance(value, dict) and value.get("channel") == "market_trades":
         for event in value.get("events", ()):
             for one in event.get("trades", ()):
-                time_ns, buys = parse_iso_ns(one["time"]), is_bought(one["side"])
+                time_ns = parse_iso_ns(one["time"])
+                buys = is_bought(one["side"])
                 row = captured_row(int(one["trade_id"]), time_ns, one["price"], one["size"], taker_buy=buys)
                 yield one["product_id"].replace("-", "/"), row, event.get("type") == "snapshot"
 

@@ -10,7 +10,8 @@ __all__ = ["coinbase_day"]
 
 def coinbase_day(day: DayWindow) -> dict[str, object]:
     """Return ``products/{id}/stats``."""
-    price, size = day.listing.price_decimals, day.listing.size_decimals
+    price = day.listing.price_decimals
+    size = day.listing.size_decimals
     return {
         "open": shortest_text(day.open_units, price),
         "high": shortest_text(day.high_units, price),

@@ -100,7 +100,8 @@ class CoinbaseRest:
         limit = _integer(call, "limit", default=_TRADES_MAX)
         if not 1 <= limit <= _TRADES_MAX:
             raise _refused("Invalid limit")
-        end, start = source.position_at(call.visible.until_ns), 0
+        end = source.position_at(call.visible.until_ns)
+        start = 0
         if "after" in call.parameters and not call.ignores_start:
             end = min(end, source.position_of(_integer(call, "after", default=0)))
         if "before" in call.parameters and not call.ignores_start:
@@ -129,11 +130,13 @@ class CoinbaseRest:
 
 def _range(call: RestRequest, grid: FixedGrid) -> tuple[int, int]:
     """Return first and last wanted start; start or end alone are both ignored, more than 300 bars are refused."""
-    start, end = call.parameters.get("start"), call.parameters.get("end")
+    start = call.parameters.get("start")
+    end = call.parameters.get("end")
     if not start or not end or call.ignores_start:
         last_ns = grid.floor_ns(call.now_ns)
         return grid.step_ns(last_ns, 1 - _CANDLES_MAX), last_ns
-    start_ns, end_ns = grid.floor_ns(_instant_ns(start, "start")), grid.floor_ns(_instant_ns(end, "end"))
+    start_ns = grid.floor_ns(_instant_ns(start, "start"))
+    end_ns = grid.floor_ns(_instant_ns(end, "end"))
     if end_ns < start_ns:
         raise _refused("end must be after start")
     if (end_ns - start_ns) // (grid.period_seconds * NANOSECONDS) + 1 > _CANDLES_MAX:

@@ -17,7 +17,8 @@ __all__ = ["CoinbaseSession"]
 
 _CHANNELS = ("matches", "level2_batch", "heartbeat")
 _MILLISECOND_NS = 10**6
-_PRICE_PLACES, _SIZE_PLACES = 2, 8
+_PRICE_PLACES = 2
+_SIZE_PLACES = 8
 
 
 class CoinbaseSession(PlainSession):
@@ -82,7 +83,8 @@ class CoinbaseSession(PlainSession):
 
     def booked(self, stream: BookStream, step: BookStep, moment: Moment) -> Sequence[bytes]:  # noqa: ARG002
         """Return a ``snapshot`` or an ``l2update``."""
-        head, tail = f'"product_id":"{stream.name}"', f'"time":"{iso_microseconds(step.time_ns)}"'
+        head = f'"product_id":"{stream.name}"'
+        tail = f'"time":"{iso_microseconds(step.time_ns)}"'
         if step.is_snapshot:
             bids, asks = level_texts(step.best(), '%s["%s","%s"]')
             return [f'{{"type":"snapshot",{head},"asks":[{asks}],"bids":[{bids}],{tail}}}'.encode()]
@@ -142,13 +144,15 @@ class CoinbaseSession(PlainSession):
 
 def _wanted(asked: Mapping[str, object]) -> dict[str, list[str]]:
     """Return the products by channel: of the message, or of a channel that names its own."""
-    channels, everywhere = asked.get("channels"), _names(asked.get("product_ids"))
+    channels = asked.get("channels")
+    everywhere = _names(asked.get("product_ids"))
     wanted: dict[str, list[str]] = {}
-    for channel in channels if isinstance(channels, list) else ():
-        if isinstance(channel, str):
-            wanted[channel] = everywhere
-        elif isinstance(channel, dict) and isinstance(channel.get("name"), str):
-            wanted[channel["name"]] = _names(channel.get("product_ids")) or everywhere
+    if isinstance(channels, list):
+        for channel in channels:
+            if isinstance(channel, str):
+                wanted[channel] = everywhere
+            elif isinstance(channel, dict) and isinstance(channel.get("name"), str):
+                wanted[channel["name"]] = _names(channel.get("product_ids")) or everywhere
     return wanted if all(wanted.values()) else {}
 
 
@@ -157,13 +161,15 @@ def _names(value: object) -> list[str]:
 
 
 def _match_messages(feed: MarketFeed, trades: Sequence[SimulatedTrade], kind: str) -> list[bytes]:
-    listing, product = feed.source.listing, feed.name
+    listing = feed.source.listing
+    product = feed.name
     price = number_writer(listing.price_decimals, _PRICE_PLACES)
     size = number_writer(listing.size_decimals, _SIZE_PLACES)
     texts = []
     for trade, time in zip(trades, iso_texts(trades), strict=True):
         number = trade.trade_id
-        maker, taker = order_id(number, listing, role=0), order_id(number, listing, role=1)
+        maker = order_id(number, listing, role=0)
+        taker = order_id(number, listing, role=1)
         texts.append(
             f'{{"type":"{kind}","trade_id":{number},"maker_order_id":"{maker}","taker_order_id":"{taker}",'
             f'"side":"{"sell" if trade.taker_buy else "buy"}","size":"{size(trade.size_units)}",'

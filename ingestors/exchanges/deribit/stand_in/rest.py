@@ -65,7 +65,8 @@ class DeribitRest(PlainRest):
         """Recorded options are left out, as the adapter would leave them out."""
         rows = []
         for name, source in self._listed(call).items():
-            own, (price, amount) = source.listing, steps_of(source.listing)
+            own = source.listing
+            (price, amount) = steps_of(source.listing)
             row: dict[str, object] = {"instrument_name": name, "kind": "future" if own.settle else "spot"}
             row |= {"base_currency": own.base, "counter_currency": own.quote, "is_active": True}
             row |= {"tick_size": _bare(price), "min_trade_amount": _bare(amount), "contract_size": _bare(amount)}
@@ -78,7 +79,8 @@ class DeribitRest(PlainRest):
         return _answer(rows)
 
     def _bars(self, call: RestRequest) -> RestResponse:
-        query, source = call.parameters, self._market(call.parameters.get("instrument_name"), call)
+        query = call.parameters
+        source = self._market(call.parameters.get("instrument_name"), call)
         if not query.get("resolution", "").isdecimal():
             return self.failure(400, code=-32602, message="Invalid params")
         span = int(query["start_timestamp"]), int(query["end_timestamp"]) + 1
@@ -101,7 +103,8 @@ class DeribitRest(PlainRest):
         return _answer(rows)
 
     def _funding(self, call: RestRequest) -> RestResponse:
-        query, source = call.parameters, self._market(call.parameters.get("instrument_name"), call)
+        query = call.parameters
+        source = self._market(call.parameters.get("instrument_name"), call)
         span = int(query["start_timestamp"]), int(query["end_timestamp"])
         rows = [
             {"timestamp": time_ms, "interest_1h": _bare(rate), "interest_8h": _bare(f"{8 * Decimal(rate):f}")}
@@ -126,7 +129,8 @@ class DeribitRest(PlainRest):
     def _last_trades(self, call: RestRequest) -> RestResponse:
         query = call.parameters
         source = self._market(name := query.get("instrument_name", ""), call)
-        count, visible = min(int(query.get("count", 10)), 1_000), source.position_at(call.visible.until_ns)
+        count = min(int(query.get("count", 10)), 1_000)
+        visible = source.position_at(call.visible.until_ns)
         start = source.position_of(int(query["start_seq"])) if "start_seq" in query else max(0, visible - count)
         end = min(start + count, visible)
         trades = [trade_row(name, one) for one in self._trades(source, call, max(0, end - start), end)]

@@ -30,13 +30,16 @@ class DeribitSession(ChannelSession):
     def received(self, text: bytes, moment: Moment) -> Sequence[ToSend]:
         """Answer a method."""
         asked = asked_object(text)
-        head, method, parameters = {"jsonrpc": "2.0", "id": asked.get("id")}, asked.get("method"), asked.get("params")
+        head = {"jsonrpc": "2.0", "id": asked.get("id")}
+        method = asked.get("method")
+        parameters = asked.get("params")
         channels = parameters.get("channels") if isinstance(parameters, dict) else None
         if method == "public/test":
             return [msgspec.json.encode(head | {"result": {"version": "1.2.26"}})]
         if method not in ("public/subscribe", "public/unsubscribe") or not isinstance(channels, list):
             return [msgspec.json.encode(head | {"error": {"code": -32601, "message": "Method not found"}})]
-        found, first = [], []
+        found = []
+        first = []
         for channel in map(str, channels):
             family, name, interval, *_ = (*channel.split("."), "", "")
             if (kind := _KINDS.get((family, interval))) and (feed := self._feed(name, moment)):

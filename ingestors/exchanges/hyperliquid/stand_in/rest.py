@@ -100,7 +100,8 @@ class HyperliquidRest(PlainRest):
         return [{"tokens": tokens, "universe": universe}, contexts]
 
     def _bars(self, asked: Mapping[str, Any], call: RestRequest) -> list[object]:
-        source, seconds = self._market(asked["coin"], call), parse_period(asked["interval"])
+        source = self._market(asked["coin"], call)
+        seconds = parse_period(asked["interval"])
         start_ms = max(int(asked["startTime"]), call.now_ns // MS_NS - _CANDLES_KEPT * seconds * 1_000)
         rows = self._candles(source, call, seconds, (start_ms, int(asked["endTime"]) + 1), _CANDLES_KEPT, newest=False)
         return [dict(zip("tohlcv", row[:6], strict=True)) for row in rows]

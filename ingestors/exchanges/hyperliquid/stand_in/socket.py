@@ -30,11 +30,13 @@ class HyperliquidSession(ChannelSession):
     def received(self, text: bytes, moment: Moment) -> Sequence[ToSend]:
         """Answer a method."""
         asked = asked_object(text)
-        method, wanted = asked.get("method"), asked.get("subscription")
+        method = asked.get("method")
+        wanted = asked.get("subscription")
         if method == "ping":
             return [b'{"channel":"pong"}']
         wanted = wanted if isinstance(wanted, dict) and method in ("subscribe", "unsubscribe") else {}
-        kind, feed = _KINDS.get(str(wanted.get("type"))), self._feed(wanted.get("coin"), moment)
+        kind = _KINDS.get(str(wanted.get("type")))
+        feed = self._feed(wanted.get("coin"), moment)
         if kind is None or feed is None:
             return [msgspec.json.encode({"channel": "error", "data": "Invalid subscription"})]
         if kind == "book":

@@ -24,7 +24,9 @@ def _read_captured(value: object) -> Iterator[CapturedTrade]:
     """Read the trades of WebSocket version 2, and those of version 1, which have no ids."""
     if isinstance(value, dict) and value.get("channel") == "trade":
         for one in value.get("data", ()):
-            price, size, time_ns = str(one["price"]), str(one["qty"]), parse_iso_ns(one["timestamp"])
+            price = str(one["price"])
+            size = str(one["qty"])
+            time_ns = parse_iso_ns(one["timestamp"])
             row = captured_row(one["trade_id"], time_ns, price, size, taker_buy=one["side"] == "buy")
             yield one["symbol"], row, value.get("type") == "snapshot"
     elif isinstance(value, list) and value[-2] == "trade":

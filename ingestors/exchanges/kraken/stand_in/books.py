@@ -23,7 +23,8 @@ class BookView:
 
     def messages(self, stream: BookStream, step: BookStep | None = None) -> list[bytes]:
         """Return the snapshot, or the update for a step if it concerns this depth."""
-        whole, before = stream.state, self._shown
+        whole = stream.state
+        before = self._shown
         view = self._shown = whole.best(self._depth)
         if step is None or step.is_snapshot or before is None or before.decimals != view.decimals:
             return [_message(stream.name, "snapshot", view, view)]
@@ -41,8 +42,10 @@ class BookView:
 def ticker_message(stream: BookStream, kind: str) -> bytes:
     """Return the ticker with the book's best levels."""
     book = stream.state
-    price, amount = number_writer(book.decimals[0]), number_writer(book.decimals[1], _LOT_PLACES)
-    bid, ask = max(book.bids, default=0), min(book.asks, default=0)
+    price = number_writer(book.decimals[0])
+    amount = number_writer(book.decimals[1], _LOT_PLACES)
+    bid = max(book.bids, default=0)
+    ask = min(book.asks, default=0)
     row = (
         f'"symbol":"{stream.name}","bid":{price(bid)},"bid_qty":{amount(book.bids.get(bid, 0))},'
         f'"ask":{price(ask)},"ask_qty":{amount(book.asks.get(ask, 0))},"timestamp":"{iso_microseconds(book.time_ns)}"'

@@ -42,8 +42,10 @@ class PairNames:
 
 def pair_names(listing: SimulatedListing) -> PairNames:
     """Return the names of a listing's pair."""
-    short_base, short_quote = _SHORT.get(listing.base, listing.base), _SHORT.get(listing.quote, listing.quote)
-    base, quote = _LEGACY_BASES.get(listing.base), _LEGACY_QUOTES.get(listing.quote)
+    short_base = _SHORT.get(listing.base, listing.base)
+    short_quote = _SHORT.get(listing.quote, listing.quote)
+    base = _LEGACY_BASES.get(listing.base)
+    quote = _LEGACY_QUOTES.get(listing.quote)
     legacy = base is not None and quote is not None and listing.base not in _SHORT_KEYED
     return PairNames(
         key=f"{base}{quote}" if legacy else short_base + short_quote,

@@ -86,7 +86,8 @@ def asset_pair(names: PairNames, listing: SimulatedListing, *, now_ns: int) -> d
 
 def kraken_day(day: DayWindow) -> dict[str, object]:
     """Return an entry of ``Ticker``; today's numbers, which come before those of 24 hours, are the same here."""
-    price, size = day.listing.price_decimals, day.listing.size_decimals
+    price = day.listing.price_decimals
+    size = day.listing.size_decimals
     vwap = fixed_text(ratio_units(day.quote_units, day.volume_units), price)
     volume = fixed_text(day.volume_units, size, DAY_PLACES)
     last = fixed_text(day.last_units, price)

@@ -101,7 +101,8 @@ class KrakenRest:
         if minutes not in _INTERVAL_MINUTES:
             raise _invalid()
         since_ns = 0 if call.ignores_start else _integer(call, "since", default=0) * NANOSECONDS
-        grid, visible = FixedGrid(minutes * 60), call.visible
+        grid = FixedGrid(minutes * 60)
+        visible = call.visible
         flat = source.listing.symbol not in _ABSENT_WHEN_EMPTY
         newest = newest_candles(
             source,

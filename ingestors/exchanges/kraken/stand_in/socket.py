@@ -52,7 +52,8 @@ class KrakenSession(PlainSession):
     def received(self, text: bytes, moment: Moment) -> Sequence[ToSend]:
         """Answer a method."""
         asked = _asked(text)
-        method, number = asked.get("method"), asked.get("req_id")
+        method = asked.get("method")
+        number = asked.get("req_id")
         if method == "ping":
             return [_acknowledged({"method": "pong"}, moment, number)]
         parameters = asked.get("params")
@@ -109,7 +110,8 @@ class KrakenSession(PlainSession):
         return [self._status()]
 
     def _of_book(self, stream: BookStream, method: str, parameters: Mapping[str, Any], moment: Moment) -> list[bytes]:
-        name, is_book = stream.name, parameters["channel"] == "book"
+        name = stream.name
+        is_book = parameters["channel"] == "book"
         if method == "unsubscribe":
             self._books.pop(name, None) if is_book else self._tickers.discard(name)
             if name not in self._books and name not in self._tickers:
@@ -161,7 +163,8 @@ def _asked(text: bytes) -> dict[str, object]:
 
 def _trade_message(feed: MarketFeed, trades: Sequence[SimulatedTrade], kind: str) -> bytes:
     listing = feed.source.listing
-    price, size = number_writer(listing.price_decimals), number_writer(listing.size_decimals, _LOT_PLACES)
+    price = number_writer(listing.price_decimals)
+    size = number_writer(listing.size_decimals, _LOT_PLACES)
     rows = [
         f'{{"symbol":"{feed.name}","side":"{"buy" if trade.taker_buy else "sell"}",'
         f'"price":{price(trade.price_units)},"qty":{size(trade.size_units)},'

@@ -16,7 +16,8 @@ from relay.protocol.periods import parse_period
 
 __all__ = ["OkxRest", "trade_row"]
 
-_LINEAR_SIZE, _INVERSE_SIZE = Decimal("0.01"), Decimal(100)
+_LINEAR_SIZE = Decimal("0.01")
+_INVERSE_SIZE = Decimal(100)
 
 
 def trade_row(name: str, trade: TradeTexts) -> dict[str, str]:
@@ -72,7 +73,8 @@ class OkxRest(PlainRest):
             row = {"instId": name, "instType": call.parameters["instType"], "state": "live", "tickSz": price}
             row |= {"lotSz": amount, "minSz": amount, "listTime": str(own.listed_ns // MS_NS)}
             if own.settle:
-                size, asset = _size_of(own), own.quote if is_inverse(own) else own.base
+                size = _size_of(own)
+                asset = own.quote if is_inverse(own) else own.base
                 row |= {"uly": f"{own.base}-{own.quote}", "settleCcy": own.settle, "baseCcy": "", "quoteCcy": ""}
                 row |= {"ctVal": f"{size:f}", "ctValCcy": asset, "ctMult": "1"}
                 row |= {"expTime": f"{own.expiry.timestamp():.0f}000"} if own.expiry else {}
@@ -82,7 +84,8 @@ class OkxRest(PlainRest):
         return _answer(rows)
 
     def _bars(self, call: RestRequest) -> RestResponse:
-        query, source = call.parameters, self._market(call.parameters.get("instId"), call)
+        query = call.parameters
+        source = self._market(call.parameters.get("instId"), call)
         seconds = parse_period(query.get("bar", "1m").removesuffix("utc").lower())
         span = int(query.get("before", -1)) + 1, int(query.get("after", call.now_ns // MS_NS + 1))
         rows = self._candles(source, call, seconds, span, min(int(query.get("limit", 100)), 300), newest=True)
@@ -98,7 +101,8 @@ class OkxRest(PlainRest):
         return _answer(rows)
 
     def _funding(self, call: RestRequest) -> RestResponse:
-        query, source = call.parameters, self._market(call.parameters.get("instId"), call)
+        query = call.parameters
+        source = self._market(call.parameters.get("instId"), call)
         kept_ms = call.now_ns // MS_NS - 90 * 86_400_000
         span = max(kept_ms, int(query.get("before", 0)) + 1), int(query.get("after", call.now_ns)) - 1
         rows = [
@@ -135,7 +139,8 @@ class OkxRest(PlainRest):
         return file_answer(content_of(found[0], found[1], market, call))
 
     def _past_trades(self, call: RestRequest) -> RestResponse:
-        query, end = call.parameters, None
+        query = call.parameters
+        end = None
         source = self._market(name := query.get("instId", ""), call)
         if "after" in query:
             after = int(query["after"])

@@ -34,19 +34,23 @@ class OkxSession(ChannelSession):
         if text == b"ping":
             return [b"pong"]
         asked = asked_object(text)
-        action, arguments = asked.get("op"), asked.get("args")
+        action = asked.get("op")
+        arguments = asked.get("args")
         if action not in ("subscribe", "unsubscribe") or not isinstance(arguments, list):
             return [_error("60012", "Invalid request")]
         answers: list[ToSend] = []
         for argument in (one if isinstance(one, dict) else {} for one in arguments):
-            channel, name = str(argument.get("channel")), argument.get("instId")
+            channel = str(argument.get("channel"))
+            name = argument.get("instId")
             if not self._is_business and self._has_side_channel(channel, argument):
                 answers.append(msgspec.json.encode({"event": action, "arg": argument}))
                 swaps = [one for one in self._feeds.values() if one.source.listing.settle]
-                for swap in swaps if argument.get("instType") == "SWAP" else ():
-                    self._follow("liquidation", swap, moment, is_on=action == "subscribe")
+                if argument.get("instType") == "SWAP":
+                    for swap in swaps:
+                        self._follow("liquidation", swap, moment, is_on=action == "subscribe")
                 continue
-            kind, feed = _KINDS.get(channel), self._feed(name, moment)
+            kind = _KINDS.get(channel)
+            feed = self._feed(name, moment)
             if kind is None or feed is None or (kind == "tick") != self._is_business:
                 answers.append(_error("60018", f"Wrong URL or channel:{channel},instId:{name} doesn't exist."))
                 continue

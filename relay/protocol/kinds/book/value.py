@@ -73,6 +73,7 @@ class BookUpdate(Record):
         return {"ticker": self.ticker, "time_ns": self.time_ns, **own}
 
     def _levels(self, steps: Iterable[int], amounts: Iterable[int]) -> list[Level]:
-        prices, sizes = self.message.price_decimals, self.message.amount_decimals
+        prices = self.message.price_decimals
+        sizes = self.message.amount_decimals
         levels = zip(accumulate(steps), amounts, strict=True)
         return [Level(from_scaled(price, prices), from_scaled(amount, sizes)) for price, amount in levels]

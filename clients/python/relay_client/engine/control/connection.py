@@ -44,7 +44,10 @@ class Connection:
     def __init__(
         self, topics: Sequence[bytes], times: SessionTimes, new_nonce: Callable[[], str], route: Route
     ) -> None:
-        self._topics, self._times, self._new_nonce, self._route = list(topics), times, new_nonce, route
+        self._topics = list(topics)
+        self._times = times
+        self._new_nonce = new_nonce
+        self._route = route
         self._nonce = ""
         self._probe_due_ns = 0
         self._probe_wait_ns = _PROBE_NS
@@ -89,7 +92,8 @@ class Connection:
 
     def on_epoch(self, epoch: int, now_ns: int) -> list[Command]:
         """Record the relay's epoch. A restarted relay needs a new barrier."""
-        known, self._epoch = self._epoch, epoch
+        known = self._epoch
+        self._epoch = epoch
         if known is None or known == epoch:
             return []
         self._was_cut = True
@@ -97,7 +101,8 @@ class Connection:
 
     def on_probe_reply(self, reply: request_pb2.ProbeReply, now_ns: int) -> list[Command]:
         """Take the relay's probe reply."""
-        self._reply, self._reply_ns = reply, now_ns
+        self._reply = reply
+        self._reply_ns = now_ns
         commands = self.on_epoch(reply.relay_epoch, now_ns)
         self._route.on_offer(reply.relay_epoch, reply.transports)
         return [*commands, *self._route.join()] if self.in_force else commands
@@ -117,7 +122,8 @@ class Connection:
             return []
         self._nonce = ""
         self.in_force = True
-        was_cut, self._was_cut = self._was_cut, False
+        was_cut = self._was_cut
+        self._was_cut = False
         return [Unsubscribe(topic), InForce(was_cut), *self._route.on_in_force(), *self._route.join()]
 
     def on_unsent(self, now_ns: int) -> None:
@@ -138,8 +144,10 @@ class Connection:
 
     def _begin_barrier(self, now_ns: int) -> list[Command]:
         commands: list[Command] = [Unsubscribe(_topic(self._nonce))] if self._nonce else []
-        self._nonce, self.in_force = self._new_nonce(), False
-        self._probe_due_ns, self._probe_wait_ns = now_ns, _PROBE_NS
+        self._nonce = self._new_nonce()
+        self.in_force = False
+        self._probe_due_ns = now_ns
+        self._probe_wait_ns = _PROBE_NS
         return [*commands, Subscribe(_topic(self._nonce))]
 
 

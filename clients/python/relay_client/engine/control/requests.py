@@ -138,7 +138,8 @@ class RequestTracker:
         """A message could not go out; it counts as not sent."""
         ask = self._asks.get(correlation)
         if ask is not None:
-            ask.sent, ask.in_window_until_ns = ask.sent - 1, 0
+            ask.sent = ask.sent - 1
+            ask.in_window_until_ns = 0
             ask.due_ns = now_ns + self._times.unsent_ns
 
     def on_timer(self, now_ns: int, *, in_force: bool, unchecked: Container[int] = ()) -> list[Command]:
@@ -163,7 +164,8 @@ class RequestTracker:
                 if ask.is_held or ask.key in unchecked:
                     ask.due_ns = now_ns + _HELD_NS
                     continue
-                room, ask.in_window_until_ns = room - 1, now_ns + _WINDOW_NS
+                room = room - 1
+                ask.in_window_until_ns = now_ns + _WINDOW_NS
                 commands.append(Send(correlation, ask.next_message()))
                 ask.sent += 1
                 ask.due_ns = now_ns + self._times.reply_ns
@@ -174,7 +176,8 @@ class RequestTracker:
         ask = self._asks.get(correlation)
         if ask is None:
             return []
-        ask.in_window_until_ns, ask.is_held = 0, False
+        ask.in_window_until_ns = 0
+        ask.is_held = False
         if is_away(answer):
             return self._again(ask, answer, now_ns)
         if isinstance(ask.message, _Submit):
@@ -220,7 +223,9 @@ class RequestTracker:
             if answer.retry_after_ms:
                 self._interval_ns = answer.retry_after_ms * 1_000_000
                 for one in (ask, *(held for held in self._asks.values() if held.is_held)):
-                    one.is_held, one.limit_code, one.last_text = False, ask.limit_code, ask.last_text
+                    one.is_held = False
+                    one.limit_code = ask.limit_code
+                    one.last_text = ask.last_text
                     one.due_ns = self._next_turn(now_ns) if self._paced_until_ns < one.deadline_ns else one.deadline_ns
         return []
 
@@ -235,7 +240,8 @@ class RequestTracker:
         if not isinstance(answer, request_pb2.HistoryReadyNotification):
             return []
         if judge_status(answer) is StatusVerdict.UNKNOWN:
-            ask.sent, ask.due_ns = 0, now_ns
+            ask.sent = 0
+            ask.due_ns = now_ns
             return []
         del self._asks[correlation]
         return [*_resolved(ask.key, _as_accepted(message)), *self.on_ended(answer)]

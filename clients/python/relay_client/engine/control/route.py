@@ -23,7 +23,8 @@ from relay_client.engine.control.commands import (
 
 __all__ = ["LAPS_MAX", "LAP_WINDOW_NS", "Route"]
 
-LAPS_MAX, LAP_WINDOW_NS = 3, 10_000_000_000
+LAPS_MAX = 3
+LAP_WINDOW_NS = 10_000_000_000
 """A client that is lapped this often within this time is too slow for the broadcast; TCP buffers more."""
 _NAMES = {"shm": "shared memory", "udp": "UDP"}
 _NOT_OFFERED = {
@@ -65,7 +66,9 @@ class Route:
     """
 
     def __init__(self, choice: str, *, is_sbe: bool = False) -> None:
-        self._choice, self._wants_sbe, self._is_sbe = choice, is_sbe, False
+        self._choice = choice
+        self._wants_sbe = is_sbe
+        self._is_sbe = False
         self._phase = _Phase.TCP
         self._plain: dict[bytes, None] = {}
         self._demanded: dict[bytes, None] = {}
@@ -156,7 +159,8 @@ class Route:
 
     def on_opening(self, udp_port: int) -> None:
         """A UDP socket waits for its stream. With a port, which means unicast, a barrier has to follow."""
-        self._phase, self._udp_port = _Phase.OPENING, udp_port
+        self._phase = _Phase.OPENING
+        self._udp_port = udp_port
 
     def on_opened(self) -> list[Command]:
         """The broadcast is open: request its topics. A barrier has to follow."""
@@ -172,7 +176,8 @@ class Route:
         if self._tried + 1 < len(self._offers):
             self._tried += 1
             return self.join()
-        self._refusal, self._is_refused = reason, True
+        self._refusal = reason
+        self._is_refused = True
         return self._end()
 
     def on_in_force(self) -> list[Command]:
@@ -204,7 +209,8 @@ class Route:
         """
         if self.candidate == "udp":
             return self._fall_back()  # the network may be back, so it is tried once more after the barrier
-        self._refusal, self._is_refused = reason, not is_gone
+        self._refusal = reason
+        self._is_refused = not is_gone
         return [*self._fall_back(), *([] if is_gone else self._end())]
 
     def on_cut(self) -> list[Command]:
@@ -231,14 +237,18 @@ class Route:
         return None
 
     def _forget_offer(self) -> None:
-        self._offers, self._tried, self._is_reported, self._is_refused = [], 0, False, False
+        self._offers = []
+        self._tried = 0
+        self._is_reported = False
+        self._is_refused = False
         self._refusal = "" if self._choice != "tcp" else self._refusal
 
     def _end(self) -> list[Command]:
         """End the feeds if the user insisted on one transport."""
         if self._choice not in _NAMES:
             return []
-        name, reason = _NAMES[self._choice], self._refusal
+        name = _NAMES[self._choice]
+        reason = self._refusal
         text = f"expected market data by {name}, as asked for, but {reason}; ask for transport auto or tcp"
         return [EndFeeds(SettingsError(text))]
 

@@ -169,7 +169,8 @@ class SessionEngine:
         if not isinstance(envelope.message, request_pb2.ProbeReply):
             return []
         commands = self._connection.on_probe_reply(envelope.message, now_ns)
-        located, self._located = self._located, {}
+        located = self._located
+        self._located = {}
         return [*commands, *(Resolve(key, envelope.message) for key in located)]
 
     def on_published(self, frames: Sequence[bytes], now_ns: int) -> list[Command]:
@@ -194,7 +195,8 @@ class SessionEngine:
             case request_pb2.HistoryReadyNotification():
                 return self._requests.on_ended(message)
             case market_pb2.SymbolMetadataUpdated():
-                updates, self._updates = self._updates, {}
+                updates = self._updates
+                self._updates = {}
                 return [Resolve(key, message) for key in updates]
         return []
 
@@ -216,7 +218,9 @@ class SessionEngine:
         if not self._large or (reported := self._connection.reported(now_ns)) is None:
             return []
         commands: list[Command] = []
-        large, self._large, limit = self._large, {}, reported.request_bytes_max
+        large = self._large
+        self._large = {}
+        limit = reported.request_bytes_max
         for key, size in large.items():
             if 0 < limit < size:
                 text = f"expected a request of at most {limit} bytes, got {size}; shorten or split it"

@@ -42,8 +42,11 @@ class BarFeed:
         counters: FeedCounters,
         deliver: Callable[[market_pb2.OHLC], None],
     ) -> None:
-        self.topic, self._is_repairing, self._out = topic, is_repairing, out
-        self._counters, self._deliver = counters, deliver
+        self.topic = topic
+        self._is_repairing = is_repairing
+        self._out = out
+        self._counters = counters
+        self._deliver = deliver
         self._ledger = SequenceLedger()
         self._replay = TimeReplay(topic)
         self._seen: OrderedDict[int, int] = OrderedDict()
@@ -58,9 +61,11 @@ class BarFeed:
 
     def take(self, message: market_pb2.OHLC, now_ns: int) -> None:
         """Take a published bar. A jump of its stamp, or another publisher, means that some may be lost."""
-        epoch, sequence = message.stamp.publisher_epoch, message.stamp.topic_sequence
+        epoch = message.stamp.publisher_epoch
+        sequence = message.stamp.topic_sequence
         if epoch:
-            before, known = self._ledger.current, self._ledger.stream(epoch)
+            before = self._ledger.current
+            known = self._ledger.stream(epoch)
             first = known.next if known is not None else 0
             arrival = self._ledger.take(epoch, sequence)
             if arrival is Arrival.REPEAT:

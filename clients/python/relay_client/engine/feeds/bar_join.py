@@ -13,7 +13,8 @@ __all__ = ["BarJoin"]
 
 _CLOSE_NS = 5 * NANOSECONDS
 """A quiet feed's final bar comes within this time of its end."""
-_PAUSE_NS, _PAUSE_MAX_NS = NANOSECONDS, 60 * NANOSECONDS
+_PAUSE_NS = NANOSECONDS
+_PAUSE_MAX_NS = 60 * NANOSECONDS
 _LAG_NS = 30 * NANOSECONDS
 """How long live bars wait for an exchange that does not show its newest candle yet."""
 
@@ -27,10 +28,12 @@ class BarJoin:
     """
 
     def __init__(self, start_ns: int, period_seconds: int) -> None:
-        self._period_seconds, self.cursor_ns = period_seconds, align_up_ns(start_ns, period_seconds)
+        self._period_seconds = period_seconds
+        self.cursor_ns = align_up_ns(start_ns, period_seconds)
         self._held: list[Bar] = []
         self._waiting_ns = self._due_ns = self._first_ns = 0
-        self._pause_ns, self._is_first = _PAUSE_NS, True
+        self._pause_ns = _PAUSE_NS
+        self._is_first = True
         self._is_asking = self.is_joined = False
 
     def take(self, bars: Sequence[Bar], now_ns: int) -> list[Bar]:
@@ -47,7 +50,8 @@ class BarJoin:
             # The final bar of the first bucket is made from the tables, and may come after later ones.
             self.is_joined |= not bar.incomplete and (bar.is_final or start_ns_of(bar) > self._first_ns)
         if self._held and not self._waiting_ns:
-            self._due_ns, self._pause_ns = 0, _PAUSE_NS
+            self._due_ns = 0
+            self._pause_ns = _PAUSE_NS
         self._waiting_ns = (self._waiting_ns or now_ns) if self._held else 0
         return ready
 
@@ -62,7 +66,8 @@ class BarJoin:
         end_ns = self._needed_ns if self._held else closed_ns
         if self.is_joined or self._is_asking or now_ns < self._due_ns or end_ns <= self.cursor_ns:
             return None
-        self._is_asking, self._is_first = True, False
+        self._is_asking = True
+        self._is_first = False
         return Range(self.cursor_ns, end_ns)
 
     def settled(self, asked: Range, missing: Sequence[Range], now_ns: int) -> Range:
@@ -73,7 +78,8 @@ class BarJoin:
 
     def on_delivered(self, asked: Range, delivered: Range, now_ns: int) -> None:
         """Note that the bars of :meth:`settled` were delivered."""
-        self._is_asking, self.cursor_ns = False, delivered.end_ns
+        self._is_asking = False
+        self.cursor_ns = delivered.end_ns
         self._due_ns = 0 if self._held and delivered == asked else now_ns + self._pause_ns
         self._pause_ns = min(2 * self._pause_ns, 4 * _PAUSE_NS if self._held else _PAUSE_MAX_NS)
 

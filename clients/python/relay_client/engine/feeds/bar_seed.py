@@ -16,7 +16,8 @@ from relay_client.values.bar import Bar
 __all__ = ["BarSeed", "start_ns_of"]
 
 _HOLD_NS = 10 * NANOSECONDS
-_PAUSE_NS, _PAUSE_MAX_NS = 2 * NANOSECONDS, 300 * NANOSECONDS
+_PAUSE_NS = 2 * NANOSECONDS
+_PAUSE_MAX_NS = 300 * NANOSECONDS
 _EXACT = Context(prec=130)
 
 
@@ -38,7 +39,8 @@ class BarSeed:
         self._seed: tuple[Bar, Bar] | None = None
         self._shown: Bar | None = None
         self._is_asking = self._is_over = self._has_failed = False
-        self._due_ns, self._pause_ns = 0, _PAUSE_NS
+        self._due_ns = 0
+        self._pause_ns = _PAUSE_NS
 
     @property
     def is_done(self) -> bool:
@@ -76,7 +78,9 @@ class BarSeed:
 
     def on_answer(self, asked: Bar, whole: Bar | None, now_ns: int, *, is_final: bool = False) -> None:
         """Take the exchange's bar, or None after a failure, which ``is_final`` if asking again is of no use."""
-        self._is_asking, self._has_failed, self._due_ns = False, whole is None, now_ns + self._pause_ns
+        self._is_asking = False
+        self._has_failed = whole is None
+        self._due_ns = now_ns + self._pause_ns
         self._pause_ns = min(2 * self._pause_ns, _PAUSE_MAX_NS)
         self._is_over = self._is_over or is_final
         if whole is not None:

@@ -21,8 +21,11 @@ def fill_holes(batch: bytes, stream: Stream, ids: TradeIds) -> list[bytes] | Non
     Return None if its rows have to be taken one by one: they are not consecutive live trades, or their stamps and ids
     disagree about what is missing.
     """
-    (first, last), flags = batch_ends(batch), batch[HEADER.size + ROW.size - 1 :: ROW.size]
-    low, high, shift = first.topic_sequence, last.topic_sequence, first.number - first.topic_sequence
+    (first, last) = batch_ends(batch)
+    flags = batch[HEADER.size + ROW.size - 1 :: ROW.size]
+    low = first.topic_sequence
+    high = last.topic_sequence
+    shift = first.number - first.topic_sequence
     holes = stream.missing.present(low, high)
     is_plain = (
         last.number - first.number + 1 == high - low + 1 == len(flags)
@@ -44,7 +47,8 @@ def fill_holes(batch: bytes, stream: Stream, ids: TradeIds) -> list[bytes] | Non
 
 def messages_of(ticker: str, batch: bytes) -> list[market_pb2.Tick]:
     """Return the messages of a batch. An invalid row is left out, and so stays missing."""
-    found, epoch = [], batch_epoch(batch)
+    found = []
+    epoch = batch_epoch(batch)
     for row in batch_rows(batch):
         with suppress(ValueError):
             found.append(tick_of_row(ticker, epoch, row))

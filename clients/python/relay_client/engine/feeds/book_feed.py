@@ -49,9 +49,13 @@ class BookFeed:
         counters: FeedCounters,
         changed: dict[BookFeed, None],
     ) -> None:
-        self.topic, self._ticker, self._out, self._counters = str(topic), str(topic.ticker), out, counters
+        self.topic = str(topic)
+        self._ticker = str(topic.ticker)
+        self._out = out
+        self._counters = counters
         self._shape = BookShape(topic.depth[0], is_conflating=False) if topic.depth else shape
-        self._is_whole_each_time, self._changed = topic.depth is not None, changed
+        self._is_whole_each_time = topic.depth is not None
+        self._changed = changed
         self._levels: PriceLevels | None = None
         self._bounds: Bounds = UNBOUNDED
         self._depth = 0
@@ -62,13 +66,16 @@ class BookFeed:
         self._parts: list[BookUpdate] = []
         self._answer: list[BookUpdate] = []
         self._buffered: deque[BookUpdate] = deque(maxlen=_BUFFERED_MAX)
-        self._reason, self._is_awaiting, self.needs_snapshot = "", False, False
+        self._reason = ""
+        self._is_awaiting = False
+        self.needs_snapshot = False
         self.joiner = None if topic.depth else Joiner(topic.feed, self._is_lost, self._on_answer)
 
     def take(self, message: BookUpdate, now_ns: int) -> None:
         """Take a published message."""
         stamp = message.stamp
-        epoch, sequence = stamp.publisher_epoch, stamp.topic_sequence
+        epoch = stamp.publisher_epoch
+        sequence = stamp.topic_sequence
         if epoch != self._epoch:
             if self._levels is not None and (message.kind == BookUpdate.DELTA or self._is_outdated(message, now_ns)):
                 return
@@ -80,7 +87,9 @@ class BookFeed:
             if self._levels is not None and not self._is_whole_each_time:
                 self._counters.lost += sequence - self._sequence - 1
                 self.lose(f"{sequence - self._sequence - 1} updates did not reach this client")
-        self._epoch, self._sequence, self._heard_ns = epoch, sequence, now_ns
+        self._epoch = epoch
+        self._sequence = sequence
+        self._heard_ns = now_ns
         if self._levels is None and message.kind == BookUpdate.DELTA:
             self._buffered.append(message)
             if self._is_awaiting and self.joiner:
@@ -96,7 +105,8 @@ class BookFeed:
         self._is_awaiting = False
         if self._levels is not None or reason != self._reason:
             self._changed.pop(self, None)
-            self._levels, self._reason = None, reason
+            self._levels = None
+            self._reason = reason
             self._out.append(BookUnavailable(self._ticker, reason, self._last.timestamp))
 
     def on_heartbeat(self, heartbeat: market_pb2.Heartbeat, now_ns: int) -> None:
@@ -120,7 +130,9 @@ class BookFeed:
 
     def deliver(self) -> None:
         """Put the book into the output, or a snapshot of it if the subscription takes updates."""
-        last, levels, self.needs_snapshot = self._last, self._levels, False
+        last = self._last
+        levels = self._levels
+        self.needs_snapshot = False
         if levels is None:
             return
         if self._shape is not None:
@@ -164,13 +176,16 @@ class BookFeed:
     def _on_answer(self, message: BookUpdate, now_ns: int) -> None:
         if self._levels is not None or not (parts := _assembled(self._answer, message)):
             return
-        stamp, buffered = message.stamp, list(self._buffered)
+        stamp = message.stamp
+        buffered = list(self._buffered)
         if stamp.publisher_epoch == self._epoch and self._sequence > stamp.topic_sequence:
             later = [one for one in buffered if one.stamp.topic_sequence > stamp.topic_sequence]
             # The stream is ahead, so the answer helps only if every message since then is a buffered delta.
             if message.kind == BookUpdate.INVALID or len(later) != self._sequence - stamp.topic_sequence:
                 return
-        self._epoch, self._sequence, self._heard_ns = stamp.publisher_epoch, stamp.topic_sequence, now_ns
+        self._epoch = stamp.publisher_epoch
+        self._sequence = stamp.topic_sequence
+        self._heard_ns = now_ns
         self._parts = []
         self._apply(parts)
         for one in buffered:
@@ -178,9 +193,11 @@ class BookFeed:
                 self.take(one, now_ns)
 
     def _apply(self, parts: Sequence[BookUpdate]) -> None:
-        last, levels = parts[-1], self._levels
+        last = parts[-1]
+        levels = self._levels
         if kind := last.kind:
-            self._attempt, self._promised = last.attempt, (0, 0)
+            self._attempt = last.attempt
+            self._promised = (0, 0)
             self._buffered.clear()
             if kind == BookUpdate.INVALID:
                 self.lose(last.reason)
@@ -198,7 +215,8 @@ class BookFeed:
         if kind:
             self._depth = last.depth if last.HasField("depth") else guessed_depth(self._bounds, levels.counts)
             self._unit = last.amount_unit
-        self._levels, self._last = levels, last
+        self._levels = levels
+        self._last = last
         self._counters.received += 1
         if self._shape is None and not kind and not self.needs_snapshot:
             self._out.append(
@@ -220,8 +238,10 @@ def joined_update(head: BookUpdate, parts: Sequence[BookUpdate]) -> BookUpdate:
     """Return one message with the levels of all parts."""
     whole = BookUpdate()
     whole.CopyFrom(head)
-    whole.more, whole.part = False, 0
-    whole.price_decimals, whole.amount_decimals = parts[0].price_decimals, parts[0].amount_decimals
+    whole.more = False
+    whole.part = 0
+    whole.price_decimals = parts[0].price_decimals
+    whole.amount_decimals = parts[0].amount_decimals
     for side in ("bid", "ask"):
         prices = [price for part in parts for price in accumulate(getattr(part, f"{side}_prices"))]
         getattr(whole, f"{side}_prices")[:] = [price - before for before, price in pairwise([0, *prices])]

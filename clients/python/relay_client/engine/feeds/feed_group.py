@@ -68,10 +68,13 @@ class FeedGroup:
     def __init__(
         self, rules: FeedRules, *, is_scaled: bool = False, is_strict: bool = False, shape: BookShape | None = None
     ) -> None:
-        self._shape, self._is_in_force = shape, False
+        self._shape = shape
+        self._is_in_force = False
         self._joiners: dict[str, Joiner] = {}
         self._changed: dict[BookFeed, None] = {}
-        self._rules, self._is_scaled, self._is_strict = rules, is_scaled, is_strict
+        self._rules = rules
+        self._is_scaled = is_scaled
+        self._is_strict = is_strict
         self._lines: dict[str, _Line] = {}
         self._counters: dict[str, FeedCounters] = {}
         self._gap_topics: set[str] = set()
@@ -100,7 +103,8 @@ class FeedGroup:
         """Begin a topic; return the wire topics to subscribe."""
         if isinstance(topic, StatisticsTopic):
             return self._add_statistics(str(topic))
-        text, before = str(topic), set(self.handlers)
+        text = str(topic)
+        before = set(self.handlers)
         self._has_start |= start_ns is not None
         line = self._lines.get(topic.feed) or self._begin_line(topic.feed, now_ns)
         counters = self._counters.setdefault(text, FeedCounters())
@@ -120,7 +124,8 @@ class FeedGroup:
             self.handlers[text.encode()] = feed.take
         elif topic.kind == BOOK.name or topic.depth:
             book = BookFeed(topic, self._shape, out=self.out, counters=counters, changed=self._changed)
-            line.books[text], self.handlers[text.encode()] = book, book.take
+            line.books[text] = book
+            self.handlers[text.encode()] = book.take
             self._joiners |= {text: book.joiner} if book.joiner else {}
         elif topic.kind == "ohlc":
             line.feeds[text] = bars = BarFeed(
@@ -152,8 +157,10 @@ class FeedGroup:
             was_there = self._statistics.pop(str(topic), None) is not None
             self.handlers.pop(str(topic).encode(), None)
             return [str(topic).encode()] if was_there else []
-        text, name = str(topic), topic.feed
-        line, before = self._lines.get(name), set(self.handlers)
+        text = str(topic)
+        name = topic.feed
+        line = self._lines.get(name)
+        before = set(self.handlers)
         if line is None:
             return []
         self._gap_topics.discard(text)
@@ -193,16 +200,18 @@ class FeedGroup:
 
     def join_requests(self, now_ns: int) -> tuple[list[bytes], list[bytes]]:
         """Return the snapshot topics to subscribe now, and those to unsubscribe."""
-        begun, ended = [], []
-        for joiner in self._joiners.values() if self._is_in_force else ():
-            before = joiner.topic
-            joiner.on_timer(now_ns)
-            if before and joiner.topic != before:
-                ended.append(before)
-                del self.handlers[before]
-            if joiner.topic and joiner.topic != before:
-                begun.append(joiner.topic)
-                self.handlers[joiner.topic] = joiner.take
+        begun = []
+        ended = []
+        if self._is_in_force:
+            for joiner in self._joiners.values():
+                before = joiner.topic
+                joiner.on_timer(now_ns)
+                if before and joiner.topic != before:
+                    ended.append(before)
+                    del self.handlers[before]
+                if joiner.topic and joiner.topic != before:
+                    begun.append(joiner.topic)
+                    self.handlers[joiner.topic] = joiner.take
         return begun, ended
 
     def on_in_force(self, now_ns: int, *, was_cut: bool) -> None:
@@ -328,8 +337,9 @@ class FeedGroup:
     def _emit(self, line: _Line, change: StateChanged | None) -> None:
         if change is not None:
             self.out.append(change)
-            for book in line.books.values() if change.state in _WITHOUT_BOOK else ():
-                book.lose(change.text)
+            if change.state in _WITHOUT_BOOK:
+                for book in line.books.values():
+                    book.lose(change.text)
 
 
 class _PartsJoiner:
@@ -346,7 +356,8 @@ class _PartsJoiner:
         if part.generated_at <= self._delivered_ns or part.generated_at < self._open_ns:
             return
         if part.generated_at > self._open_ns:
-            self._open_ns, self._parts = part.generated_at, {}
+            self._open_ns = part.generated_at
+            self._parts = {}
         self._parts[part.part_index] = part
         if len(self._parts) == max(part.part_count, 1):
             self._delivered_ns = part.generated_at

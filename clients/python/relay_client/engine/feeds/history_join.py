@@ -46,7 +46,9 @@ class Join:
     """
 
     def __init__(self, topic: str, start_ns: int, *, rules: FeedRules) -> None:
-        self._topic, self._start_ns, self._rules = topic, start_ns, rules
+        self._topic = topic
+        self._start_ns = start_ns
+        self._rules = rules
         self._cursor = 0
         self._is_asked = False
         self._due_ns = self._failing_ns = 0
@@ -66,7 +68,9 @@ class Join:
     def begin(self, now_ns: int) -> None:
         """The subscription is in force at the relay: what is published from now on is held."""
         if self.phase is JoinPhase.WAITING:
-            self.phase, self._due_ns, self._failing_ns = JoinPhase.READING, now_ns, now_ns
+            self.phase = JoinPhase.READING
+            self._due_ns = now_ns
+            self._failing_ns = now_ns
             self._begun_ns = now_ns
 
     def on_published(self, time_ns: int) -> None:
@@ -84,10 +88,13 @@ class Join:
             self._lowest = number if self._lowest is None else min(number, self._lowest)
         if len(self.held) <= self._rules.hold_max:
             return []
-        dropped, self.held = self.held, []
+        dropped = self.held
+        self.held = []
         # Those without numbers are found by reading on: the page that has met them already is read again.
         self.is_to_reread = self.is_to_reread or self._has_met
-        self._lowest, self._has_met, self._is_mixed = None, False, False
+        self._lowest = None
+        self._has_met = False
+        self._is_mixed = False
         self._texts.clear()
         numbers = [n for _, n in dropped if n is not None]
         if numbers:
@@ -117,12 +124,16 @@ class Join:
         """Return the next page to ask for."""
         if self.phase is not JoinPhase.READING or self._is_asked or now_ns < self._due_ns:
             return None
-        self._is_asked, self._asked_ns = True, now_ns
+        self._is_asked = True
+        self._asked_ns = now_ns
         return RepairQuestion(self._topic, "time", self._start_ns, 0, cursor=self._cursor)
 
     def on_page(self, next_from: int, numbers: Sequence[int], now_ns: int) -> None:
         """Take note of a page whose records, with these ids, have been taken."""
-        self._is_asked, self._failures, self._failing_ns, self._due_ns = False, 0, now_ns, now_ns
+        self._is_asked = False
+        self._failures = 0
+        self._failing_ns = now_ns
+        self._due_ns = now_ns
         if self.is_to_reread:
             self.is_to_reread = False
             return
@@ -162,4 +173,5 @@ class Join:
         return (1, 0) if now_ns - self._ended_ns >= self._rules.join_wait_ns else None
 
     def _close(self, now_ns: int) -> None:
-        self.phase, self._ended_ns = JoinPhase.CLOSING, now_ns
+        self.phase = JoinPhase.CLOSING
+        self._ended_ns = now_ns

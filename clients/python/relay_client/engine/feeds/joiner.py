@@ -10,7 +10,8 @@ from relay.protocol.topics import snapshot_topic
 
 __all__ = ["Joiner"]
 
-_RETRY_NS, _RETRY_MAX_NS = 1_000_000_000, 16_000_000_000
+_RETRY_NS = 1_000_000_000
+_RETRY_MAX_NS = 16_000_000_000
 _PAUSE_NS = 100_000_000
 
 
@@ -26,17 +27,22 @@ class Joiner:
     """
 
     def __init__(self, feed: str, is_needed: Callable[[], bool], take: Callable[[Any, int], None]) -> None:
-        self._feed, self._is_needed, self.take = feed, is_needed, take
-        self._asked_ns, self._wait_ns = -_RETRY_MAX_NS, _PAUSE_NS
+        self._feed = feed
+        self._is_needed = is_needed
+        self.take = take
+        self._asked_ns = -_RETRY_MAX_NS
+        self._wait_ns = _PAUSE_NS
         self.topic = b""
 
     def on_timer(self, now_ns: int) -> None:
         """Begin, repeat or end the request."""
         if not self._is_needed():
-            self.topic, self._wait_ns = b"", _PAUSE_NS
+            self.topic = b""
+            self._wait_ns = _PAUSE_NS
         elif now_ns - self._asked_ns >= self._wait_ns:
             self.topic = snapshot_topic(self._feed, str(uuid.uuid4())).encode()
-            self._asked_ns, self._wait_ns = now_ns, min(max(_RETRY_NS, 2 * self._wait_ns), _RETRY_MAX_NS)
+            self._asked_ns = now_ns
+            self._wait_ns = min(max(_RETRY_NS, 2 * self._wait_ns), _RETRY_MAX_NS)
 
     def hurry(self) -> None:
         """Ask again soon, because an answer has become likely."""

@@ -34,7 +34,8 @@ class Liveness:
     """
 
     def __init__(self, feed: str, *, silence_ns: int, now_ns: int) -> None:
-        (self._ticker, self._kind), self._silence_ns = split_feed(feed), silence_ns
+        (self._ticker, self._kind) = split_feed(feed)
+        self._silence_ns = silence_ns
         self._last_seen_ns = self._attempt_ns = now_ns
         self._attempt = 0
         self._lag_ms = 0
@@ -47,7 +48,8 @@ class Liveness:
             return heartbeat.source == _Heartbeat.MANAGER
         if heartbeat.attempt < self._attempt and now_ns - self._attempt_ns < self._silence_ns:
             return False
-        self._attempt, self._attempt_ns = heartbeat.attempt, now_ns
+        self._attempt = heartbeat.attempt
+        self._attempt_ns = now_ns
         return True
 
     def on_heartbeat(self, heartbeat: market_pb2.Heartbeat, now_ns: int) -> StateChanged | None:
@@ -59,7 +61,9 @@ class Liveness:
         is_manager = heartbeat.source == _Heartbeat.MANAGER
         if heartbeat.reason and heartbeat.reason != self._reason:
             # The state is usually DOWN already when the reason becomes known.
-            before, self.state, self._reason = self.state, state, heartbeat.reason
+            before = self.state
+            self.state = state
+            self._reason = heartbeat.reason
             return StateChanged(self._ticker, state, before, heartbeat.reason, self._kind)
         if state is FeedState.UP:
             self._reason = ""
@@ -97,5 +101,6 @@ class Liveness:
         return self._change(FeedState.NO_BEATS, "no heartbeat for the ticker from ingestor or manager")
 
     def _change(self, state: FeedState, text: str) -> StateChanged | None:
-        before, self.state = self.state, state
+        before = self.state
+        self.state = state
         return None if before is state else StateChanged(self._ticker, state, before, text, self._kind)

@@ -105,8 +105,12 @@ class LossTracker:
         counters: FeedCounters,
         out: list[object],
     ) -> None:
-        self._topic, self._rules, self._ledger, self._ids = topic, rules, ledger, ids
-        self._counters, self._out = counters, out
+        self._topic = topic
+        self._rules = rules
+        self._ledger = ledger
+        self._ids = ids
+        self._counters = counters
+        self._out = out
         self._gaps: list[_Gap] = []
         self._asked: _Asked | None = None
         self._heartbeats_ns: deque[int] = deque([0], maxlen=_HEARTBEATS_KEPT)
@@ -132,7 +136,8 @@ class LossTracker:
         """
         before, after = between
         ids = (before + 1, after - 1) if before is not None and after is not None and after - before > 1 else None
-        due_ns, open_after = now_ns + self._rules.settle_ns, before if after is None else None
+        due_ns = now_ns + self._rules.settle_ns
+        open_after = before if after is None else None
         gap = _Gap(epoch, *span, now_ns, due_ns, ids, is_quiet=is_quiet, open_after=open_after)
         # More stamps than ids mean backfill, which may have been published at any time.
         if ids is not None and _size([ids]) == _size([span]):
@@ -180,7 +185,8 @@ class LossTracker:
         for gap in gaps:
             if not gap.was_asked:
                 # The time that it has waited for its turn does not count.
-                gap.was_asked, gap.renewed_ns = True, max(gap.renewed_ns, now_ns - self._rules.settle_ns)
+                gap.was_asked = True
+                gap.renewed_ns = max(gap.renewed_ns, now_ns - self._rules.settle_ns)
         self._asked = _Asked(gaps, sum(map(self._left, gaps)), last)
         question = RepairQuestion(
             self._topic,
@@ -194,13 +200,15 @@ class LossTracker:
 
     def on_answer(self, next_from: int, now_ns: int) -> None:
         """Take note of an answer whose records have been taken already; ``next_from`` says where to go on."""
-        asked, self._asked = self._asked, None
+        asked = self._asked
+        self._asked = None
         if asked is None:
             return
         has_progressed = sum(map(self._left, asked.gaps)) < asked.left
         for gap in asked.gaps:
             if has_progressed:
-                gap.renewed_ns, gap.failures = now_ns, 0
+                gap.renewed_ns = now_ns
+                gap.failures = 0
             if gap.cursor < next_from <= asked.last:
                 gap.cursor = next_from
             else:
@@ -209,20 +217,25 @@ class LossTracker:
 
     def on_failed(self, text: str, now_ns: int, *, is_final: bool) -> None:
         """Take note that a question was refused for good, or not answered in time."""
-        asked, self._asked = self._asked, None
-        for gap in asked.gaps if asked is not None else ():
-            gap.reason = text
-            if is_final:
-                self._drop(gap)
-            else:
-                gap.method, gap.cursor = len(gap.methods) - 1, 0
-                self._end_method(gap, now_ns)
+        asked = self._asked
+        self._asked = None
+        if asked is not None:
+            for gap in asked.gaps:
+                gap.reason = text
+                if is_final:
+                    self._drop(gap)
+                else:
+                    gap.method = len(gap.methods) - 1
+                    gap.cursor = 0
+                    self._end_method(gap, now_ns)
 
     def on_resync(self, now_ns: int) -> None:
         """The relay is back: time without it does not count."""
         self.is_away = False
         for gap in self._gaps:
-            gap.renewed_ns, gap.due_ns, gap.failures = now_ns, now_ns, 0
+            gap.renewed_ns = now_ns
+            gap.due_ns = now_ns
+            gap.failures = 0
 
     def sweep(self, now_ns: int) -> None:
         """Close what has come, and report what has been looked for long enough."""

@@ -34,8 +34,11 @@ class PlainFeed:
         counters: FeedCounters,
         deliver: Callable[[Any, int], None],
     ) -> None:
-        self.topic, self._deliver, self._counters = topic, deliver, counters
-        self._ledger, self._announcing_epoch = SequenceLedger(), 0
+        self.topic = topic
+        self._deliver = deliver
+        self._counters = counters
+        self._ledger = SequenceLedger()
+        self._announcing_epoch = 0
         self.is_stale = True
         """Whether a newer message than the last delivered one may have been published."""
         self._losses = LossTracker(topic, rules=rules, ledger=self._ledger, ids=None, counters=counters, out=out)
@@ -47,9 +50,11 @@ class PlainFeed:
 
     def take(self, message: Any, now_ns: int) -> None:
         """Take a published message, or one out of a replay."""
-        epoch, sequence = message.stamp.publisher_epoch, message.stamp.topic_sequence
+        epoch = message.stamp.publisher_epoch
+        sequence = message.stamp.topic_sequence
         if epoch:
-            before, known = self._ledger.current, self._ledger.stream(epoch)
+            before = self._ledger.current
+            known = self._ledger.stream(epoch)
             first = known.next if known is not None else 0
             arrival = self._ledger.take(epoch, sequence)
             if arrival is Arrival.REPEAT:

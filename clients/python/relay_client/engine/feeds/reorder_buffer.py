@@ -23,7 +23,10 @@ class StrictOrder:
     """
 
     def __init__(self, topic: str, *, rules: FeedRules, counters: FeedCounters, out: list[object]) -> None:
-        self._topic, self._rules, self._counters, self._out = topic, rules, counters, out
+        self._topic = topic
+        self._rules = rules
+        self._counters = counters
+        self._out = out
         self._next: int | None = None
         self._buffered: dict[int, Tick] = {}
         self._never = IntervalSet(spans_max=rules.spans_max)

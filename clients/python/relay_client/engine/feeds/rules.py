@@ -40,12 +40,16 @@ class RepairQuestion:
         """Return the message."""
         asked = request_pb2.ReplayRequest(topic=self.topic, limit=self.limit, published_after=self.published_after_ns)
         if self.by == "sequence":
-            asked.publisher_epoch, asked.from_sequence, asked.to_sequence = self.epoch, self.first, self.last
+            asked.publisher_epoch = self.epoch
+            asked.from_sequence = self.first
+            asked.to_sequence = self.last
             asked.takes_batches = self.topic.endswith("|tick")
         elif self.by == "trade_id":
-            asked.from_trade_id, asked.to_trade_id = str(self.first), str(self.last)
+            asked.from_trade_id = str(self.first)
+            asked.to_trade_id = str(self.last)
         else:
-            asked.start, asked.from_sequence = self.first, self.cursor
+            asked.start = self.first
+            asked.from_sequence = self.cursor
         return asked
 
 

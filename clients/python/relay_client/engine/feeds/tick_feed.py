@@ -61,7 +61,10 @@ class TickFeed:
         is_strict: bool = False,
         start_ns: int | None = None,
     ) -> None:
-        self.topic, self._rules, self._out, self._counters = topic, rules, out, counters
+        self.topic = topic
+        self._rules = rules
+        self._out = out
+        self._counters = counters
         self._is_scaled = is_scaled
         self._ledger = SequenceLedger()
         self._stream: Stream | None = None
@@ -99,7 +102,8 @@ class TickFeed:
     def take(self, message: market_pb2.Tick, now_ns: int) -> None:
         """Take a published message; the common case costs two comparisons and one look at the ids."""
         self._close_lane()
-        stamp, stream = message.stamp, self._stream
+        stamp = message.stamp
+        stream = self._stream
         self.on_published(stamp.published_at)
         if stream is not None and stamp.topic_sequence == stream.next and stamp.publisher_epoch == stream.epoch:
             stream.next += 1
@@ -133,7 +137,8 @@ class TickFeed:
 
     def on_gap(self, gap: market_pb2.Gap, now_ns: int) -> None:
         """Note a gap that the ingestor declares. Its ids arrive as backfill or never, so they are not a loss."""
-        first, last = number_of(gap.from_trade_id or "0"), number_of(gap.to_trade_id)
+        first = number_of(gap.from_trade_id or "0")
+        last = number_of(gap.to_trade_id)
         if first is None or last is None or last < first:
             return
         self._ids.declare(first, last, is_fillable=bool(gap.from_trade_id) and gap.state != market_pb2.Gap.UNFILLABLE)
@@ -207,7 +212,8 @@ class TickFeed:
         """Return the messages of a repair's record. A tick batch that only fills holes is delivered as runs instead."""
         if not isinstance(record, bytes):
             return [record]
-        ticker, stream = self.topic.rpartition("|")[0], self._ledger.stream(batch_epoch(record))
+        ticker = self.topic.rpartition("|")[0]
+        stream = self._ledger.stream(batch_epoch(record))
         is_plain = self._is_direct and not self._is_rejoining and self._first_live is not None
         if is_plain and stream is not None and (spans := fill_holes(record, stream, self._ids)) is not None:
             self._out += (runs := [RepairedRun(ticker, stream.epoch, rows, self._is_scaled) for rows in spans])
@@ -233,7 +239,8 @@ class TickFeed:
             self._losses.sweep(now_ns)
         if self._join is not None and self._join.phase is JoinPhase.CLOSING:
             self._close_join(self._join, now_ns)
-        lost, self._losses.lost_ids = self._losses.lost_ids, []
+        lost = self._losses.lost_ids
+        self._losses.lost_ids = []
         if self._order is not None:
             for first, last in lost:
                 self._order.skip(self._ids.wanted(first, last), now_ns)
@@ -245,7 +252,8 @@ class TickFeed:
 
         It stays open during a repair: a client that slowed down then would lose more. :meth:`on_timer` catches up.
         """
-        stream, newest = self._stream, self._ids.newest
+        stream = self._stream
+        newest = self._ids.newest
         if self._lane is None or stream is None or newest is None or stream.next > INT64_MAX:
             return
         if self._is_direct and not (self._is_rejoining or self._ids.lost.present(newest, INT64_MAX)):
@@ -255,7 +263,8 @@ class TickFeed:
     def _close_lane(self) -> None:
         if self._lane is None or self._lane_start is None:
             return
-        (stream, first), self._lane_start = self._lane_start, None
+        (stream, first) = self._lane_start
+        self._lane_start = None
         if count := self._lane.close():
             stream.next += count
             self._ids.take_span(first, first + count - 1)
@@ -263,8 +272,11 @@ class TickFeed:
             self._losses.end_probe(stream.epoch)
 
     def _on_stamp(self, message: market_pb2.Tick, origin: Origin, now_ns: int) -> None:
-        epoch, sequence = message.stamp.publisher_epoch, message.stamp.topic_sequence
-        before, known, newest = self._stream, self._ledger.stream(epoch), self._ids.newest
+        epoch = message.stamp.publisher_epoch
+        sequence = message.stamp.topic_sequence
+        before = self._stream
+        known = self._ledger.stream(epoch)
+        newest = self._ids.newest
         first = known.next if known is not None else 0
         number = number_of(message.trade_id)
         arrival = self._ledger.take(epoch, sequence)
@@ -305,7 +317,8 @@ class TickFeed:
             self._losses.open_ids(known_until + 1, number - 1, now_ns=now_ns)
 
     def _admit(self, message: market_pb2.Tick, origin: Origin, now_ns: int) -> None:
-        trade_id, counters = message.trade_id, self._counters
+        trade_id = message.trade_id
+        counters = self._counters
         number = number_of(trade_id)
         if self._is_rejoining and number is not None:
             self._rejoin(number, now_ns, is_latest=origin is Origin.LIVE and not message.backfill)
@@ -368,7 +381,8 @@ class TickFeed:
         if newest >= number:
             self._tail = None
         elif now_ns - since_ns >= self._rules.tail_ns:
-            self._tail, first = None, max(newest, self._claimed or 0) + 1
+            self._tail = None
+            first = max(newest, self._claimed or 0) + 1
             self._claimed = number
             if self._ids.wanted(first, number):
                 self._losses.open_ids(first, number, now_ns=now_ns)
@@ -387,7 +401,8 @@ class TickFeed:
             self._claimed = max(last, self._claimed or 0)
             self._losses.open_ids(wanted[0][0], last, now_ns=now_ns)
             return
-        self._join, join.phase = None, JoinPhase.DONE
+        self._join = None
+        join.phase = JoinPhase.DONE
         self._is_direct = self._order is None
         self._out.append(HistoryJoined(self.topic, self._history_count, not join.text, join.text))
         for tick, number in join.in_order():

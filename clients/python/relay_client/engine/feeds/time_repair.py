@@ -23,9 +23,14 @@ class TimeReplay:
     """
 
     def __init__(self, topic: str, *, since_ns: int | None = None) -> None:
-        self._topic, self._asked_ns = topic, since_ns
-        self._cursor, self._due_ns, self._failures = 0, 0, 0
-        self._failing_ns, self._is_reported, self._is_in_force = 0, False, False
+        self._topic = topic
+        self._asked_ns = since_ns
+        self._cursor = 0
+        self._due_ns = 0
+        self._failures = 0
+        self._failing_ns = 0
+        self._is_reported = False
+        self._is_in_force = False
         self._question: RepairQuestion | None = None
 
     @property
@@ -44,7 +49,9 @@ class TimeReplay:
     def ask_from(self, from_ns: int, now_ns: int) -> None:
         """Have a replay asked for; one that is under way may have passed what was lost, so it decides nothing now."""
         self._asked_ns = from_ns if self._asked_ns is None else min(self._asked_ns, from_ns)
-        self._question, self._cursor, self._due_ns = None, 0, now_ns
+        self._question = None
+        self._cursor = 0
+        self._due_ns = now_ns
 
     def next_question(self, now_ns: int) -> RepairQuestion | None:
         """Return the replay to ask for now."""
@@ -58,8 +65,11 @@ class TimeReplay:
         if question is not self._question:
             return False
         self._question = None
-        self._failures, self._failing_ns, self._is_reported = 0, 0, False
-        self._cursor, self._due_ns = next_from, now_ns
+        self._failures = 0
+        self._failing_ns = 0
+        self._is_reported = False
+        self._cursor = next_from
+        self._due_ns = now_ns
         if not next_from:
             self._asked_ns = None
         return self._asked_ns is None
@@ -73,7 +83,8 @@ class TimeReplay:
         self._failing_ns = self._failing_ns or now_ns
         self._due_ns = now_ns + backoff_ns(_BACKOFF_NS, self._failures, max_ns=_BACKOFF_MAX_NS)
         if is_final:
-            self._asked_ns, self._cursor = None, 0
+            self._asked_ns = None
+            self._cursor = 0
         if (is_final or now_ns - self._failing_ns > _REPORT_AFTER_NS) and not self._is_reported:
             self._is_reported = True
             return True

@@ -113,7 +113,9 @@ class TriggerFeed:
     """
 
     def __init__(self, trigger_id: str, *, since_ns: int, is_history: bool, out: list[Any]) -> None:
-        self._trigger_id, self._since_ns, self._out = trigger_id, since_ns, out
+        self._trigger_id = trigger_id
+        self._since_ns = since_ns
+        self._out = out
         self._seen: OrderedDict[str, None] = OrderedDict()
         self._epoch = self._sequence = 0
         self._replay = TimeReplay(str(TriggerTopic(trigger_id)), since_ns=since_ns if is_history else None)
@@ -126,7 +128,8 @@ class TriggerFeed:
 
     def take(self, message: trigger_pb2.CEPTriggerEvent, now_ns: int) -> None:
         """Take a published firing. A jump of its stamp, or another publisher, means that some may be lost."""
-        epoch, sequence = message.stamp.publisher_epoch, message.stamp.topic_sequence
+        epoch = message.stamp.publisher_epoch
+        sequence = message.stamp.topic_sequence
         is_next = not self._epoch or (epoch == self._epoch and sequence <= self._sequence + 1)
         if epoch and not is_next:
             self._replay.ask_from(self._since_ns, now_ns)
@@ -185,7 +188,8 @@ class TriggerGroup:
     """
 
     def __init__(self, *, began_ns: int, heirs: dict[str, Callable[[], Iterable[Any]]] | None = None) -> None:
-        self._began_ns, self._heirs = began_ns, heirs or {}
+        self._began_ns = began_ns
+        self._heirs = heirs or {}
         self._feeds: dict[bytes, TriggerFeed] = {}
         self.out: list[Any] = []
         self.handlers: dict[bytes, Callable[[Any, int], None]] = {}
@@ -197,7 +201,8 @@ class TriggerGroup:
         name = str(topic).encode()
         since_ns = self._began_ns - _SPAN_NS if start_ns is None else start_ns
         feed = TriggerFeed(topic.trigger_id, since_ns=since_ns, is_history=start_ns is not None, out=self.out)
-        self._feeds[name], self.handlers[name] = feed, feed.take
+        self._feeds[name] = feed
+        self.handlers[name] = feed.take
         for item in self._heirs.pop(topic.trigger_id, tuple)():
             if isinstance(item, TriggerEvent):
                 feed.deliver(item)

@@ -124,7 +124,8 @@ def _last_ns(gap: KnownGap, span: Range) -> int:
 def _missing(runs: Sequence[Run], gaps: Sequence[KnownGap]) -> list[MissingIds]:
     found: list[MissingIds] = []
     for early, late in pairwise(runs):
-        at, after = early.last + 1, late.first
+        at = early.last + 1
+        after = late.first
         while at < after:
             inside = next((g for g in gaps if _holds(g, at)), None)
             if inside is not None:

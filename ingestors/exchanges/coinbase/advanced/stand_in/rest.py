@@ -28,7 +28,8 @@ _GRANULARITY_SECONDS = {
     "ONE_DAY": 86_400,
 }
 _CANDLES_MAX = 350
-_TICKER_TRADES, _TICKER_TRADES_MAX = 100, 1_000
+_TICKER_TRADES = 100
+_TICKER_TRADES_MAX = 1_000
 
 
 class CoinbaseAdvancedRest:
@@ -114,7 +115,9 @@ class CoinbaseAdvancedRest:
         if count > _CANDLES_MAX or not 1 <= limit <= _CANDLES_MAX:
             raise self._refused(f"number of candles requested should be at most {_CANDLES_MAX}")
         if call.ignores_start:
-            start_ns, end_ns, limit = 0, call.now_ns, _CANDLES_MAX
+            start_ns = 0
+            end_ns = call.now_ns
+            limit = _CANDLES_MAX
         rows = newest_candles(
             source, grid, start_ns=start_ns, end_ns=end_ns + 1, limit=limit, visible=call.visible, flat=False
         )
@@ -127,7 +130,8 @@ class CoinbaseAdvancedRest:
             raise self._refused("limit is out of range")
         if "start" in call.parameters and "end" not in call.parameters:
             raise self._refused("end is required with start")
-        start, end = 0, source.position_at(call.visible.until_ns)
+        start = 0
+        end = source.position_at(call.visible.until_ns)
         newest = source.trades(end - 1, end)
         if "end" in call.parameters and not call.ignores_start:
             end_ns = (self._integer(call, "end", default=0) + 1) * NANOSECONDS

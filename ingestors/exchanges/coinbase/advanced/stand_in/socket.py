@@ -20,7 +20,9 @@ from relay.protocol.times import format_ns
 
 __all__ = ["CoinbaseAdvancedSession"]
 
-_TRADES, _BOOKS, _HEARTBEATS = "market_trades", "level2", "heartbeats"
+_TRADES = "market_trades"
+_BOOKS = "level2"
+_HEARTBEATS = "heartbeats"
 _BOOKS_MAX = 30
 _MILLISECOND_NS = 10**6
 _MESSAGE_TRADES_MAX = 100
@@ -56,7 +58,8 @@ class CoinbaseAdvancedSession(PlainSession):
             return [_failure("failure to parse message")]
         if not isinstance(asked, dict) or asked.get("type") not in ("subscribe", "unsubscribe"):
             return [_failure("type is required and must be subscribe or unsubscribe")]
-        channel, products = asked.get("channel"), asked.get("product_ids") or []
+        channel = asked.get("channel")
+        products = asked.get("product_ids") or []
         if channel not in (_TRADES, _BOOKS, _HEARTBEATS) or not isinstance(products, list):
             return [_failure(f"channel {channel} is not supported")]
         unknown = [name for name in products if not self._is_known(name, moment)]
@@ -97,7 +100,8 @@ class CoinbaseAdvancedSession(PlainSession):
 
     def booked(self, stream: BookStream, step: BookStep, moment: Moment) -> Sequence[bytes]:
         """Return one ``l2_data`` message."""
-        listing, time = stream.market.listing, iso_microseconds(step.time_ns)
+        listing = stream.market.listing
+        time = iso_microseconds(step.time_ns)
         product = (listing.alias_of or listing.symbol).replace("/", "-")
         if product != stream.name and product in self._books and not step.is_snapshot:
             return ()
@@ -132,12 +136,14 @@ class CoinbaseAdvancedSession(PlainSession):
     def _unsubscribe(self, channel: str, products: Sequence[str], moment: Moment) -> list[ToSend]:
         if channel == _HEARTBEATS:
             self._wants_heartbeats = False
-        for name in products if channel == _TRADES else ():
-            self._products.pop(name, None)
-            self._feeds[name].leave(self)
-        for name in products if channel == _BOOKS else ():
-            self._books.pop(name, None)
-            self._feeds[name].book.leave(self)
+        if channel == _TRADES:
+            for name in products:
+                self._products.pop(name, None)
+                self._feeds[name].leave(self)
+        if channel == _BOOKS:
+            for name in products:
+                self._books.pop(name, None)
+                self._feeds[name].book.leave(self)
         return [self._subscriptions(moment)]
 
     def _subscriptions(self, moment: Moment) -> bytes:
