@@ -12,6 +12,7 @@ from google.protobuf.message import Message
 
 from ingestors.clock import Clock
 from ingestors.engine.slots.job_state import (
+    Abandon,
     CancelJob,
     Exit,
     JobKey,
@@ -19,6 +20,7 @@ from ingestors.engine.slots.job_state import (
     Release,
     SendToBroker,
     SetRateLimit,
+    SetStandby,
     SlotCommand,
     StartJob,
     TakeOver,
@@ -208,14 +210,25 @@ class Worker:
                 task.add_done_callback(partial(self._on_job_done, command.key, command.request.ticker))
             elif isinstance(command, CancelJob):
                 self._cancel(command)
-            elif isinstance(command, Release) and self._live is not None:
-                self._live.release(command.key, command.successor, command.from_ns)
+            elif isinstance(command, Release | SetStandby | Abandon):
+                self._steer_handover(command)
             elif isinstance(command, TakeOver) and self._live is not None:
                 self._live.take_over(command.key, command.feed, command.cut)
             elif isinstance(command, SetRateLimit):
                 self._set_rate_limit(command)
             elif isinstance(command, Exit):
                 self._is_over = True
+
+    def _steer_handover(self, command: Release | SetStandby | Abandon) -> None:
+        handover = None if self._live is None else self._live.handover_of(command.key)
+        if handover is None:
+            return
+        if isinstance(command, Release):
+            handover.release(command.successor, command.from_ns)
+        elif isinstance(command, SetStandby):
+            handover.set_standby(command.attempt, command.from_ns)
+        else:
+            handover.abandon()
 
     async def _job(self, key: JobKey, request: work_pb2.DataRequest) -> JobResult:
         def progress(rows: int, covered: tuple[Range, ...], newest_ns: int) -> None:
@@ -225,8 +238,9 @@ class Worker:
             self._engine.on_progress(key, rows=ticks, last_event_ns=newest_ns, logged=logged)
             if self._live is not None:
                 self._engine.on_notice(key, self._live.problem(request), log_error=self._live.log_error(request))
-                if request.realtime.is_shadow:
-                    self._engine.on_holding(key, self._live.holds_from(key))
+                if (handover := self._live.handover_of(key)) is not None:
+                    self._engine.on_holding(key, handover.holds_from)
+                    self._engine.on_standby(key, *handover.standby)
 
         if (exchange := self._exchanges.get(request.ticker.rpartition(".")[2])) is not None:
             exchange.learn_from(request)

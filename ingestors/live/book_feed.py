@@ -32,6 +32,8 @@ _JOINERS_NS = 100_000_000
 _JOINERS_AT_ONCE = 16
 _FLUSH_NS = 900_000_000
 _REPEAT_NS = 1_000_000_000
+_ROWS_AFTER_MARK_MAX = 1_000_000
+"""More than an attempt stores within its lease."""
 
 
 @dataclass(slots=True)
@@ -86,6 +88,10 @@ class BookFeed(Feed):
     def interruptions(self) -> int:
         return self._journal.runs + (self._journal.levels is None)
 
+    @property
+    def is_in_doubt(self) -> bool:
+        return bool(self._journal.doubt)
+
     def has_reached(self, from_ns: int) -> bool:
         return self._held is None and self._journal.is_settled and self._journal.last_row[1] >= from_ns
 
@@ -94,6 +100,9 @@ class BookFeed(Feed):
         self._held = HeldBook(attempt=self._records.attempt, amount_unit=self._amount_unit())
 
     def take_over(self, cut: FeedCut) -> None:
+        if cut.is_mark:
+            # The other attempt's rows after the mark are not these, so these need numbers of their own.
+            cut.number = max(cut.number + _ROWS_AFTER_MARK_MAX, self._shared.wall_ns() // 1000)
         self._cut = cut
         if self._held is not None and self._journal.is_settled:
             self._journal.renumber(self._held.align(cut))

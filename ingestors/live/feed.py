@@ -151,7 +151,12 @@ class Feed(ABC):
     @property
     @abstractmethod
     def interruptions(self) -> int:
-        """Of a shadow, a count that changes whenever it may have missed a message."""
+        """A count that changes whenever it may have missed a message; of trades, only while it is a shadow."""
+
+    @property
+    def is_in_doubt(self) -> bool:
+        """Whether it withholds its state, because its connection is silent or late."""
+        return False
 
     @property
     def is_interrupted(self) -> bool:
@@ -165,6 +170,18 @@ class Feed(ABC):
     @abstractmethod
     def take_over(self, cut: FeedCut) -> None:
         """Publish and log what follows another attempt's cut, and go on as an ordinary feed."""
+
+    def can_repeat(self, mark: FeedCut) -> bool:  # noqa: ARG002
+        """Return whether a shadow can go on from a mark without doubling what another attempt has stored after it."""
+        return True
+
+    def place(self) -> FeedCut | None:
+        """Hand all that waits to the log, and return where it stands; None if no shadow could continue its run."""
+        self._leave_lane()
+        self.flush()
+        place = self._position(is_proved=True)
+        self._enter_lane()
+        return place if place.is_whole and place.HasField("number") else None
 
     def hold(self) -> None:
         """Begin as a shadow, which keeps its recent messages."""

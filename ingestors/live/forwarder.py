@@ -33,11 +33,14 @@ class LogForwarder:
         self._spill = spill
         self._counters = counters
         self._acknowledged = acknowledged
-        self._done: deque[tuple[LogEntry, BaseException | None]] = deque()
+        self._done: deque[tuple[int, LogEntry, BaseException | None]] = deque()
+        self._unacknowledged: set[int] = set()
         self._refused: deque[LogEntry] = deque()
         self._refusals: dict[tuple[str, bytes], str] = {}
         self._with_holes: set[tuple[str, bytes]] = set()
-        self.outstanding = 0
+        self._oldest = 0
+        self.appended = 0
+        """How many records were handed to the log."""
         self.is_prepared = False
         """Set once the log knows the topic: an append never waits then."""
         self.prepare_error = ""
@@ -46,6 +49,15 @@ class LogForwarder:
     def is_straight(self) -> bool:
         """Whether the log takes records, and nothing waits on disk."""
         return self.is_prepared and not self._spill and not self._refused
+
+    @property
+    def outstanding(self) -> int:
+        """How many records wait for their acknowledgement."""
+        return len(self._unacknowledged)
+
+    def has_logged(self, appended: int) -> bool:
+        """Return whether the log has the records up to an earlier value of :attr:`appended`."""
+        return self.is_straight and self._oldest >= appended
 
     @property
     def is_crowded(self) -> bool:
@@ -78,8 +90,8 @@ class LogForwarder:
     def turn(self) -> None:
         """Hand out acknowledgements, and forward what waits."""
         for _ in range(len(self._done)):
-            entry, error = self._done.popleft()
-            self.outstanding -= 1
+            index, entry, error = self._done.popleft()
+            self._unacknowledged.discard(index)
             if error is None:
                 if self._refusals:
                     self._refusals.pop((entry.topic, entry.key), None)
@@ -87,6 +99,8 @@ class LogForwarder:
             elif not self._gives_up(entry, error):
                 # The log refused it although it was reachable: it goes again, in front of everything newer.
                 self._refused.append(entry)
+        while self._oldest < self.appended and self._oldest not in self._unacknowledged:
+            self._oldest += 1
         while self._refused and self._append(self._refused[0]):
             self._refused.popleft()
         for _ in range(_TURN_MAX):
@@ -104,16 +118,18 @@ class LogForwarder:
 
     def _append(self, entry: LogEntry) -> bool:
         note = self._done.append
+        index = self.appended
         try:
             self._log.append_then(
-                entry.topic, key=entry.key, value=entry.value, done=lambda error: note((entry, error))
+                entry.topic, key=entry.key, value=entry.value, done=lambda error: note((index, entry, error))
             )
         except RetryableError:
             self._counters.add("live.log.waits")
             return False
         except RelayError as error:
             return self._gives_up(entry, error)
-        self.outstanding += 1
+        self._unacknowledged.add(index)
+        self.appended += 1
         return True
 
     def _gives_up(self, refused: LogEntry, error: BaseException) -> bool:

@@ -7,8 +7,11 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from ingestors.clock import Clock
+from ingestors.engine.feeds.values import BadTrade, Disconnected, SocketEvent, Stalled
 from ingestors.engine.slots.job_state import JobResult
 from ingestors.live.feed import Feed
+from ingestors.live.forwarder import LogForwarder
+from ingestors.live.standby import Standby
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.v1.work_pb2 import FeedCut
@@ -32,7 +35,7 @@ class _Release:
 
 
 class Handover:
-    """Decides when a shadow works, and when a released feed has gone far enough.
+    """Decides when a shadow works, when a released feed has gone far enough, and when a feed needs its standby.
 
     Args:
         alive_ns: returns the wall time up to which the feed's connection has been processed.
@@ -42,8 +45,10 @@ class Handover:
         holds_from: what a shadow tells the manager once it works.
     """
 
-    def __init__(self, feed: Feed, alive_ns: Callable[[], int], clock: Clock) -> None:
+    def __init__(self, feed: Feed, alive_ns: Callable[[], int], clock: Clock, forwarder: LogForwarder) -> None:
         self._feed = feed
+        self._forwarder = forwarder
+        self._standby: Standby | None = None
         self._alive_ns = alive_ns
         self._clock = clock
         self._release: _Release | None = None
@@ -54,7 +59,40 @@ class Handover:
     @property
     def is_under_way(self) -> bool:
         """Whether :meth:`check` may have something to do."""
-        return self._feed.is_shadow or self._release is not None
+        return self._feed.is_shadow or self._release is not None or self._standby is not None
+
+    @property
+    def standby(self) -> tuple[int, FeedCut | None]:
+        """The attempt of the standby that the feed relies on, or 0; and the mark for it."""
+        standby = self._standby
+        return (standby.attempt, standby.mark) if standby is not None and standby.is_relied_on else (0, None)
+
+    def on_event(self, event: SocketEvent) -> None:
+        """Pass an event on to the feed. Subscribers do not hear of an interruption that a standby covers."""
+        standby = self._standby
+        if standby is not None and standby.is_relied_on and isinstance(event, Disconnected | Stalled | BadTrade):
+            self._switch_to(standby)
+        self._feed.on_event(event)
+        if standby is not None:
+            self.check_standby()
+
+    def check_standby(self) -> None:
+        """End the attempt if its standby may have what it has missed."""
+        if self._standby is not None and self._standby.is_needed:
+            self._switch_to(self._standby)
+
+    def set_standby(self, attempt: int, from_ns: int) -> None:
+        """A standby works; 0 if it no longer does."""
+        if not attempt:
+            self._standby = None
+        elif self._standby is None or self._standby.attempt != attempt:
+            wall_ns = self._clock.wall_ns()
+            self._standby = Standby(self._feed, self._forwarder, attempt, from_ns=from_ns, wall_ns=wall_ns)
+
+    def abandon(self) -> None:
+        """The standby has taken over, so that nothing more is to be published."""
+        self._feed.cut(is_proved=False)
+        self._feed.is_shadow = True
 
     def release(self, successor: int, from_ns: int) -> None:
         """A successor works; 0 if it no longer does."""
@@ -70,6 +108,9 @@ class Handover:
             return False
         if self._feed.interruptions != self._interruptions:
             cut.is_whole = False
+        if cut.is_mark and not (cut.is_whole and self._feed.can_repeat(cut)):
+            self._end_shadow("the standby lacks messages since the last mark")
+            return False
         self._feed.take_over(cut)
         return True
 
@@ -79,16 +120,29 @@ class Handover:
             return
         if self._feed.is_shadow:
             self._check_shadow()
-        elif self._release is not None:
+            return
+        self.check_standby()
+        if self._release is not None and not self.ended.done():
             self._check_release(self._release)
+        standby = self._standby
+        if standby is not None and not self.ended.done() and self._alive_ns() >= standby.wall_ns + _OVERLAP_NS:
+            standby.advance()
+
+    def _switch_to(self, standby: Standby) -> None:
+        self._standby = None
+        if not self.ended.done() and (cut := standby.cut()) is not None:
+            self.ended.set_result(JobResult(True, self._feed.emitted, cut=cut))
+
+    def _end_shadow(self, reason: str) -> None:
+        self.ended.set_result(JobResult(False, 0, ErrorCode.UNAVAILABLE, reason))
 
     def _check_shadow(self) -> None:
         if self.holds_from is None:
             self.holds_from = self._feed.holds_from
             self._interruptions = self._feed.interruptions
-        elif self._feed.interruptions != self._interruptions:
+        elif self._feed.interruptions != self._interruptions or self._feed.is_in_doubt:
             # The predecessor relies on an unbroken subscription, so it must wait for another shadow.
-            self.ended.set_result(JobResult(False, 0, ErrorCode.UNAVAILABLE, "the shadow was interrupted"))
+            self._end_shadow("the shadow was interrupted")
 
     def _check_release(self, release: _Release) -> None:
         feed = self._feed

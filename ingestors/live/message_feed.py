@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -70,10 +71,21 @@ class MessageFeed(Feed):
 
     @property
     def interruptions(self) -> int:
-        return 0 if self._engine.held is None else self._engine.held.interruptions
+        return self._engine.breaks if self._engine.held is None else self._engine.held.interruptions
+
+    @property
+    def is_in_doubt(self) -> bool:
+        return bool(self._engine.doubt)
 
     def has_reached(self, from_ns: int) -> bool:  # noqa: ARG002 - the successor finds its place by the last message
         return not self._engine.is_undecided and not self._engine.doubt
+
+    def can_repeat(self, mark: FeedCut) -> bool:
+        return self._engine.holds_all_after(self._kind.message.FromString(mark.last), mark.until)
+
+    def place(self) -> FeedCut | None:
+        place = super().place()
+        return place if place is not None and self._engine.is_placed(self._engine.last) else None
 
     def hold(self) -> None:
         super().hold()
@@ -82,7 +94,10 @@ class MessageFeed(Feed):
     def take_over(self, cut: FeedCut) -> None:
         self.is_shadow = False
         last = self._kind.message.FromString(cut.last) if cut.last else None
-        self._send(self._engine.succeed(last, cut.until, self._shared.wall_ns(), is_whole=cut.is_whole))
+        ready = self._engine.succeed(last, cut.until, self._shared.wall_ns(), is_whole=cut.is_whole)
+        # Subscribers may have had newer states than those that follow a mark.
+        is_outdated = cut.is_mark and self._kind.has_state and not self._kind.is_repaired
+        self._send(ready[-1:] if is_outdated else ready)
         if self._kind.has_state and not self._current and self._engine.is_unbroken:
             self._current = self._type_id + cut.last
         self.rests_while = None
@@ -173,8 +188,9 @@ class MessageFeed(Feed):
 
     def _position(self, *, is_proved: bool) -> FeedCut:
         engine = self._engine
-        if (last := engine.last) is None:
+        if engine.last is None:
             return FeedCut()
+        last = copy.copy(engine.last)
         if self._unit:
             last.amount_unit = self._unit
         return FeedCut(

@@ -29,7 +29,7 @@ from ingestors.live.lanes import Lane
 from relay.protocol.backoff import backoff_ns
 from relay.protocol.v1 import work_pb2
 
-__all__ = ["NumberedFeed", "takeover_wait_ns"]
+__all__ = ["NumberedFeed", "numbering_after", "takeover_wait_ns"]
 
 _LOG = structlog.get_logger(__name__)
 _SECOND_NS = 10**9
@@ -45,6 +45,17 @@ def takeover_wait_ns(asked: work_pb2.RealtimeParams, *, ended_epoch: int) -> int
     if not asked.predecessor_lease_ms or 0 != asked.predecessor_epoch == ended_epoch:
         return 0
     return asked.predecessor_lease_ms * 1_000_000 + _IN_FLIGHT_NS
+
+
+def numbering_after(cut: work_pb2.FeedCut) -> LocalNumbering:
+    """Return the numbering of a new attempt, which goes on with the run of a cut if the recent trades reach it."""
+    numbering = LocalNumbering()
+    numbering.succeed(cut.number, cut.time, cut.until, _ids_of(cut))
+    return numbering
+
+
+def _ids_of(cut: work_pb2.FeedCut) -> list[str]:
+    return cut.last.decode().splitlines()
 
 
 class NumberedFeed(FeedRuntime):
@@ -94,8 +105,16 @@ class NumberedFeed(FeedRuntime):
     def has_reached(self, from_ns: int) -> bool:
         return super().has_reached(from_ns) and not self._numbering.is_holding
 
+    def can_repeat(self, mark: work_pb2.FeedCut) -> bool:
+        """The same trades get the same numbers only if none of them has been dropped."""
+        dropped = None if self._held is None else self._held.dropped
+        if dropped is None or not dropped.trades:
+            return True
+        newest = dropped.trades[-1]
+        return newest.time_ns < mark.time or newest.native_id in _ids_of(mark)
+
     def take_over(self, cut: work_pb2.FeedCut) -> None:
-        self._numbering.succeed(cut.number, cut.time, cut.until, cut.last.decode().splitlines())
+        self._numbering.succeed(cut.number, cut.time, cut.until, _ids_of(cut), has_all=cut.is_mark)
         super().take_over(cut)
 
     def on_event(self, event: SocketEvent) -> None:

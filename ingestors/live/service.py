@@ -33,7 +33,7 @@ from ingestors.live.feed_runtime import FeedRuntime
 from ingestors.live.handover import Handover
 from ingestors.live.heartbeats import Heartbeats
 from ingestors.live.message_feed import MessageFeed
-from ingestors.live.numbered_feed import NumberedFeed, takeover_wait_ns
+from ingestors.live.numbered_feed import NumberedFeed, numbering_after, takeover_wait_ns
 from ingestors.live.spill import LogEntry
 from ingestors.live.state_feed import StateFeed
 from relay.errors import RelayError
@@ -167,14 +167,9 @@ class LiveService:
                 by_market[feed_name(segment_name(ticker), kind)] += 1
         return max((count * self._markets[name].snapshot_ns() for name, count in by_market.items()), default=0)
 
-    def holds_from(self, key: JobKey) -> int | None:
-        """Return what a shadow tells the manager once it works."""
-        return None if (handover := self._handovers.get(key)) is None else handover.holds_from
-
-    def release(self, key: JobKey, successor: int, from_ns: int) -> None:
-        """Let an attempt end at a cut for a successor; 0 takes that back."""
-        if (handover := self._handovers.get(key)) is not None:
-            handover.release(successor, from_ns)
+    def handover_of(self, key: JobKey) -> Handover | None:
+        """Return an attempt's part in handovers; None before its feed has started."""
+        return self._handovers.get(key)
 
     def take_over(self, key: JobKey, name: str, cut: work_pb2.FeedCut) -> None:
         """Let the shadow of a feed go on from its predecessor's cut."""
@@ -294,7 +289,8 @@ class LiveService:
     ) -> JobResult:
         ticker = str(listing.ticker)
         connections = market.connections
-        handover = self._handovers[key] = Handover(feed, partial(connections.alive_ns, ticker), self._clock)
+        handover = Handover(feed, partial(connections.alive_ns, ticker), self._clock, self._shared.forwarder)
+        self._handovers[key] = handover
 
         def heartbeat() -> None:
             feed.on_alive(connections.alive_ns(ticker), lag_ns=connections.lag_ns(ticker))
@@ -311,7 +307,7 @@ class LiveService:
             if not feed.is_shadow:
                 for topic in self._subscribed.get(name, ()):
                     feed.on_subscription(topic, is_on=True)
-            connections.add(listing, feed.on_event)
+            connections.add(listing, handover.on_event)
             heartbeat()
             self._heartbeats.add(name, heartbeat, is_awaited, is_trades=isinstance(feed, FeedRuntime))
             ends: list[asyncio.Future[Any]] = [feed.refused, handover.ended]
@@ -377,6 +373,14 @@ class LiveService:
         if published is not None and not request.realtime.is_shadow and published[0] > (resume_after or 0):
             resume_after, resumed_ns = published
             known_until_ns = resumed_ns
+        cut = request.realtime.cut
+        is_cut = (
+            isinstance(market.ordering, LocalNumbers) and cut.HasField("number") and cut.number >= (resume_after or 0)
+        )
+        if is_cut:
+            resume_after = cut.number
+            resumed_ns = cut.time
+            known_until_ns = cut.until
         until_ns = known_until_ns or self._clock.wall_ns() + _CLOCK_BEHIND_MAX_NS
         watermark = LogWatermark(resume_after, resumed_ns, known_until_ns)
         new_engine = partial(
@@ -390,7 +394,7 @@ class LiveService:
             rules = replace(self._rules, fill_trades_max=0, hold_ns=0)
             return NumberedFeed(
                 market.ordering,
-                LocalNumbering(resume_after, resumed_ns),
+                numbering_after(cut) if is_cut else LocalNumbering(resume_after, resumed_ns),
                 lane=lane,
                 lease_end_ns=lease_end_ns,
                 listing=listing,
@@ -466,8 +470,12 @@ class LiveService:
         for topic, is_on in changes:
             self._on_subscription(topic, is_on=is_on)
         feeds = tuple(self._feeds.values())
-        for feed in [one for one in feeds if one.rests_while != one.proof.doubt]:
+        due = [one for one in feeds if one.rests_while != one.proof.doubt]
+        for feed in due:
             feed.on_timer(now_ns)
+        if any(feed.is_in_doubt for feed in due):
+            for handover in self._handovers.values():
+                handover.check_standby()
         if now_ns >= self._flush_due_ns or not self._shared.is_batched:
             flushed = sum(feed.flush() for feed in feeds)
             self._flush_due_ns = now_ns + flushed // _FLUSHED_TICKERS_MAX * _FLUSH_EVERY_NS

@@ -24,6 +24,7 @@ class RecordingSetting(BaseModel, frozen=True, extra="forbid"):
     kinds: tuple[str, ...] = ()
     bars: tuple[str | int, ...] = ()
     since: str = ""
+    standby: bool = False
 
     @field_validator("since", mode="before")
     @classmethod
@@ -47,4 +48,5 @@ class RecordingSetting(BaseModel, frozen=True, extra="forbid"):
             periods=map(parse_period, self.bars),
             since=parse_iso_ns(self.since) if self.since else 0,
             owner_mark=FROM_SETTINGS,
+            standby=self.standby,
         )

@@ -80,6 +80,7 @@ def engine_gauges(table: JobTable, broker: Broker, feeds: RealtimeTable, recorde
         ("manager.offers.over_bound", broker.offers_over_bound),
         ("manager.realtime.unserved", len(feeds.unserved())),
         ("manager.realtime.refused", feeds.refused_count),
+        ("manager.realtime.without_standby", sum(not feeds.has_standby(feed) for feed in feeds.standby_feeds)),
         ("manager.recordings.active", len(recorder.recordings.entries)),
         ("manager.recordings.stalled", len(recorder.health.stalled)),
     ]

@@ -333,6 +333,7 @@ class ManagerService:
         due = self._table.refuse(self._imported.tickers, text=IMPORTED_REASON, now_ns=now_ns)
         due = [*due, *self._configured, *self._recorder.tick(now_ns)]
         self._configured = []
+        self._realtime.standby_feeds = self._recordings.standby_feeds
         if self._imported.poll(now_ns) | self._recorder.take_demand_change():
             due += self._realtime.demand(self._demand(), now_ns=now_ns)
             self._realtime.stop_now(self._imported.tickers)

@@ -138,12 +138,13 @@ def spans_of_rows(spans: Iterable[Mapping[str, Any]], gaps: Iterable[Mapping[str
     ]
 
 
-def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
+def proved(runs: Sequence[Run], spans: Iterable[Span], *, may_overlap: bool = False) -> list[Range]:
     """Return the time of which every trade is stored, ascending.
 
     Args:
         runs: from :func:`joined`. They must include the neighbors of the range in question, or its edges are unknown.
         spans: those that touch that range.
+        may_overlap: reads take one run at a time, as of books. Otherwise an overlap is a contradiction, and unknown.
     """
     whole, starts, ends = _claims(spans)
     known = IntervalSet((one.start_ns, one.end_ns - 1) for one in whole)
@@ -164,7 +165,7 @@ def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
         if run.last in ends and (after is None or ends[run.last] <= after.first_ns):
             end_ns = max(end_ns, ends[run.last])
         known.add_span(start_ns, end_ns - 1)
-        if after is not None:
+        if after is not None and not (may_overlap and after.first_ns < run.last_ns):
             holes.append((run.last_ns, after.first_ns))
     for first_ns, last_ns in holes:
         if not known.absent(first_ns, last_ns):

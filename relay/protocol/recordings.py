@@ -44,7 +44,7 @@ def checked_recording(entry: Recording, *, now_ns: int) -> Recording:
         _check_since(entry.since, periods, now_ns=now_ns)
     if entry.notify_user:
         check_user(entry.notify_user)
-    return Recording(
+    checked = Recording(
         name=name,
         kinds=kinds if kinds or periods else [TICK.name],
         periods=periods,
@@ -52,7 +52,14 @@ def checked_recording(entry: Recording, *, now_ns: int) -> Recording:
         added_at=now_ns,
         owner_mark=entry.owner_mark[:32],
         notify_user=entry.notify_user,
+        standby=entry.standby,
     )
+    if checked.standby and not live_kinds(checked):
+        raise PeerError(
+            "expected a kind with a live feed for a standby, got only data that is fetched; add one, such as tick",
+            code=ErrorCode.INVALID_TOPIC,
+        )
+    return checked
 
 
 def live_kinds(entry: Recording) -> list[str]:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from functools import cache, partial
@@ -19,7 +20,7 @@ from pyiceberg.expressions.parser import parse
 from relay.protocol.books.stored import withdrawn_of
 from relay.protocol.evidence import REACH_NS, Run, joined, proved, spans_of_rows
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import KINDS, TICK
+from relay.protocol.kinds.registry import BOOK, KINDS, TICK
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, intersect, subtract, union
 from relay.protocol.recordings import BARS
@@ -200,9 +201,9 @@ def _proofs(tables: _Tables, kind: Kind, within: Range, lead_ns: int) -> Iterato
     tallies = tables.tallies(kind.storage.table, within.start_ns, lead_ns, within.end_ns)
     for ticker in {*spans, *(ticker for ticker, _ in tallies)}:
         tally = tallies.get((ticker, 0), _Tally())
-        ranges = proved(joined(tally.runs), spans_of_rows(spans[ticker], gaps[ticker]))
+        ranges = proved(joined(tally.runs), spans_of_rows(spans[ticker], gaps[ticker]), may_overlap=kind is BOOK)
         known = intersect(Range(within.start_ns, 2**63 - 1), ranges)
-        if doubted := [part for part in known if part.end_ns in tally.losses_ns]:
+        if doubted := _up_to_losses(known, tally.losses_ns):
             withdrawn = _withdrawn(tables, kind, ticker, doubted)
             known = [left for part in known for left in subtract(part, withdrawn)]
         yield ticker, tally, known
@@ -218,6 +219,16 @@ def _series(tables: _Tables, kind: Kind, since_ns: int) -> Iterator[StoredSeries
             yield StoredSeries(
                 ticker, kind.name, 0, span, tally.rows, tally.size_bytes, known, sources=tally.sources(1)
             )
+
+
+def _up_to_losses(known: Sequence[Range], losses_ns: Iterable[int]) -> list[Range]:
+    """Return the known time before each loss. A loss lies inside it where a standby's run overlaps."""
+    found = []
+    for loss_ns in sorted(losses_ns):
+        index = bisect_left(known, loss_ns, key=lambda part: part.end_ns)
+        if index < len(known) and known[index].start_ns < loss_ns:
+            found.append(Range(known[index].start_ns, loss_ns))
+    return found
 
 
 def _withdrawn(tables: _Tables, kind: Kind, ticker: str, doubted: Sequence[Range]) -> list[Range]:

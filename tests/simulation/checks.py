@@ -19,7 +19,7 @@ _TIME = attrgetter("time_ns")
 _REPORTED_WITHIN = 150 * SECOND
 _STALE_MAX = 3 * SECOND
 _QUEUE_MAX = 200
-_CACHES = {"LocalNumbering._seen": 5_000, "SlotEngine._ended": 1_000}
+_CACHES = {"LocalNumbering._seen": 5_000, "SlotEngine._ended": 1_000, "HeldBook._rows": 400}
 _PRODUCT = ("relay.", "ingestors.")
 
 
@@ -54,11 +54,13 @@ def progress(world, from_ns, end_ns):
             is_stored = all(trade.serial in stored for trade in _between(market.trades, start_ns, end_ns))
         if not is_stored and not _may_be_mute(world, feed, start_ns):
             yield f"progress: {feed} does not work from {_at(start_ns)} on"
-    running = Counter(feed for one in world.ingestors for feed in one.live._feeds)
+    running = Counter(feed for one in world.ingestors for feed, own in one.live._feeds.items() if not own.is_shadow)
     for feed in running - Counter(wanted):
         yield f"progress: {feed} runs twice, or for nobody"
     for feed in Counter(wanted) - running:
         yield f"progress: {feed} does not run"
+    realtime = world.manager.service._realtime
+    yield from (f"progress: {feed} has no standby" for feed in realtime.standby_feeds if not realtime.has_standby(feed))
     for problems in world.manager.service._recorder.health.problems.values():
         for problem in problems:
             yield f"progress: {problem.place} is still reported: {problem.reason}"
@@ -195,6 +197,10 @@ def _trades(world, market):
 def _quotes(world, market):
     feed = feed_name(market.ticker, "quote")
     stored = {row.sequence for row in world.tables.rows[feed].values()}
+    for run in world.tables.runs(feed):
+        sequences = [world.tables.rows[feed][number].sequence for number in range(run.first, run.last + 1)]
+        if sequences != sorted(set(sequences)):
+            yield f"safety: the run of {feed} from {_at(run.first_ns)} repeats a quote"
     for span in world.tables.complete_time(feed):
         for book in _between(market.books, span.start_ns, span.end_ns):
             if book.sequence not in stored:

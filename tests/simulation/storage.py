@@ -127,7 +127,8 @@ class Tables(MemoryTables):
             for last, (start, end) in self._spans[feed].items()
         ]
         gaps = [{"first_number": first, "cause": cause} for first, cause in self._gaps[feed]]
-        return proved(self.runs(feed), spans_of_rows([*spans, *self._fetched_spans[feed]], gaps))
+        claims = spans_of_rows([*spans, *self._fetched_spans[feed]], gaps)
+        return proved(self.runs(feed), claims, may_overlap=feed.endswith("|book"))
 
     def _archive(self):
         if self.is_lagging or self.is_away or self._log.is_away:

@@ -12,7 +12,7 @@ from relay_client import BookUnavailable, Gap, Loss, StateChanged
 from tests.simulation import checks
 from tests.simulation.parts import HANDOVER
 from tests.simulation.scheduler import MINUTE, MS, SECOND
-from tests.simulation.subscriber import Subscriber
+from tests.simulation.steps import delay, run_until, subscribed
 from tests.simulation.world import World
 
 
@@ -25,15 +25,8 @@ def _one_ingestor(seed=1):
         world.ingestors.append(spare)
         spare.start()
         spare.kill()
-        _run_until(world, lambda: all(world.tables.rows[ticker] for ticker in world.markets), 5 * MINUTE)
+        run_until(world, lambda: all(world.tables.rows[ticker] for ticker in world.markets), 5 * MINUTE)
         yield world
-
-
-def _run_until(world, condition, limit=HANDOVER, step=100 * MS):
-    end = world.scheduler.now + limit
-    while not condition():
-        assert world.scheduler.now < end, "it did not come to pass"
-        world.scheduler.run(step)
 
 
 def _begin(world, **options):
@@ -42,20 +35,6 @@ def _begin(world, **options):
     world.scheduler.run(SECOND)
     old.stop(**options)
     return old, new
-
-
-def _subscribed(world):
-    subscriber = Subscriber(world)
-    # The model of the fast path has no snapshot topics.
-    for ingestor in world.ingestors:
-        for name, feed in ingestor.live._feeds.items():
-            if name.endswith("|book"):
-                feed._leave_lane()
-                feed._journal.announce()
-    world.scheduler.run(2 * SECOND)
-    subscriber.events.clear()
-    subscriber.since = world.scheduler.now
-    return subscriber
 
 
 def _assert_seamless(world, subscriber):
@@ -84,34 +63,28 @@ def _assert_seamless(world, subscriber):
 def test_feeds_move_there_and_back_without_a_gap_whichever_connection_is_ahead(old_delay, new_delay):
     with _one_ingestor(seed=old_delay + 2 * new_delay) as world:
         old, new = world.ingestors
-        world.scheduler.every(10 * MS, lambda: _delay(world, {old.process: old_delay, new.process: new_delay}))
-        subscriber = _subscribed(world)
+        world.scheduler.every(10 * MS, lambda: delay(world, {old.process: old_delay, new.process: new_delay}))
+        subscriber = subscribed(world)
         _begin(world)
-        _run_until(world, lambda: old.process.is_dead)
+        run_until(world, lambda: old.process.is_dead)
         old.start()
         world.scheduler.run(SECOND)
         assert new.counters.get("live.handovers.whole") == len(world.recorded_feeds())
         new.stop()
-        _run_until(world, lambda: new.process.is_dead)
+        run_until(world, lambda: new.process.is_dead)
         _assert_seamless(world, subscriber)
-
-
-def _delay(world, delays_ms):
-    for exchange in world.exchanges.values():
-        for socket in exchange.sockets:
-            socket.down.latency = delays_ms.get(socket.process, 20) * MS
 
 
 def test_a_successor_that_loses_its_connections_is_waited_for():
     with _one_ingestor() as world:
-        subscriber = _subscribed(world)
+        subscriber = subscribed(world)
         old, new = _begin(world)
-        _run_until(world, lambda: len(new.live._feeds) == len(world.recorded_feeds()), step=10 * MS)
+        run_until(world, lambda: len(new.live._feeds) == len(world.recorded_feeds()), step=10 * MS)
         world.scheduler.run(200 * MS)
         for exchange in world.exchanges.values():
             for socket in [one for one in exchange.sockets if one.process is new.process]:
                 socket.drop()
-        _run_until(world, lambda: old.process.is_dead)
+        run_until(world, lambda: old.process.is_dead)
         _assert_seamless(world, subscriber)
 
 
@@ -119,7 +92,7 @@ def test_without_another_ingestor_it_stops_at_once():
     with _one_ingestor() as world:
         old = world.ingestors[0]
         old.stop()
-        _run_until(world, lambda: old.process.is_dead, 2 * SECOND)
+        run_until(world, lambda: old.process.is_dead, 2 * SECOND)
 
 
 def _without_working_successor(world, **options):
@@ -134,19 +107,19 @@ def _without_working_successor(world, **options):
 def test_the_deadline_ends_the_wait():
     with _one_ingestor() as world:
         old = _without_working_successor(world)
-        _run_until(world, lambda: old.process.is_dead, 12 * SECOND)
+        run_until(world, lambda: old.process.is_dead, 12 * SECOND)
 
 
 def test_a_second_signal_ends_the_wait():
     with _one_ingestor() as world:
         old = _without_working_successor(world)
         old.stop()
-        _run_until(world, lambda: old.process.is_dead, 2 * SECOND)
+        run_until(world, lambda: old.process.is_dead, 2 * SECOND)
 
 
 def test_in_a_restart_it_stays_if_its_successor_does_not_work():
     with _one_ingestor() as world:
-        subscriber = _subscribed(world)
+        subscriber = subscribed(world)
         old = _without_working_successor(world, may_stay=True)
         world.scheduler.run(15 * SECOND)
         status = old.worker.status()
@@ -156,7 +129,7 @@ def test_in_a_restart_it_stays_if_its_successor_does_not_work():
 
 def test_in_a_restart_feeds_outlast_a_manager_that_is_away_for_longer_than_a_lease():
     with _one_ingestor() as world:
-        subscriber = _subscribed(world)
+        subscriber = subscribed(world)
         world.ingestors[0].worker._engine.keep_leases()
         world.manager.kill()
         world.scheduler.run(MINUTE)
@@ -175,7 +148,7 @@ def _with_a_fault(fault, seed):
         process = old.process
         world.scheduler.run(world.random.randrange(4_000) * MS)
         world.faults.begin(fault, world.random.choice((2, 10, 30)) * SECOND)
-        _run_until(world, lambda: process.is_dead, 3 * MINUTE, SECOND)
+        run_until(world, lambda: process.is_dead, 3 * MINUTE, SECOND)
         world.calm(20 * SECOND)
 
 

@@ -28,13 +28,15 @@ class World:
 
     Args:
         pace: stretches the pauses between market events, so that a long run stays small.
+        standby: every recording asks for one.
 
     Attributes:
         recorded: the kinds of each recording, by its name.
         digest: of all that was published. Equal seeds give equal digests.
     """
 
-    def __init__(self, seed, *, slack=200 * MS, pace=1):
+    def __init__(self, seed, *, slack=200 * MS, pace=1, standby=False):
+        self.standby = standby
         self.random = Random(seed)
         self.scheduler = Scheduler(slack)
         self.log = Log(self.scheduler)
@@ -73,7 +75,9 @@ class World:
 
     def record(self, name, kinds):
         self.recorded[name] = sorted({*self.recorded.get(name, ()), *kinds})
-        self.manager.request(RecordingRequest(action="ADD", recording=Recording(name=name, kinds=kinds)))
+        self.manager.request(
+            RecordingRequest(action="ADD", recording=Recording(name=name, kinds=kinds, standby=self.standby))
+        )
 
     def stop_recording(self, name):
         del self.recorded[name]

@@ -60,7 +60,7 @@ class LocalNumbering:
     @property
     def next_number(self) -> int:
         """The number that a new live trade would simply get; -1 if it would begin a run, or be held."""
-        return -1 if self._last is None or self.is_interrupted else self._number + 1
+        return -1 if self._last is None or self.is_interrupted or self._seam is not None else self._number + 1
 
     @property
     def is_holding(self) -> bool:
@@ -74,10 +74,13 @@ class LocalNumbering:
             return []
         return [*islice(reversed(self._seen), _PASSED_ON_MAX), self._last.native_id]
 
-    def succeed(self, number: int, time_ns: int, until_ns: int, ids: Sequence[str]) -> None:
+    def succeed(self, number: int, time_ns: int, until_ns: int, ids: Sequence[str], *, has_all: bool = False) -> None:
         """Before the first trade: go on after another attempt.
 
         Its run goes on only once its last trade is found: in this attempt's stream, or else by a bridge.
+
+        Args:
+            has_all: the stream is known to have every later trade, so that no bridge is needed.
         """
         self._number = number
         self._floor_ns = self.seen_until_ns = until_ns
@@ -87,7 +90,7 @@ class LocalNumbering:
         self._last = LiveTrade(number, time_ns, 0, 0, 0, 0, False, 0, native_id=ids[-1])
         self._began_ns = time_ns
         self._seam = Seam(until_ns, ids[-1])
-        self.is_interrupted = True
+        self.is_interrupted = not has_all
 
     def on_live(self, trades: Sequence[LiveTrade]) -> list[LiveTrade]:
         """Return the new trades with their numbers, or hold them during an interruption."""

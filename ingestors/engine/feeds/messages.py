@@ -49,6 +49,7 @@ class MessageEngine:
     Attributes:
         last_number, newest_ns: of the newest message.
         gap_count: runs that have ended.
+        breaks: how often a run was interrupted, also where no other has begun yet.
         doubt: why the last published message may not be the present state.
         last: the message of ``last_number``.
         held: of a shadow, the ordered messages, which get no numbers before :meth:`succeed`.
@@ -75,7 +76,7 @@ class MessageEngine:
         self.held: Held[Any] | None = None
         self.last: Any = None
         self.last_number: int | None = None
-        self.newest_ns = self.gap_count = 0
+        self.newest_ns = self.gap_count = self.breaks = 0
         self.doubt = ""
 
     @property
@@ -106,7 +107,7 @@ class MessageEngine:
     @property
     def is_unbroken(self) -> bool:
         """Whether the next message would continue the run, and all of it has been stored."""
-        return self._is_unbroken and not self._suspects and not self.doubt
+        return self._is_unbroken and not self._suspects
 
     @property
     def is_undecided(self) -> bool:
@@ -169,6 +170,15 @@ class MessageEngine:
                 self._hold(self.held, ordered)
         return ready, ""
 
+    def is_placed(self, message: Any) -> bool:
+        """Return whether another connection can tell which message it is. Times of receipt do not show that."""
+        return isinstance(self._sequencer, Rising) or _is_dated(message)
+
+    def holds_all_after(self, last: Any, until_ns: int) -> bool:
+        """Return whether a shadow can find another attempt's last message, and has dropped none that follows it."""
+        dropped = None if self.held is None else self.held.dropped
+        return self.is_placed(last) and (dropped is None or self._position(dropped) <= self._until(last, until_ns))
+
     def succeed(self, last: Any, until_ns: int, wall_ns: int, *, is_whole: bool) -> list[Any]:
         """End the shadow; return the held messages that follow another attempt's last one, which may be None.
 
@@ -176,20 +186,17 @@ class MessageEngine:
             until_ns: the highest timestamp of that attempt.
             is_whole: it has missed nothing since, up to a time when this one was subscribed. Its run then goes on.
         """
+        is_continued = is_whole and last is not None and self.holds_all_after(last, until_ns)
         held = self.held or Held()
         self.held = None
         messages = held.take()
         if last is None:
             return self._accepted(messages, wall_ns)
-        is_sequenced = isinstance(self._sequencer, Rising)
-        until = last.sequence if is_sequenced else until_ns
-        self._seam = Seam(until, _identity(last))
+        self._seam = Seam(self._until(last, until_ns), _identity(last))
         self.last = last
         self.last_number = last.number
         self.newest_ns = until_ns
-        # The times at which two connections receive a message do not show which message it is.
-        is_placed = is_sequenced or _is_dated(last)
-        self._is_unbroken = is_whole and is_placed and (held.dropped is None or self._position(held.dropped) <= until)
+        self._is_unbroken = is_continued
         if self._is_unbroken:
             self._is_waiting = False
             newest = messages[-1] if messages else last
@@ -243,7 +250,7 @@ class MessageEngine:
         if self.held is not None:
             self.held.clear()
         self._phase = state
-        self._is_unbroken = False
+        self.break_run()
         self._sequencer = self._make_sequencer()
         self._suspects = []
         self._withheld = None
@@ -253,6 +260,7 @@ class MessageEngine:
     def break_run(self) -> None:
         """The time up to the next message is not known, although none is missed."""
         self._is_unbroken = False
+        self.breaks += 1
 
     def on_alive(self, wall_ns: int) -> None:
         """The connection has delivered everything that was sent before this local time."""
@@ -291,6 +299,9 @@ class MessageEngine:
             else:
                 held.add(one, one.received_at)
                 self.newest_ns = max(self.newest_ns, one.timestamp)
+
+    def _until(self, last: Any, until_ns: int) -> int:
+        return int(last.sequence if isinstance(self._sequencer, Rising) else until_ns)
 
     def _position(self, message: Any) -> int:
         return int(message.sequence if isinstance(self._sequencer, Rising) else message.timestamp)

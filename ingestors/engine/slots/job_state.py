@@ -11,6 +11,7 @@ from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2, work_pb2
 
 __all__ = [
+    "Abandon",
     "CancelJob",
     "ExchangeSlots",
     "Exit",
@@ -20,6 +21,7 @@ __all__ = [
     "RunningJob",
     "SendToBroker",
     "SetRateLimit",
+    "SetStandby",
     "SlotCommand",
     "StartJob",
     "TakeOver",
@@ -99,6 +101,7 @@ class RunningJob:
         feed: of a realtime job, its feed's name.
         is_leaving: it goes on until another ingestor has the feed.
         is_shadow, holds_from: it waits to take the feed over, and works once it has this time.
+        standby, mark: the shadow that it relies on, and from where that can go on.
     """
 
     slot_id: int
@@ -120,6 +123,8 @@ class RunningJob:
     is_leaving: bool = False
     is_shadow: bool = False
     holds_from: int | None = None
+    standby: int = 0
+    mark: work_pb2.FeedCut | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,6 +160,22 @@ class Release:
 
 
 @dataclass(frozen=True, slots=True)
+class SetStandby:
+    """Let a feed rely on a shadow; with 0, on none."""
+
+    key: JobKey
+    attempt: int = 0
+    from_ns: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Abandon:
+    """Let a feed publish nothing more, not even its end."""
+
+    key: JobKey
+
+
+@dataclass(frozen=True, slots=True)
 class TakeOver:
     """Let a shadow go on from its predecessor's cut."""
 
@@ -176,4 +197,4 @@ class Exit:
     """Nothing is left to do."""
 
 
-SlotCommand = SendToBroker | StartJob | CancelJob | Release | TakeOver | SetRateLimit | Exit
+SlotCommand = SendToBroker | StartJob | CancelJob | Release | SetStandby | Abandon | TakeOver | SetRateLimit | Exit

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from google.protobuf.message import Message
 
 from ingestors.engine.slots.job_state import (
+    Abandon,
     CancelJob,
     ExchangeSlots,
     Exit,
@@ -23,6 +24,7 @@ from ingestors.engine.slots.job_state import (
     RunningJob,
     SendToBroker,
     SetRateLimit,
+    SetStandby,
     SlotCommand,
     StartJob,
     TakeOver,
@@ -53,6 +55,8 @@ _ANSWER_NS = 5 * NANOSECONDS
 """Without a manager that answers within this time, a handover cannot begin."""
 _KEPT_LEASE_NS = 8 * NANOSECONDS
 """Well below the lease that a new manager gives to the attempts that it finds in its table."""
+_PULSE_NS = NANOSECONDS * 2 // 5
+"""The manager lets the standbys take over from an ingestor that is silent for two seconds."""
 _Control = work_pb2.IngestorControl
 
 
@@ -116,6 +120,7 @@ class SlotEngine:
         self._leaving: _Leaving | None = None
         self._awake_ns: int | None = None
         self._pause: Range | None = None
+        self._pulse_ns = 0
         self.counts = SlotCounts()
 
     @property
@@ -162,6 +167,7 @@ class SlotEngine:
                     job.lease_until_ns = max(job.lease_until_ns, now_ns + _KEPT_LEASE_NS)
         commands = self._lose_leases(now_ns)
         commands += self._check_leaving(now_ns)
+        self._pulse(now_ns)
         commands += self._heartbeats(now_ns, every_ns=HEARTBEAT_INTERVAL_NS)
         commands += self._offers(now_ns, every_ns=OFFER_INTERVAL_NS)
         return commands + self._drained(now_ns)
@@ -173,7 +179,8 @@ class SlotEngine:
         if isinstance(message, work_pb2.BrokerPing):
             return self._on_ping(message, now_ns)
         if isinstance(message, work_pb2.WorkStop):
-            return self._cancel(message.job_id, attempt_max=message.attempt)
+            silenced = [Abandon(JobKey(message.job_id, message.attempt))] if message.is_replaced else []
+            return [*silenced, *self._cancel(message.job_id, attempt_max=message.attempt)]
         if isinstance(message, work_pb2.IngestorControl):
             return self._on_control(message, now_ns)
         return []
@@ -192,6 +199,13 @@ class SlotEngine:
         if (job := self._jobs.get(key)) is not None and job.is_shadow and job.holds_from != from_ns:
             job.holds_from = from_ns
             job.has_news = True
+
+    def on_standby(self, key: JobKey, attempt: int, mark: work_pb2.FeedCut | None) -> None:
+        """Take which standby a feed relies on."""
+        if (job := self._jobs.get(key)) is not None:
+            job.has_news |= job.standby != attempt or (job.mark is None and mark is not None)
+            job.standby = attempt
+            job.mark = mark
 
     def keep_leases(self) -> None:
         """The only manager, on this host, is being replaced: feeds go on until a new one answers."""
@@ -273,6 +287,15 @@ class SlotEngine:
         self._slots.forget_offers()
         return [Release(key) for key in self._end_leaving()]
 
+    def _pulse(self, now_ns: int) -> None:
+        """Where a standby is involved, send one heartbeat early, which shows that the whole process runs."""
+        if 0 <= now_ns - self._pulse_ns < _PULSE_NS:
+            return
+        self._pulse_ns = now_ns
+        watched = [job for job in self._jobs.values() if job.standby or job.holds_from is not None]
+        if watched:
+            min(watched, key=lambda job: job.heartbeat_ns).has_news = True
+
     def _end_leaving(self) -> list[JobKey]:
         self._leaving = None
         keys = [key for key, job in self._jobs.items() if job.is_leaving]
@@ -286,9 +309,13 @@ class SlotEngine:
         job = self._jobs.get(key)
         if job is None:
             # Its cut did not arrive.
-            is_repeated = control.action == _Control.RELEASE and key in self._ended
+            is_repeated = control.action in (_Control.RELEASE, _Control.STANDBY) and key in self._ended
             return [SendToBroker(self._ended[key])] if is_repeated else []
-        if control.action != _Control.TAKE_OVER:
+        if control.action == _Control.STANDBY:
+            return [SetStandby(key, control.successor, control.holds_from)]
+        if control.action == _Control.KEEP:
+            return [Release(key), SetStandby(key)]
+        if control.action == _Control.RELEASE:
             return [Release(key, control.successor, control.holds_from)] if job.is_leaving else []
         if not job.is_shadow:
             return []
@@ -377,12 +404,13 @@ class SlotEngine:
         self.counts.broker_restarts += 1
         self._slots.forget_offers()
         # The new manager does not know the successors.
-        kept = [Release(key) for key, job in self._jobs.items() if job.is_leaving]
+        kept: list[SlotCommand] = [Release(key) for key, job in self._jobs.items() if job.is_leaving]
+        kept += [SetStandby(key) for key, job in self._jobs.items() if job.standby]
         return [*kept, *self._heartbeats(now_ns, every_ns=0), *self._offers(now_ns, every_ns=OFFER_INTERVAL_NS)]
 
     def _on_control(self, control: work_pb2.IngestorControl, now_ns: int) -> list[SlotCommand]:
         action = control.action
-        if action in (_Control.RELEASE, _Control.KEEP, _Control.TAKE_OVER):
+        if action in (_Control.RELEASE, _Control.KEEP, _Control.TAKE_OVER, _Control.STANDBY):
             return self._on_handover(control)
         if action == work_pb2.IngestorControl.CANCEL:
             return self._cancel(control.request_id)
@@ -447,6 +475,8 @@ class SlotEngine:
                 may_stay=job.is_leaving and self._leaving is not None and self._leaving.may_stay,
                 is_shadow=job.is_shadow,
                 holds_from=job.holds_from,
+                standby=job.standby,
+                mark=job.mark,
             )
             commands.append(SendToBroker(heartbeat))
         return commands

@@ -212,6 +212,14 @@ class Broker:
             self._slots.drop(slot.key)
         return lost
 
+    def revoke(self, job_id: str, epoch: int, *, now_ns: int) -> Lease | None:
+        """Take a lease from a process that may still run the job, and return it."""
+        lease = self._leases.get(job_id)
+        if lease is not None:
+            self._revoked[job_id] = 0 if job_id in self._revoked else epoch, lease.expires_ns
+            self._lapse(lease, now_ns=now_ns)
+        return lease
+
     def predecessor_of(self, lease: Lease) -> tuple[int, int]:
         """Return the epoch of a superseded process that may still run the job, and how long its lease lasts.
 

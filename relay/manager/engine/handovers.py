@@ -1,9 +1,11 @@
-"""Moves the feeds of an ingestor that is leaving to other ingestors, without an interruption (proto/spec/0006).
+"""Moves the feeds of an ingestor that leaves or fails to other ingestors, without an interruption (proto/spec/0006).
 
 ::
 
     leaving ──slot──► shadow ──it holds messages──► released ──the old attempt's cut──► the shadow takes over
        ▲                 └───── the shadow ends ───────┘
+
+A standby is a shadow that waits for the old attempt's cut, or for its silence, without a release.
 
 Only the shadow's attempt number is stored. Whatever goes wrong, the feed falls back to an ordinary new attempt.
 """
@@ -16,6 +18,7 @@ from relay.manager.engine.broker import Broker, Lease
 from relay.manager.engine.commands import Command, SendWork
 from relay.manager.engine.model import Assignment, RealtimeJob, RealtimeState, Route
 from relay.manager.engine.realtime import RealtimeTable
+from relay.manager.engine.silences import Silences
 from relay.protocol.backoff import backoff_ns
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.v1 import work_pb2
@@ -35,15 +38,21 @@ _SWEEP_NS = NANOSECONDS // 2
 class _Shadow:
     attempt: int
     slot: Assignment
-    is_ready: bool = False
+    holds_from: int | None = None
+    mark: work_pb2.FeedCut | None = None
+
+    @property
+    def is_ready(self) -> bool:
+        return self.holds_from is not None
 
 
 @dataclass(slots=True)
 class _Handover:
-    """Of the attempt that is leaving."""
+    """Of the attempt that is leaving, or is to have a standby."""
 
     attempt: int
-    may_stay: bool
+    is_leaving: bool = False
+    may_stay: bool = False
     shadow: _Shadow | None = None
     failures: int = 0
     due_ns: int = 0
@@ -62,6 +71,7 @@ class Handovers:
         self._taken_ns: dict[str, int] = {}
         self._promotions: dict[str, work_pb2.IngestorControl] = {}
         self._swept_ns = 0
+        self._silences = Silences()
 
     def lease_name(self, job_id: str, attempt: int) -> str:
         """Return the name under which the broker knows an attempt."""
@@ -70,22 +80,6 @@ class Handovers:
     def is_shadow(self, lease_name: str) -> bool:
         """Return whether a lease is that of a shadow."""
         return lease_name.endswith(_SHADOW)
-
-    def _on_leaving(self, message: work_pb2.WorkHeartbeat, *, now_ns: int) -> list[Command]:
-        """Take the heartbeat of an attempt that waits for a successor."""
-        job = self._running(message.job_id, message.attempt)
-        if job is None or job.assignment is None:
-            return []
-        commands: list[Command] = []
-        handover = self._handovers.get(job.job_id)
-        if handover is None or handover.attempt != job.attempt:
-            commands += self._abandon(job.job_id, now_ns=now_ns)
-            self._broker.drop_free(job.assignment.ingestor_id)
-            handover = self._handovers[job.job_id] = _Handover(job.attempt, message.may_stay)
-            self._waiting.setdefault(job.exchange, {})[job.job_id] = handover
-        if message.notice and not (handover.shadow and handover.shadow.is_ready):
-            return commands + self._give_up(job, "it receives nothing, so there is nothing to keep", now_ns=now_ns)
-        return commands
 
     def on_shadow(self, message: work_pb2.WorkHeartbeat, route: Route, *, now_ns: int) -> list[Command]:
         """Take the heartbeat of an attempt that publishes nothing yet. Each one repeats what may have been lost."""
@@ -96,11 +90,11 @@ class Handovers:
                 return [SendWork(route, promotion)]
         elif (shadow := self._shadow_of(job_id, message.attempt)) is not None:
             self._broker.on_heartbeat(job_id + _SHADOW, message.attempt, route, now_ns=now_ns)
+            self._silences.heard(shadow.slot.ingestor_id)
             if not message.HasField("holds_from"):
                 return []
-            shadow.is_ready = True
-            release = _Control(action=_Control.RELEASE, successor=shadow.attempt, holds_from=message.holds_from)
-            return self._to_leaving(job_id, release)
+            shadow.holds_from = message.holds_from
+            return self._offer(job_id, shadow)
         return [SendWork(route, work_pb2.WorkStop(job_id=job_id, attempt=message.attempt, reason="no handover"))]
 
     def on_heartbeat(self, message: work_pb2.WorkHeartbeat, *, now_ns: int) -> list[Command]:
@@ -108,19 +102,39 @@ class Handovers:
         promotion = self._promotions.get(message.job_id)
         if promotion is not None and promotion.attempt <= message.attempt:
             del self._promotions[message.job_id]
-        if message.is_leaving:
-            return self._on_leaving(message, now_ns=now_ns)
-        handover = self._handovers.get(message.job_id)
-        is_staying = handover is not None and handover.attempt == message.attempt
-        return self._abandon(message.job_id, now_ns=now_ns) if is_staying else []
+        job = self._running(message.job_id, message.attempt)
+        if job is None or job.assignment is None:
+            return []
+        handover = self._handovers.get(job.job_id)
+        commands: list[Command] = []
+        is_wanted = message.is_leaving or job.feed in self._realtime.standby_feeds
+        if handover is not None and (handover.attempt != job.attempt or not is_wanted):
+            commands += self._abandon(job.job_id, now_ns=now_ns)
+        if is_wanted:
+            commands += self._on_waiting(job, job.assignment, message, now_ns=now_ns)
+        if message.standby and job.job_id not in self._realtime.with_standby:
+            keep = _Control(action=_Control.KEEP, request_id=job.job_id, attempt=job.attempt)
+            commands += self._to_attempt(keep)
+        return commands
+
+    def on_lost(self, job_id: str, *, now_ns: int) -> list[Command] | None:
+        """An attempt's lease has ended without its word. Return None if no standby can go on."""
+        handover = self._handovers.get(job_id)
+        if handover is None or handover.shadow is None or handover.shadow.mark is None:
+            return None
+        return self.on_cut(job_id, handover.attempt, handover.shadow.mark, now_ns=now_ns)
 
     def on_cut(self, job_id: str, attempt: int, cut: work_pb2.FeedCut, *, now_ns: int) -> list[Command] | None:
         """An attempt has ended at a cut, and its lease with it. Return None if its successor is gone."""
         job = self._running(job_id, attempt)
         shadow = self._shadow_of(job_id, cut.successor)
-        if job is None or shadow is None:
+        if job is not None and not cut.is_mark:
+            self._realtime.cuts[job_id] = cut
+        # Both leases may end in one turn.
+        if job is None or shadow is None or self._broker.lease_of(job_id + _SHADOW, shadow.attempt) is None:
             return None
         del self._handovers[job_id]
+        self._realtime.with_standby.discard(job_id)
         lease = self._broker.rename(job_id + _SHADOW, job_id)
         promotion = _Control(action=_Control.TAKE_OVER, request_id=job_id, attempt=shadow.attempt, cut=cut)
         self._promotions[job_id] = promotion
@@ -128,16 +142,18 @@ class Handovers:
         return [saved, SendWork(lease.route, promotion)]
 
     def shadow_ended(self, lease_name: str, *, now_ns: int) -> list[Command]:
-        """A shadow's lease has ended: the leaving attempt goes on, and another shadow is tried."""
+        """A shadow's lease has ended: the old attempt goes on, and another shadow is tried."""
         job_id = lease_name.removesuffix(_SHADOW)
         handover = self._handovers.get(job_id)
         if handover is None or (shadow := handover.shadow) is None:
             return []
         handover.shadow = None
+        self._realtime.with_standby.discard(job_id)
         handover.due_ns = now_ns + backoff_ns(NANOSECONDS // 2, handover.failures, max_ns=_RETRY_MAX_NS)
         handover.failures += 1
         self._waiting.setdefault(shadow.slot.exchange, {})[job_id] = handover
-        return self._to_leaving(job_id, _Control(action=_Control.KEEP)) if shadow.is_ready else []
+        keep = _Control(action=_Control.KEEP, request_id=job_id, attempt=handover.attempt)
+        return self._to_attempt(keep) if shadow.is_ready else []
 
     def sent_again(self, lease: Lease) -> list[Command]:
         """The DataRequest of a shadow never arrived."""
@@ -146,8 +162,8 @@ class Handovers:
         return [] if shadow is None else [self._request(self._realtime.jobs[job_id], shadow, lease)]
 
     def assign(self, now_ns: int) -> list[Command]:
-        """Start shadows on the free slots. A feed for which there is none is told to stop."""
-        commands = self._sweep(now_ns)
+        """Start shadows on the free slots. A leaving feed for which there is none is told to stop."""
+        commands = self._sweep(now_ns) + self._replace_silent(now_ns)
         for exchange, waiting in self._waiting.items():
             for job_id, handover in list(waiting.items()):
                 job = self._running(job_id, handover.attempt)
@@ -159,10 +175,79 @@ class Handovers:
                     commands += started
                 elif 0 <= now_ns - self._taken_ns.get(exchange, -_NEXT_OFFER_NS) < _NEXT_OFFER_NS:
                     break
-                elif handover.may_stay:
+                elif handover.may_stay or not handover.is_leaving:
                     handover.due_ns = now_ns + _SWEEP_NS
                 else:
                     commands += self._give_up(job, "no other ingestor has a free slot", now_ns=now_ns)
+        return commands
+
+    def _on_waiting(
+        self, job: RealtimeJob, slot: Assignment, message: work_pb2.WorkHeartbeat, *, now_ns: int
+    ) -> list[Command]:
+        """Take the heartbeat of an attempt that needs a shadow."""
+        self._silences.heard(slot.ingestor_id)
+        if (handover := self._handovers.get(job.job_id)) is None:
+            handover = self._handovers[job.job_id] = _Handover(job.attempt)
+            self._waiting.setdefault(job.exchange, {})[job.job_id] = handover
+        has_begun_to_leave = message.is_leaving and not handover.is_leaving
+        handover.is_leaving = message.is_leaving
+        handover.may_stay = message.may_stay
+        if has_begun_to_leave:
+            handover.due_ns = 0
+            self._broker.drop_free(slot.ingestor_id)
+        shadow = handover.shadow
+        if shadow is None or not shadow.is_ready:
+            if message.is_leaving and message.notice:
+                return self._give_up(job, "it receives nothing, so there is nothing to keep", now_ns=now_ns)
+            return []
+        if message.standby == shadow.attempt:
+            self._realtime.with_standby.add(job.job_id)
+            shadow.mark = message.mark if message.HasField("mark") else None
+            handover.failures = 0
+        else:
+            self._realtime.with_standby.discard(job.job_id)
+            shadow.mark = None
+        return self._offer(job.job_id, shadow) if has_begun_to_leave else []
+
+    def _offer(self, job_id: str, shadow: _Shadow) -> list[Command]:
+        """Tell the old attempt of a shadow that works."""
+        handover = self._handovers[job_id]
+        if not handover.is_leaving and job_id in self._realtime.with_standby:
+            return []
+        control = _Control(
+            action=_Control.RELEASE if handover.is_leaving else _Control.STANDBY,
+            request_id=job_id,
+            attempt=handover.attempt,
+            successor=shadow.attempt,
+            holds_from=shadow.holds_from,
+        )
+        return self._to_attempt(control)
+
+    def _replace_silent(self, now_ns: int) -> list[Command]:
+        """Let the standbys take over from ingestors that are gone. One that only seems so stores the same rows."""
+        if not (gone := self._silences.advance(now_ns)):
+            return []
+        commands: list[Command] = []
+        for job_id in list(self._realtime.with_standby):
+            handover = self._handovers[job_id]
+            shadow = handover.shadow
+            job = self._running(job_id, handover.attempt)
+            if job is None or job.assignment is None or shadow is None:
+                continue
+            if shadow.slot.ingestor_id in gone:
+                commands += _stop(self._broker.withdraw(job_id + _SHADOW, now_ns=now_ns), "no handover")
+                commands += self.shadow_ended(job_id + _SHADOW, now_ns=now_ns)
+            elif (
+                job.assignment.ingestor_id in gone
+                and shadow.mark is not None
+                and self._silences.is_present(shadow.slot.ingestor_id)
+            ):
+                lease = self._broker.revoke(job_id, job.assignment.ingestor_epoch, now_ns=now_ns)
+                commands += self.on_lost(job_id, now_ns=now_ns) or []
+                commands += _stop(lease, "its standby has taken over", is_replaced=True)
+        if commands:
+            for ingestor_id in gone:
+                self._broker.drop_free(ingestor_id)
         return commands
 
     def _start(self, job: RealtimeJob, handover: _Handover, leaving_id: str, *, now_ns: int) -> list[Command]:
@@ -198,14 +283,13 @@ class Handovers:
     def _abandon(self, job_id: str, *, now_ns: int) -> list[Command]:
         if self._handovers.pop(job_id, None) is None:
             return []
+        self._realtime.with_standby.discard(job_id)
         for waiting in self._waiting.values():
             waiting.pop(job_id, None)
         return _stop(self._broker.withdraw(job_id + _SHADOW, now_ns=now_ns), "no handover")
 
-    def _to_leaving(self, job_id: str, control: work_pb2.IngestorControl) -> list[Command]:
-        control.request_id = job_id
-        control.attempt = self._handovers[job_id].attempt
-        lease = self._broker.lease_of(job_id, control.attempt)
+    def _to_attempt(self, control: work_pb2.IngestorControl) -> list[Command]:
+        lease = self._broker.lease_of(control.request_id, control.attempt)
         return [SendWork(lease.route, control)] if lease is not None and lease.route else []
 
     def _running(self, job_id: str, attempt: int) -> RealtimeJob | None:
@@ -218,8 +302,9 @@ class Handovers:
         return shadow if shadow is not None and shadow.attempt == attempt else None
 
 
-def _stop(lease: Lease | None, reason: str) -> list[Command]:
+def _stop(lease: Lease | None, reason: str, *, is_replaced: bool = False) -> list[Command]:
     if lease is None or not lease.route:
         return []
     job_id = lease.job_id.removesuffix(_SHADOW)
-    return [SendWork(lease.route, work_pb2.WorkStop(job_id=job_id, attempt=lease.attempt, reason=reason))]
+    stop = work_pb2.WorkStop(job_id=job_id, attempt=lease.attempt, reason=reason, is_replaced=is_replaced)
+    return [SendWork(lease.route, stop)]

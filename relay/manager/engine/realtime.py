@@ -56,6 +56,9 @@ class RealtimeTable:
     Attributes:
         restart_count: attempts that the watchdog has ended.
         new_series: the tickers whose trade ids have started again, with a trade number; emptied by its reader.
+        standby_feeds: those that are to have a standby.
+        with_standby: the jobs whose attempt relies on one.
+        cuts: by job, where its last attempt has ended, until another is known to have gone on.
     """
 
     def __init__(self, broker: Broker, rules: RealtimeRules, *, exchanges: set[str], new_id: Callable[[], str]) -> None:
@@ -73,7 +76,9 @@ class RealtimeTable:
         self._watchdog = FeedWatchdog()
         self.restart_count = 0
         self.new_series: dict[str, str] = {}
-        """Whether a standing recording names a feed."""
+        self.standby_feeds: frozenset[str] = frozenset()
+        self.with_standby: set[str] = set()
+        self.cuts: dict[str, work_pb2.FeedCut] = {}
         self.why_barred: Callable[[str], str] = lambda _: ""
         """Why a feed is kept out of the demand; empty if it is not."""
 
@@ -94,6 +99,10 @@ class RealtimeTable:
     def is_running(self, feed: str) -> bool:
         """Return whether a feed has a slot."""
         return self._state_of(feed) is _State.RUNNING
+
+    def has_standby(self, feed: str) -> bool:
+        """Return whether another ingestor holds a feed's recent messages."""
+        return self._by_feed.get(feed) in self.with_standby
 
     def unserved(self) -> list[str]:
         """Return the wanted feeds that no ingestor works on now."""
@@ -244,6 +253,8 @@ class RealtimeTable:
             epoch, left_ns = self._broker.predecessor_of(lease)
             message.realtime.predecessor_epoch = epoch
             message.realtime.predecessor_lease_ms = -(-left_ns // 10**6)
+            if job.job_id in self.cuts:
+                message.realtime.cut.CopyFrom(self.cuts[job.job_id])
         return SendWork(lease.route, message, job.job_id, lease.attempt)
 
     def on_heartbeat(self, message: work_pb2.WorkHeartbeat, route: Route, *, now_ns: int) -> list[Command]:
@@ -255,6 +266,7 @@ class RealtimeTable:
             stop = work_pb2.WorkStop(job_id=job.job_id, attempt=message.attempt, reason="another attempt has this job")
             return [SendWork(route, stop)]
         self._reports[job.job_id] = message
+        self.cuts.pop(job.job_id, None)
         again: list[Command] = []
         changed = job
         if job.state is _State.STOPPING:
@@ -281,7 +293,9 @@ class RealtimeTable:
         job = self._jobs[message.job_id]
         if self._broker.complete(job.job_id, message.attempt, now_ns=now_ns) is None:
             return []
-        if job.state is _State.STOPPING or message.error_code == ErrorCode.CANCELLED:
+        # A successor that has lost its connection together with its predecessor is no failure of the feed.
+        is_unstarted = job.job_id in self.cuts and self._report_of(job) is not None
+        if job.state is _State.STOPPING or message.error_code == ErrorCode.CANCELLED or is_unstarted:
             return self._ended(job, now_ns=now_ns)
         return self._failed(job, code=message.error_code, text=message.error_message, now_ns=now_ns)
 
@@ -377,6 +391,7 @@ class RealtimeTable:
     def _idle(self, job: RealtimeJob, *, now_ns: int) -> list[Command]:
         self._watchdog.forget(job.job_id)
         self._reports.pop(job.job_id, None)
+        self.cuts.pop(job.job_id, None)
         return [self._save(replace(job, state=_State.IDLE, assignment=None, changed_ns=now_ns))]
 
     def _failed(

@@ -73,6 +73,9 @@ class FeedStates(Protocol):
     def newest_of(self, feed: str) -> int:
         """Return the time of its newest message; 0 if there is none."""
 
+    def has_standby(self, feed: str) -> bool:
+        """Return whether another ingestor holds its recent messages."""
+
 
 class RecordingHealth:
     """Times each problem, and reports each stall once. Every view of a recording's health comes from here.
@@ -113,6 +116,7 @@ class RecordingHealth:
     def state(self, entry: Entry, now_ns: int) -> RecordingState:
         """Return an entry as clients see it."""
         problems = self._problems(entry, now_ns)
+        wanted = entry.feeds if entry.recording.standby else []
         shown = [
             RecordingProblem(**one.place._asdict(), reason=one.reason, since=one.since_ns)
             for one in problems[:_PROBLEMS_MAX]
@@ -123,6 +127,7 @@ class RecordingHealth:
             problems=shown,
             problem_count=len(problems),
             is_stalled=_is_stalled(problems, now_ns),
+            feeds_without_standby=sum(not self._feeds.has_standby(feed) for feed in wanted),
         )
 
     def _problems(self, entry: Entry, now_ns: int) -> list[Problem]:

@@ -82,6 +82,7 @@ class RecordingList:
         self._quotas = quotas
         self.entries = {_key(recording): Entry(recording) for recording in stored}
         self.feeds: frozenset[str] = frozenset()
+        self.standby_feeds: frozenset[str] = frozenset()
 
     def configure(self, wanted: Iterable[Recording], *, now_ns: int) -> list[Command]:
         """Make the entries of the settings equal to ``wanted``. One that was there before keeps its start."""
@@ -176,6 +177,8 @@ class RecordingList:
                 entry.problem = entry.problem or refusal
                 live[mark].update(entry.tickers if live_kinds(entry.recording) else ())
         self.feeds = frozenset(feed for entry in self.entries.values() for feed in entry.feeds)
+        with_standby = [entry for entry in self.entries.values() if entry.recording.standby]
+        self.standby_feeds = frozenset(feed for entry in with_standby for feed in entry.feeds)
 
     def _merged(self, new: Recording) -> Entry:
         if (known := self.entries.get(_key(new))) is not None:
@@ -183,6 +186,7 @@ class RecordingList:
             new.kinds[:] = sorted({*old.kinds, *new.kinds})
             new.periods[:] = sorted({*old.periods, *new.periods})
             new.since = min(filter(None, (old.since, new.since)), default=0)
+            new.standby |= old.standby
             new = checked_recording(new, now_ns=new.added_at)
             new.added_at = old.added_at
         return Entry(new)

@@ -212,7 +212,9 @@ class WorkEngine:
         found = live or job
         if lease is None or found is None:
             return []
-        self._park(message, lease, found.exchange, now_ns=now_ns)
+        # An attempt also ends at a cut when its connection fails, and its ingestor then stays.
+        if not message.HasField("cut"):
+            self._park(message, lease, found.exchange, now_ns=now_ns)
         if self._handovers.is_shadow(name):
             return self._handovers.shadow_ended(name, now_ns=now_ns)
         if message.HasField("cut") and (
@@ -250,7 +252,7 @@ class WorkEngine:
         if self._handovers.is_shadow(job_id):
             return self._handovers.shadow_ended(job_id, now_ns=now_ns)
         if self._realtime.owns(job_id):
-            return self._realtime.lost(job_id, why, now_ns=now_ns)
+            return self._handovers.on_lost(job_id, now_ns=now_ns) or self._realtime.lost(job_id, why, now_ns=now_ns)
         job = self._table.jobs.get(job_id)
         if job is None:
             return []

@@ -213,7 +213,9 @@ def pages_of(read: ReadPage, span: Range) -> Iterator[tuple[list[Stretch], int]]
     while heads:
         rows, end_ns = read(heads, HEAD_COLUMNS)
         if len(found := _starts(rows)):
-            start_ns = rows["time_ns"][int(found[-1])].as_py()
+            # Where runs overlap, the last whole book may be of one that ends first.
+            newest = found[rows["number"].to_numpy()[found].argmax()]
+            start_ns = min(rows["time_ns"][int(index)].as_py() for index in (found[-1], newest))
         heads = Range(end_ns, heads.end_ns)
     following = None
     newest_ns = 0

@@ -40,6 +40,7 @@ def command() -> None:
 @click.option("--kind", "kinds", multiple=True, help="Data kind to record. [default: tick, unless --bars is given]")
 @click.option("--bars", multiple=True, metavar="PERIODS", help="Keep these bars fetched: 1m, or 1m,1h,1d.")
 @click.option("--since", help="Also fetch the past, back to this date or time.")
+@click.option("--standby", is_flag=True, help="Keep a second connection in another ingestor, which takes over.")
 @connection_options
 def add(
     tickers: Sequence[str],
@@ -47,6 +48,8 @@ def add(
     bars: Sequence[str],
     since: str | None,
     timeout: int | None,
+    *,
+    standby: bool,
     **options: Any,
 ) -> None:
     """Record TICKERS from now on. A pattern with * follows new listings; put it in quotes.
@@ -56,7 +59,9 @@ def add(
     with open_client(**options) as client:
         names = set()
         for ticker in tickers:
-            added = client.recordings.add(ticker, kinds=_split(kinds), bars=_split(bars), since=since, timeout=timeout)
+            added = client.recordings.add(
+                ticker, kinds=_split(kinds), bars=_split(bars), since=since, standby=standby, timeout=timeout
+            )
             names.add(added.name)
             click.echo(f"recording {added.name}: {_what(added)}")
         for entry in _started(client, names, timeout):
@@ -125,7 +130,7 @@ def _started(client: Client, names: set[str], timeout: int | None) -> list[Recor
     deadline_s = time.monotonic() + _START_S
     while True:
         entries = [entry for entry in client.recordings.list(timeout=timeout) if entry.name in names]
-        if time.monotonic() > deadline_s or not any(entry.problems for entry in entries):
+        if time.monotonic() > deadline_s or not any(entry.problems or entry.feeds_without_standby for entry in entries):
             return entries
         time.sleep(0.25)
 
@@ -146,12 +151,20 @@ def _show(entries: Sequence[Recording], shares: Sequence[_Shares | None]) -> Non
             "settings" if entry.is_from_settings else entry.user,
             _completeness(share),
             entry.hole_summary,
-            "[red]stalled[/red]" if entry.is_stalled else "waiting" if entry.problems else "running",
+            _state(entry),
         )
     table_console().print(table)
     for entry in entries:
         _show_holes(entry)
         _show_problems(entry)
+
+
+def _state(entry: Recording) -> str:
+    if entry.is_stalled:
+        return "[red]stalled[/red]"
+    if entry.problems:
+        return "waiting"
+    return "running, no standby" if entry.feeds_without_standby else "running"
 
 
 def _completeness(share: _Shares | None) -> str:
@@ -180,12 +193,15 @@ def _show_problems(entry: Recording) -> None:
         click.echo(f"{problem.ticker or entry.name} {what}".rstrip() + f": {reason}", err=True)
     if entry.problem_count > _PROBLEMS_SHOWN:
         click.echo(f"{entry.name}: {entry.problem_count - _PROBLEMS_SHOWN} more wait; see list --json", err=True)
+    if entry.standby_notice:
+        click.echo(f"{entry.name}: {entry.standby_notice}", err=True)
 
 
 def _what(entry: Recording) -> str:
     bars = f"bars of {', '.join(map(format_period, entry.periods))}" if entry.periods else ""
     since = f" since {entry.since:%Y-%m-%d %H:%M}" if entry.since else ""
-    return "; ".join(filter(None, (*entry.kinds, bars))) + since
+    standby = ", with a standby" if entry.standby else ""
+    return "; ".join(filter(None, (*entry.kinds, bars))) + since + standby
 
 
 def _split(values: Sequence[str]) -> list[str]:

@@ -27,6 +27,7 @@ class Recordings:
         kinds: Names = (),
         bars: Periods = (),
         since: TimeLike | None = None,
+        standby: bool = False,
         notify_user: str | None = None,
         timeout: float | None = None,
     ) -> Recording:
@@ -37,6 +38,7 @@ class Recordings:
             kinds: data kinds to record, such as ``"tick"``. Those without a feed, such as ``"funding"``, are fetched.
             bars: periods to fetch from the exchange, such as ``["1m", "1d"]``.
             since: also fetch the past, back to this time.
+            standby: keep a second connection in another ingestor, which takes over without a hole.
             notify_user: who gets its stall events. With keys it is you, unless this is one of your recipients.
 
         Raises:
@@ -44,7 +46,14 @@ class Recordings:
         """
         return run(
             flows.add(
-                self._context, ticker, kinds=kinds, bars=bars, since=since, notify_user=notify_user, timeout_s=timeout
+                self._context,
+                ticker,
+                kinds=kinds,
+                bars=bars,
+                since=since,
+                standby=standby,
+                notify_user=notify_user,
+                timeout_s=timeout,
             )
         )
 
@@ -78,13 +87,21 @@ class AsyncRecordings:
         kinds: Names = (),
         bars: Periods = (),
         since: TimeLike | None = None,
+        standby: bool = False,
         notify_user: str | None = None,
         timeout: float | None = None,
     ) -> Recording:
         """See :meth:`Recordings.add`."""
         return await run_async(
             flows.add(
-                self._context, ticker, kinds=kinds, bars=bars, since=since, notify_user=notify_user, timeout_s=timeout
+                self._context,
+                ticker,
+                kinds=kinds,
+                bars=bars,
+                since=since,
+                standby=standby,
+                notify_user=notify_user,
+                timeout_s=timeout,
             )
         )
 

@@ -17,7 +17,7 @@ from relay.protocol.ranges import Range, intersect
 from relay.protocol.recordings import BARS, checked_recording
 from relay.protocol.v1 import recording_pb2
 from relay.protocol.v1.recording_pb2 import RecordingReply, RecordingRequest
-from relay_client.common.arguments import checked_kind, checked_pattern, checked_period, items
+from relay_client.common.arguments import checked_kind, checked_pattern, checked_period, flag, items
 from relay_client.common.flow import Flow
 from relay_client.common.times import TimeLike, parse_time_ns
 from relay_client.connection.context import ClientContext, answer_of, unexpected
@@ -50,6 +50,7 @@ def add(
     kinds: Names,
     bars: Periods,
     since: TimeLike | None,
+    standby: bool,
     notify_user: str | None,
     timeout_s: float | None,
 ) -> Flow[Recording]:
@@ -61,6 +62,7 @@ def add(
         periods=map(checked_period, _listed("bars", bars)),
         since=0 if since is None else parse_time_ns(since, what="since"),
         notify_user=user_of(context, notify_user),
+        standby=flag("standby", standby),
     )
     try:
         entry = checked_recording(entry, now_ns=time.time_ns())
@@ -68,6 +70,8 @@ def add(
         raise SettingsError(str(error), code=error.code) from error
     yield from _check_listed(context, entry, timeout_s)
     reply = yield from _ask(context, RecordingRequest(action=RecordingRequest.ADD, recording=entry), timeout_s)
+    if entry.standby and not reply.states[0].recording.standby:
+        raise PeerError(f"{entry.name} is recorded without a standby, which needs a relay of 0.4.0 or later")
     return Recording.of(reply.states[0])
 
 

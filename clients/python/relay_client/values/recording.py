@@ -105,6 +105,8 @@ class Recording:
         holes: the newest 20 of each state.
         hole_totals: of each state that has holes.
         compared_at: when the holes were found; None while they are unknown.
+        standby: its feeds are to have a standby.
+        feeds_without_standby: how many of them have none now.
     """
 
     name: str
@@ -121,6 +123,16 @@ class Recording:
     holes: tuple[RecordingHole, ...] = ()
     hole_totals: tuple[HoleTotal, ...] = ()
     compared_at: datetime | None = None
+    standby: bool = False
+    feeds_without_standby: int = 0
+
+    @property
+    def standby_notice(self) -> str:
+        """Says how many feeds lack the standby that was asked for; empty if none does."""
+        if not (count := self.feeds_without_standby):
+            return ""
+        feeds = "1 feed has" if count == 1 else f"{count:,} feeds have"
+        return f"{feeds} no standby; that needs a second ingestor with a connection (relay up --ingestors 2)"
 
     @classmethod
     def of(cls, state: RecordingState) -> Recording:
@@ -144,6 +156,8 @@ class Recording:
             tuple(map(RecordingHole.of, state.holes.newest)),
             tuple(HoleTotal(_STATES[one.state], one.count, one.seconds) for one in state.holes.totals),
             from_ns(state.holes.compared_at) if state.holes.compared_at else None,
+            entry.standby,
+            state.feeds_without_standby,
         )
 
     @property

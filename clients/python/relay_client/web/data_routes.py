@@ -122,7 +122,7 @@ def data_routes(client: AsyncClient) -> APIRouter:
                 kinds=one.kinds,
                 periods=one.periods,
                 markets=len(one.tickers),
-                problems=[_problem_text(problem) for problem in one.problems],
+                problems=[*map(_problem_text, one.problems), *filter(None, [one.standby_notice])],
                 hole_summary=one.hole_summary,
                 holes=one.holes,
             )

@@ -12,6 +12,7 @@ from relay_client.engine.feeds.sequences import Arrival, SequenceLedger, Stream
 __all__ = ["PlainFeed"]
 
 _HEARTBEAT_WAIT_NS = 2_500_000_000
+_NUMBERS_MAX = 2_000
 
 
 class PlainFeed:
@@ -39,6 +40,7 @@ class PlainFeed:
         self._counters = counters
         self._ledger = SequenceLedger()
         self._announcing_epoch = 0
+        self._epochs_by_number: dict[int, int] = {}
         self.is_stale = True
         """Whether a newer message than the last delivered one may have been published."""
         self._losses = LossTracker(topic, rules=rules, ledger=self._ledger, ids=None, counters=counters, out=out)
@@ -66,6 +68,9 @@ class PlainFeed:
                 self._losses.open_sequences(epoch, (first, sequence - 1), between=(None, None), now_ns=now_ns)
             elif arrival is Arrival.NEW_EPOCH and before is not None:
                 self._probe(before, now_ns)
+        if self._is_repeated(getattr(message, "number", 0), epoch) and not self.is_stale:
+            self._counters.repeated += 1
+            return
         self.is_stale = False
         self._deliver(message, now_ns)
 
@@ -122,6 +127,14 @@ class PlainFeed:
     def on_timer(self, now_ns: int) -> None:
         """Do what is due."""
         self._losses.sweep(now_ns)
+
+    def _is_repeated(self, number: int, epoch: int) -> bool:
+        """A standby that takes over publishes its predecessor's last messages again, under the same numbers."""
+        if not number or not epoch:
+            return False
+        if len(self._epochs_by_number) >= 2 * _NUMBERS_MAX:
+            self._epochs_by_number = dict(list(self._epochs_by_number.items())[-_NUMBERS_MAX:])
+        return self._epochs_by_number.setdefault(number, epoch) != epoch
 
     def _probe(self, stream: Stream, now_ns: int) -> None:
         self._losses.probe(stream.epoch, stream.next, now_ns=now_ns)

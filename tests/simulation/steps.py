@@ -1,0 +1,32 @@
+"""Steps that the tests of handovers and standbys share."""
+
+from tests.simulation.parts import HANDOVER
+from tests.simulation.scheduler import MS, SECOND
+from tests.simulation.subscriber import Subscriber
+
+
+def run_until(world, condition, limit=HANDOVER, step=100 * MS):
+    end = world.scheduler.now + limit
+    while not condition():
+        assert world.scheduler.now < end, "it did not come to pass"
+        world.scheduler.run(step)
+
+
+def subscribed(world):
+    subscriber = Subscriber(world)
+    # The model of the fast path has no snapshot topics.
+    for ingestor in world.ingestors:
+        for name, feed in ingestor.live._feeds.items():
+            if name.endswith("|book"):
+                feed._leave_lane()
+                feed._journal.announce()
+    world.scheduler.run(2 * SECOND)
+    subscriber.events.clear()
+    subscriber.since = world.scheduler.now
+    return subscriber
+
+
+def delay(world, delays_ms):
+    for exchange in world.exchanges.values():
+        for socket in exchange.sockets:
+            socket.down.latency = delays_ms.get(socket.process, 20) * MS

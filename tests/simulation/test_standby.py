@@ -1,0 +1,156 @@
+"""A standby takes over from an ingestor that dies or loses its connections: nothing is missing or doubled."""
+
+from collections import Counter
+from contextlib import contextmanager
+
+import pytest
+
+from relay.protocol.ranges import Range, subtract
+from relay_client import BookUnavailable, BookUpdate, Gap, Tick
+from tests.simulation import checks
+from tests.simulation.scheduler import MINUTE, MS, SECOND
+from tests.simulation.steps import delay, run_until, subscribed
+from tests.simulation.world import World
+
+
+def _without_standby(world):
+    recorder = world.manager.service._recorder
+    entries = recorder.recordings.entries.values()
+    return sum(recorder.health.state(entry, world.scheduler.now).feeds_without_standby for entry in entries)
+
+
+def _wait_for_standbys(world):
+    run_until(world, lambda: not _without_standby(world), 3 * MINUTE)
+    world.scheduler.run(10 * SECOND)
+
+
+@contextmanager
+def _with_standbys(seed=1):
+    """The first ingestor has every feed, the second its standby, and each market has traded."""
+    world = World(seed, standby=True)
+    second = world.ingestors.pop()
+    with world.running():
+        world.ingestors.append(second)
+        assert _without_standby(world) == len(world.recorded_feeds())
+        second.start()
+        run_until(world, lambda: all(world.tables.rows[ticker] for ticker in world.markets), 5 * MINUTE)
+        _wait_for_standbys(world)
+        yield world
+
+
+def _sockets_of(world, ingestor):
+    return [one for exchange in world.exchanges.values() for one in exchange.sockets if one.process is ingestor.process]
+
+
+def _kill(world):
+    world.ingestors[0].kill()
+
+
+def _cut_silently(world):
+    for socket in _sockets_of(world, world.ingestors[0]):
+        socket.down.is_cut = True
+
+
+def _disconnect(world):
+    for socket in _sockets_of(world, world.ingestors[0]):
+        socket.drop()
+
+
+def _stop(world):
+    world.ingestors[0].stop()
+
+
+def _assert_whole(world, subscriber):
+    until = world.scheduler.now + SECOND
+    world.scheduler.run(40 * SECOND)
+    assert [*world.scheduler.errors, *checks.safety(world), *world.live_books.violations] == []
+    for feed in world.recorded_feeds():
+        assert not subtract(Range(subscriber.since, until), world.tables.complete_time(feed)), feed
+        if feed.endswith("|quote"):
+            assert len(world.tables.runs(feed)) == 1, feed
+    assert [one for one in checks.progress(world, subscriber.since, until) if "no standby" not in one] == []
+    trades = Counter((one.ticker, one.amount) for one in subscriber.events if isinstance(one, Tick))
+    assert set(trades.values()) == {1}
+
+
+@pytest.mark.parametrize(
+    ("event", "delays"),
+    [(_kill, (20, 600)), (_kill, (600, 20)), (_cut_silently, (20, 20)), (_disconnect, (20, 600)), (_stop, (20, 20))],
+)
+def test_the_standby_takes_over_and_no_stored_time_is_lost(event, delays):
+    with _with_standbys(seed=sum(delays)) as world:
+        processes = [one.process for one in world.ingestors]
+        world.scheduler.every(10 * MS, lambda: delay(world, dict(zip(processes, delays, strict=True))))
+        subscriber = subscribed(world)
+        event(world)
+        world.scheduler.run(4 * SECOND)
+        books = {one.ticker: one for one in subscriber.events if isinstance(one, BookUpdate | BookUnavailable)}
+        assert {ticker: type(one) for ticker, one in books.items()} == dict.fromkeys(world.markets, BookUpdate)
+        assert not any(feed.is_shadow for name, feed in world.ingestors[1].live._feeds.items() if "|" in name)
+        world.scheduler.run(30 * SECOND)
+        _assert_whole(world, subscriber)
+        assert [one for one in subscriber.events if isinstance(one, Gap)] == []
+
+
+def test_an_ingestor_that_only_seemed_dead_doubles_nothing_and_becomes_the_standby():
+    with _with_standbys() as world:
+        subscriber = subscribed(world)
+        first, second = world.ingestors
+        first.process.pause()
+        world.scheduler.run(6 * SECOND)
+        first.process.resume()
+        _wait_for_standbys(world)
+        assert not any(feed.is_shadow for feed in second.live._feeds.values())
+        _assert_whole(world, subscriber)
+
+
+def test_a_standby_stores_nothing_while_it_is_not_needed():
+    with _with_standbys() as world:
+        world.scheduler.run(MINUTE)
+        assert world.ingestors[1].live._shared.forwarder.appended == 0
+
+
+def test_a_pause_of_the_manager_moves_no_feed():
+    with _with_standbys() as world:
+        world.manager.process.pause()
+        world.scheduler.run(5 * SECOND)
+        world.manager.process.resume()
+        world.scheduler.run(10 * SECOND)
+        assert all(feed.is_shadow for feed in world.ingestors[1].live._feeds.values())
+
+
+def test_the_recording_says_so_when_its_standby_is_gone():
+    with _with_standbys() as world:
+        subscriber = subscribed(world)
+        world.ingestors[1].kill()
+        world.scheduler.run(3 * SECOND)
+        assert _without_standby(world) == len(world.recorded_feeds())
+        world.ingestors[1].start()
+        _wait_for_standbys(world)
+        _assert_whole(world, subscriber)
+
+
+def test_local_numbers_go_on_when_both_connections_end_at_once():
+    with _with_standbys() as world:
+        for ingestor in world.ingestors:
+            for socket in _sockets_of(world, ingestor):
+                socket.drop()
+        world.calm(20 * SECOND)
+        assert len(world.tables.runs("BUSY/USDT.BYBIT")) == 1
+
+
+def _storm(seed):
+    with World(seed, standby=True).running() as world:
+        _wait_for_standbys(world)
+        world.storm(3 * MINUTE)
+        world.calm(20 * SECOND)
+
+
+def test_a_storm_of_faults_leaves_a_true_archive_and_standbys():
+    _storm(1)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("seed", range(2, 62))
+def test_many_storms(seed):
+    _storm(seed)
