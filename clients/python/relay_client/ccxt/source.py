@@ -291,7 +291,7 @@ class Source:
             for name, pick in (("high", max), ("low", min)):
                 day[name] = day[name] and pick(day[name], price, key=Decimal)
             day["percentage"] = None if day["open"] else day["percentage"]
-        return day | quote | {"timestamp": now_ns // MS}
+        return {**day, **quote, "timestamp": now_ns // MS}
 
     def _quote(self, _: int, ticker: str) -> Any:
         return self._newest(f"{ticker}|quote", _STATE_S)

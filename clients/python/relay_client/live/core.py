@@ -106,7 +106,7 @@ class SubscriptionCore:
         self._session.unfollow(self._feed, gone)
         if self._bars:
             for topic in _of_bars(gone):
-                self._bars.remove(topic)  # type: ignore[union-attr]
+                self._bars.remove(topic)
 
     def check_start(self, topics: TopicsLike, start: TimeLike | int | None) -> None:
         """Raise when a start is given for a topic that has begun: it is too late for history.
