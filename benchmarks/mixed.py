@@ -1,6 +1,7 @@
 """How many messages a second of a real feed's mix does the platform record, and what does a whole exchange cost?
 
-``MIXED_PARTS`` selects among ``current``, ``release``, ``peers``, ``bytes`` and ``exchange``.
+``MIXED_PARTS`` selects among ``current``, ``release``, ``peers``, ``bytes`` and ``exchange``, and ``MIXED_WORKS``
+among ``quotes``, ``books``, ``trades`` and ``mix``.
 """
 
 from __future__ import annotations
@@ -30,11 +31,10 @@ _RELEASE = "ef2aff09"
 _WORKS = {"quotes": ("quote",), "books": ("book",), "trades": ("tick",), "mix": tuple(STREAMS)}
 """Trades come late, because a new recording looks for its markets' first trades for a few minutes."""
 _FIRST_RATES = {
-    "current": {"mix": 80_000, "quotes": 140_000, "trades": 160_000, "books": 25_000},
-    "release": {"mix": 10_000, "quotes": 10_000, "trades": 100_000, "books": 5_000},
+    "current": {"mix": 80_000, "quotes": 120_000, "trades": 120_000, "books": 25_000},
+    "release": {"mix": 10_000, "quotes": 12_000, "trades": 80_000, "books": 5_000},
 }
-_UP = 1.25
-_DOWN = 0.87
+_STEP = 1.15
 _WARM_UP_RATE = 40_000
 _BURST_S = 10
 _EXCHANGE_MARKETS = 2_000
@@ -72,15 +72,26 @@ class _Recorder:
         return trial
 
     def search(self, work: str, seconds: int, *, quick: bool) -> Trial:
-        """Raise the rate in short trials until one fails, then lower it until a long, checked trial holds."""
+        """Return the fastest long, checked trial that holds. Short trials find the rate to begin with."""
         rate = 2_000.0 if quick else float(_FIRST_RATES[self._name][work])
-        while not quick and not self.trial(work, int(rate), seconds // 6).failure:
-            rate *= _UP
+        while not quick and _has_room(self.trial(work, int(rate), seconds // 6)):
+            rate *= _STEP**2
+        best = None
+        has_failed = quick
         while rate > 100:
-            rate *= _DOWN
-            if not (trial := self.trial(work, int(rate), seconds, is_checked=True)).failure:
-                return trial
+            trial = self.trial(work, int(rate), seconds, is_checked=True)
+            has_failed |= bool(trial.failure)
+            best = best if trial.failure else trial
+            if best is not None and has_failed:
+                return best
+            rate = rate / _STEP if trial.failure else rate * _STEP
         raise RuntimeError(f"{self._name} sustains no rate of {work}")
+
+
+def _has_room(trial: Trial) -> bool:
+    """Return whether neither the two cores nor the ingestor's one are nearly used up."""
+    cores = {part: used_us * trial.rate / 1e6 for part, used_us in trial.cpu_us.items()}
+    return not trial.failure and sum(cores.values()) < 1.3 and cores["ingestor"] < 0.7
 
 
 def run(*, quick: bool) -> Report:
@@ -108,10 +119,15 @@ def run(*, quick: bool) -> Report:
     return report
 
 
+def _works() -> list[str]:
+    chosen = os.environ.get("MIXED_WORKS", " ".join(_WORKS)).split()
+    return [work for work in _WORKS if work in chosen or work == "mix"]
+
+
 def _current(report: Report, markets: int, *, quick: bool) -> dict[str, int]:
     recorder = _Recorder(report, "current", markets)
     try:
-        best = {work: recorder.search(work, 3 if quick else 60, quick=quick) for work in _WORKS}
+        best = {work: recorder.search(work, 3 if quick else 60, quick=quick) for work in _works()}
         burst = recorder.trial("mix", 2 * best["mix"].rate, _BURST_S, is_checked=True, may_lag=True)
     finally:
         recorder.close()
@@ -119,7 +135,8 @@ def _current(report: Report, markets: int, *, quick: bool) -> dict[str, int]:
     report.notes["sustained messages a second"] = rates
     report.notes["memory at the sustained mix, MiB"] = best["mix"].memory_mib
     report.notes["a burst of twice that rate"] = burst.failure or "nothing lost"
-    report.ratio("mix_to_trades_alone", rates["mix"] / rates["trades"], goal_min=0.7)
+    if "trades" in rates:
+        report.ratio("mix_to_trades_alone", rates["mix"] / rates["trades"], goal_min=0.7)
     return rates
 
 
@@ -129,7 +146,7 @@ def _release(report: Report, rates: Mapping[str, int], markets: int, folder: Pat
         return
     recorder = _Recorder(report, "release", markets, release)
     try:
-        old = {work: recorder.search(work, 3 if quick else 60, quick=quick).rate for work in _WORKS}
+        old = {work: recorder.search(work, 3 if quick else 60, quick=quick).rate for work in _works()}
     finally:
         recorder.close()
     report.notes[f"sustained by {_RELEASE}"] = old
