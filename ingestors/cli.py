@@ -119,6 +119,12 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
         counters=counters,
     )
     context = new_context(key=settings.own_key())
+    raw = None
+    if settings.kept_raw_days:
+        # Its codec is pyarrow's, which an ingestor otherwise loads only for an archive.
+        from ingestors.raw.keeper import RawKeeper
+
+        raw = RawKeeper(settings, exchanges.values(), clock=clock, counters=counters)
     live = open_live_service(
         settings,
         exchanges,
@@ -129,6 +135,7 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
         clock=clock,
         jitter=randomness.randrange,
         counters=counters,
+        raw=raw,
     )
     live.start()
     worker = Worker(
@@ -164,6 +171,8 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
         sharing.cancel()
         status.close()
         await live.close()
+        if raw is not None:
+            await raw.close()
         for exchange in exchanges.values():
             await exchange.close()
         context.term()

@@ -89,6 +89,12 @@ class IngestorSettings(_Base):
     """Folder for live records while the event log is unreachable, and for downloads; each ingestor needs its own."""
     spill_bytes_max: int = Field(default=1024 * 1024 * 1024, ge=1024 * 1024)
     """Size limit of the spill; trades beyond it are fetched again later."""
+    raw_days: float | None = Field(default=None, ge=0, le=3_650)
+    """How long raw messages are kept, for ``relay import --raw``; 0 keeps none. Default: 3, or 0 with a simulation."""
+    raw_disk_percent: float = Field(default=5, gt=0, le=90)
+    """Share of its disk that the folder of raw messages may take; beyond it the oldest are deleted."""
+    raw_path: Path | None = None
+    """Folder for raw messages, which ingestors may share. Default: ``raw`` beside ``spill_path``."""
     tick_records: Literal["single", "batched"] = "single"
     """Ticks in the log: one record each, or up to 100 (format 3; upgrade the log's readers first)."""
     native_ticks: bool = True
@@ -188,6 +194,18 @@ class IngestorSettings(_Base):
                         + nearest(name.lower(), registered)
                     )
         return tables
+
+    @property
+    def kept_raw_days(self) -> float:
+        """``raw_days``, or its default."""
+        if self.raw_days is not None:
+            return self.raw_days
+        return 0 if self.simulation_url else 3
+
+    @property
+    def raw_folder(self) -> Path:
+        """``raw_path``, or its default."""
+        return self.raw_path or self.spill_path.parent / "raw"
 
     def config_of(self, exchange: str) -> ExchangeConfig[Any]:
         """Return the settings as they apply to an exchange."""

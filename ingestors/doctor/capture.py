@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import base64
 import gzip
-import json
 from collections.abc import Iterable
 from typing import BinaryIO
 
 from ingestors.exchanges.network import without_credentials
+from relay.files.capture_lines import ANSWER, CONNECTED, SENT, line_of, one_line
 
 __all__ = ["Capture", "SocketCapture"]
 
@@ -17,20 +16,20 @@ class SocketCapture:
     """The lines of one connection. The URL's fragment names the exchange, which a host of one's own would not."""
 
     def __init__(self, url: str, exchange: str) -> None:
-        self._url = f"{without_credentials(url)}#{exchange}".encode()
+        self._url = f"{without_credentials(url)}#{exchange}"
         self.lines: list[bytes] = []
 
     def opened(self, wall_ns: int) -> None:
         """The connection is up."""
-        self.lines.append(b"%s <-> %s" % (self._url, _seconds(wall_ns)))
+        self.lines.append(line_of(self._url, CONNECTED, wall_ns))
 
     def sent(self, data: bytes, wall_ns: int) -> None:
         """A message goes out."""
-        self.lines.append(b"%s <- %s: %s" % (self._url, _seconds(wall_ns), _text(data)))
+        self.lines.append(line_of(self._url, SENT, wall_ns, one_line(data)))
 
     def received(self, data: bytes, wall_ns: int) -> None:
         """A message came."""
-        self.lines.append(b"%s: %s" % (_seconds(wall_ns), _text(data)))
+        self.lines.append(line_of("", b"", wall_ns, one_line(data)))
 
 
 class Capture:
@@ -46,7 +45,7 @@ class Capture:
 
     def answered(self, exchange: str, url: str, body: bytes, wall_ns: int) -> None:
         """A REST answer came."""
-        line = b"%s -> %s: %s" % (without_credentials(url).encode(), _seconds(wall_ns), _text(body))
+        line = line_of(without_credentials(url), ANSWER, wall_ns, one_line(body))
         self._answers.setdefault(exchange, []).append(line)
 
     def write(self, file: BinaryIO, secrets: Iterable[str]) -> None:
@@ -62,20 +61,3 @@ class Capture:
                 for secret in hidden:
                     clean = clean.replace(secret, b"***")
                 packed.write(clean + b"\n")
-
-
-def _seconds(wall_ns: int) -> bytes:
-    return b"%d.%06d" % divmod(wall_ns // 1_000, 1_000_000)
-
-
-def _text(data: bytes) -> bytes:
-    """Return one line of JSON: other text becomes a JSON string, and binary data one that begins with ``base64:``."""
-    try:
-        text = data.decode()
-    except UnicodeDecodeError:
-        return b'"base64:%s"' % base64.b64encode(data)
-    try:
-        json.loads(text)
-    except (ValueError, RecursionError):
-        return json.dumps(text).encode()
-    return data.replace(b"\r", b" ").replace(b"\n", b" ")

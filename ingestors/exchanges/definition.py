@@ -167,6 +167,7 @@ class LiveSide(NamedTuple):
         sends_changes_only: a new subscription gets no present state, so a quiet market sends nothing at all.
         dialect: the accelerator's parser for these messages, if it has one.
         symbol_of: how those messages name a market.
+        is_sequenced: one sequence counts all messages of a connection, so one market's cannot be read alone.
     """
 
     url_setting: str
@@ -178,6 +179,7 @@ class LiveSide(NamedTuple):
     sends_changes_only: bool = False
     dialect: str = ""
     symbol_of: Callable[[Listing], str] = attrgetter("native_symbol")
+    is_sequenced: bool = False
 
     @property
     def native_parser(self) -> tuple[str, Callable[[Listing], str]]:

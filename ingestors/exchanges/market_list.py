@@ -111,7 +111,7 @@ class MarketList:
     """
 
     def __init__(self, fetch: Callable[[], Awaitable[Listings]], *, clock: Clock) -> None:
-        self._fetch = fetch
+        self.fetch = fetch
         self._clock = clock
         self._listings: Listings = Listings()
         self._fetched_ns: int | None = None
@@ -144,7 +144,7 @@ class MarketList:
 
     async def _refresh(self) -> Listings:
         try:
-            listings = await self._fetch()
+            listings = await self.fetch()
         except ExchangeError as error:
             if error.outcome.kind is not OutcomeKind.BAD_SYMBOL:
                 raise

@@ -39,6 +39,7 @@ from ingestors.exchanges.network import without_credentials
 from ingestors.live.backlog import FrameBacklog
 from ingestors.live.lanes import ExchangeLanes, Lane, SocketRead
 from ingestors.live.live_socket import LiveSocket, SocketBounds, open_socket
+from ingestors.raw.streams import RawConnection, RawStream
 from relay.errors import RelayError
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
@@ -76,6 +77,7 @@ class LiveConnections:
         address: shared with the other kinds and segments on this host.
         lanes: get every message first.
         batched: surrounds the work on several messages of one read, where there are no lanes.
+        raw: keeps the traffic.
     """
 
     def __init__(
@@ -98,7 +100,11 @@ class LiveConnections:
         address: AddressBudget | None = None,
         lanes: ExchangeLanes | None = None,
         batched: Callable[[], contextlib.AbstractContextManager[None]] | None = None,
+        raw: RawStream | None = None,
     ) -> None:
+        self._raw = raw
+        self._paths: dict[int, str] = {}
+        self._kept: dict[int, RawConnection] = {}
         self.lanes = lanes
         self._batched = batched
         self._exchange = exchange
@@ -144,6 +150,8 @@ class LiveConnections:
                 consumer(Refused(ticker, ErrorCode.RATE_LIMITED, refusal))
             return
         self._consumers[ticker] = consumer
+        if self._raw is not None:
+            self._raw.add(listing)
         self._plan.add(listing, self._clock.monotonic_ns())
         if self._turning is None:
             self._turning = asyncio.get_running_loop().create_task(self._turn())
@@ -152,6 +160,8 @@ class LiveConnections:
         """Unsubscribe a market."""
         self._to_poll.pop(ticker, None)
         self._consumers.pop(ticker, None)
+        if self._raw is not None:
+            self._raw.remove(ticker)
         self._address.unsubscribe((self, ticker))
         self._execute(self._plan.remove(ticker))
 
@@ -188,6 +198,8 @@ class LiveConnections:
     def socket_opened(self, number: int, socket: LiveSocket) -> None:
         """Implements :class:`~ingestors.live.live_socket.SocketOwner`."""
         self._sockets[number] = socket
+        if self._raw is not None:
+            self._kept[number] = self._raw.opened(number, self._paths.get(number, ""))
         self._unexplained = 0
         if self._backlog.is_full:
             socket.set_reading(False)
@@ -195,16 +207,23 @@ class LiveConnections:
         self._execute(self._plan.on_opened(number, self._clock.wall_ns(), self._clock.monotonic_ns()))
 
     def socket_messages(self, number: int, messages: list[bytes], received_ns: int) -> None:
+        if (kept := self._kept.get(number)) is not None:
+            kept.received(messages, received_ns)
         self._backlog.put(self._message_handler, number, messages, received_ns)
 
     def socket_alive(self, number: int, received_ns: int) -> None:
+        if (kept := self._kept.get(number)) is not None:
+            kept.heard(received_ns)
         self._backlog.put(self._on_alive, number, [], received_ns)
 
     def socket_pong(self, number: int, ping_number: int, received_ns: int) -> None:
+        if (kept := self._kept.get(number)) is not None:
+            kept.heard(received_ns)
         self._backlog.put(partial(self._on_pong, ping_number), number, [], received_ns)
 
     def socket_ended(self, number: int, text: str) -> None:
         self._address.disconnect((self, number))
+        self._note_end(number, text)
         if self._sockets.pop(number, None) is None:
             return
         self._counters.add(f"{self._prefix}.disconnects")
@@ -212,6 +231,10 @@ class LiveConnections:
         self._backlog.put(
             partial(self._on_ended, f"the connection to {self._host}: {text}"), number, [], self._clock.wall_ns()
         )
+
+    def _note_end(self, number: int, text: str) -> None:
+        if (kept := self._kept.pop(number, None)) is not None:
+            kept.ended(text)
 
     def _on_read(self, number: int, received_ns: int) -> bool:
         waited_ns = max(0, self._clock.wall_ns() - received_ns)
@@ -299,6 +322,8 @@ class LiveConnections:
                 self._poll(command)
             elif (socket := self._sockets.get(command.connection)) is not None:
                 if isinstance(command, SendText):
+                    if (kept := self._kept.get(command.connection)) is not None:
+                        kept.sent(command.data)
                     socket.send_text(command.data)
                 else:
                     socket.send_ping(command.number)
@@ -311,6 +336,7 @@ class LiveConnections:
 
     async def _open(self, command: OpenSocket) -> None:
         number = command.connection
+        self._paths[number] = command.path
         socket = LiveSocket(number, self, wall_ns=self._clock.wall_ns, bounds=self._bounds)
         try:
             while wait_ns := self._address.connect_wait_ns(self._clock.monotonic_ns()):
@@ -330,6 +356,7 @@ class LiveConnections:
             outcome = CallOutcome(OutcomeKind.UNKNOWN, without_credentials(f"{type(error).__name__} {error}"))
         finally:
             self._opening.pop(number, None)
+            del self._paths[number]
         if outcome is None:
             return
         self._address.disconnect((self, number))
@@ -342,6 +369,7 @@ class LiveConnections:
 
     def _close(self, command: CloseSocket) -> None:
         self._address.disconnect((self, command.connection))
+        self._note_end(command.connection, command.text)
         socket = self._sockets.pop(command.connection, None)
         opening = self._opening.pop(command.connection, None)
         if socket is not None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import cast
+from typing import TYPE_CHECKING, cast
 
 from ingestors.clock import Clock
 from ingestors.engine.budget import Jitter
@@ -30,6 +30,9 @@ from relay.protocol.topics import feed_name
 from relay.transport import Context
 from relay.transport.sinks import PublisherSink
 
+if TYPE_CHECKING:
+    from ingestors.raw.keeper import RawKeeper
+
 __all__ = ["live_slots", "open_live_service"]
 
 
@@ -52,6 +55,7 @@ def open_live_service(
     clock: Clock,
     jitter: Jitter,
     counters: Counters,
+    raw: RawKeeper | None = None,
 ) -> LiveService:
     """Open the live side; nothing connects to an exchange before a ticker is wanted.
 
@@ -60,6 +64,7 @@ def open_live_service(
         source_id: name of this ingestor in heartbeats.
         epoch: of its publisher, random for each start.
         jitter: randomness of back-off.
+        raw: keeps the traffic.
 
     Raises:
         SettingsError: the spill folder is in use or cannot be made, or a relay's address does not fit.
@@ -88,7 +93,9 @@ def open_live_service(
             lagging_after_ns=settings.lagging_after_ms * 1_000_000,
             is_batched=settings.tick_records == "batched",
         )
-        opening = partial(open_live, settings=settings, clock=clock, counters=counters, jitter=jitter, shared=shared)
+        opening = partial(
+            open_live, settings=settings, clock=clock, counters=counters, jitter=jitter, shared=shared, raw=raw
+        )
         markets = {
             feed_name(f"{name}:{segment}" if segment else name, kind): _with_aliases(
                 partial(opening, name, exchange=exchange, segment=segment, kind=kind), exchange

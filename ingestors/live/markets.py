@@ -6,6 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from ingestors.clock import Clock
@@ -13,7 +14,7 @@ from ingestors.engine.budget import Jitter
 from ingestors.engine.connections.address import AddressBudget
 from ingestors.engine.connections.commands import LiveProtocol, PlanRules
 from ingestors.engine.connections.isolation import IsolatedBooks
-from ingestors.exchanges.definition import AdapterContext, BookSync, ConsecutiveIds, LocalNumbers
+from ingestors.exchanges.definition import AdapterContext, BookSync, ConsecutiveIds, LocalNumbers, Ordering, SteadyState
 from ingestors.exchanges.exchange import Exchange
 from ingestors.exchanges.registry import definition_of
 from ingestors.live.connections import EventConsumer, LiveConnections
@@ -21,6 +22,7 @@ from ingestors.live.feed import FeedDependencies
 from ingestors.live.lanes import ExchangeLanes
 from ingestors.live.live_socket import SocketBounds
 from ingestors.live.service import LiveMarket
+from ingestors.raw.streams import RawStream
 from ingestors.settings import IngestorSettings
 from relay.config.exchanges import registered_exchanges
 from relay.errors import SettingsError
@@ -28,6 +30,9 @@ from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.registry import KINDS, TICK
 from relay.protocol.periods import NANOSECONDS
+
+if TYPE_CHECKING:
+    from ingestors.raw.keeper import RawKeeper
 
 __all__ = ["open_live"]
 
@@ -49,6 +54,7 @@ def open_live(
     kind: str = TICK.name,
     segment: str = "",
     tap: Callable[[LiveProtocol], LiveProtocol] = lambda protocol: protocol,
+    raw: RawKeeper | None = None,
 ) -> LiveMarket:
     """Return an exchange's live side for one data kind; it connects when the first market is added.
 
@@ -60,6 +66,7 @@ def open_live(
         rules: bounds of the connection plan; those of the settings by default.
         shared: lets the accelerator take the messages that arrive in order.
         tap: wraps each connection's protocol, to see its messages.
+        raw: keeps the traffic.
 
     Raises:
         SettingsError: UNKNOWN_EXCHANGE, the exchange has no live feed here; or its settings do not fit together.
@@ -98,6 +105,10 @@ def open_live(
     tickers_max = min(settings.socket_tickers_max, limits.books_max) if is_book else settings.socket_tickers_max
     # By the default's host, because a simulation serves all hosts at one address.
     host = urlsplit(type(config.own).model_fields[parts.url_setting].default or "").hostname or parts.url_setting
+    stream = None
+    if raw is not None:
+        stream = raw.stream(name, segment, kind, config.url(parts.url_setting), is_sequenced=parts.is_sequenced)
+        parts = parts._replace(ordering=_keeping_answers(parts.ordering, stream))
     connections = LiveConnections(
         name,
         lambda: tap(make_protocol()),
@@ -116,6 +127,7 @@ def open_live(
         headers=parts.headers,
         lanes=lanes,
         batched=shared.sink.batched if is_book and shared is not None else None,
+        raw=stream,
     )
     find = partial(exchange.markets.find, kind=kind)
     settling_ns = exchange.settling.trades_seconds * NANOSECONDS
@@ -123,3 +135,12 @@ def open_live(
     if isinstance(parts.ordering, BookSync) and parts.ordering.fetch is not None and (gate := exchange.gate):
         return replace(market, snapshot_ns=lambda: gate.background_pause_ns)
     return market
+
+
+def _keeping_answers(ordering: Ordering, stream: RawStream) -> Ordering:
+    """Trades that are fetched for a gap are left out, because they can be fetched again."""
+    if isinstance(ordering, BookSync) and ordering.fetch is not None:
+        return BookSync(stream.keeping(ordering.fetch))
+    if isinstance(ordering, SteadyState) and ordering.poll is not None:
+        return SteadyState(stream.keeping(ordering.poll))
+    return ordering

@@ -38,9 +38,8 @@ def _open_rest(context: AdapterContext[CoinbaseSettings]) -> RestSide:
 def _open_ticks(context: AdapterContext[CoinbaseSettings], host: HostClient) -> LiveSide:
     clock = context.clock
     if context.config.own.api == "advanced":
-        return LiveSide(
-            "advanced_socket_url", CoinbaseAdvancedProtocol, ConsecutiveIds(CoinbaseAdvancedFiller(host, clock=clock))
-        )
+        ids = ConsecutiveIds(CoinbaseAdvancedFiller(host, clock=clock))
+        return LiveSide("advanced_socket_url", CoinbaseAdvancedProtocol, ids, is_sequenced=True)
     return LiveSide(
         "socket_url", CoinbaseProtocol, ConsecutiveIds(CoinbaseFiller(host, clock=clock)), dialect="coinbase"
     )
@@ -49,7 +48,9 @@ def _open_ticks(context: AdapterContext[CoinbaseSettings], host: HostClient) -> 
 def _open_books(context: AdapterContext[CoinbaseSettings], _host: HostClient) -> LiveSide:
     """Also for quotes: Coinbase's ticker comes only with trades."""
     if context.config.own.api == "advanced":
-        return LiveSide("advanced_socket_url", CoinbaseAdvancedBookProtocol, BookSync(), "json level2")
+        return LiveSide(
+            "advanced_socket_url", CoinbaseAdvancedBookProtocol, BookSync(), "json level2", is_sequenced=True
+        )
     return LiveSide("socket_url", CoinbaseBookProtocol, BookSync(), "json level2_batch")
 
 

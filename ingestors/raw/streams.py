@@ -1,0 +1,247 @@
+"""Collects raw messages on the event loop, as the lines of a capture. Nothing here waits, and nothing is per frame."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable, Mapping
+from contextvars import ContextVar
+from typing import Any, NamedTuple, ParamSpec, TypeVar
+from urllib.parse import urlsplit
+
+import msgspec
+
+from ingestors.engine.values import Listing
+from ingestors.exchanges.host_gate import HostGate
+from ingestors.exchanges.network import without_credentials
+from relay.files.capture_lines import ANSWER, CONNECTED, NOTE, SENT, line_of, one_line
+
+__all__ = ["RawBlock", "RawConnection", "RawStream", "watch_answers"]
+
+_SILENCE_NS = 3 * 10**9
+"""A connection that was silent for longer gets a note: what it brings next may have waited."""
+_LINE_BREAK = ord("\n")
+_BLOCK_BYTES = 4 * 2**20
+_SECRET_VALUE = re.compile(r"([?&][^=&]*(?:key|sign|token|secret|pass)[^=&]*=)[^&]*", re.IGNORECASE)
+_LISTENER: ContextVar[Callable[[str, bytes], None] | None] = ContextVar("raw_answers", default=None)
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
+
+
+class RawBlock(NamedTuple):
+    """What a stream has collected.
+
+    Attributes:
+        parts: of its text.
+        markets: the lines that describe the stream. It is the same object for as long as they do not change.
+    """
+
+    stream: str
+    number: int
+    first_ns: int
+    last_ns: int
+    parts: list[bytes]
+    size_bytes: int
+    markets: tuple[bytes, ...]
+
+
+class RawStream:
+    """The connections of one exchange, segment and kind.
+
+    Args:
+        name: unique in the process.
+        url: of the socket. Only its host is kept, because a provider's path may be a key.
+        source: what a reader must know to make the same protocol; no secrets.
+        on_full: asks for :meth:`take`.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        url: str,
+        source: Mapping[str, Any],
+        *,
+        wall_ns: Callable[[], int],
+        on_full: Callable[[], None],
+    ) -> None:
+        self._name = name
+        self._origin = _origin(url)
+        self._exchange = source["exchange"]
+        self.wall_ns = wall_ns
+        self.on_full = on_full
+        self.room_bytes = _BLOCK_BYTES
+        self._number = 0
+        self._since_ns = wall_ns()
+        self._answers = RawConnection(self, 0, f"{self._origin}#{self._exchange}")
+        self._connections = [self._answers]
+        self._source = self._note({"source": source})
+        self._listed: dict[str, bytes] = {}
+        self._removed: set[str] = set()
+        self._markets: tuple[bytes, ...] = ()
+
+    def add(self, listing: Listing) -> None:
+        """A market is subscribed."""
+        ticker = str(listing.ticker)
+        self._listed[ticker] = self._note({"market": ticker, "symbols": _symbols(listing), "listing": listing})
+        self._removed.discard(ticker)
+        self._markets = ()
+
+    def remove(self, ticker: str) -> None:
+        """It is not subscribed any more."""
+        self._removed.add(ticker)
+
+    def opened(self, number: int, path: str) -> RawConnection:
+        """Return what takes the traffic of a new connection."""
+        connection = RawConnection(self, number, f"{self._origin}{_clean(path)}#{self._exchange}")
+        connection.put(line_of(connection.url, CONNECTED, self.wall_ns()))
+        self._connections.append(connection)
+        return connection
+
+    def keeping(self, fetch: Callable[_P, Awaitable[_T]]) -> Callable[_P, Awaitable[_T]]:
+        """Return a function like the given one, whose REST answers are kept. A listing among its arguments is noted."""
+
+        async def fetch_and_keep(*arguments: _P.args, **options: _P.kwargs) -> _T:
+            ticker = next((str(one.ticker) for one in arguments if isinstance(one, Listing)), "")
+
+            def keep(url: str, body: bytes) -> None:
+                self._answers.put(line_of(f"{url}#{ticker or self._exchange}", ANSWER, self.wall_ns(), _answer(body)))
+
+            token = _LISTENER.set(keep)
+            try:
+                return await fetch(*arguments, **options)
+            finally:
+                _LISTENER.reset(token)
+
+        return fetch_and_keep
+
+    def take(self) -> RawBlock | None:
+        """Return what has come since the last call, if anything has."""
+        now_ns = self.wall_ns()
+        # The wall clock may have been set back.
+        first_ns, last_ns = sorted((self._since_ns, now_ns))
+        self._since_ns = now_ns
+        parts: list[bytes] = []
+        for connection in self._connections:
+            if connection.size_bytes:
+                fields = b'{"connection":%d,"bytes":%d}' % (connection.number, connection.size_bytes)
+                parts.append(line_of(connection.url, NOTE, first_ns, fields))
+                parts += connection.take()
+                parts.append(b"\n")
+        if not parts:
+            return None
+        self._connections = [one for one in self._connections if not one.has_ended]
+        self._number += 1
+        self._markets = self._markets or (self._source, *self._listed.values())
+        size_bytes = _BLOCK_BYTES - self.room_bytes
+        block = RawBlock(self._name, self._number, first_ns, last_ns, parts, size_bytes, self._markets)
+        self.room_bytes = _BLOCK_BYTES
+        while self._removed:
+            self._listed.pop(self._removed.pop(), None)
+            self._markets = ()
+        return block
+
+    def _note(self, fields: Mapping[str, Any]) -> bytes:
+        return line_of(self._answers.url, NOTE, self.wall_ns(), msgspec.json.encode(fields)) + b"\n"
+
+
+class RawConnection:
+    """The lines of one connection since the last block. Each begins with a line break."""
+
+    __slots__ = ("_heard_ns", "_parts", "_stream", "has_ended", "number", "size_bytes", "url")
+
+    def __init__(self, stream: RawStream, number: int, url: str) -> None:
+        self._stream = stream
+        self._parts: list[bytes] = []
+        self._heard_ns = stream.wall_ns()
+        self.number = number
+        self.url = url
+        self.size_bytes = 0
+        self.has_ended = False
+
+    def received(self, messages: list[bytes], received_ns: int) -> None:
+        """Take the messages of one read."""
+        if received_ns - self._heard_ns > _SILENCE_NS:
+            self.heard(received_ns)
+        self._heard_ns = received_ns
+        whole = b"".join(messages)
+        if _LINE_BREAK in whole or not (whole.isascii() or _is_text(whole)):
+            messages = list(map(one_line, messages))
+        prefix = b"\n%d.%09d: " % divmod(received_ns, 1_000_000_000)
+        lines = prefix + prefix.join(messages)
+        self._parts.append(lines)
+        self.size_bytes += len(lines)
+        stream = self._stream
+        stream.room_bytes -= len(lines)
+        if stream.room_bytes < 0:
+            stream.on_full()
+
+    def heard(self, received_ns: int) -> None:
+        """A frame came, such as the answer to a ping."""
+        if (silent_ns := received_ns - self._heard_ns) > _SILENCE_NS:
+            self.put(line_of(self.url, NOTE, received_ns, b'{"silent_ns":%d}' % silent_ns))
+        self._heard_ns = received_ns
+
+    def sent(self, data: bytes) -> None:
+        """A message goes out."""
+        self.put(line_of(self.url, SENT, self._stream.wall_ns(), one_line(data)))
+
+    def ended(self, reason: str) -> None:
+        """Nothing more comes."""
+        self.put(line_of(self.url, NOTE, self._stream.wall_ns(), msgspec.json.encode({"ended": reason})))
+        self.has_ended = True
+
+    def put(self, line: bytes) -> None:
+        """Add a line."""
+        self._parts += (b"\n", line)
+        self.size_bytes += len(line) + 1
+        self._stream.room_bytes -= len(line) + 1
+
+    def take(self) -> list[bytes]:
+        """Return the parts of its lines, and forget them."""
+        parts = self._parts
+        self._parts = []
+        self.size_bytes = 0
+        return parts
+
+
+def watch_answers(gate: HostGate) -> None:
+    """Pass a host's answers to :meth:`RawStream.keeping`. Those to other requests, such as candles, are not kept."""
+
+    def on_answer(url: str, body: bytes) -> None:
+        if (keep := _LISTENER.get()) is not None:
+            base_url = without_credentials(gate.url)
+            address = without_credentials(url)
+            if base_url and address.startswith(base_url):
+                address = _origin(base_url) + address.removeprefix(base_url)
+            keep(_clean(address), body)
+
+    gate.on_answer = on_answer
+
+
+def _origin(url: str) -> str:
+    parts = urlsplit(without_credentials(url))
+    return f"{parts.scheme}://{parts.netloc}"
+
+
+def _clean(url: str) -> str:
+    return _SECRET_VALUE.sub(r"\1***", url).replace(" ", "%20")
+
+
+def _symbols(listing: Listing) -> list[str]:
+    """Return the names by which a message may mean a market."""
+    if listing.socket_symbol:
+        return sorted({listing.socket_symbol, listing.exchange_id})
+    return sorted({listing.native_symbol, listing.ticker.symbol})
+
+
+def _answer(body: bytes) -> bytes:
+    """A market list has megabytes, and decoding it would stop the feeds."""
+    is_json = body[:1] in (b"{", b"[") and (body.isascii() or _is_text(body))
+    return body.replace(b"\n", b" ") if is_json else one_line(body)
+
+
+def _is_text(data: bytes) -> bool:
+    try:
+        data.decode()
+    except UnicodeDecodeError:
+        return False
+    return True
