@@ -155,6 +155,9 @@ class FeedEngine:
         self._base = series_base(number)
         self._newest_ns = time_ns
         self._until_ns = until_ns
+        # What this connection has shown so far says nothing about the time after that attempt's last trade.
+        self._quiet.on_past()
+        self._reached_ns = 0
         if is_whole:
             return []
         if self.state is FeedPhase.UP:
