@@ -19,6 +19,7 @@ __all__ = [
     "settlements",
 ]
 
+_MINUTE_MS = 60_000
 _HOUR_NS = 3_600 * 10**9
 _SHORTENED_NS = 1_735_689_600 * 10**9
 """From 2025 on, ETH settles every four hours."""
@@ -70,9 +71,9 @@ def interest_samples(source: MarketSource, span_ms: tuple[int, int], *, now_ns: 
 
 
 def price_candles(
-    source: MarketSource, span_ms: tuple[int, int], *, now_ns: int, is_index: bool
+    source: MarketSource, span_ms: tuple[int, int], *, now_ns: int, is_index: bool, period_ms: int = _MINUTE_MS
 ) -> list[tuple[int, str, str, str, str]]:
-    """Return start, open, high, low and close of the minutes between two times, inclusive.
+    """Return start, open, high, low and close of the candles that start between two times, inclusive.
 
     The prices are unlike those of the market's bars, so that a test notices a mix-up.
     """
@@ -81,12 +82,12 @@ def price_candles(
         return (2_000_000 if is_index else 1_000_000) + zlib.crc32(f"{source.listing.symbol} {time_ms}".encode()) % 999
 
     rows = []
-    for start_ms in _steps(source, span_ms, 60_000, now_ns):
-        first = units(start_ms)
-        last = units(start_ms + 60_000)
-        high = fixed_text(max(first, last) + 1, 2)
-        low = fixed_text(min(first, last) - 1, 2)
-        rows.append((start_ms, fixed_text(first, 2), high, low, fixed_text(last, 2)))
+    for start_ms in _steps(source, span_ms, period_ms, now_ns):
+        end_ms = min(start_ms + period_ms, now_ns // 10**6 + _MINUTE_MS)
+        prices = [units(at) for at in range(start_ms, end_ms + 1, _MINUTE_MS)]
+        high = fixed_text(max(prices) + 1, 2)
+        low = fixed_text(min(prices) - 1, 2)
+        rows.append((start_ms, fixed_text(prices[0], 2), high, low, fixed_text(prices[-1], 2)))
     return rows
 
 

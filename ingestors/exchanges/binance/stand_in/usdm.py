@@ -9,7 +9,14 @@ from itertools import islice
 import msgspec
 
 from ingestors.exchanges.binance.stand_in.books import book_event
-from ingestors.exchanges.binance.stand_in.parameters import bounds_of, check_known, integer_of, refused, symbol_of
+from ingestors.exchanges.binance.stand_in.parameters import (
+    bounds_of,
+    check_known,
+    grid_of,
+    integer_of,
+    refused,
+    symbol_of,
+)
 from ingestors.exchanges.binance.stand_in.payloads import PLACES, symbol_entry
 from ingestors.exchanges.binance.stand_in.rest import BinanceRest
 from ingestors.exchanges.binance.stand_in.socket import BinanceSession
@@ -112,8 +119,22 @@ class UsdmRest(BinanceRest):
     def _price_candles(self, key: str, call: RestRequest) -> RestResponse:
         check_known(call, key, "interval", "startTime", "endTime", "limit")
         source = self._market(call.parameters.get(key, ""), call)
-        rows = price_candles(source, _span_ms(call), now_ns=call.now_ns, is_index=key == "pair")
-        return json_answer([[*row, "0"] for row in rows[: min(integer_of(call, "limit") or 500, 1_500)]])
+        grid = grid_of(call)
+        edge_ns = grid.floor_ns(call.now_ns)
+        period_ms = (grid.step_ns(edge_ns, 1) - edge_ns) // _MILLISECOND_NS
+        if period_ms < 60_000:
+            raise refused(-1120, "Invalid interval.")
+        length_ms = min(integer_of(call, "limit") or 500, 1_500) * period_ms
+        start_ms, end_ms = _span_ms(call)
+        if "startTime" in call.parameters:
+            start_ms = max(start_ms, source.listing.listed_ns // _MILLISECOND_NS)
+            end_ms = min(end_ms, start_ms + length_ms - 1)
+        else:
+            start_ms = end_ms - length_ms + 1
+        rows = price_candles(
+            source, (start_ms, end_ms), now_ns=call.now_ns, is_index=key == "pair", period_ms=period_ms
+        )
+        return json_answer([[*row, "0"] for row in rows])
 
     def _interest_samples(self, call: RestRequest) -> RestResponse:
         check_known(call, "symbol", "period", "startTime", "endTime", "limit")
