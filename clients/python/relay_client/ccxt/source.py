@@ -266,11 +266,16 @@ class Source:
             )
             if found.missing and needs_newest:
                 raise PeerError(f"{kind} candles are missing: {found.warning}", code=ErrorCode.NOT_IMPLEMENTED)
+            if found.missing and _is_failure(found.warning):
+                raise RetryableError(f"{kind} candles of {ticker} are missing: {found.warning}")
             rows += map(price_candle_row, found)
-            if not rows:
-                break
-            start_ns = stop_ns
+            start_ns = stop_ns if rows else self._listed_after(now_ns, ticker, period, stop_ns, end_ns)
         return rows
+
+    def _listed_after(self, now_ns: int, ticker: str, period: int, start_ns: int, end_ns: int) -> int:
+        """Return the start of a market's first bar in a range, or the range's end."""
+        first = self._candles(now_ns, ticker, period, start_ns // MS, end_ns // MS, 1)
+        return int(first[0][0]) * MS if first else end_ns
 
     def _statistics(self, now_ns: int, of: str) -> dict[str, Any]:
         """Return ccxt's fields of each market's last 24 hours, by symbol."""

@@ -125,11 +125,12 @@ class Attachment(StateCalls, LiveCalls):
     ) -> Steps:
         if symbol is None:
             raise error_of("ArgumentsRequired", "fetch_funding_rate_history() requires a symbol")
-        if self._name == "DERIBIT":
-            # ccxt gives its rates for eight hours, and the relay stores those for one.
-            return (yield self._own("fetch_funding_rate_history", symbol, since, limit, params or {}))
+        params = params or {}
+        # ccxt gives Deribit's rates for eight hours, and the relay stores those for one.
+        if params.keys() - _UNDERSTOOD or self._name == "DERIBIT":
+            return (yield self._own("fetch_funding_rate_history", symbol, since, limit, params))
         market = yield from self._market(symbol)
-        span = span_of(since, limit or _DEFAULT_RATES, params or {})
+        span = span_of(since, limit or (_PAGINATED_ROWS if params.get("paginate") else _DEFAULT_RATES), params)
         rows = yield {"call": "funding", "ticker": self._ticker(market)} | span
         return [{"info": {}, "symbol": market["symbol"], "fundingRate": rate, **self._stamped(at)} for at, rate in rows]
 

@@ -1,0 +1,93 @@
+"""A perpetual's funding rates and mark candles begin at ``since``, or at the listing, and are never silently short."""
+
+from datetime import UTC, datetime
+from types import SimpleNamespace
+
+import pytest
+
+from relay_client.ccxt.patch import Attachment
+from relay_client.ccxt.source import Source
+
+ccxt = pytest.importorskip("ccxt")
+SYMBOL = "BTC/USDT:USDT"
+HOUR_MS = 3_600_000
+LISTED_MS = 1_704_067_200_000
+NOW_MS = LISTED_MS + 2_400 * HOUR_MS
+SETTLEMENTS = list(range(LISTED_MS, NOW_MS, 8 * HOUR_MS))
+PRICES = dict.fromkeys(("open", "high", "low", "close"), 1)
+
+
+class Rows(list):
+    warning = ""
+    missing = ()
+
+
+class StoredContract:
+    """A client whose tables hold all of a perpetual since its listing."""
+
+    def probe(self, **_):
+        return SimpleNamespace(is_simulated=True, manager_available=True, server_time_ns=NOW_MS * 10**6)
+
+    def symbols(self, **_):
+        return []
+
+    def funding(self, _ticker, *, start, end, **_):
+        return [SimpleNamespace(time_ns=ms * 10**6, rate=1) for ms in SETTLEMENTS if start <= ms * 10**6 < end]
+
+    def history(self, _ticker, *, start, **_):
+        first = datetime.fromtimestamp(max(start // 10**9, LISTED_MS // 1_000), UTC)
+        return Rows([SimpleNamespace(start=first, volume=1, **PRICES)])
+
+    def mark_candles(self, _ticker, *, start, end, **_):
+        starts = range(max(start, LISTED_MS * 10**6), end, HOUR_MS * 10**6)
+        return Rows(SimpleNamespace(time_ns=one, **PRICES) for one in starts)
+
+
+def attached(client):
+    exchange = ccxt.binance()
+    market = {"id": "BTCUSDT", "symbol": SYMBOL, "base": "BTC", "quote": "USDT", "type": "swap", "swap": True}
+    exchange.set_markets([exchange.safe_market_structure(market)])
+    Attachment(exchange, Source(client, accepts_simulated=True).answer, is_simulated=True).install()
+    return exchange
+
+
+def times(rates):
+    return [rate["timestamp"] for rate in rates]
+
+
+@pytest.mark.parametrize("since", [1, LISTED_MS - 1_000 * HOUR_MS, LISTED_MS])
+def test_funding_begins_with_the_first_rate_whatever_the_limit(since):
+    exchange = attached(StoredContract())
+    for limit in (10, 100, 200):
+        assert times(exchange.fetch_funding_rate_history(SYMBOL, since, limit)) == SETTLEMENTS[:limit]
+
+
+def test_pages_of_funding_join_and_equal_ccxts_own_pagination():
+    exchange = attached(StoredContract())
+    paged = []
+    while page := exchange.fetch_funding_rate_history(SYMBOL, paged[-1] + 1 if paged else LISTED_MS, 70):
+        paged += times(page)
+    assert paged == SETTLEMENTS
+    assert times(exchange.fetch_funding_rate_history(SYMBOL, LISTED_MS, params={"paginate": True})) == SETTLEMENTS
+
+
+def test_a_parameter_of_the_exchange_is_not_ignored():
+    with pytest.raises(ccxt.NotSupported, match="fetch_funding_rate_history"):
+        attached(StoredContract()).fetch_funding_rate_history(SYMBOL, params={"startTime": LISTED_MS})
+
+
+def test_mark_candles_from_before_the_listing_begin_with_the_first():
+    candles = attached(StoredContract()).fetch_mark_ohlcv(SYMBOL, "1h", LISTED_MS - 1_000 * HOUR_MS, 3)
+    assert [candle[0] for candle in candles] == [LISTED_MS + hour * HOUR_MS for hour in range(3)]
+
+
+def test_mark_candles_that_could_not_be_fetched_raise():
+    class Failing(StoredContract):
+        def mark_candles(self, _ticker, *, start, end, **_):
+            found = Rows()
+            found.missing = [(start, end)]
+            found.warning = "ATTEMPTS_EXHAUSTED: HTTP 503"
+            return found
+
+    with pytest.raises(ccxt.NetworkError, match="HTTP 503"):
+        attached(Failing()).fetch_mark_ohlcv(SYMBOL, "1h", LISTED_MS, 3)
