@@ -31,7 +31,10 @@ __all__ = [
     "wanted_range",
 ]
 
-ADD_EXCHANGE = "add others to the setting ingestor.exchanges (for relay up: RELAY_UP_EXCHANGES)"
+ADD_EXCHANGE = (
+    "add others to the setting ingestor.exchanges and restart the ingestors "
+    "(for relay up: set RELAY_UP_EXCHANGES, and start it again)"
+)
 REQUEST_ROWS_MAX = 1_000_000
 _Submit = request_pb2.SubmitHistoricalRequest
 _KINDS = {

@@ -100,11 +100,6 @@ class Storage:
         """The columns that the evidence rule reads."""
         return pa.schema([self.columns.field(self.number), self.columns.field("time_ns")])
 
-    def series_row(self, message: Any) -> dict[str, Any]:
-        """Return a message as a row of :func:`series`, without its log position."""
-        times = {"time": message.timestamp // 1000, "time_ns": message.timestamp, "received_ns": message.received_at}
-        return {"ticker": message.ticker, "number": message.number, **times, **self.to_row(message)}
-
     def series_table(self, messages: Sequence[Any], partitions: Sequence[int], offsets: Sequence[int]) -> pa.Table:
         """Return messages and their log positions as rows of :func:`series`.
 

@@ -116,6 +116,21 @@ def test_a_replay_gives_ticks_and_bars_in_the_order_in_which_they_were_known(wor
     assert sum(isinstance(item, Bar) for item in items) == 10
 
 
+def test_a_replay_takes_last_like_every_other_read(world):
+    store(world, *(tick(n) for n in (30, 59, 61, 125)))
+    span = {"last": "1m", "end": "2023-11-14T22:15:30Z"}
+
+    async def played_async():
+        async with AsyncClient(settings=world.settings()) as client:
+            return [item.trade_id async for item in client.replay(BTC, **span)]
+
+    with world.client() as client:
+        assert [item.trade_id for item in client.replay(BTC, **span)] == ["30", "59", "61"]
+        with pytest.raises(SettingsError, match="either start or last"):
+            client.replay(BTC)
+    assert asyncio.run(played_async()) == ["30", "59", "61"]
+
+
 def test_a_replay_reports_each_hole_and_plays_no_bar_that_closes_after_its_end(world, caplog):
     store(world, *(tick(n) for n in (0, 1, 2, 70, 71, 72)))
     world.manager.store(Range(T0, T0 + 600 * SECOND))

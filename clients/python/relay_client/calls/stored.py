@@ -196,8 +196,9 @@ class StoredCalls:
         self,
         topics: TopicsLike,
         *,
-        start: TimeLike,
+        start: TimeLike | None = None,
         end: TimeLike | None = None,
+        last: SpanLike | None = None,
         speed: float | None = None,
         numbers: NumberKind = "decimal",
         timeout: float | None = None,
@@ -216,7 +217,7 @@ class StoredCalls:
         Args:
             topics: one or more of ``TICKER``, ``TICKER|tick``, ``TICKER|ohlc:SECONDS``; merged by the time at which
                 each item was known (a bar at its end).
-            start, end, unit: exchange times as in :meth:`history`, whatever the clock; ``end`` defaults to now.
+            start, end, last, unit: exchange times as in :meth:`history`, whatever the clock; ``end`` defaults to now.
             speed: seconds of market time per second; unlimited by default.
             numbers: ``decimal``, or ``scaled`` integers with their decimals.
             timeout: seconds for each read.
@@ -233,6 +234,7 @@ class StoredCalls:
             wanted,
             start=start,
             end=end,
+            last=last,
             numbers=numbers,
             timeout_s=timeout,
             fetch=fetch,
@@ -387,8 +389,9 @@ class AsyncStoredCalls:
         self,
         topics: TopicsLike,
         *,
-        start: TimeLike,
+        start: TimeLike | None = None,
         end: TimeLike | None = None,
+        last: SpanLike | None = None,
         speed: float | None = None,
         numbers: NumberKind = "decimal",
         timeout: float | None = None,
@@ -415,6 +418,7 @@ class AsyncStoredCalls:
             wanted,
             start=start,
             end=end,
+            last=last,
             numbers=numbers,
             timeout_s=timeout,
             fetch=fetch,

@@ -94,8 +94,8 @@ def remove(tickers: Sequence[str], timeout: int | None, **options: Any) -> None:
 def list_(timeout: int | None, *, as_json: bool, **options: Any) -> None:
     """Show each recording, how complete it is, its holes, and which of its feeds are waiting.
 
-    A hole is being fetched, waiting for a source, or lost for good. Exit code 1 if a recording has stalled, and 4 if
-    the tables cannot be read just now.
+    A hole is being fetched, waiting for a source, or lost unless a source is added. Exit code 1 if a recording has
+    stalled, and 4 if the tables cannot be read just now.
     """
     with open_client(**options) as client:
         entries = client.recordings.list(timeout=timeout)

@@ -89,8 +89,9 @@ class ReplayReads:
         context: ClientContext,
         topics: Sequence[MarketTopic],
         *,
-        start: TimeLike,
+        start: TimeLike | None,
         end: TimeLike | None,
+        last: SpanLike | None = None,
         numbers: str,
         timeout_s: float | None,
         fetch: bool = False,
@@ -110,6 +111,7 @@ class ReplayReads:
         self._context = context
         self._start = start
         self._end = end
+        self._last = last
         self._timeout_s = timeout_s
         self._topics = topics
         self._is_scaled = numbers == "scaled"
@@ -117,7 +119,8 @@ class ReplayReads:
 
     @cached_property
     def _span(self) -> Range:
-        return Range(*parse_range(start=self._start, end=self._end, last=None, unit=self._unit, now_ns=time.time_ns()))
+        now_ns = time.time_ns()
+        return Range(*parse_range(start=self._start, end=self._end, last=self._last, unit=self._unit, now_ns=now_ns))
 
     def records(self, feed: str) -> Flow[StoredTrack]:
         """Open the stored records of ``TICKER|kind``, or a ticker's ticks."""

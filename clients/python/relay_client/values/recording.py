@@ -21,7 +21,7 @@ _STATES: dict[int, HoleState] = {
     recording_pb2.RecordingHole.WAITING: "waiting",
     recording_pb2.RecordingHole.LOST: "lost",
 }
-_WORDS = {"fetching": "being fetched", "waiting": "waiting for a source", "lost": "lost for good"}
+_WORDS = {"fetching": "being fetched", "waiting": "waiting for a source", "lost": "lost unless a source is added"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,5 +162,5 @@ class Recording:
 
     @property
     def hole_summary(self) -> str:
-        """The totals in words, such as "2 being fetched, 1 lost for good"."""
+        """The totals in words, such as "2 being fetched, 1 waiting for a source"."""
         return ", ".join(map(str, self.hole_totals)) or ("none" if self.compared_at else "unknown")
