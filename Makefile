@@ -43,7 +43,7 @@ docs: $(READY)   ## regenerate the reference pages in docs/
 
 site: $(READY)   ## build the manual as a searchable site in build/site
 	@rm -rf build/manual && mkdir -p build/manual && git ls-files '*.md' 'docs/*.png' examples | tar -cT - | tar -xC build/manual
-	@$(BIN)/uv tool run -q --python $(BIN)/python --from mkdocs==1.6.1 --with mkdocs-material==9.6.20 mkdocs build -q -f docs/mkdocs.yml
+	@cp docs/mkdocs.yml build && $(BIN)/uv tool run -q --python $(BIN)/python zensical@0.1.6 build --clean -f build/mkdocs.yml
 
 dist: $(READY)   ## build all wheels into dist/ (the accelerator's where Rust is installed)
 	@rm -f $(DIST)/market_relay*.whl $(DIST)/relay_accel-*.whl

@@ -1,12 +1,12 @@
-# `make site` copies the Markdown files to build/manual, because the manual links to pages outside docs/.
+# `make site` copies this file to build/ and the Markdown files to build/manual, because the manual links to pages outside docs/.
 site_name: Market Relay
-docs_dir: ../build/manual
-site_dir: ../build/site
+docs_dir: manual
+site_dir: site
 use_directory_urls: false
 theme:
   name: material
   font: false
-  features: [navigation.sections, content.code.copy, search.highlight]
+  features: [navigation.tabs, content.code.copy, search.highlight]
 markdown_extensions: [tables, pymdownx.superfences, {toc: {permalink: true, toc_depth: 2}}]
 validation:
   nav: {omitted_files: ignore}
@@ -55,10 +55,16 @@ nav:
       - CHANGELOG.md
   - Messaging library:
       - accelerator/README.md
+      - accelerator/docs/rings.md
+      - accelerator/docs/sbe.md
+      - accelerator/docs/records.md
+      - accelerator/docs/raft.md
+      - accelerator/docs/c.md
       - docs/eventlog.md
       - docs/pubsub.md
       - docs/udp.md
       - docs/archive.md
+      - accelerator/docs/wheels.md
   - Internals:
       - docs/architecture.md
       - proto/spec/README.md
