@@ -85,6 +85,17 @@ def test_every_read_takes_lists_and_patterns(world):
     assert asyncio.run(awaited()) == ([BTC, ETH], 9)
 
 
+def test_ticks_and_export_write_a_trade_alike(world, tmp_path):
+    written = []
+    for command in (["ticks", "--no-fetch"], ["export"]):
+        output = tmp_path / f"{command[0]}.csv"
+        relay(world, *command, BTC, *RANGE, "--output", str(output))
+        rows = csv.DictReader(output.read_text().splitlines())
+        written.append([(row["time"], row["price"], row["amount"]) for row in rows])
+    assert written[0] == written[1]
+    assert written[0][0][1:] == ("42000.5", "0.00000001")
+
+
 def test_commands_take_lists_and_patterns(world, tmp_path):
     assert [one["ticker"] for one in json.loads(relay(world, "history", "*/USDT", SOL, *RANGE, "--json").stdout)] == [
         BTC,

@@ -355,3 +355,34 @@ def test_one_timestamp_ahead_of_time_in_a_file_moves_no_other_row(lake):
     rows = [(0, 0, "true,bid,1,1"), (1, 1, "false,bid,2,1"), (22, 2, "false,bid,3,1")]
     lake.increments([*rows, *((second, second, f"false,bid,{second + 1},1") for second in range(3, 30))])
     assert [bids and bids[0] for bids in lake.bids(1, 2.5, 3, 10, 22)] == [2, None, 4, 11, 23]
+
+
+def test_an_empty_side_of_a_book_or_a_quote_stays_empty(lake):
+    lake.increments(
+        [(0, 0, "true,bid,9,3"), (2, 2, "false,ask,10,4"), (4, 4, "false,ask,10,0"), (6, 6, "false,bid,8,1")]
+    )
+    books = lake.books(BTC, [(T0_US + second * 10**6) * 1_000 for second in (1, 3, 5)])
+    assert [(len(book.bids), len(book.asks)) for book in books] == [(1, 0), (1, 1), (1, 0)]
+    assert books[0].mid is None
+    lake.load(day_file(lake, "quotes", 0, QUOTES, [",,9,3", "4,10,9,3", "4,10,,", ",,,"]), "--ticker", BTC)
+    quotes = lake.rows(QUOTE, BTC)
+    assert quotes["bid_price"].to_pylist() == [9, 9, None, None]
+    assert quotes["ask_price"].to_pylist() == [None, 10, 10, None]
+
+
+def test_a_day_begins_with_its_own_snapshot_and_keeps_no_level_of_the_day_before(lake):
+    lake.increments([(0, 0, "true,bid,10,1"), (0, 0, "true,bid,5,7"), (8, 8, "false,bid,10,2")])
+    first = (lake.folder / "book.csv").rename(lake.folder / "first.csv")
+    second = [(9, 9, "false,bid,6,9"), (11, 11, "true,bid,10,4"), (13, 13, "false,bid,9,1"), (19, 19, "false,bid,9,2")]
+    lake.increments(second, first)
+    assert lake.bids(7, 10, 15) == [[10, 5], None, [10, 9]]
+
+
+def test_every_level_of_a_very_deep_snapshot_comes_back(lake):
+    bids = [*range(30_000, 1, -1), Decimal("0.01")]
+    asks = [*range(30_001, 45_000), 100_000_000]
+    rows = [(0, 0, f"true,{side},{price},1") for side, prices in (("ask", asks), ("bid", bids)) for price in prices]
+    lake.increments([*rows, (2, 2, "false,bid,30000,0")])
+    books = lake.books(BTC, [(T0_US + second * 10**6) * 1_000 for second in (1, 2)])
+    assert [[level.price for level in book.bids] for book in books] == [bids, bids[1:]]
+    assert [level.price for level in books[1].asks] == asks

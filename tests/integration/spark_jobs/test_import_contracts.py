@@ -36,6 +36,13 @@ def values(lake, kind, ticker, *names):
     return [tuple(row.values()) for row in lake.rows(kind, ticker).select(names).to_pylist()]
 
 
+def test_an_absurd_open_interest_is_stored_as_sent_and_moves_no_other_row(lake):
+    rows = (f"{T0_US + 9},-1.2e-7,,{interest},1,99,101" for interest in ("51234.5", 18446744073709552000, 51240))
+    lake.load(written(lake, "a.csv", STATES, "bybit,BTCUSDT", *rows), "--ticker", "BTC/USDT:USDT.BYBIT")
+    found = values(lake, DERIVATIVE, "BTC/USDT:USDT.BYBIT", "funding_rate", "open_interest")
+    assert found == [(Decimal("-1.2e-7"), half) for half in (Decimal("25617.25"), 9223372036854776000, 25620)]
+
+
 def test_derivative_tickers_and_liquidations_are_stored_once(lake):
     market = "binance-futures,BTCUSDT"
     states = written(lake, "a.csv", STATES, market, ",,,,,,100", f"{T0_US + 9},-1e-05,,7.5,1,99,101")

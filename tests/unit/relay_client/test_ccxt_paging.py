@@ -117,3 +117,13 @@ def test_pages_by_time_ask_for_whole_minutes_so_that_none_is_fetched_twice():
     for since in range(START_MS, START_MS + 10):
         assert exchange.fetch_trades(SYMBOL, since=since, limit=3)[0]["timestamp"] == since
     assert ends == {(START_MS + 60_000) * 10**6}
+
+
+def test_pages_from_the_last_trades_time_lose_no_trade_of_its_millisecond():
+    exchange = attached(Binance, is_simulated=True)
+    seen = set()
+    since = START_MS
+    while new := {trade["id"]: trade["timestamp"] for trade in exchange.fetch_trades(SYMBOL, since, 8)}.items() - seen:
+        seen |= new
+        since = max(at for _, at in new)
+    assert sorted(int(number) for number, _ in seen) == list(range(FIRST_TRADE, FIRST_TRADE + COUNT))

@@ -2,6 +2,7 @@
 
 import json
 import time
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -10,6 +11,7 @@ from ingestors.engine.markets.listings import market_record
 from ingestors.engine.values import BARS, Listing
 from ingestors.exchanges.deribit.socket import DeribitTrades
 from ingestors.exchanges.kraken.books import KrakenQuoteProtocol
+from ingestors.exchanges.okx import OkxSettings
 from ingestors.exchanges.okx.derivatives import OkxDerivatives
 from ingestors.exchanges.past.port import PastTask
 from relay.errors import PeerError
@@ -122,3 +124,8 @@ def test_krakens_ticker_of_an_empty_book_is_a_quote_without_sides():
     [event] = protocol.on_message(message.encode(), now_ns)
     assert isinstance(event, Messages)
     assert [(one.bid_amount, one.ask_amount, one.timestamp) for one in event.messages] == [(0, 0, now_ns)]
+
+
+def test_okxs_sockets_use_the_default_port_because_it_has_closed_8443():
+    urls = [value for value in OkxSettings().model_dump().values() if str(value).startswith("wss://")]
+    assert {urlsplit(url).port for url in urls} == {None}
