@@ -17,6 +17,7 @@ from picows.url import WSParsedURL
 from ingestors.engine.outcomes import ERROR_TEXT_MAX, CallOutcome, HttpAnswer, OutcomeKind, classify
 from ingestors.exchanges.network import USER_AGENT, describe_failure, trust_store
 from ingestors.exchanges.proxy import proxy_for
+from ingestors.live.frame_splitter import FrameSplitter
 
 __all__ = ["LiveSocket", "SocketBounds", "SocketOwner", "open_socket"]
 
@@ -79,6 +80,7 @@ class LiveSocket(WSListener):
         self._wall_ns = wall_ns
         self._bounds = bounds
         self._transport: WSTransport | None = None
+        self._splitter: FrameSplitter | None = None
         self._parts: list[bytes] = []
         self._size = self._received_ns = 0
         self._messages: list[bytes] = []
@@ -88,36 +90,15 @@ class LiveSocket(WSListener):
     def on_ws_connected(self, transport: WSTransport) -> None:
         self._transport = transport
         self._end = asyncio.get_running_loop().create_task(_ended(transport))
+        with contextlib.suppress(ImportError):
+            stream = transport.underlying_transport
+            self._splitter = FrameSplitter(stream, self._on_read, size_max=self._bounds.message_bytes_max)
         self._owner.socket_opened(self._number, self)
 
     def on_ws_frame(self, transport: WSTransport, frame: WSFrame) -> None:
-        kind = frame.msg_type
-        messages = self._messages
-        is_whole = frame.fin and not self._parts and not frame.rsv1
-        # The library lets a frame over the bound pass when it is in its buffer already.
-        if kind in _WHOLE and is_whole and frame.payload_size <= self._bounds.message_bytes_max:
-            if not messages:
-                self._received_ns = self._wall_ns()
-            messages.append(frame.get_payload_as_bytes())
-            if not frame.tail_size or len(messages) == _BATCH_MAX:
-                self._deliver()
-            elif len(messages) == 1:
-                # The read may end inside a frame, and the messages before it must not wait for its rest.
-                asyncio.get_running_loop().call_soon(self._deliver)
-            return
-        self._deliver()
-        received_ns = self._wall_ns()
-        if kind in _GOING:
-            self._take_part(transport, frame, received_ns)
-        elif kind == WSMsgType.CLOSE:
-            code = frame.get_close_code()
-            self._ending = self._ending or f"closed by the exchange with {code} {frame.get_close_reason() or ''}"
-            transport.send_close(WSCloseCode.OK if code == WSCloseCode.NO_INFO else code)
-            transport.disconnect()
-        elif kind == WSMsgType.PONG and (payload := frame.get_payload_as_bytes()).isdigit():
-            self._owner.socket_pong(self._number, int(payload), received_ns)
-        else:
-            self._owner.socket_alive(self._number, received_ns)
+        self._take(transport, frame)
+        if self._splitter is not None and not frame.tail_size and not self._parts:
+            self._splitter.take_over()
 
     def on_ws_disconnected(self, transport: WSTransport) -> None:  # noqa: ARG002 - the library's signature
         self._deliver()
@@ -153,6 +134,38 @@ class LiveSocket(WSListener):
         if not self._end.done():
             self._transport.disconnect(graceful=False)
             await asyncio.wait([self._end], timeout=_CLOSE_SECONDS)
+
+    def _on_read(self, messages: list[bytes]) -> None:
+        self._owner.socket_messages(self._number, messages, self._wall_ns())
+
+    def _take(self, transport: WSTransport, frame: WSFrame) -> None:
+        kind = frame.msg_type
+        messages = self._messages
+        is_whole = frame.fin and not self._parts and not frame.rsv1
+        # The library lets a frame over the bound pass when it is in its buffer already.
+        if kind in _WHOLE and is_whole and frame.payload_size <= self._bounds.message_bytes_max:
+            if not messages:
+                self._received_ns = self._wall_ns()
+            messages.append(frame.get_payload_as_bytes())
+            if not frame.tail_size or len(messages) == _BATCH_MAX:
+                self._deliver()
+            elif len(messages) == 1:
+                # The read may end inside a frame, and the messages before it must not wait for its rest.
+                asyncio.get_running_loop().call_soon(self._deliver)
+            return
+        self._deliver()
+        received_ns = self._wall_ns()
+        if kind in _GOING:
+            self._take_part(transport, frame, received_ns)
+        elif kind == WSMsgType.CLOSE:
+            code = frame.get_close_code()
+            self._ending = self._ending or f"closed by the exchange with {code} {frame.get_close_reason() or ''}"
+            transport.send_close(WSCloseCode.OK if code == WSCloseCode.NO_INFO else code)
+            transport.disconnect()
+        elif kind == WSMsgType.PONG and (payload := frame.get_payload_as_bytes()).isdigit():
+            self._owner.socket_pong(self._number, int(payload), received_ns)
+        else:
+            self._owner.socket_alive(self._number, received_ns)
 
     def _deliver(self) -> None:
         if messages := self._messages:

@@ -5,7 +5,7 @@ from typing import Any, Self, TypeAlias, final
 
 from relay_accel._native import Batch
 
-__all__ = ["IngestLanes", "ReceiveLanes", "columns", "record_fields", "run_fields"]
+__all__ = ["IngestLanes", "ReceiveLanes", "columns", "record_fields", "run_fields", "split_frames"]
 
 _Pair: TypeAlias = tuple[int, int]
 _Terms: TypeAlias = tuple[bool, int, int, bool]
@@ -112,3 +112,9 @@ def record_fields(
 
 def run_fields(fields: Sequence[_Field], runs: Sequence[Batch]) -> list[list[bytes]] | None:
     """Return the same buffers of serialized messages; None if one is declined."""
+
+def split_frames(data: bytes | memoryview, size_max: int) -> tuple[list[bytes], int, bool]:
+    """Return the whole messages that a server's WebSocket frames begin with, and where they end.
+
+    The last value says whether the frame there is of another kind, or larger. Otherwise it is incomplete.
+    """

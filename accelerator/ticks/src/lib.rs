@@ -6,6 +6,7 @@
 mod columns;
 mod exchanges;
 mod fields;
+mod frames;
 mod ingest;
 mod json;
 mod message;
@@ -15,6 +16,7 @@ mod wire;
 pub use columns::{Column, columns};
 pub use exchanges::{Dialect, LevelDialect, TradeDialect};
 pub use fields::{FieldColumn, FieldColumns, FieldKind};
+pub use frames::{Frame, next_frame};
 pub use ingest::{
     BookLane, BookRun, BookStart, BySymbol, ContractSize, Framed, IngestLanes, Leads, LogRecord, Outlet, QuoteLane,
     QuoteRun, QuoteStart, Read, RingRecords, SharedLevels, TradeLane, TradeStart,

@@ -1,6 +1,7 @@
 //! `relay_accel._ticks`: the lanes of `relay_accel_ticks`, documented in `_ticks.pyi`.
 
 mod fields;
+mod frames;
 mod ingest;
 mod receive;
 
@@ -13,6 +14,7 @@ pub(crate) fn register(parent: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(receive::columns, &module)?)?;
     module.add_function(wrap_pyfunction!(fields::record_fields, &module)?)?;
     module.add_function(wrap_pyfunction!(fields::run_fields, &module)?)?;
+    module.add_function(wrap_pyfunction!(frames::split_frames, &module)?)?;
     parent.py().import("sys")?.getattr("modules")?.set_item("relay_accel._ticks", &module)?;
     parent.add("_ticks", module)
 }
