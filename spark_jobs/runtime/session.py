@@ -131,6 +131,7 @@ def _driver_properties(settings: JobSettings, *, compiler: str, archiving: bool)
         properties["spark.driver.extraClassPath"] = ":".join(jars)
     if settings.master.startswith("local"):
         properties |= {"spark.driver.host": "127.0.0.1", "spark.driver.bindAddress": "127.0.0.1"}
+        properties["spark.python.daemon.module"] = "spark_jobs.runtime.worker_daemon"
     elif jars:
         properties["spark.jars"] = ",".join(jars)
     return properties
