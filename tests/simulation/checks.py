@@ -75,7 +75,9 @@ def repair(world, until_ns):
     for entry in recorder.recordings.entries.values():
         listed = recorder._reconciler.holes_of(entry)
         for hole in listed.newest:
-            if hole.state == hole.FETCHING and hole.end < until_ns - 2 * MINUTE:
+            # The time before a listing is asked for again now and then.
+            is_due = world.markets[hole.ticker].listed_ns < hole.end - MINUTE
+            if hole.state == hole.FETCHING and is_due and hole.end < until_ns - 2 * MINUTE:
                 yield f"repair: {hole.ticker} {hole.kind} at {_at(hole.start)} is still being fetched"
         start_ns = entry.recording.added_at + 30 * SECOND
         for ticker in entry.tickers if entry.recording.name.endswith(".BINANCE") else ():

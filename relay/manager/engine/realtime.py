@@ -277,7 +277,11 @@ class RealtimeTable:
             self._watchdog.forget(job.job_id)
             changed = replace(job, failures=0) if job.failures else job
         resume_after = _later_id(job.resume_after, message.last_logged_trade_id)
-        if resume_after != job.resume_after:
+        # An attempt can learn of an id from its predecessor's acknowledgements, and of that trade's time only later.
+        has_time = (
+            resume_after == message.last_logged_trade_id and message.last_logged_until and not job.resume_until_ns
+        )
+        if resume_after != job.resume_after or has_time:
             if job.resume_after and series_base(int(resume_after)) > series_base(int(job.resume_after)):
                 self.new_series[job.ticker] = resume_after
             changed = replace(
