@@ -210,4 +210,6 @@ def _open_log(settings: IngestorSettings) -> EventLog:
         options=settings.log_options(),
         client_id="ingestor",
         buffer_bytes_max=settings.log_buffer_bytes_max,
+        # A flush of a thousand feeds takes this long, and Kafka's work grows with the requests, not their size.
+        linger_ms=25,
     )

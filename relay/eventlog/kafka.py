@@ -54,6 +54,7 @@ class KafkaEventLog:
         client_id: shown in the broker's logs.
         buffer_bytes_max: bound of what waits for acknowledgement; over it ``append`` refuses.
         options: further librdkafka options for every connection, such as SASL and TLS.
+        linger_ms: how long a record waits for others to share its request.
     """
 
     def __init__(
@@ -63,6 +64,7 @@ class KafkaEventLog:
         client_id: str,
         buffer_bytes_max: int = 64 * 1024 * 1024,
         options: Mapping[str, str] | None = None,
+        linger_ms: int = 5,
     ) -> None:
         self._connection = {
             **(options or {}),
@@ -86,7 +88,7 @@ class KafkaEventLog:
                 # Records wait for the log indefinitely; the caller decides when to give up.
                 "message.timeout.ms": 0,
                 # A few milliseconds together make one request of many records: less work for us and for the broker.
-                "linger.ms": 5,
+                "linger.ms": linger_ms,
                 "compression.type": "lz4",
                 "message.max.bytes": RECORD_BYTES_MAX,
                 "queue.buffering.max.kbytes": max(1, buffer_bytes_max // 1024),

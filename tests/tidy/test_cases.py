@@ -29,9 +29,10 @@ def named() -> dict[str, set[str]]:
     found: dict[str, set[str]] = defaultdict(set)
     for path in TESTS.rglob("test_*.py"):
         text = path.read_text()
+        lines = text.split("\n")
         for node in ast.walk(ast.parse(text)):
             if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and node.name.startswith("test"):
-                own = ast.get_source_segment(text, node) or ""
+                own = "\n".join(lines[node.lineno - 1 : node.end_lineno])
                 ids = {number for match in NAMED.findall(own) for number in re.findall(r"\d+", match)}
                 found[f"{path.relative_to(TESTS).as_posix()}::{node.name}"] |= ids
     return found

@@ -86,6 +86,8 @@ class Broker:
         self._epochs: dict[str, int] = {}
         self._superseded: dict[str, tuple[int, ...]] = {}
         self._revoked: dict[str, tuple[int, int]] = {}
+        self._first_end_ns = 0
+        """No lease ends before this."""
         self.offers_superseded = 0
         self.offers_over_bound = 0
 
@@ -184,7 +186,7 @@ class Broker:
         lease = replace(
             self._leases[slot.job_id], route=fresh.route, expires_ns=fresh.last_seen_ns + self._limits.lease_ns
         )
-        self._leases[slot.job_id] = lease
+        self._keep(lease)
         again = replace(slot, route=fresh.route, dispatched_ns=fresh.last_seen_ns, last_seen_ns=fresh.last_seen_ns)
         self._slots.put(replace(again, resends=slot.resends + 1))
         return OfferResult(resend=lease)
@@ -233,9 +235,9 @@ class Broker:
         lease = self._leases.get(job_id)
         if lease is None or lease.attempt != attempt:
             return False
-        self._leases[job_id] = replace(lease, route=route, expires_ns=now_ns + self._limits.lease_ns)
+        self._keep(Lease(job_id, attempt, lease.slot_key, route, now_ns + self._limits.lease_ns))
         slot = self._slots.get(lease.slot_key)
-        if slot is not None:
+        if slot is not None and slot.route != route:
             self._slots.put(replace(slot, route=route))
         return True
 
@@ -278,9 +280,12 @@ class Broker:
 
     def expire(self, now_ns: int) -> list[Lease]:
         """End the leases that ran out and forget silent offers; return the ended leases."""
-        ended = [lease for lease in self._leases.values() if lease.expires_ns <= now_ns]
-        for lease in ended:
-            self._lapse(lease, now_ns=now_ns)
+        ended = []
+        if now_ns >= self._first_end_ns:
+            ended = [lease for lease in self._leases.values() if lease.expires_ns <= now_ns]
+            for lease in ended:
+                self._lapse(lease, now_ns=now_ns)
+            self._first_end_ns = min((lease.expires_ns for lease in self._leases.values()), default=0)
         self._revoked = {job_id: one for job_id, one in self._revoked.items() if one[1] > now_ns}
         self._slots.prune(now_ns=now_ns, free_ttl_ns=self._limits.offer_ttl_ns, spent_ttl_ns=self._limits.spent_ttl_ns)
         return ended
@@ -322,7 +327,7 @@ class Broker:
 
     def _lease(self, job_id: str, attempt: int, slot: Slot, *, now_ns: int) -> Lease:
         lease = Lease(job_id, attempt, slot.key, slot.route, now_ns + self._limits.lease_ns)
-        self._leases[job_id] = lease
+        self._keep(lease)
         self._slots.put(
             replace(
                 slot,
@@ -335,6 +340,10 @@ class Broker:
             )
         )
         return lease
+
+    def _keep(self, lease: Lease) -> None:
+        self._leases[lease.job_id] = lease
+        self._first_end_ns = min(self._first_end_ns, lease.expires_ns)
 
     def _lapse(self, lease: Lease, *, now_ns: int) -> Lease:
         return self._end(lease, SlotState.LAPSED, now_ns=now_ns)
