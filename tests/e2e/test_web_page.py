@@ -67,7 +67,7 @@ def test_a_missing_range_is_fetched_by_a_click_and_the_chart_equals_the_sdk(page
     assert candles(page) == drawn(bars)
     assert of_chart(page, "volume.data().map(v => v.value)") == [float(bar.volume) for bar in bars]
     page.locator("#chart").press("End")
-    expect(page.locator("#values")).to_contain_text(f"2023-05-10 05:15 · O {bars[-1].open} · H {bars[-1].high}")
+    expect(page.locator("#values")).to_contain_text(f"05-10 05:15 · O {bars[-1].open:,.2f} · H {bars[-1].high:,.2f}")
     with page.expect_download() as download:
         page.get_by_role("link", name="Download CSV").click()
     rows = csv.DictReader(download.value.path().read_text().splitlines())
@@ -114,10 +114,10 @@ def test_a_live_bar_moves_firings_are_marked_and_ticks_are_served(page, platform
     page.get_by_role("link", name="Triggers").click()
     expect(page.locator("#firing-list")).to_contain_text(trigger.trigger_id[:8])
     expect(page.locator("#event-list")).to_contain_text(trigger.trigger_id)
-    page.get_by_role("textbox", name="Price").fill("123456.5")
+    page.get_by_role("textbox", name="Price").fill("123,456.50")
     page.keyboard.press("Enter")
-    page.get_by_role("button", name="123456.5").click()
-    expect(page.locator("#trigger-list")).not_to_contain_text("123456.5")
+    page.get_by_role("button", name="123,456.5").click()
+    expect(page.locator("#trigger-list")).not_to_contain_text("123,456.5")
 
 
 def test_a_contract_shows_its_book_its_funding_its_alerts_and_stored_depth(page, platform):
@@ -143,8 +143,10 @@ def test_a_contract_shows_its_book_its_funding_its_alerts_and_stored_depth(page,
         expect(page.locator("#contract")).to_contain_text("Unit of amounts1 BTC")
         until(page, lambda: of_chart(page, "candles.priceLines().map(l => l.options().price)") == [1234.5], "the alert")
         client.triggers.cancel(alert)
+        time_s, amount = until(page, lambda: of_chart(page, "panes[1].values.entries().toArray()"), "open interest")[0]
+        assert Decimal(amount) == [*client.open_interest(ticker, end=time_s + 60, last="6m", unit="s")][-1].amount
         columns = "import('/static/markets.js').then(({heat}) => [...heat.columns])"
-        until(page, lambda: page.evaluate(columns), "a stored book at the start of a bar")
+        until(page, lambda: page.evaluate(columns), "a stored book")
         start, levels = page.evaluate(columns)[0]
         book = client.book(ticker, at=start, unit="s", depth=100)
     assert sorted(levels) == sorted([float(one.price), float(one.amount)] for one in (*book.bids, *book.asks))

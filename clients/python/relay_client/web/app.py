@@ -32,7 +32,7 @@ from relay_client.web.rights import CALLER
 from relay_client.web.session_routes import PasswordCheck, session_routes
 from relay_client.web.settings import WebSettings
 from relay_client.web.stream_routes import stream_routes
-from relay_client.web.system import SystemReport, read_system
+from relay_client.web.system_routes import SystemMonitor, system_routes
 from relay_client.web.trigger_routes import trigger_routes
 from relay_client.web.user_routes import user_routes
 
@@ -49,25 +49,23 @@ def create_app(client: AsyncClient, settings: WebSettings) -> FastAPI:
     check_password = PasswordCheck(logins)
     # Status pages are internal, so the environment's proxy does not apply.
     http = httpx.AsyncClient(trust_env=False, headers={"Authorization": f"Bearer {key.password}"} if key else {})
+    monitor = SystemMonitor(http, settings)
 
     @asynccontextmanager
     async def lifespan(_: FastAPI) -> AsyncIterator[None]:
         async with client, http:
-            upkeep = asyncio.create_task(_maintain(keys)) if keys else None
+            tasks = [asyncio.create_task(monitor.run())]
+            if keys:
+                tasks.append(asyncio.create_task(_maintain(keys)))
             yield
-            if upkeep:
-                upkeep.cancel()
+            for task in tasks:
+                task.cancel()
 
     async def on_error(request: Request, error: Exception) -> Response:
         problem = api_error(error)
         if problem.status in (403, 429):
             logins.audit("refused", request, CALLER.get(None), str(error))
         return problem.response()
-
-    async def system() -> SystemReport:
-        """Health of the processes, age of data, slots and consumer lag."""
-        CALLER.get().require_permission("read_servers")
-        return await read_system(http, settings.status_urls, settings.data_folder)
 
     app = FastAPI(
         title="Market Relay",
@@ -87,7 +85,7 @@ def create_app(client: AsyncClient, settings: WebSettings) -> FastAPI:
     api.include_router(market_routes(client, settings))
     api.include_router(data_routes(client))
     api.include_router(trigger_routes(client))
-    api.add_api_route("/system", system, tags=["system"])
+    api.include_router(system_routes(monitor))
     if keys is not None:
         api.include_router(user_routes(keys, check_password))
     sessions = session_routes(logins, check_password, settings)

@@ -20,7 +20,7 @@ from relay_client.history.book_flows import SAMPLE_DEPTH_MAX
 from relay_client.values.book import BookUnavailableError
 from relay_client.web.encoding import Format, table_response, unit_summary
 from relay_client.web.problems import ApiError, parameter
-from relay_client.web.queries import TicksQuery, iso_text
+from relay_client.web.queries import TicksQuery, file_name, iso_text
 from relay_client.web.rights import require
 from relay_client.web.schemas import BOOK, RECORDS
 
@@ -73,7 +73,7 @@ def book_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> APIRo
         query.check_size(count * query.depth, rows_max(query.format), "samples times depth")
         with parameter("ticker"):
             found = await client.book_samples(**span, every=query.every, depth=query.depth)
-        return await _response(client, query, "book samples", found, found.to_arrow())
+        return await _response(client, query, file_name(span, "book samples"), found, found.to_arrow())
 
     @router.get("/book-updates", responses=RECORDS)
     async def updates(query: Annotated[TicksQuery, Query()]) -> Response:
@@ -83,7 +83,9 @@ def book_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> APIRo
             stored = (await client.completeness(**span, kind="book")).stored
             query.check_size(stored, rows_max(query.format) // _LEVELS_PER_UPDATE, "updates")
             found = await client.book_updates(**span)
-        return await _response(client, query, "book updates", found, found.to_arrow().drop_columns(["time"]))
+        return await _response(
+            client, query, file_name(span, "book updates"), found, found.to_arrow().drop_columns(["time"])
+        )
 
     @router.get("/quotes", responses=RECORDS)
     async def quotes(query: Annotated[TicksQuery, Query()]) -> Response:
@@ -93,7 +95,7 @@ def book_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> APIRo
             query.check_size((await client.completeness(**span, kind="quote")).stored, rows_max(query.format), "quotes")
             found = await client.quotes(**span)
         rows = found.to_arrow().select(["ticker", "time_ns", *QUOTE_NUMBERS, "sequence"])
-        return await _response(client, query, "quotes", found, rows)
+        return await _response(client, query, file_name(span, "quotes"), found, rows)
 
     return router
 
@@ -105,7 +107,7 @@ def _span(query: TicksQuery) -> dict[str, Any]:
     return span
 
 
-async def _response(client: AsyncClient, query: TicksQuery, what: str, found: Any, rows: pa.Table) -> Response:
+async def _response(client: AsyncClient, query: TicksQuery, name: str, found: Any, rows: pa.Table) -> Response:
     summary = {"status": found.status, "missing": found.missing, "is_simulated": found.is_simulated}
     summary |= unit_summary(await client.amount_unit(found.ticker))
-    return table_response(rows, query.format, name=f"{query.ticker} {what}", summary=summary)
+    return table_response(rows, query.format, name=name, summary=summary)

@@ -1,28 +1,41 @@
 """Endpoints for what is stored, and for recordings."""
 
+import asyncio
 from datetime import UTC, date, datetime, timedelta
 from typing import Annotated
 
 from fastapi import APIRouter, Query
 from pydantic import BaseModel, ConfigDict, Field
 
-from relay.access.table import Role
+from relay.access.table import Caller, Role
+from relay.errors import RelayError
 from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, intersect, union
+from relay.protocol.ranges import Range
 from relay.tables.port import StoredSeries
 from relay_client.async_client import AsyncClient
+from relay_client.common.arguments import checked_kind, checked_period
 from relay_client.common.times import from_ns
 from relay_client.values.recording import RecordingHole, RecordingProblem
 from relay_client.web.problems import ApiError, parameter
-from relay_client.web.queries import SpanQuery
+from relay_client.web.queries import KindSpan, SpanQuery
 from relay_client.web.rights import require
+from relay_client.web.stored_time import Cell, Span, State, cells_of, columns_of, day_ns, fitting, spans_of
 
 __all__ = ["data_routes"]
 
 _DAY_NS = 86_400 * NANOSECONDS
 _SERIES_MAX = 200
+_SPANS_MAX = 200
 _WAIT_SECONDS = 120
+_HOLES_WAIT_SECONDS = 3
 _Name = Annotated[str, Query(min_length=1, max_length=200, description="A ticker, or a pattern with *")]
+_Within = Annotated[
+    str | None,
+    Query(
+        pattern=r"^(all|fit|(19[7-9][0-9]|20[0-9]{2})(-(0[1-9]|1[0-2]))?)$",
+        description="all, a year, a month such as 2024-03, or fit for the shortest of these that holds every row",
+    ),
+]
 
 
 class SeriesDays(BaseModel):
@@ -36,16 +49,47 @@ class SeriesDays(BaseModel):
     rows: int
     size_bytes: int
     days: list[float]
+    cells: list[Cell]
 
 
 class Calendar(BaseModel):
-    """The first 200 of `count` stored series; `rows` and `size_bytes` are those of all."""
+    """The first 200 of `count` stored series; `rows` and `size_bytes` are those of all.
+
+    `columns` names the years, months or days of `within`, for which each series has `cells`.
+    """
 
     first_day: date
+    within: str | None
+    columns: list[str]
     count: int
     rows: int
     size_bytes: int
     series: list[SeriesDays]
+
+
+class SeriesQuery(SpanQuery):
+    """A range of one series."""
+
+    kind: str = Field("tick", max_length=32)
+    period: str | None = Field(None, max_length=16, description="Instead of kind: the period of bars")
+
+
+class SpanSummary(BaseModel):
+    """Time in one state. `sources` gave its rows; `expected` and `reason` are a recording's account of a hole."""
+
+    start: datetime
+    end: datetime
+    state: State
+    sources: tuple[str, ...]
+    expected: datetime | None
+    reason: str
+
+
+class Spans(BaseModel):
+    """The newest 200 of `count` spans, oldest first."""
+
+    count: int
+    spans: list[SpanSummary]
 
 
 class NewRecording(BaseModel):
@@ -56,6 +100,7 @@ class NewRecording(BaseModel):
     name: str = Field(max_length=200)
     kinds: list[str] = Field([], max_length=16)
     bars: list[str] = Field([], max_length=16)
+    standby: bool = Field(False, description="Keep a second connection for each live feed")
 
 
 class RecordingSummary(BaseModel):
@@ -64,6 +109,7 @@ class RecordingSummary(BaseModel):
     name: str
     kinds: tuple[str, ...]
     periods: tuple[int, ...]
+    standby: bool
     markets: int
     problems: list[str]
     hole_summary: str
@@ -77,29 +123,82 @@ class FetchedTicks(BaseModel):
     warning: str
 
 
+class FetchedRecords(BaseModel):
+    """`warning` says why some rows could not be fetched."""
+
+    rows: int
+    warning: str
+
+
 def data_routes(client: AsyncClient) -> APIRouter:
     router = APIRouter(tags=["data"])
+    router.include_router(_stored_routes(client))
+    router.include_router(_fetch_routes(client))
+    router.include_router(_recording_routes(client))
+    return router
+
+
+def _stored_routes(client: AsyncClient) -> APIRouter:
+    router = APIRouter()
 
     @router.get("/inventory")
     async def inventory(
         tickers: _Name = "*",
         last_day: Annotated[date | None, Query(ge=date(1990, 1, 1), le=date(2099, 1, 1))] = None,
         days: Annotated[int, Query(ge=1, le=366)] = 42,
+        within: _Within = None,
     ) -> Calendar:
-        """What is stored, with the completeness of each day up to `last_day`, which is today by default."""
+        """What is stored, with the completeness of each day up to `last_day` (today), and of each part of `within`."""
         caller = require(Role.READ)
         now = datetime.now(UTC)
         with parameter("tickers"):
             found = [one for one in await client.inventory(tickers) if caller.may_use(one.ticker)]
+        if within == "fit":
+            within = fitting(found, now.date())
+        columns = columns_of(within, found, now.date()) if within else {}
+        holes = await _reported_holes(client, caller) if within else []
         first_day = (last_day or now.date()) - timedelta(days - 1)
-        first_ns = (first_day - date(1970, 1, 1)).days * _DAY_NS
+        first_ns = day_ns(first_day)
+        day_ranges = [Range(start, start + _DAY_NS) for start in range(first_ns, first_ns + days * _DAY_NS, _DAY_NS)]
         now_ns = int(now.timestamp()) * NANOSECONDS
-        series = [
-            _days(one, range(first_ns, first_ns + days * _DAY_NS, _DAY_NS), now_ns) for one in found[:_SERIES_MAX]
-        ]
-        rows = sum(one.rows for one in found)
-        size_bytes = sum(one.size_bytes for one in found)
-        return Calendar(first_day=first_day, count=len(found), rows=rows, size_bytes=size_bytes, series=series)
+
+        def describe(series: StoredSeries) -> SeriesDays:
+            shares = [cell.share for cell in cells_of(series, day_ranges, (), now_ns)]
+            cells = cells_of(series, list(columns.values()), holes, now_ns) if columns else []
+            return _series_days(series, shares, cells)
+
+        return Calendar(
+            first_day=first_day,
+            within=within,
+            columns=list(columns),
+            count=len(found),
+            rows=sum(one.rows for one in found),
+            size_bytes=sum(one.size_bytes for one in found),
+            series=await asyncio.to_thread(list, map(describe, found[:_SERIES_MAX])),
+        )
+
+    @router.get("/spans")
+    async def spans(query: Annotated[SeriesQuery, Query()]) -> Spans:
+        """A range of one series, divided into stored spans with their sources, and holes with their states."""
+        caller = require(Role.READ, ticker=query.ticker)
+        span = query.span()
+        with parameter("period"):
+            period = checked_period(query.period) if query.period else 0
+        with parameter("kind"):
+            kind = "ohlc" if period else checked_kind(query.kind).name
+        with parameter("ticker"):
+            stored = await client.inventory(span["ticker"], kind=kind)
+        nothing = StoredSeries(span["ticker"], kind, period, Range(0, 0), 0, 0, ())
+        series = next((one for one in stored if one.period_seconds == period), nothing)
+        holes = await _reported_holes(client, caller)
+        found = await asyncio.to_thread(spans_of, series, Range(span["start"], span["end"]), holes)
+        return Spans(count=len(found), spans=[_span_summary(one) for one in found[-_SPANS_MAX:]])
+
+    return router
+
+
+def _fetch_routes(client: AsyncClient) -> APIRouter:
+    router = APIRouter()
 
     @router.post("/fetch-ticks")
     async def fetch_ticks(query: SpanQuery) -> FetchedTicks:
@@ -111,6 +210,21 @@ def data_routes(client: AsyncClient) -> APIRouter:
             done = await client.fetch_ticks(**span, timeout=_WAIT_SECONDS)
         return FetchedTicks(trades=done.trades, warning=done.warning)
 
+    @router.post("/fetch-records")
+    async def fetch_records(query: KindSpan) -> FetchedRecords:
+        """Fetch the missing records of a data kind, such as `funding`. Otherwise like `/api/fetch-ticks`."""
+        require(Role.READ, Role.SUBMIT, ticker=query.ticker)
+        kind, span = query.records()
+        with parameter("ticker"):
+            done = await client.fetch_records(**span, kind=kind.name, timeout=_WAIT_SECONDS)
+        return FetchedRecords(rows=done.rows, warning=done.warning)
+
+    return router
+
+
+def _recording_routes(client: AsyncClient) -> APIRouter:
+    router = APIRouter()
+
     # Recordings made here belong to the web server's key, so a user's own limits would not apply to them.
     @router.get("/recordings")
     async def list_recordings() -> list[RecordingSummary]:
@@ -121,6 +235,7 @@ def data_routes(client: AsyncClient) -> APIRouter:
                 name=one.name,
                 kinds=one.kinds,
                 periods=one.periods,
+                standby=one.standby,
                 markets=len(one.tickers),
                 problems=[*map(_problem_text, one.problems), *filter(None, [one.standby_notice])],
                 hole_summary=one.hole_summary,
@@ -135,7 +250,11 @@ def data_routes(client: AsyncClient) -> APIRouter:
         caller = require(Role.ADMIN)
         with parameter("name"):
             await client.recordings.add(
-                recording.name, kinds=recording.kinds, bars=recording.bars, notify_user=caller.name
+                recording.name,
+                kinds=recording.kinds,
+                bars=recording.bars,
+                standby=recording.standby,
+                notify_user=caller.name,
             )
 
     @router.delete("/recordings", status_code=204)
@@ -149,14 +268,29 @@ def data_routes(client: AsyncClient) -> APIRouter:
     return router
 
 
-def _days(series: StoredSeries, starts_ns: range, now_ns: int) -> SeriesDays:
-    stored = union([*series.covered, *series.provisional, *series.from_ticks])
-    known = list(intersect(Range(starts_ns.start, starts_ns.stop), stored))
+async def _reported_holes(client: AsyncClient, caller: Caller) -> list[RecordingHole]:
+    """Return the holes that recordings report. Without them, a hole is still shown as missing."""
+    if not caller.has_any([Role.ADMIN]):
+        return []
+    try:
+        recordings = await client.recordings.list(timeout=_HOLES_WAIT_SECONDS)
+    except RelayError:
+        return []
+    return [hole for recording in recordings for hole in recording.holes]
 
-    def share(start_ns: int) -> float:
-        day = Range(start_ns, max(start_ns + 1, min(start_ns + _DAY_NS, now_ns)))
-        return sum(part.end_ns - part.start_ns for part in intersect(day, known)) / (day.end_ns - day.start_ns)
 
+def _span_summary(span: Span) -> SpanSummary:
+    return SpanSummary(
+        start=from_ns(span.within.start_ns),
+        end=from_ns(span.within.end_ns),
+        state=span.state,
+        sources=span.sources,
+        expected=span.hole.expected if span.hole else None,
+        reason=span.hole.reason if span.hole else "",
+    )
+
+
+def _series_days(series: StoredSeries, days: list[float], cells: list[Cell]) -> SeriesDays:
     return SeriesDays(
         ticker=series.ticker,
         kind=series.kind,
@@ -165,7 +299,8 @@ def _days(series: StoredSeries, starts_ns: range, now_ns: int) -> SeriesDays:
         end=from_ns(series.span.end_ns),
         rows=series.rows,
         size_bytes=series.size_bytes,
-        days=[share(start_ns) for start_ns in starts_ns],
+        days=days,
+        cells=cells,
     )
 
 

@@ -10,13 +10,14 @@ from fastapi.responses import JSONResponse, Response, StreamingResponse
 
 from relay.access.table import Role
 from relay.errors import RelayError
+from relay.protocol.periods import format_period
 from relay_client.async_client import AsyncClient
 from relay_client.history.outcome import Progress
 from relay_client.history.result import History
 from relay_client.web.book_routes import book_routes
 from relay_client.web.encoding import Format, plain, simulated_header, table_response, unit_summary
 from relay_client.web.problems import api_error, parameter
-from relay_client.web.queries import BarSpan, BarsQuery
+from relay_client.web.queries import BarSpan, BarsQuery, file_name
 from relay_client.web.record_routes import record_routes
 from relay_client.web.rights import require
 from relay_client.web.schemas import BARS, STATISTICS, SYMBOLS
@@ -38,9 +39,10 @@ def market_routes(client: AsyncClient, settings: WebSettings) -> APIRouter:
     async def history(query: Annotated[BarsQuery, Query()]) -> Response:
         """Bars that start in the range. After two minutes the answer is 503, and the fetch continues."""
         fetch = require(Role.READ, ticker=query.ticker).has_any([Role.SUBMIT]) and query.fetch
+        span = query.bars(rows_max(query.format))
         with parameter("ticker"):
-            bars = await client.history(**query.bars(rows_max(query.format)), fetch=fetch, timeout=_WAIT_SECONDS)
-        name = f"{query.ticker} {query.period}"
+            bars = await client.history(**span, fetch=fetch, timeout=_WAIT_SECONDS)
+        name = file_name(span, format_period(span["period"]))
         summary = _summary(bars) | unit_summary(await client.amount_unit(query.ticker))
         return table_response(bars.to_arrow(), query.format, name=name, summary=summary)
 

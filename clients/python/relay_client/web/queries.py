@@ -4,17 +4,27 @@ from __future__ import annotations
 
 import re
 import time
+from collections.abc import Mapping
 from typing import Any
 
 from pydantic import BaseModel, ConfigDict, Field
 
+from relay.protocol.kinds.kind import Kind
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
-from relay_client.common.arguments import checked_period, checked_ticker
-from relay_client.common.times import parse_range, parse_time_ns
+from relay_client.common.arguments import checked_kind, checked_period, checked_ticker
+from relay_client.common.times import from_ns, parse_range, parse_time_ns
 from relay_client.web.encoding import Format
 from relay_client.web.problems import ApiError, parameter
 
-__all__ = ["BarSpan", "BarsQuery", "RecordsQuery", "SpanQuery", "TicksQuery", "iso_text"]
+__all__ = ["BarSpan", "BarsQuery", "KindSpan", "RecordsQuery", "SpanQuery", "TicksQuery", "file_name", "iso_text"]
+
+_ROW_TIMES_MAX = 86_400
+
+
+def file_name(span: Mapping[str, Any], what: str) -> str:
+    """Return the name of a download, with its range. The end is exclusive, and a midnight is written as its date."""
+    start, end = (f"{from_ns(span[edge]):%Y%m%dT%H%M%S}".removesuffix("T000000") for edge in ("start", "end"))
+    return f"{span['ticker']} {what} {start} {end}"
 
 
 def iso_text(field: str, text: str | None) -> str | None:
@@ -70,10 +80,24 @@ class TicksQuery(SpanQuery):
     format: Format = "json"
 
 
-class RecordsQuery(TicksQuery):
-    """Stored records of a data kind."""
+class KindSpan(SpanQuery):
+    """A range of a data kind."""
 
     kind: str = Field(max_length=32, examples=["tick"])
+
+    def records(self) -> tuple[Kind, dict[str, Any]]:
+        """Return the checked kind and range. A kind with few rows, such as funding, may span more than a day."""
+        span = self.span()
+        with parameter("kind"):
+            kind = checked_kind(self.kind)
+        self.check_size((span["end"] - span["start"]) // NANOSECONDS, _ROW_TIMES_MAX * kind.row_seconds, "seconds")
+        return kind, span
+
+
+class RecordsQuery(KindSpan):
+    """Stored records of a data kind."""
+
+    format: Format = "json"
 
 
 class BarSpan(SpanQuery):

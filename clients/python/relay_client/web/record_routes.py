@@ -12,10 +12,9 @@ from relay.protocol.kinds.storage import PROVENANCE
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, intersect, union
 from relay_client.async_client import AsyncClient
-from relay_client.common.arguments import checked_kind
 from relay_client.web.encoding import Format, plain, table_response, unit_summary
 from relay_client.web.problems import parameter
-from relay_client.web.queries import RecordsQuery, SpanQuery, TicksQuery
+from relay_client.web.queries import RecordsQuery, SpanQuery, TicksQuery, file_name
 from relay_client.web.rights import require
 from relay_client.web.schemas import RANGES, RECORDS, TICKS
 
@@ -46,16 +45,13 @@ def record_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> API
         summary = {"status": found.status, "missing_count": report.missing_count, "missing": found.missing}
         summary["is_simulated"] = found.is_simulated
         summary |= unit_summary(await client.amount_unit(found.ticker))
-        return table_response(rows, query.format, name=f"{query.ticker} ticks", summary=summary)
+        return table_response(rows, query.format, name=file_name(span, "ticks"), summary=summary)
 
     @router.get("/records", responses=RECORDS)
     async def records(query: Annotated[RecordsQuery, Query()]) -> Response:
-        """Stored records of a data kind, of up to one day, in the columns of its table."""
+        """Stored records of a data kind, in the columns of its table. The range of a live kind is up to one day."""
         require(Role.READ, ticker=query.ticker)
-        span = query.span()
-        query.check_size((span["end"] - span["start"]) // NANOSECONDS, _TICK_SECONDS_MAX, "seconds")
-        with parameter("kind"):
-            kind = checked_kind(query.kind)
+        kind, span = query.records()
         with parameter("ticker"):
             report = await client.completeness(**span, kind=kind.name)
             query.check_size(report.stored, rows_max(query.format), "records")
@@ -64,7 +60,7 @@ def record_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> API
         rows = found.to_arrow().drop_columns(["time", *PROVENANCE])
         summary = {"status": found.status, "missing": found.missing, "is_simulated": found.is_simulated}
         summary |= unit_summary(await client.amount_unit(found.ticker))
-        return table_response(rows, query.format, name=f"{query.ticker} {kind.storage.table}", summary=summary)
+        return table_response(rows, query.format, name=file_name(span, kind.storage.table), summary=summary)
 
     @router.get("/repaired", responses=RANGES)
     async def repaired(query: Annotated[SpanQuery, Query()]) -> Response:

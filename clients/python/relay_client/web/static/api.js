@@ -16,28 +16,16 @@ export async function send(method, path, body) {
 /**
  * @typedef {{history: Bars, repaired: TimeRange[], symbols: {rows: Market[]}, triggers: Trigger[], firings: Firing[],
  *   statistics: {generated_at: string, rows: Statistics[]}, system: SystemReport, session: Session,
- *   ticks: {rows: Tick[]}, events: UserEvent[], inventory: Calendar, recordings: Recording[],
+ *   ticks: {rows: Tick[]}, events: UserEvent[], inventory: Inventory, recordings: Recording[], spans: Spans,
+ *   records: {missing: TimeRange[], rows: ContractRow[]}, "system-history": SystemPoint[],
  *   "book-samples": {rows: Record<string, string | boolean | null>[]}}} Answers
  */
 
 /** @template {keyof Answers} P @param {P} path @param {Record<string, string>} query @returns {Promise<Answers[P]>} */
 export const get = async (path, query = {}) => (await send("GET", `${path}?${new URLSearchParams(query)}`)).json();
 
-/**
- * Saves what a link points to, and returns what the file lacks, or empty text.
- * Following the link would replace the page with an error's JSON.
- * @param {string} href @returns {Promise<string>}
- */
-export async function download(href) {
-  const response = await send("GET", href.replace("/api/", ""));
-  const anchor = document.createElement("a");
-  anchor.download = /filename="(.*?)"/.exec(response.headers.get("Content-Disposition") ?? "")?.[1] ?? "";
-  anchor.href = URL.createObjectURL(await response.blob());
-  anchor.click();
-  setTimeout(() => URL.revokeObjectURL(anchor.href), 60_000);
-  const missing = response.headers.get("Relay-Missing");
-  return missing ? `the download is incomplete: missing ${decodeURIComponent(missing)}` : "";
-}
+/** Fetches records of a data kind; returns why some are still missing, or empty text. @param {object} query @returns {Promise<string>} */
+export const fetchRecords = async (query) => (await (await send("POST", "fetch-records", query)).json()).warning;
 
 /**
  * Fetches bars from the exchange; returns why some are still missing, or empty text.
@@ -62,11 +50,14 @@ export async function fetchBars(query, onProgress) {
 /**
  * Subscribes, and reconnects after a close or missed heartbeats.
  * @param {string[]} topics @param {(updates: Update[]) => void} onUpdates @param {() => void} onDisconnect
+ * @param {AbortSignal} [signal] ends the subscription
  */
-export function subscribe(topics, onUpdates, onDisconnect) {
+export function subscribe(topics, onUpdates, onDisconnect, signal) {
+  if (signal?.aborted) return;
   const query = new URLSearchParams(topics.map((topic) => ["topic", topic]));
   const socket = new WebSocket(`${location.origin.replace("http", "ws")}/api/stream?${query}`);
   let silence = setTimeout(reconnect, SILENCE_MS);
+  signal?.addEventListener("abort", close);
   socket.onclose = reconnect;
   socket.onmessage = (event) => {
     clearTimeout(silence);
@@ -74,11 +65,16 @@ export function subscribe(topics, onUpdates, onDisconnect) {
     onUpdates(JSON.parse(event.data));
   };
 
-  function reconnect() {
+  function close() {
     clearTimeout(silence);
+    signal?.removeEventListener("abort", close);
     socket.onclose = socket.onmessage = null;
     socket.close();
+  }
+
+  function reconnect() {
+    close();
     onDisconnect();
-    setTimeout(() => subscribe(topics, onUpdates, onDisconnect), 1000 + Math.random() * 2000);
+    setTimeout(() => subscribe(topics, onUpdates, onDisconnect, signal), 1000 + Math.random() * 2000);
   }
 }

@@ -1,41 +1,29 @@
 // The live order book as a ladder and a depth chart, and a contract's state.
 import { get, OFFLINE, subscribe } from "./api.js";
-import { attempt, byId, element, fillFigures, patch } from "./dom.js";
-import { column, decimalsOf, grouped } from "./numbers.js";
+import { attempt, byId, fillFigures } from "./dom.js";
+import { Ladder } from "./ladder.js";
+import { amounts, grouped, percent, prices } from "./numbers.js";
 import { area } from "./plot.js";
 import { local, seconds } from "./time.js";
 
-const LADDER_LEVELS = 10;
-
 /** @param {string} ticker @param {(liquidation: Liquidation) => void} onLiquidation */
 export function showBook(ticker, onLiquidation) {
-  const [prices, amounts, depthTopic] = [column(), column(), `${ticker}|depth:100:1000`];
+  const depthTopic = `${ticker}|depth:100:1000`;
+  const ladder = new Ladder();
   /** What a contract's amounts count, such as "0.01 BTC". @type {string | undefined} */
   let unit;
 
   /** @param {string} reason */
   function clear(reason) {
-    patch(byId("ladder"), [element("tr", {}, element("td", { class: "empty", colspan: "2" }, reason))]);
+    ladder.clear(reason);
     byId("depth").replaceChildren();
     byId("depth-range").textContent = "";
   }
 
   /** @param {Book} book */
-  function draw({ bids, asks }) {
-    const levels = [...asks.slice(0, LADDER_LEVELS).reverse(), ...bids.slice(0, LADDER_LEVELS)];
-    const [shownPrices, shownAmounts] = [prices(levels.map(([price]) => price)), amounts(levels.map(([, amount]) => amount))];
-    const [largest, askRows] = [Math.max(...levels.map(([, amount]) => Number(amount))), Math.min(asks.length, LADDER_LEVELS)];
-    const rows = levels.map(([, amount], at) => element(
-      "tr",
-      { class: at < askRows ? "ask" : "bid", style: `--share:${Math.round((100 * Number(amount)) / largest)}%` },
-      element("td", { class: at < askRows ? "down" : "up" }, shownPrices[at]),
-      element("td", {}, shownAmounts[at]),
-    ));
-    const hasBoth = bids.length && asks.length;
-    const spread = hasBoth ? (Number(asks[0][0]) - Number(bids[0][0])).toFixed(decimalsOf(shownPrices[0])) : null;
-    rows.splice(askRows, 0, element("tr", { class: "muted spread" }, element("td", {}, "Spread"), element("td", {}, grouped(spread))));
-    patch(byId("ladder"), rows);
-    if (hasBoth) drawDepth(bids, asks);
+  function draw(book) {
+    ladder.draw(book);
+    if (book.bids.length && book.asks.length) drawDepth(book.bids, book.asks);
     else byId("depth").replaceChildren();
   }
 
@@ -71,7 +59,7 @@ function drawDepth(bids, asks) {
   byId("depth").replaceChildren(
     ...sums.map((side, at) => area(side.map(([price, sum]) => [(price - Number(low)) / width, sum / top]), at ? "down" : "up")),
   );
-  byId("depth-range").textContent = `${grouped(low)} to ${grouped(high)}`;
+  byId("depth-range").textContent = `${prices.text(low)} to ${prices.text(high)}`;
 }
 
 /** @param {DerivativeTicker} state @param {string | undefined} unit */
@@ -79,11 +67,11 @@ function drawState({ mark_price, index_price, funding_rate, funding_interval_sec
   const interval = funding_interval_seconds ? ` / ${funding_interval_seconds / 3600} h` : "";
   byId("contract").hidden = false;
   fillFigures("contract", {
-    Mark: grouped(mark_price),
-    Index: grouped(index_price),
-    Funding: funding_rate && `${(Number(funding_rate) * 100).toFixed(4)}%${interval}`,
+    Mark: prices.text(mark_price),
+    Index: prices.text(index_price),
+    Funding: funding_rate && percent(Number(funding_rate)) + interval,
     "Next funding": funding_time && local(seconds(funding_time)).slice(11, 16),
-    "Open interest": grouped(open_interest),
+    "Open interest": amounts.text(open_interest),
     "Unit of amounts": unit,
   });
 }

@@ -1,25 +1,35 @@
 // Draws a series as candles and volume. Floats position the candles; the line of values shows the exact strings.
-import { byId } from "./dom.js";
-import { parameter, withPreferences } from "./location.js";
-import { grouped } from "./numbers.js";
+import { byId, field } from "./dom.js";
+import { withPreferences } from "./location.js";
+import { amounts, grouped, prices } from "./numbers.js";
 import { iso, local, now, seconds } from "./time.js";
 import * as charts from "./vendor/lightweight-charts.js";
 
 const DAY = 86_400;
 /** @param {number} time */
-const stamp = (time) => /** @type {charts.UTCTimestamp} */ (time);
+export const stamp = (time) => /** @type {charts.UTCTimestamp} */ (time);
 /** @param {string} name */
-const color = (name) => getComputedStyle(document.documentElement).getPropertyValue(`--${name}`).trim();
+export const color = (name) => getComputedStyle(document.documentElement).getPropertyValue(`--${name}`).trim();
 
 /** Returns an opaque colour between two of the form #rrggbb. @param {string} one @param {string} other */
 const halfway = (one, other) =>
   `rgb(${[1, 3, 5].map((at) => (parseInt(one.slice(at, at + 2), 16) + parseInt(other.slice(at, at + 2), 16)) >> 1)})`;
+
+/** @param {Bar} bar */
+function describe({ open, high, low, close, volume, buy_volume }) {
+  const values = Object.entries({ O: open, H: high, L: low, C: close }).map(([name, price]) => `${name} ${prices.text(price)}`);
+  values.push(`V ${amounts.text(volume)}`);
+  if (buy_volume) values.push(`bought ${amounts.text(buy_volume)}`);
+  return values;
+}
 
 export class Chart {
   /** Start of the bar under the crosshair. @type {number | undefined} */
   #selected;
   /** @type {Firing[]} */
   firings = [];
+  /** @type {import("./panes.js").Pane[]} */
+  panes = [];
   /** @type {Map<string, charts.IPriceLine>} */
   #alerts = new Map();
 
@@ -49,24 +59,26 @@ export class Chart {
     const [up, down, muted, accent] = ["up", "down", "muted", "accent"].map(color);
     const panel = color("panel");
     const mixed = (/** @type {string} */ tone) => halfway(tone, panel);
-    let precision = 0;
     const points = this.series.buckets.map(({ time: start, bar }) => {
       const time = stamp(start);
       // A volume of zero keeps the time axis in place where there is no candle.
       if (!bar) return { candle: { time }, volume: { time, value: 0, color: "transparent" } };
       const [open, high, low, close] = [bar.open, bar.high, bar.low, bar.close].map(Number);
       const tone = bar.incomplete ? muted : close < open ? down : up;
-      precision = Math.min(12, Math.max(precision, bar.close.split(".")[1]?.length ?? 0));
+      prices.learn([bar.close]);
+      amounts.learn([bar.volume ?? ""]);
       const candle = { time, open, high, low, close, color: tone, wickColor: tone };
       // The takers' buying covers the lower part of the column, which leaves their selling above it.
       const buys = bar.buy_volume ? { time, value: Number(bar.buy_volume), color: mixed(up) } : undefined;
       return { candle, buys, volume: { time, value: Number(bar.volume), color: mixed(buys ? down : tone) } };
     });
-    const formatter = (/** @type {number} */ price) => grouped(price.toFixed(precision));
+    const precision = Math.min(12, prices.decimals);
+    const formatter = (/** @type {number} */ price) => grouped(price.toFixed(precision), precision);
     this.candles.applyOptions({ priceFormat: { type: "custom", formatter, minMove: Number(`1e-${precision}`) } });
     this.buys.setData(points.flatMap((point) => point.buys ?? []));
     this.volume.setData(points.map((point) => point.volume));
     this.candles.setData(points.map((point) => point.candle));
+    for (const pane of this.panes) pane.draw();
     const fired = new Set(this.firings.map((firing) => this.series.align(seconds(firing.fired_at))));
     const marked = this.series.buckets.filter(({ time, bar }) => bar && fired.has(time));
     this.markers.setMarkers(
@@ -96,12 +108,14 @@ export class Chart {
         .slice(this.series.period >= DAY ? 0 : kind < charts.TickMarkType.Time ? 5 : 11)
         .replace(" 00:00", "");
     this.api.applyOptions({
-      layout: { background: { color: color("panel") }, textColor: color("muted") },
+      layout: { background: { color: color("panel") }, textColor: color("muted"), panes: { separatorColor: line } },
       grid: { vertLines: { visible: false }, horzLines: { color: line } },
-      rightPriceScale: { borderColor: line, minimumWidth: 70, mode: parameter("log") ? 1 : 0 },
+      rightPriceScale: { borderColor: line, minimumWidth: 70 },
       timeScale: { borderColor: line, tickMarkFormatter, tickMarkMaxCharacterLength: 11, allowBoldLabels: false },
       localization: { locale: "en-US", timeFormatter: (/** @type {number} */ time) => this.label(time) },
     });
+    const mode = field("log").checked ? charts.PriceScaleMode.Logarithmic : charts.PriceScaleMode.Normal;
+    this.candles.priceScale().applyOptions({ mode });
     this.draw();
   }
 
@@ -111,8 +125,7 @@ export class Chart {
     const bucket = this.series.buckets.findLast((one) => (time ? one.time === time : one.bar));
     if (!bucket) return;
     const { bar } = bucket;
-    const values = bar ? [`O ${bar.open}`, `H ${bar.high}`, `L ${bar.low}`, `C ${bar.close}`, `V ${bar.volume ?? "–"}`] : [];
-    if (bar?.buy_volume) values.push(`bought ${bar.buy_volume}`);
+    const values = [...(bar ? describe(bar) : []), ...this.panes.flatMap((pane) => pane.describe(bucket.time))];
     const note = bar?.incomplete ? ", some trades not recorded" : !bar && bucket.fetched ? ", no trades" : "";
     const parts = [this.label(bucket.time), ...values, this.series.state(bucket, now()) + note];
     byId("values").textContent = parts.map((part) => part.replace(" ", "\u00a0")).join(" · ");

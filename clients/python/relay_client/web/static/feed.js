@@ -3,7 +3,7 @@ import { get, OFFLINE, subscribe } from "./api.js";
 import { showBook } from "./book.js";
 import { byId, element, fillTable, notify, toned } from "./dom.js";
 import { withPreferences } from "./location.js";
-import { column } from "./numbers.js";
+import { amounts, prices } from "./numbers.js";
 import { local, seconds } from "./time.js";
 
 const TAPE_ROWS = 40;
@@ -43,14 +43,16 @@ export function showFeed(ticker, period, onBar, onInterruption) {
   let tape = [];
   let state = STATES.CONNECTING;
   let isDue = false;
-  const [prices, amounts] = [column(), column()];
 
   function drawTape() {
     tape = [...new Map(tape.map((tick) => [tick.trade_id, tick])).values()];
     // Backfilled trades arrive after newer ones.
     tape = tape.sort((a, b) => seconds(a.time) - seconds(b.time)).slice(-TAPE_ROWS);
     const newest = tape.toReversed();
-    const [shownPrices, shownAmounts] = [prices(newest.map(({ price }) => price)), amounts(newest.map(({ amount }) => amount))];
+    prices.learn(tape.flatMap(({ price, is_liquidation }) => (is_liquidation ? [] : price)));
+    amounts.learn(tape.map(({ amount }) => amount));
+    const shownPrices = newest.map(({ price }) => prices.text(price));
+    const shownAmounts = newest.map(({ amount }) => amounts.text(amount));
     const median = tape.map(({ amount }) => Number(amount)).sort((a, b) => a - b)[tape.length >> 1];
     const rows = newest.map(({ time, amount, taker_buy, is_liquidation }, at) => {
       const side = is_liquidation ? `${taker_buy ? "short" : "long"} liq.` : taker_buy ? "buy" : "sell";

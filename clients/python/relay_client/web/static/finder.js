@@ -2,7 +2,7 @@
 import { get } from "./api.js";
 import { attempt, byId, element, field, fillFigures, fillTable, link, poll, toned } from "./dom.js";
 import { parameter, remember, urlWith, withPreferences } from "./location.js";
-import { grouped } from "./numbers.js";
+import { amounts, decimalsOf, grouped, prices, whole } from "./numbers.js";
 import { local, seconds } from "./time.js";
 
 const ROWS_MAX = 100;
@@ -30,28 +30,32 @@ export function showFinder(ticker, { exchanges, tickers }) {
   search.value = parameter("q");
   field("contracts").checked = ticker.includes(":");
 
-  /** @param {string} name */
-  function lastOf(name) {
-    const last = grouped(statistics.get(name)?.last);
-    return name === ticker ? element("span", { class: "live-price" }, byId("price").textContent || last) : last;
+  /** @param {Market} market */
+  function lastOf({ ticker: name, price_increment }) {
+    const last = statistics.get(name)?.last;
+    if (name !== ticker) return grouped(last, decimalsOf(grouped(price_increment)));
+    return element("span", { class: "live-price" }, byId("price").textContent || prices.text(last));
   }
 
   function draw() {
     const row = statistics.get(ticker);
-    const range = { "24 h change": change(row), "24 h high": grouped(row?.high), "24 h low": grouped(row?.low) };
-    const volume = row?.volume && `${grouped(row.volume)} ${row.base}`;
+    const listed = markets?.find((one) => one.ticker === ticker);
+    prices.learn([listed?.price_increment, row?.high, row?.low, row?.last].map((text) => text ?? ""));
+    amounts.learn([listed?.amount_increment ?? ""]);
+    const range = { "24 h change": change(row), "24 h high": prices.text(row?.high), "24 h low": prices.text(row?.low) };
+    const volume = row?.volume && `${amounts.text(row.volume)} ${row.base}`;
     fillFigures("statistics", { ...range, "24 h volume": volume, "As of": row && local(row.at).slice(0, 16) });
     // Stands in for the price until a quiet market trades.
-    byId("price").dataset.last = row?.last ? grouped(row.last) : "";
+    byId("price").dataset.last = row?.last ? prices.text(row.last) : "";
     if (!markets) return;
     /** @param {Market} market */
     const turnover = (market) => Number(statistics.get(market.ticker)?.usd_volume ?? 0);
     const rows = markets.toSorted((a, b) => turnover(b) - turnover(a)).slice(0, ROWS_MAX).map((market) => [
       link(market.ticker.replace(/\.[^.]*$/, ""), urlWith({ ticker: market.ticker }), market.ticker === ticker),
-      market.status === "ACTIVE" ? lastOf(market.ticker) : market.status.toLowerCase(),
+      market.status === "ACTIVE" ? lastOf(market) : market.status.toLowerCase(),
       change(statistics.get(market.ticker)),
     ]);
-    if (markets.length > ROWS_MAX) rows.push([`Search to see ${markets.length - ROWS_MAX} more`]);
+    if (markets.length > ROWS_MAX) rows.push([`Search to see ${whole(markets.length - ROWS_MAX)} more`]);
     fillTable("market-list", rows, `No market on ${exchange.value} matches “${search.value}”.`);
   }
 

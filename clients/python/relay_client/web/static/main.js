@@ -1,6 +1,7 @@
 // Sets up the header, asks for a login where one is needed, and starts the view that the URL names.
 import { get, send } from "./api.js";
 import { attempt, byId, element, field, onSubmit } from "./dom.js";
+import { watchFirings } from "./firings.js";
 import { remember, urlWith, withPreferences } from "./location.js";
 import { zone } from "./time.js";
 
@@ -52,8 +53,11 @@ async function start() {
     reference: true,
   };
   for (const anchor of byId("views").querySelectorAll("a")) anchor.hidden = !allowed[anchor.pathname.slice(1)];
+  // The view stays hidden until its script is here, which would otherwise overwrite what has been typed.
+  const script = session.admitted && allowed[view] ? await import(`./${view}.js`) : undefined;
   byId(!session.admitted ? "login" : allowed[view] ? view : "denied").hidden = false;
-  if (session.admitted && allowed[view]) (await import(`./${view}.js`)).show(session);
+  script?.show(session);
+  if (session.admitted && allowed.triggers) watchFirings(session.user);
 }
 
 if (!(await attempt("session", start))) setTimeout(() => location.reload(), 5000);

@@ -2,11 +2,14 @@
 import { get } from "./api.js";
 import { Chart } from "./chart.js";
 import { attempt, byId, field, link, notify, onSubmit, patch, poll } from "./dom.js";
+import { offerDownload } from "./downloads.js";
 import { showFeed } from "./feed.js";
 import { mayUse, showFinder } from "./finder.js";
+import { onFirings } from "./firings.js";
 import { HeatMap } from "./heat.js";
 import { Loader } from "./loader.js";
 import { parameter, remember, urlWith, withPreferences } from "./location.js";
+import { Pane } from "./panes.js";
 import { Series } from "./series.js";
 import { drawStrip } from "./strip.js";
 import { iso, now, seconds } from "./time.js";
@@ -39,6 +42,7 @@ export function show(session) {
   const loader = new Loader(ticker, series, end, draw);
   const strip = () => drawStrip(chart, (run) => attempt("fetch", () => loader.fetch(run.from, run.to)));
   let hasFeed = false;
+  showControls(series.period, end);
   chart = new Chart(series);
   heat = new HeatMap(chart, ticker);
 
@@ -71,7 +75,7 @@ export function show(session) {
   document.title = `${ticker} · Market Relay`;
   byId("ticker").textContent = ticker;
   remember({ ticker });
-  showControls(series.period, end);
+  for (const id of ["csv", "parquet"]) offerDownload(id);
   if (!roles.includes("submit")) field("auto").checked = !(field("auto").disabled = true);
   for (const id of ["feed", "book", "trades"]) byId(id).hidden = !roles.includes("subscribe");
   showFinder(ticker, session);
@@ -86,14 +90,44 @@ export function show(session) {
     if (!hasFeed) byId("feed").textContent = "No feed";
     throw error;
   }));
-  poll("depth", 2, () => heat.refresh(field("heat").checked));
+  poll("depth", 2, () => heat.refresh(field("heat").checked && !field("heat").disabled));
+  if (ticker.includes(":")) showPanes(ticker);
   if (!roles.includes("triggers")) return;
-  poll("firings", 3, async () => {
-    const [firings, triggers] = await Promise.all([get("firings", { ticker }), get("triggers")]);
-    chart.firings = firings;
-    chart.showAlerts(triggers.flatMap(({ levels }) => levels.filter(([name]) => name === ticker).map(([, price]) => price)));
+  onFirings((firings) => {
+    chart.firings = firings.filter((firing) => firing.ticker === ticker);
     chart.draw();
   });
+  poll("alerts", 3, async () => {
+    const levels = (await get("triggers")).flatMap((trigger) => trigger.levels);
+    chart.showAlerts(levels.filter(([name]) => name === ticker).map(([, price]) => price));
+  });
+}
+
+/** @param {string} ticker of a contract */
+function showPanes(ticker) {
+  // A dated future has its expiry in its name, and pays no funding.
+  const isDated = /:.*-\d/.test(ticker);
+  chart.panes = [...(isDated ? [] : [new Pane(chart, ticker, "funding")]), new Pane(chart, ticker, "openinterest")];
+
+  function arrange() {
+    for (const pane of chart.panes) pane.close();
+    const chosen = chart.panes.filter(({ name }) => field(name).checked);
+    for (const pane of chosen) pane.open();
+    byId("markets").style.setProperty("--panes", `${chosen.length}`);
+    chart.draw();
+  }
+
+  for (const pane of chart.panes) {
+    const box = field(pane.name);
+    box.closest("label")?.removeAttribute("hidden");
+    box.checked = parameter(pane.name) !== "false";
+    box.onchange = () => {
+      remember({ [pane.name]: box.checked ? "" : "false" });
+      arrange();
+    };
+    poll(pane.name, 1, () => pane.refresh());
+  }
+  arrange();
 }
 
 /** Reads a period as the API does, or returns NaN. 1M would be a month. @param {string} text */

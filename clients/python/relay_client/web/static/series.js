@@ -6,6 +6,23 @@ const FIRST_MONDAY = 345_600;
 /** How long after its end a bar still counts as live, because its final version is on the way. */
 export const CLOSING_SECONDS = 5;
 
+/**
+ * Returns, by the start of each bucket, the newest reading before its end. One from before the bucket counts only while it lasts.
+ * @param {Reading[]} readings @param {Bucket[]} buckets @param {number} period
+ */
+export function valuesByBucket(readings, buckets, period) {
+  const waiting = readings.toSorted((a, b) => b.time - a.time);
+  /** @type {Map<number, string>} */
+  const values = new Map();
+  /** @type {Reading | undefined} */
+  let newest;
+  for (const { time } of buckets) {
+    while ((waiting.at(-1)?.time ?? Infinity) < time + period) newest = waiting.pop();
+    if (newest && (newest.time >= time || newest.time + newest.lasts > time)) values.set(time, newest.text);
+  }
+  return values;
+}
+
 export class Series {
   /** One for every period without a break, so that a gap takes up room in the chart. @type {Bucket[]} */
   buckets = [];

@@ -9,6 +9,20 @@ export const iso = (time) => new Date(time * 1000).toISOString();
 
 export const now = () => Date.now() / 1000;
 
+/** Returns the UTC date. @param {number} time */
+export const dayOf = (time) => iso(time).slice(0, 10);
+
+/** Returns the year, month or day that lies so many after "2024", "2024-03" or "2024-03-01". @param {string} name @param {number} count */
+export function shifted(name, count) {
+  const parts = name.split("-").map(Number);
+  parts[parts.length - 1] += count;
+  const [year, month = 1, day = 1] = parts;
+  return dayOf(Date.UTC(year, month - 1, day) / 1000).slice(0, name.length);
+}
+
+/** Returns the first and the last day of a year, month or day. @param {string} name */
+export const daysIn = (name) => ({ first: dayOf(seconds(name)), last: dayOf(seconds(shifted(name, 1)) - 1) });
+
 /** @type {Map<string, Intl.DateTimeFormat>} */
 const formats = new Map();
 

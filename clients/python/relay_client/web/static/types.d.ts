@@ -5,7 +5,7 @@ interface Bar {
   buy_volume?: string | null; is_final: boolean; incomplete: boolean; revision: number;
 }
 interface Bars { warning: string; coverage: TimeRange[]; provisional: TimeRange[]; rows: Bar[] }
-interface Tick { trade_id: string; time: string; price: string; amount: string; taker_buy: boolean; is_liquidation?: boolean }
+interface Tick { trade_id: string; time: string; price: string; amount: string; taker_buy: boolean; backfill?: boolean; is_liquidation?: boolean }
 type Level = [price: string, amount: string];
 interface Book { bids: Level[]; asks: Level[] }
 interface DerivativeTicker {
@@ -13,11 +13,19 @@ interface DerivativeTicker {
   funding_interval_seconds: number | null; funding_time: string | null;
 }
 interface Liquidation { time: string; price: string; amount: string; position_side: string }
-interface StoredSeries { ticker: string; kind: string; period_seconds: number; start: string; end: string; rows: number; days: number[] }
-interface Calendar { first_day: string; count: number; rows: number; size_bytes: number; series: StoredSeries[] }
-interface Recording { name: string; kinds: string[]; periods: number[]; markets: number; problems: string[]; hole_summary: string; holes: Hole[] }
+interface ContractRow { time: string; rate: string; interval_seconds: number | null; is_special: boolean | null; amount: string }
+type SpanState = "stored" | "provisional" | "absent" | "missing" | "fetching" | "waiting" | "lost";
+interface Cell { share: number; hole: SpanState | null; parts: [state: SpanState, slices: number][] }
+interface StoredSeries { ticker: string; kind: string; period_seconds: number; start: string; end: string; rows: number; cells: Cell[] }
+interface Inventory { within: string; columns: string[]; count: number; rows: number; size_bytes: number; series: StoredSeries[] }
+interface Spans { count: number; spans: (TimeRange & { state: SpanState; sources: string[]; expected: string | null; reason: string })[] }
+interface Recording {
+  name: string; kinds: string[]; periods: number[]; standby: boolean; markets: number; problems: string[]; hole_summary: string; holes: Hole[];
+}
 interface Hole { ticker: string; kind: string; period_seconds: number; start: string; end: string; state: "fetching" | "waiting" | "lost"; expected: string | null; reason: string }
-interface Market { ticker: string; status: string; contract_size: string | null; contract_asset: string | null }
+interface Market {
+  ticker: string; status: string; price_increment: string; amount_increment: string; contract_size: string | null; contract_asset: string | null;
+}
 interface Statistics {
   ticker: string; base: string; last: string | null; change_percent: string | null; high: string | null;
   low: string | null; volume: string | null; usd_volume: string | null;
@@ -25,7 +33,9 @@ interface Statistics {
 interface Trigger {
   trigger_id: string; pattern: string; one_shot: boolean; cooldown_ms: number; expires_at: string | null; levels: [string, string][];
 }
-interface Firing { trigger_id: string; ticker: string; fired_at: string; is_late: boolean; matched: { price: string | null }[] }
+interface Firing {
+  trigger_id: string; match_id: string; ticker: string; fired_at: string; is_late: boolean; is_replayed: boolean; matched: { price: string | null }[];
+}
 interface UserEvent { time: string; type: string; acknowledged: boolean; payload: string }
 interface Session {
   admitted: boolean; has_login: boolean; has_users: boolean; exchanges: string[]; label: string;
@@ -38,6 +48,9 @@ interface SystemReport {
   free_slots: number | null; busy_slots: number | null; unfinished_requests: number | null; queued_jobs: number | null;
   messages: number | null; rows: number | null; failures: { feed: string; state: string; reason: string }[];
   disk: { free_bytes: number; total_bytes: number; growth_bytes_per_day: number | null; days_left: number | null } | null;
+}
+interface SystemPoint {
+  time: string; messages_per_second: number | null; rows_per_second: number | null; disk_used_bytes: number | null; disk_days_left: number | null;
 }
 type Update =
   | ({ type: "bar" } & Bar)
@@ -54,4 +67,7 @@ type Update =
 // Times are seconds since the epoch.
 type Coverage = "stored" | "provisional" | "repaired" | "missing" | "live";
 interface Bucket { time: number; bar?: Bar; fetched?: "stored" | "provisional"; repaired?: boolean }
+interface Reading { time: number; text: string; lasts: number }
+/** `seen` is null until the firings have been read once. */
+interface Inbox { openedAt: number; seen: string[] | null; unread: number; shown: Firing[] }
 interface Run { state: Coverage; from: number; to: number }

@@ -1,0 +1,89 @@
+// Shows new firings in every view and in the tab's title, and as a browser notification if the user wants one.
+import { get } from "./api.js";
+import { attempt, byId, element, field, link, patch, poll } from "./dom.js";
+import { urlWith, withPreferences } from "./location.js";
+import { grouped, whole } from "./numbers.js";
+import { local, now, seconds } from "./time.js";
+import { keyOf, receive } from "./unread.js";
+
+/** @type {((firings: Firing[]) => void)[]} */
+const listeners = [];
+
+/** Hands a view the recent firings, newest first, whenever they are read. @param {(firings: Firing[]) => void} listener */
+export const onFirings = (listener) => listeners.push(listener);
+
+/** @param {Firing} firing */
+export const timeOf = ({ fired_at, is_late }) => `${local(seconds(fired_at))}${is_late ? " (late)" : ""}`;
+
+/** @param {Firing} firing */
+export const marketOf = ({ ticker }) => link(ticker, urlWith({ ticker, end: "" }, "/markets"));
+
+/** @param {Firing} firing */
+function priceOf({ matched }) {
+  const price = matched.at(-1)?.price;
+  return price ? ` at ${grouped(price)}` : "";
+}
+
+/** @param {Firing} firing */
+const lineOf = (firing) =>
+  element("p", { class: "row" }, element("span", {}, marketOf(firing), priceOf(firing)), element("span", { class: "muted" }, timeOf(firing)));
+
+/** @param {string} user */
+export function watchFirings(user) {
+  // Each view is a page load of its own, so the tab's storage carries the inbox from one to the next.
+  const name = `firings ${user}`;
+  /** @type {Inbox} */
+  let inbox = JSON.parse(sessionStorage.getItem(name) ?? "null") ?? { openedAt: now(), seen: null, unread: 0, shown: [] };
+
+  /** @param {Inbox} changed */
+  function keep(changed) {
+    inbox = changed;
+    sessionStorage.setItem(name, JSON.stringify(inbox));
+    draw(inbox);
+  }
+
+  withPreferences(() => draw(inbox));
+  byId("fired-dismiss").onclick = () => keep({ ...inbox, unread: 0, shown: [] });
+  poll("firings", 3, async () => {
+    const firings = await get("firings");
+    const { after, fresh } = receive(inbox, firings);
+    keep(after);
+    for (const listener of listeners) listener(firings);
+    if (fresh.length && wantsNotifications()) attempt("notification", async () => announce(fresh));
+  });
+}
+
+/** @param {Inbox} inbox */
+function draw({ unread, shown }) {
+  byId("fired").hidden = !unread;
+  const heading = unread === 1 ? "A trigger has fired" : `${whole(unread)} firings`;
+  if (byId("fired-count").textContent !== heading) byId("fired-count").textContent = heading;
+  patch(byId("fired-list"), shown.map(lineOf));
+  document.title = (unread ? `(${unread}) ` : "") + document.title.replace(/^\(\d+\) /, "");
+}
+
+const wantsNotifications = () =>
+  "Notification" in window && Notification.permission === "granted" && localStorage.getItem("notifications") === "on";
+
+/** Sends one notification for a batch. Its tag keeps other tabs from repeating it. @param {Firing[]} fresh */
+function announce(fresh) {
+  const [newest] = fresh;
+  const more = fresh.length > 1 ? `, and ${whole(fresh.length - 1)} more` : "";
+  const notification = new Notification(`${newest.ticker} fired${priceOf(newest)}`, { body: timeOf(newest) + more, tag: keyOf(newest) });
+  notification.onclick = () => focus();
+}
+
+/** Sets up the checkbox. A browser asks for the permission only after a click. */
+export function offerNotifications() {
+  const box = field("notifications");
+  box.checked = wantsNotifications();
+  box.onchange = () => attempt("notification", async () => {
+    const isWanted = box.checked;
+    localStorage.setItem("notifications", isWanted ? "on" : "off");
+    if (isWanted && "Notification" in window) await Notification.requestPermission();
+    box.checked = wantsNotifications();
+    if (isWanted && !box.checked) {
+      throw new Error("The browser refuses notifications. Allow them in its settings for this site, which needs HTTPS or loopback.");
+    }
+  });
+}

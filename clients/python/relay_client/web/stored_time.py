@@ -1,0 +1,167 @@
+"""Divides a stored series into spans of one state and source, and into the cells of a calendar. No I/O."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from datetime import date, timedelta
+from itertools import groupby, pairwise
+from typing import Literal
+
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range, intersect
+from relay.tables.port import StoredSeries
+from relay_client.common.times import from_ns, parse_time_ns
+from relay_client.values.recording import RecordingHole
+
+__all__ = ["ALL", "Cell", "Span", "State", "cells_of", "columns_of", "day_ns", "fitting", "spans_of"]
+
+State = Literal["stored", "provisional", "lost", "missing", "waiting", "fetching", "absent"]
+"""``missing`` is a hole of which no recording reports; ``absent`` is time before the first or after the last row."""
+
+ALL = "all"
+_PRESENT = ("stored", "provisional")
+_HOLES: tuple[State, ...] = ("lost", "missing", "waiting", "fetching")
+_WORST_FIRST = (*_HOLES, "stored", "absent")
+_MICROSECOND_NS = 1_000
+_SLICES = 24
+
+
+@dataclass(frozen=True, slots=True)
+class Span:
+    """Time in one state. ``hole`` is what a recording says about it."""
+
+    within: Range
+    state: State
+    sources: tuple[str, ...] = ()
+    hole: RecordingHole | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Cell:
+    """A year, month or day of a series.
+
+    Attributes:
+        share: of its time up to now that is stored.
+        hole: the state of its worst hole.
+        parts: its 24 equal slices in order, as runs of a state. A slice with a hole has the state of its worst one.
+    """
+
+    share: float
+    hole: State | None
+    parts: tuple[tuple[State, int], ...]
+
+
+class _Layer:
+    """Ranges that can be asked whether they hold a time."""
+
+    def __init__(self, within: Range, ranges: Iterable[Range]) -> None:
+        self.edges = [edge for one in intersect(within, ranges) for edge in (one.start_ns, one.end_ns)]
+
+    def __contains__(self, time_ns: int) -> bool:
+        return bisect_right(self.edges, time_ns) % 2 == 1
+
+
+def day_ns(day: date) -> int:
+    """Return the start of a UTC day."""
+    return (day - date(1970, 1, 1)).days * 86_400 * NANOSECONDS
+
+
+def fitting(found: Sequence[StoredSeries], today: date) -> str:
+    """Return the month, or else the year, that holds all rows; otherwise ``ALL``."""
+    days = _outer_days(found) or [today]
+    for form in ("%Y-%m", "%Y"):
+        names = {day.strftime(form) for day in days}
+        if len(names) == 1:
+            return names.pop()
+    return ALL
+
+
+def columns_of(within: str, found: Sequence[StoredSeries], today: date) -> dict[str, Range]:
+    """Return by name the days of a month (``2024-03``), the months of a year (``2024``), or ``ALL`` stored years."""
+    if within == ALL:
+        years = [day.year for day in _outer_days(found) or [today]]
+        starts = [date(year, 1, 1) for year in range(min(years), max(years) + 2)]
+        length = len("2024")
+    elif "-" in within:
+        first = date.fromisoformat(f"{within}-01")
+        count = ((first + timedelta(31)).replace(day=1) - first).days
+        starts = [first + timedelta(days) for days in range(count + 1)]
+        length = len("2024-03-01")
+    else:
+        starts = [date(int(within) + months // 12, months % 12 + 1, 1) for months in range(13)]
+        length = len("2024-03")
+    return {start.isoformat()[:length]: Range(day_ns(start), day_ns(end)) for start, end in pairwise(starts)}
+
+
+def spans_of(series: StoredSeries, within: Range, holes: Iterable[RecordingHole]) -> list[Span]:
+    """Return spans that fill a range. ``holes`` are those that recordings report, of any series."""
+    name = (series.ticker, series.period_seconds or series.kind)
+    own = [hole for hole in holes if (hole.ticker, hole.period_seconds or hole.kind) == name]
+    # The first layer that holds a time decides, so stored time is no hole although a recording still reports one.
+    states: list[tuple[_Layer, State, RecordingHole | None]] = [
+        (_Layer(within, series.covered), "stored", None),
+        (_Layer(within, [*series.provisional, *series.from_ticks]), "provisional", None),
+        *((_Layer(within, [_range_of(hole)]), hole.state, hole) for hole in own),
+        (_Layer(within, series.missing), "missing", None),
+        (_Layer(within, [within]), "absent", None),
+    ]
+    sources = {source.name: _Layer(within, source.ranges) for source in series.sources}
+    layers = [layer for layer, _, _ in states] + list(sources.values())
+    spans: list[Span] = []
+    for start_ns, end_ns in pairwise(sorted({edge for layer in layers for edge in layer.edges})):
+        state, hole = next((state, hole) for layer, state, hole in states if start_ns in layer)
+        names = tuple(name for name, layer in sources.items() if state in _PRESENT and start_ns in layer)
+        span = Span(Range(start_ns, end_ns), state, names, hole)
+        if spans and _continues(spans[-1], span):
+            last = spans.pop()
+            span = replace(last, within=Range(last.within.start_ns, end_ns), sources=last.sources or names)
+        spans.append(span)
+    return spans
+
+
+def cells_of(series: StoredSeries, columns: Sequence[Range], holes: Iterable[RecordingHole], now_ns: int) -> list[Cell]:
+    """Return a cell for each of some consecutive ranges."""
+    whole = Range(columns[0].start_ns, min(columns[-1].end_ns, now_ns))
+    spans = spans_of(replace(series, sources=()), whole, holes) if whole else []
+    return [_cell(spans, column, now_ns) for column in columns]
+
+
+def _cell(spans: Sequence[Span], column: Range, now_ns: int) -> Cell:
+    length_ns = column.end_ns - column.start_ns
+    stored_ns = 0
+    slices: list[State] = ["absent"] * _SLICES
+    for span in spans:
+        from_start_ns = max(0, span.within.start_ns - column.start_ns)
+        to_end_ns = min(length_ns, span.within.end_ns - column.start_ns)
+        if from_start_ns >= to_end_ns:
+            continue
+        state = "stored" if span.state in _PRESENT else span.state
+        if state == "stored":
+            stored_ns += to_end_ns - from_start_ns
+        for at in range(from_start_ns * _SLICES // length_ns, (to_end_ns - 1) * _SLICES // length_ns + 1):
+            slices[at] = min(slices[at], state, key=_WORST_FIRST.index)
+    worst = next((state for state in _HOLES if state in slices), None)
+    parts = tuple((state, len(list(run))) for state, run in groupby(slices))
+    return Cell(stored_ns / max(1, min(length_ns, now_ns - column.start_ns)), worst, parts)
+
+
+def _continues(last: Span, span: Span) -> bool:
+    if span.within.end_ns - span.within.start_ns < _MICROSECOND_NS:
+        # Nothing proves the instant of an outer row, and a recording's holes are rounded to microseconds.
+        is_rounding = span.state == "missing" and last.hole is not None
+        if is_rounding or span.state == "absent":
+            return True
+    # Proved time without rows has no source of its own.
+    has_same_sources = span.sources == last.sources or not span.sources or not last.sources
+    return (span.state, span.hole) == (last.state, last.hole) and has_same_sources
+
+
+def _range_of(hole: RecordingHole) -> Range:
+    return Range(parse_time_ns(hole.start, what="start"), parse_time_ns(hole.end, what="end"))
+
+
+def _outer_days(found: Sequence[StoredSeries]) -> list[date]:
+    edges_ns = (edge for one in found for edge in (one.span.start_ns, max(one.span.start_ns, one.span.end_ns - 1)))
+    return [from_ns(edge_ns).date() for edge_ns in edges_ns]

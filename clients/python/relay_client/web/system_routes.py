@@ -1,0 +1,55 @@
+"""Endpoints for the health of the platform, now and over the last day."""
+
+import asyncio
+import time
+from typing import Annotated
+
+import httpx
+from fastapi import APIRouter, Query
+
+from relay_client.web.rights import CALLER
+from relay_client.web.settings import WebSettings
+from relay_client.web.system import SystemReport, read_system
+from relay_client.web.system_history import KEPT_SECONDS, SystemHistory, SystemPoint
+
+__all__ = ["SystemMonitor", "system_routes"]
+
+_SAMPLE_SECONDS = 30
+
+
+class SystemMonitor:
+    """Reads the status pages, and keeps their history."""
+
+    def __init__(self, http: httpx.AsyncClient, settings: WebSettings) -> None:
+        self._http = http
+        self._settings = settings
+        self.history = SystemHistory()
+
+    async def read(self) -> SystemReport:
+        report = await read_system(self._http, self._settings.status_urls, self._settings.data_folder)
+        self.history.add(report, time.time())
+        return report
+
+    async def run(self) -> None:
+        """Keep the history going while nobody looks."""
+        while True:
+            await self.read()
+            await asyncio.sleep(_SAMPLE_SECONDS)
+
+
+def system_routes(monitor: SystemMonitor) -> APIRouter:
+    router = APIRouter(tags=["system"])
+
+    @router.get("/system")
+    async def system() -> SystemReport:
+        """Health of the processes, age of data, slots and consumer lag."""
+        CALLER.get().require_permission("read_servers")
+        return await monitor.read()
+
+    @router.get("/system-history")
+    async def system_history(seconds: Annotated[int, Query(ge=60, le=KEPT_SECONDS)] = 3_600) -> list[SystemPoint]:
+        """Messages, stored rows and disk space over the last `seconds`, or since the web server started."""
+        CALLER.get().require_permission("read_servers")
+        return monitor.history.points(seconds, time.time())
+
+    return router
