@@ -1,33 +1,36 @@
-"""Does an orderly stop of an ingestor, or ``relay restart``, cost stored time or a live book?"""
+"""Does a stop, ``relay restart``, or a failure with a standby cost stored time or a live book?"""
 
 from __future__ import annotations
 
-import os
 import signal
 import subprocess
-import tempfile
 import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
-from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from benchmarks.platform_process import running_platform, status_of
+import psutil
+
+from benchmarks.platform_process import status_of
 from benchmarks.processes import RELAY, wait_for
+from benchmarks.real_mix import STREAMS
+from benchmarks.recorder_path import RecorderPath
 from benchmarks.report import Report
-from relay.protocol.times import format_ns
+from relay.protocol.ranges import Range, subtract
 from relay.supervisor.data_folder import read_state
 from relay_client import Book, BookUnavailable, Client, ClientSettings, Tick
 
 __all__ = ["run"]
 
-_EXCHANGES = ("BINANCE", "KRAKEN", "COINBASE", "OKX", "BYBIT")
-_KINDS = ("tick", "book", "quote")
-_STORED_S = 30
-"""By then quiet books have their rows, and the sink has committed them."""
+_RATE_A_MARKET = 10
+_BEFORE_S = 10
+_AFTER_S = 15
+"""Longer than a half-open connection of trades takes to be given up."""
+_STORED_S = 20
+"""By then quiet feeds have proved their time, and the sink has committed that."""
 
 
 class _Watcher:
@@ -64,82 +67,125 @@ class _Watcher:
 
 
 def run(*, quick: bool) -> Report:
-    """Record up to 200 simulated markets on two ingestors, stop one, and restart everything."""
+    """Record the real mix on two ingestors, and compare the tables with what was sent across each event."""
+    markets = 10 if quick else 200
     report = Report(
         "handover",
         str(__doc__),
-        layout="relay up --ingestors 2, with the simulated exchanges and the embedded log",
-        durability="as relay up sets it",
+        layout=f"relay up --ingestors 2 records {markets} markets of three kinds; a client follows trades and books",
+        durability="as relay up sets it, with raw messages",
     )
-    settings = {"RELAY_UP_INGESTORS": "2", "RELAY_UP_EXCHANGES": ",".join(_EXCHANGES), "RELAY_UP_EVENT_LOG": "embedded"}
-    with tempfile.TemporaryDirectory() as temporary:
-        folder = Path(temporary) / "data"
-        with running_platform(folder, release={}, settings=settings) as ports:
-            wait_for(lambda: status_of(ports["ingestor_status"]).get("ready"), what="the ingestor", within_s=300)
-            own = ClientSettings(request_port=int(ports["request"]), subscribe_port=int(ports["subscribe"]))
-            with Client(settings=own) as client:
-                each = 1 if quick else 200 // len(_EXCHANGES)
-                listed = (client.symbols(exchange=name, timeout=120) for name in _EXCHANGES)
-                tickers = [one.ticker for found in listed for one in [m for m in found if m.status == "ACTIVE"][:each]]
-                measure(report, client, folder, tickers)
+    with RecorderPath(markets) as path:
+        path.start(ingestors=2)
+        request_port, subscribe_port = map(int, path.address.split(","))
+        with Client(settings=ClientSettings(request_port=request_port, subscribe_port=subscribe_port)) as client:
+            _measure(report, path, client)
     return report
 
 
-def measure(report: Report, client: Client, folder: Path, tickers: Sequence[str]) -> None:
-    """Add both events to the report, on a platform with two ingestors."""
-    for ticker in tickers:
-        client.recordings.add(ticker, kinds=_KINDS)
-    watcher = _Watcher(client, tickers)
-    events: tuple[tuple[str, Callable[[], None], float], ...] = (
-        ("stop", partial(_stop_an_ingestor, folder), 0),
-        ("restart", partial(_restart, folder), 3),
-    )
+def _measure(report: Report, path: RecorderPath, client: Client) -> None:
+    # Time is proved only from a feed's first message on.
+    path.trial(100 * len(path.exchange.symbols), 8, may_lag=True)
+    watcher = _Watcher(client, [f"{symbol}.BINANCE" for symbol in path.exchange.symbols])
+    event = partial(_event, report, path, client, watcher)
     with watcher.subscription:
-        for name, event, goal_s in events:
-            wait_for(lambda: watcher.has_all_books, what="every book", within_s=1_800)
-            time.sleep(_STORED_S)
-            watcher.take()
-            start_ns = time.time_ns()
-            event()
-            end_ns = time.time_ns()
-            time.sleep(_STORED_S)
-            wait_for(lambda: watcher.has_all_books, what="every book", within_s=600)
-            unavailable_s, doubled = watcher.take()
-            lost_s = _lost_s(client, tickers, start_ns, end_ns)
-            report.add(name, markets=len(tickers), took_s=(end_ns - start_ns) / 1e9, doubled_trades=doubled, **lost_s)
-            report.ratio(f"{name}_stored_seconds_lost", sum(lost_s.values()), goal_max=0)
-            report.ratio(f"{name}_seconds_without_a_book", unavailable_s, goal_max=goal_s)
+        usual_bytes = event("stop", partial(_end_an_ingestor, path, signal.SIGTERM), goal_s=0)
+        event("restart", partial(_restart, path), goal_s=3)
+        client.recordings.add("*.BINANCE", kinds=list(STREAMS), standby=True)
+        _wait_for_standbys(client)
+        standby_bytes = event("kill", partial(_end_an_ingestor, path, signal.SIGKILL), goal_s=4)
+        _wait_for_standbys(client)
+        event("half_open", partial(_cut_connections, path), goal_s=4)
+    report.ratio("bytes_with_a_standby_and_a_kill_to_those_without", standby_bytes / usual_bytes, goal_max=1.1)
 
 
-def _stop_an_ingestor(folder: Path) -> None:
-    """Stop the one with more feeds. The supervisor starts it again."""
-    busiest = max(_ingestors(folder), key=lambda part: _status(part).get("live_tickers", 0))
-    os.kill(busiest["pid"], signal.SIGTERM)
+def _event(
+    report: Report,
+    path: RecorderPath,
+    client: Client,
+    watcher: _Watcher,
+    name: str,
+    happen: Callable[[], None],
+    *,
+    goal_s: float,
+) -> float:
+    """Let something happen while the exchange plays. Return the stored bytes for each message of that time."""
+    wait_for(lambda: watcher.has_all_books, what="every book", within_s=600)
+    before = path.ask("truth")["sent"]
+    before_bytes = _stored_bytes(path)
+    since_ns = time.time_ns()
+    sent = path.exchange.set_rate(_RATE_A_MARKET * len(path.exchange.symbols))
+    time.sleep(_BEFORE_S)
+    watcher.take()
+    start_ns = time.time_ns()
+    happen()
+    took_s = (time.time_ns() - start_ns) / 1e9
+    time.sleep(_AFTER_S)
+    during = Range(start_ns, time.time_ns())
+    sent = path.exchange.set_rate(0) - sent
+    difference = path.difference(before, since_ns)
+    stored_bytes = _stored_bytes(path) - before_bytes
+    time.sleep(max(0.0, _STORED_S - (time.time_ns() - during.end_ns) / 1e9))
+    wait_for(lambda: watcher.has_all_books, what="every book", within_s=600)
+    unavailable_s, doubled = watcher.take()
+    lost_s = {f"{kind}_lost_s": _lost_s(client, kind, len(path.exchange.symbols), during) for kind in STREAMS}
+    report.add(name, took_s=took_s, tables=difference or "equal what was sent", doubled_trades=doubled, **lost_s)
+    report.ratio(f"{name}_stored_seconds_lost", sum(lost_s.values()), goal_max=0)
+    report.ratio(f"{name}_seconds_without_a_book", unavailable_s, goal_max=goal_s)
+    return stored_bytes / sent
+
+
+def _wait_for_standbys(client: Client) -> None:
+    def has_all() -> bool:
+        time.sleep(1)
+        return not any(entry.feeds_without_standby for entry in client.recordings.list())
+
+    wait_for(has_all, what="the standbys", within_s=600)
+
+
+def _end_an_ingestor(path: RecorderPath, how: signal.Signals) -> None:
+    """The supervisor starts it again."""
+    pid = _busiest(path).pid
+    psutil.Process(pid).send_signal(how)
 
     def is_back() -> bool:
-        return all(part["pid"] != busiest["pid"] and _status(part).get("ready") for part in _ingestors(folder))
+        time.sleep(0.5)
+        return all(part["pid"] != pid and _status(part).get("ready") for part in _ingestors(path))
 
-    wait_for(is_back, what="the ingestor to end and start again", within_s=3_600)
+    wait_for(is_back, what="the ingestor to end and start again", within_s=600)
 
 
-def _ingestors(folder: Path) -> list[dict[str, Any]]:
-    return [part for part in (read_state(folder) or {"parts": []})["parts"] if part["name"].startswith("ingestor")]
+def _cut_connections(path: RecorderPath) -> None:
+    own = [one for one in _busiest(path).net_connections() if one.raddr and one.raddr.port == path.exchange.port]
+    path.ask(f"cut/{','.join(str(one.laddr.port) for one in own if one.laddr)}")
+
+
+def _restart(path: RecorderPath) -> None:
+    subprocess.run([*RELAY, "restart", "--data", str(path.data_folder)], check=True, stdout=subprocess.DEVNULL)
+
+
+def _busiest(path: RecorderPath) -> psutil.Process:
+    """Return the ingestor that has published the most quotes since it started."""
+    part = max(_ingestors(path), key=lambda one: _status(one)["counters"].get("live.quote.messages", 0))
+    return psutil.Process(part["pid"])
+
+
+def _ingestors(path: RecorderPath) -> list[dict[str, Any]]:
+    parts = (read_state(path.data_folder) or {"parts": []})["parts"]
+    return [part for part in parts if part["name"].startswith("ingestor")]
 
 
 def _status(part: dict[str, Any]) -> dict[str, Any]:
     return status_of(str(urlsplit(part["ready_url"]).port))
 
 
-def _restart(folder: Path) -> None:
-    subprocess.run([*RELAY, "restart", "--data", str(folder)], check=True, stdout=subprocess.DEVNULL)
+def _stored_bytes(path: RecorderPath) -> int:
+    return sum(file.file_size_in_bytes for kind in STREAMS for file in path.files_of(kind))
 
 
-def _lost_s(client: Client, tickers: Sequence[str], start_ns: int, end_ns: int) -> dict[str, float]:
-    """Return by kind the time that reads call missing, summed over the markets."""
-    reads = {"tick": client.ticks, "book": client.book_updates, "quote": client.quotes}
-    start, end = format_ns(start_ns), format_ns(end_ns)
-    lost_s = {}
-    for kind in _KINDS:
-        holes = [hole for ticker in tickers for hole in reads[kind](ticker, start=start, end=end).missing]  # type: ignore[operator]
-        lost_s[f"{kind}_lost_s"] = sum(hole.end_ns - hole.start_ns for hole in holes) / 1e9
-    return lost_s
+def _lost_s(client: Client, kind: str, markets: int, during: Range) -> float:
+    """Return the time that the tables do not prove, summed over the markets."""
+    stored = list(client.inventory("*.BINANCE", kind=kind))
+    holes = [hole for series in stored for hole in subtract(during, series.covered)]
+    holes += [during] * (markets - len(stored))
+    return sum(hole.end_ns - hole.start_ns for hole in holes) / 1e9

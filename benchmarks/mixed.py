@@ -1,6 +1,6 @@
 """How many messages a second of a real feed's mix does the platform record, and what does a whole exchange cost?
 
-``MIXED_PARTS`` selects among ``current``, ``release``, ``peers``, ``bytes`` and ``exchange``, and ``MIXED_WORKS``
+``MIXED_PARTS`` selects among ``current``, ``raw``, ``release``, ``peers``, ``bytes`` and ``exchange``, and ``MIXED_WORKS``
 among ``quotes``, ``books``, ``trades`` and ``mix``.
 """
 
@@ -32,7 +32,8 @@ _WORKS = {"quotes": ("quote",), "books": ("book",), "trades": ("tick",), "mix": 
 """Trades come late, because a new recording looks for its markets' first trades for a few minutes."""
 _FIRST_RATES = {
     "current": {"mix": 80_000, "quotes": 120_000, "trades": 120_000, "books": 25_000},
-    "release": {"mix": 10_000, "quotes": 12_000, "trades": 80_000, "books": 5_000},
+    "without raw messages": {"mix": 90_000},
+    "release": {"mix": 10_000, "quotes": 9_000, "trades": 80_000, "books": 5_000},
 }
 _STEP = 1.15
 _WARM_UP_RATE = 40_000
@@ -59,7 +60,7 @@ class _Recorder:
     def trial(self, work: str, rate: int, seconds: int, *, is_checked: bool = False, may_lag: bool = False) -> Trial:
         if self._path is None:
             self._path = RecorderPath(self._markets)
-            self._path.start(self._release)
+            self._path.start(self._release, keeps_raw=self._name == "current")
             # The first batches on executors start workers, import libraries and compile code.
             self._path.trial(min(rate, _WARM_UP_RATE), min(seconds, 8), may_lag=True)
         self._path.play(_WORKS[work])
@@ -104,10 +105,12 @@ def run(*, quick: bool) -> Report:
         durability="every message goes to Kafka and Iceberg, and trades into bars; the peers write one file",
     )
     report.notes["messages"] = RECORDING.name if RECORDING.exists() else "invented"
-    parts = os.environ.get("MIXED_PARTS", "current release peers bytes exchange").split()
+    parts = os.environ.get("MIXED_PARTS", "current raw release peers bytes exchange").split()
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         rates = _current(report, markets, quick=quick) if "current" in parts else {}
+        if "raw" in parts and rates:
+            _without_raw(report, rates["mix"], markets, quick=quick)
         if "release" in parts:
             _release(report, rates, markets, folder, quick=quick)
         if "peers" in parts:
@@ -138,6 +141,15 @@ def _current(report: Report, markets: int, *, quick: bool) -> dict[str, int]:
     if "trades" in rates:
         report.ratio("mix_to_trades_alone", rates["mix"] / rates["trades"], goal_min=0.7)
     return rates
+
+
+def _without_raw(report: Report, rate: int, markets: int, *, quick: bool) -> None:
+    recorder = _Recorder(report, "without raw messages", markets)
+    try:
+        without = recorder.search("mix", 3 if quick else 60, quick=quick).rate
+    finally:
+        recorder.close()
+    report.ratio("mix_to_mix_without_raw_messages", rate / without, goal_min=0.85)
 
 
 def _release(report: Report, rates: Mapping[str, int], markets: int, folder: Path, *, quick: bool) -> None:

@@ -1,7 +1,8 @@
 """A stand-in for Binance that plays :mod:`benchmarks.real_mix`. Frames are rendered once, and then only patched.
 
 ``python -m benchmarks.mixed_exchange PORT MARKETS``. ``GET /rate/N`` sets the messages a second, and
-``/api/v3/kinds/tick,quote`` which kinds play while the rate is 0. ``/api/v3/truth`` says what has been sent. A message
+``/api/v3/kinds/tick,quote`` which kinds play while the rate is 0. ``/api/v3/truth`` says what has been sent, and
+``/api/v3/cut/PORT,PORT`` makes the connections from these ports half-open. A message
 carries the time at which it was due, and none is dropped, so a consumer that holds the sender up is charged for it.
 """
 
@@ -66,6 +67,9 @@ class _Track:
         self._ranks = np.array(ranks)
         self._totals = np.array([seen[one.market] for one in messages])
         self._checksums = np.cumsum([0, *(one.checksum for one in messages)])
+        self.frames = [_frame(1, text_of(one, FIRST_NUMBER, _TIME)) for one in messages]
+        self.number_places = self._places(_NUMBERS)
+        self.time_places = self._places(_TIMES)
         self.position = 0
         self.prepared = 0
 
@@ -78,6 +82,9 @@ class _Track:
         cycles, index = divmod(self.position, len(self.messages))
         return [self.position, cycles * int(self._checksums[-1]) + int(self._checksums[index])]
 
+    def _places(self, pattern: re.Pattern[bytes]) -> Array:
+        return np.array([[match.start(1) for match in pattern.finditer(frame)] for frame in self.frames], np.int64)
+
 
 class _Frames:
     """A connection's share of a track."""
@@ -85,15 +92,15 @@ class _Frames:
     def __init__(self, track: _Track, markets: set[int]) -> None:
         self._track = track
         self._indexes = np.flatnonzero(np.isin(track.markets, list(markets)))
-        frames = [_frame(1, text_of(track.messages[index], FIRST_NUMBER, _TIME)) for index in self._indexes]
+        frames = [track.frames[index] for index in self._indexes.tolist()]
         self._starts = np.cumsum([0, *map(len, frames)])
         self._bytes = bytearray().join([*frames, bytes(4)])
         # Four digits at any offset are one element of this view.
         self._words: Array = np.ndarray((len(self._bytes) - 3,), np.uint32, self._bytes, strides=(1,))
         self._view = memoryview(self._bytes)
         self._offsets = self._starts[np.searchsorted(self._indexes, np.arange(len(track.messages) + 1))].tolist()
-        self._number_places = self._places(frames, _NUMBERS)
-        self._time_places = self._places(frames, _TIMES)
+        self._number_places = track.number_places[self._indexes] + self._starts[:-1, None]
+        self._time_places = track.time_places[self._indexes] + self._starts[:-1, None]
 
     def prepare(self, cycle: int, first: int, times_us: Array) -> None:
         """Number the frames among the track's messages from an index on, and give them these times."""
@@ -105,10 +112,6 @@ class _Frames:
     def between(self, first: int, end: int) -> memoryview:
         """Return the frames among a range of the track's messages."""
         return self._view[self._offsets[first] : self._offsets[end]]
-
-    def _places(self, frames: list[bytes], pattern: re.Pattern[bytes]) -> Array:
-        within = np.array([[match.start(1) for match in pattern.finditer(frame)] for frame in frames], np.int64)
-        return within + self._starts[:-1, None] if len(frames) else within
 
     def _patch(self, places: Array, numbers: Array, groups: int) -> None:
         if places.size:
@@ -124,9 +127,14 @@ class _Connection:
         self.answers: deque[bytes] = deque()
         self.markets: dict[str, set[int]] = {}
         self.frames: dict[str, _Frames] = {}
+        self.changed: set[str] = set()
+        self.port = peer.getpeername()[1]
+        self.is_cut = False
 
     def send(self, data: bytes | memoryview) -> None:
         """Write, unless the consumer has gone."""
+        if self.is_cut:
+            return
         with contextlib.suppress(OSError):
             self.peer.sendall(data)
 
@@ -154,7 +162,9 @@ class _Mixed(Server):
             return web.json_response(json.loads((await super().rest(request)).text or "") | {"rateLimits": [limit]})
         if name.startswith("kinds/"):
             self._kinds = name.partition("/")[2].split(",")
-            self._render()
+        if name.startswith("cut/"):
+            for connection in self._connections:
+                connection.is_cut |= str(connection.port) in name.partition("/")[2].split(",")
         if name == "truth":
             streams = sum(len(markets) for one in self._connections for markets in one.markets.values())
             sent = {kind: track.truth() for kind, track in self._tracks.items()}
@@ -179,7 +189,7 @@ class _Mixed(Server):
                 for name in asked["params"] if asked["method"] == "SUBSCRIBE" else ():
                     kind = kinds[name.partition("@")[2]]
                     connection.markets.setdefault(kind, set()).add(int(name[1:5]))
-                    connection.frames.pop(kind, None)
+                    connection.changed.add(kind)
                 connection.answers.append(_frame(1, json.dumps({"result": None, "id": asked["id"]}).encode()))
         self._connections = [one for one in self._connections if one is not connection]
         connection.peer.close()
@@ -200,12 +210,16 @@ class _Mixed(Server):
 
     def _render(self) -> None:
         for connection in self._connections:
-            for kind in connection.markets.keys() - connection.frames.keys():
-                connection.frames[kind] = _Frames(self._tracks[kind], connection.markets[kind])
+            while connection.changed:
+                kind = connection.changed.pop()
+                track = self._tracks[kind]
+                connection.frames[kind] = _Frames(track, connection.markets[kind].copy())
+                track.prepared = track.position
 
     def _send_all(self) -> None:
         while True:
             self._answer()
+            self._render()
             if self._rate:
                 self._play(self._rate)
             else:
@@ -220,13 +234,13 @@ class _Mixed(Server):
         """Play the recording so much faster that its kinds have this rate on average."""
         tracks = {kind: self._tracks[kind] for kind in self._kinds}
         speed = rate * self._cycle_s / sum(len(track.messages) for track in tracks.values())
-        self._render()
         began = time.time()
         origins = {kind: began - self._next_s(track) / speed for kind, track in tracks.items()}
         for track in tracks.values():
             track.prepared = track.position
         while self._rate == rate:
             self._answer()
+            self._render()
             now = time.time()
             due = {kind: origins[kind] + self._next_s(one) / speed + _HELD_S[kind] for kind, one in tracks.items()}
             first = min(due.values())

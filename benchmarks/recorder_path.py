@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 import duckdb
 from pyiceberg.catalog.sql import SqlCatalog
+from pyiceberg.manifest import DataFile
 
 from benchmarks.processes import RELAY, wait_for
 from benchmarks.real_mix import STREAMS
@@ -66,10 +67,13 @@ class RecorderPath(TickPath):
         super().__init__(markets, "benchmarks.mixed_exchange")
         self._kinds: Sequence[str] = tuple(STREAMS)
 
-    def start(self, release: Mapping[str, str] | None = None) -> None:
+    def start(self, release: Mapping[str, str] | None = None, *, ingestors: int = 1, keeps_raw: bool = True) -> None:
         """Return once every feed is subscribed and every book has its snapshot. A release is given enough slots."""
         markets = len(self.exchange.symbols)
-        self.start_platform(release, slots=len(STREAMS) * markets if release else None)
+        settings = {"RELAY_INGESTOR_RAW_DAYS": "3" if keeps_raw else "0", "RELAY_UP_INGESTORS": str(ingestors)}
+        self.start_platform(
+            release, more=None if release else settings, slots=len(STREAMS) * markets if release else None
+        )
         request_port, subscribe_port = self.address.split(",")
         command = [*RELAY, "record", "add", "*.BINANCE", *(f"--kind={kind}" for kind in STREAMS)]
         command += [f"--request-port={request_port}", f"--subscribe-port={subscribe_port}"]
@@ -77,18 +81,15 @@ class RecorderPath(TickPath):
 
         def is_subscribed() -> bool:
             time.sleep(0.5)
-            truth = self._ask("truth")
+            truth = self.ask("truth")
             return bool(truth["streams"] >= len(STREAMS) * markets and truth["snapshots"] >= markets)
 
         wait_for(is_subscribed, what="the subscriptions and snapshots", within_s=900)
-        # Rendering the frames holds up the answers to pings, and the books must recover from that.
-        self.play(self._kinds)
-        time.sleep(5)
 
     def play(self, kinds: Sequence[str]) -> None:
         """Choose the kinds that the exchange sends."""
         self._kinds = kinds
-        self._ask(f"kinds/{','.join(kinds)}")
+        self.ask(f"kinds/{','.join(kinds)}")
 
     def trial(self, rate: int, seconds: int, *, is_checked: bool = False, may_lag: bool = False) -> Trial:
         """Offer a rate until the time is over or a part lags, and let the platform catch up afterwards.
@@ -96,7 +97,7 @@ class RecorderPath(TickPath):
         Args:
             is_checked: compare the tables with what was sent, by count and checksum.
         """
-        before = self._ask("truth")["sent"]
+        before = self.ask("truth")["sent"]
         began_ns = time.time_ns()
         stored = self._stored()
         cpu = self.cpu_seconds()
@@ -108,7 +109,7 @@ class RecorderPath(TickPath):
         if missing := self._catch_up(sent, stored):
             failure = f"{failure} ({missing:,} rows are missing)".strip()
         elif is_checked and not failure:
-            failure = self._difference(before, began_ns)
+            failure = self.difference(before, began_ns)
         return Trial(rate, failure, cpu_us, memory_mib, not missing)
 
     def _watch(self, rate: int, seconds: int, stored: int, *, may_lag: bool) -> str:
@@ -117,7 +118,7 @@ class RecorderPath(TickPath):
         while time.monotonic() - began < seconds:
             time.sleep(1)
             lags = {
-                "exchange": self._ask("truth")["behind_s"],
+                "exchange": self.ask("truth")["behind_s"],
                 "archive": time.monotonic() - began - (self._stored() - stored) / rate,
             }
             # Its status page lists every feed, which takes its time.
@@ -147,9 +148,10 @@ class RecorderPath(TickPath):
             elif time.monotonic() - moved_at > _STALLED_S:
                 return missing
 
-    def _difference(self, before: Mapping[str, list[int]], since_ns: int) -> str:
-        """Checkpoints and quiet rows count as stored rows too, so the last messages may still be on their way."""
-        after = self._ask("truth")["sent"]
+    def difference(self, before: Mapping[str, list[int]], since_ns: int) -> str:
+        """Compare the tables with what was sent since a time, when the exchange had sent ``before``; empty if equal."""
+        # Checkpoints and quiet rows count as stored rows too, so the last messages may still be on their way.
+        after = self.ask("truth")["sent"]
         expected = {kind: tuple(b - a for a, b in zip(before[kind], after[kind], strict=True)) for kind in self._kinds}
         for _ in range(3):
             time.sleep(6)
@@ -159,10 +161,14 @@ class RecorderPath(TickPath):
         sys.stderr.write(f"expected {expected}, found {found}\n")
         return "the tables differ from what was sent"
 
-    def _count_and_checksum(self, kind: str, since_ns: int) -> tuple[int, int]:
+    def files_of(self, kind: str) -> list[DataFile]:
+        """Return the data files of a kind's table."""
         catalog = SqlCatalog("lake", uri=f"sqlite:///{self.data_folder}/lake/catalog.db")
         [namespace] = catalog.list_namespaces()
-        files = [task.file.file_path for task in catalog.load_table((*namespace, _TABLES[kind])).scan().plan_files()]
+        return [task.file for task in catalog.load_table((*namespace, _TABLES[kind])).scan().plan_files()]
+
+    def _count_and_checksum(self, kind: str, since_ns: int) -> tuple[int, int]:
+        files = [file.file_path for file in self.files_of(kind)]
         with duckdb.connect() as connection:
             connection.read_parquet([name.removeprefix("file://") for name in files]).create_view("stored")
             query = _COUNT_AND_CHECKSUM.format(columns=_COLUMNS[kind])
@@ -173,6 +179,7 @@ class RecorderPath(TickPath):
         counters = self.job_counters() or {}
         return sum(counters.get(f"{_TABLES[kind]}.rows", 0) for kind in self._kinds)
 
-    def _ask(self, name: str) -> Any:
+    def ask(self, name: str) -> Any:
+        """Return the exchange's answer at a path of its API."""
         with urllib.request.urlopen(f"http://127.0.0.1:{self.exchange.port}/api/v3/{name}", timeout=120) as answer:
             return json.load(answer)
