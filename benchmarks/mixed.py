@@ -1,7 +1,7 @@
 """How many messages a second of a real feed's mix does the platform record, and what does a whole exchange cost?
 
-``MIXED_PARTS`` selects among ``current``, ``raw``, ``release``, ``peers``, ``bytes`` and ``exchange``, and ``MIXED_WORKS``
-among ``quotes``, ``books``, ``trades`` and ``mix``.
+``MIXED_PARTS`` selects among ``current``, ``raw``, ``release``, ``peers``, ``bytes`` and ``exchange``, and
+``MIXED_WORKS`` among ``quotes``, ``books``, ``trades`` and ``mix``.
 """
 
 from __future__ import annotations

@@ -208,15 +208,7 @@ def pages_of(read: ReadPage, span: Range) -> Iterator[tuple[list[Stretch], int]]
     They begin at a whole book early enough to show whether the book has stayed crossed until the range's start, and
     end with the first row from its end on.
     """
-    start_ns = max(0, span.start_ns - CROSSED_NS - NANOSECONDS)
-    heads = Range(max(0, start_ns - CHECKPOINT_NS), start_ns + 1)
-    while heads:
-        rows, end_ns = read(heads, HEAD_COLUMNS)
-        if len(found := _starts(rows)):
-            # Where runs overlap, the last whole book may be of one that ends first.
-            newest = found[rows["number"].to_numpy()[found].argmax()]
-            start_ns = min(rows["time_ns"][int(index)].as_py() for index in (found[-1], newest))
-        heads = Range(end_ns, heads.end_ns)
+    start_ns = _whole_book_before(read, max(0, span.start_ns - CROSSED_NS - NANOSECONDS))
     following = None
     newest_ns = 0
     withdrawals = Withdrawals(read)
@@ -230,6 +222,19 @@ def pages_of(read: ReadPage, span: Range) -> Iterator[tuple[list[Stretch], int]]
                 following = int(stretches[-1].page.numbers[stretches[-1].end - 1]) + 1
                 newest_ns = stretches[-1].until_ns
             yield [part for stretch in stretches for part in crossings.uncrossed(stretch)], start_ns
+
+
+def _whole_book_before(read: ReadPage, time_ns: int) -> int:
+    """Return the time of the whole book from which the book at a time is played; without one, that time."""
+    heads = Range(max(0, time_ns - CHECKPOINT_NS), time_ns + 1)
+    wholes: list[tuple[int, int]] = []
+    while heads:
+        rows, end_ns = read(heads, HEAD_COLUMNS)
+        if len(found := _starts(rows)):
+            wholes += zip(*(rows[name].to_numpy()[found].tolist() for name in ("number", "time_ns")), strict=True)
+        heads = Range(end_ns, heads.end_ns)
+    # Not the last one: where runs overlap, that may be of the older run, which ends first.
+    return max(wholes)[1] if wholes else time_ns
 
 
 def stretches_of(read: ReadPage, span: Range) -> Iterator[Stretch]:

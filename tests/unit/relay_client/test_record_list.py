@@ -21,6 +21,7 @@ def outage(monkeypatch):
         raise RetryableError("the tables cannot be reached")
 
     state = RecordingState(recording={"name": BTC, "kinds": ["tick"], "added_at": 10**18}, tickers=[BTC])
+    state.feeds_without_standby = 1
     hole = {"ticker": BTC, "kind": "tick", "start": 10**18, "end": 10**18 + 60 * 10**9}
     state.holes.newest.add(**hole, state="WAITING", expected_at=10**18 + 3_600 * 10**9, reason="no file\x1b yet")
     state.holes.newest.add(**hole, state="LOST")
@@ -56,3 +57,9 @@ def test_each_hole_has_its_state_and_a_waiting_one_its_time():
         ("waiting", "2001-09-09T02:46:40Z"),
         ("lost", None),
     ]
+
+
+def test_it_says_that_a_standby_is_lacking():
+    shown = CliRunner().invoke(command, ["list"], env={"COLUMNS": "200"})
+    assert "running, no standby" in shown.stdout
+    assert f"{BTC}: 1 feed has no standby; that needs a second ingestor" in shown.stderr

@@ -377,3 +377,14 @@ def test_a_kind_that_no_market_of_a_pattern_serves_is_a_problem_while_the_others
     [whole] = [one for one in desk.ask("LIST").states[0].problems if not one.ticker]
     assert whole.reason.endswith("routed")
     assert desk.list.feeds == {f"{BTC}|quote", f"{ETH}|quote"}
+
+
+def test_a_standby_is_kept_when_a_recording_is_extended_and_needs_a_live_kind():
+    desk = Desk()
+    desk.ask("ADD", BTC, standby=True)
+    [state] = desk.ask("ADD", BTC, kinds=["book"]).states
+    assert (state.recording.standby, state.feeds_without_standby, state.is_stalled) == (True, 2, False)
+    desk.restart()
+    desk.turn()
+    assert desk.list.standby_feeds == {BTC, f"{BTC}|book"}
+    assert "expected a kind with a live feed" in desk.ask("ADD", ETH, periods=[60], standby=True).error_message

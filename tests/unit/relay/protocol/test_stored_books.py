@@ -93,6 +93,28 @@ def test_of_two_overlapping_runs_the_newer_counts_and_no_time_is_lost():
     assert [book.bids[0].price for book in books] == [3, 3, 20, 22, 24]
 
 
+@pytest.mark.parametrize("page_rows", [1, 3, 10**9])
+def test_a_standbys_run_goes_on_from_a_dead_ingestors_although_that_has_the_later_whole_book(page_rows):
+    old = Recorder().snapshot(0, [[1, 1]])
+    new = Recorder().snapshot(4, [[5, 1]])
+    for second in range(1, 9):
+        old.delta(second, [[second + 1, 1]])
+        if second == 6:
+            old.journal.checkpoint()
+    for second in range(5, 31):
+        new.delta(second, [[second + 1, 1]])
+    old.bodies += new.bodies
+    read = old.read(page_rows)
+    for second in (3, 5, 7, 9, 20):
+        assert stored_books(read, [T0 + second * S])[0].bids[0].price == second + 1
+    updates = updates_of(read, Range(T0 + S, T0 + 30 * S))
+    assert not updates.missing
+    assert [one.bids[0].price for one in updates if not one.is_snapshot] == list(range(2, 31))
+    runs = runs_of(table_of(old.bodies), "number")
+    assert proved(runs, [], may_overlap=True) == [Range(T0 + 1, T0 + 30 * S)]
+    assert len(proved(runs, [])) == 2
+
+
 @pytest.mark.parametrize("seed", range(6))
 def test_no_lost_row_gives_a_wrong_book(seed):
     rng, one, model, truth = random.Random(seed), Recorder(), {}, {}
