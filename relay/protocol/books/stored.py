@@ -336,9 +336,12 @@ def _followed(page: BookPage, following: int | None) -> list[Stretch]:
             kept.append(run)
         elif run.start > kept[-1].start and run.until_ns >= kept[-1].until_ns:
             before = kept.pop()
-            if (end := before.index_at(run.first_ns)) > before.start:
+            end = before.index_at(run.first_ns)
+            if end > before.start:
                 kept.append(replace(before, end=end, until_ns=run.first_ns - 1))
-            kept.append(run)
+            # With no row of its own left in this page, the older run still proves the time since the page before.
+            is_continued = end == before.start and before.is_continued and page.value("kind", run.start) == "SNAPSHOT"
+            kept.append(replace(run, is_continued=is_continued))
         elif rest := _stretch(page, run.index_at(kept[-1].until_ns + 1), run.end, None):
             kept.append(rest)
     return kept
