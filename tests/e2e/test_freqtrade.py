@@ -23,7 +23,10 @@ STRATEGY = """
 from freqtrade.strategy import IStrategy
 
 class Swing(IStrategy):
-    timeframe, stoploss, minimal_roi = "5m", -0.01, {"0": 0.004}
+    timeframe = "5m"
+    stoploss = -0.01
+    # The simulated market may be calm for days, so every trade ends after three hours.
+    minimal_roi = {"0": 0.004, "180": -1}
 
     def populate_indicators(self, frame, metadata):
         return frame

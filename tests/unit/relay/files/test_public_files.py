@@ -296,3 +296,13 @@ def test_full_width_characters_and_empty_columns_lose_no_row(opened):
     file = opened(f"time,symbol,price,amount\n{T},ＢＴＣＵＳＤ,１０.５,2\n{T},BTCUSD,11,2\n{T},BTCUSD,NaN,2\n")
     assert (values(file, "price"), file.skipped) == ([(10.5,), (11,)], {"trades with an empty price or amount": 1})
     assert values(opened(bar(",volume", ",")), "close volume") == [(22_760, None)]
+
+
+def test_the_coins_of_coin_margined_candles_never_become_their_quote_volume(opened):
+    head = "open_time,open,high,low,close,volume,close_time,quote_volume,count,taker_buy_volume,taker_buy_quote_volume"
+    content = f"{head},ignore\n{T}000,40000,40010,39990,40000,5000,{T + 59}999,12.5,70,2000,5,0\n"
+    ticker = "BTC/USD:BTC.BINANCE"
+    with pytest.raises(SettingsError, match="contracts worth 100") as refusal:
+        values(opened(content, ticker), "volume quote_volume")
+    advised = opened(content, ticker, columns=str(refusal.value).rpartition("--columns ")[2])
+    assert values(advised, "volume quote_volume buy_volume") == [(Decimal("12.5"), None, 5)]
