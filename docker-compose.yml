@@ -67,6 +67,8 @@ x-ingestor: &ingestor
     # Passed on only if they are set.
     RELAY_INGESTOR_PUBLIC_DATA:
     RELAY_INGESTOR_OTHER_REALTIME_SLOTS:
+    RELAY_INGESTOR_RAW_DAYS:
+    RELAY_INGESTOR_RAW_DISK_PERCENT:
     # 96 MiB for each exchange, within the memory limit below.
     RELAY_INGESTOR_SOCKET_BACKLOG_BYTES_MAX: "100663296"
     RELAY_INGESTOR_STATUS_ADDRESS: 0.0.0.0
@@ -297,6 +299,8 @@ services:
       RELAY_JOB_JARS_FOLDER: /opt/jars
       RELAY_CLIENT_HOST: gateway
       RELAY_CLIENT_READER_ENDPOINT: tcp://reader:5562
+      # For `import --raw`. The ingestors keep them beside their spill folders.
+      RELAY_INGESTOR_RAW_PATH: /var/lib/relay/ingestor/raw
       # For backups: where the job table is, and whether the prices are real.
       RELAY_UP_DATA_FOLDER: /var/lib/relay
       RELAY_GATEWAY_SIMULATED: ${SIMULATED:-true}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import zlib
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator
@@ -18,8 +17,10 @@ from ingestors.engine.feeds.ordering import InOrder
 from ingestors.engine.feeds.values import BadTrade, BookChange, FeedEvent, Leave, Messages, Trades
 from ingestors.exchanges.capture import CapturedConnection
 from ingestors.exchanges.trade_parsing import BAD, UNREADABLE
+from ingestors.raw.parser import RawParser
 from relay.config.exchanges import registered_exchanges
 from relay.errors import SettingsError
+from relay.files.capture_lines import CONNECTED, SENT, parse_line
 from relay.files.captures import CapturedTick, CaptureOptions, CaptureSink, exchange_of
 from relay.files.content import FileContent
 from relay.protocol.books.journal import BookJournal
@@ -29,7 +30,6 @@ from relay.protocol.scaled import from_scaled
 
 __all__ = ["read_captures"]
 
-_LINE = re.compile(rb"(?:(\S+) (<->|->|<-) )?([0-9]{1,10})(?:\.([0-9]+))?(?:: |\s*$)")
 _SILENCE_NS = 3 * 10**9
 _BACKLOG_NS = 10**9
 _NATIVE_IDS_MAX = 1_000_000
@@ -67,6 +67,7 @@ class _Reader:
     def __init__(self, options: CaptureOptions, sink: CaptureSink) -> None:
         self._options = options
         self._sink = sink
+        self._raw = RawParser(sink)
         self._connection: CapturedConnection | None = None
         self._names: dict[str, dict[str, str]] = {}
         self._journals: dict[str, BookJournal] = {}
@@ -79,15 +80,15 @@ class _Reader:
         self._doubt_until_ns = 0
 
     def take(self, line: bytes) -> None:
-        if (found := _LINE.match(line)) is None:
+        if (parsed := parse_line(line.removesuffix(b"\n"))) is None:
             return
-        url = (found[1] or b"").decode()
-        arrow = found[2]
-        text = line[found.end() :].rstrip()
-        received_ns = int(found[3]) * 10**9 + int((found[4] or b"").ljust(9, b"0")[:9])
-        if arrow == b"<->":
+        url, arrow, received_ns, text = parsed
+        if arrow != CONNECTED and self._raw.take(parsed):
+            return
+        text = text.rstrip()
+        if arrow == CONNECTED:
             self._connect(url)
-        elif (connection := self._connection) is not None and arrow != b"<-":
+        elif (connection := self._connection) is not None and arrow != SENT:
             self._received_ns = received_ns
             if not arrow:
                 self._on_frame(received_ns)
@@ -96,6 +97,7 @@ class _Reader:
                 self._on_event(connection, kind, event, is_answer=bool(arrow))
 
     def end_connection(self) -> None:
+        self._raw.end()
         for ticker, (engine, _) in self._books.items():
             # A fetched snapshot that no delta has followed is still the book of its moment.
             engine.on_timer(self._received_ns + 10**9, is_trading=False)

@@ -14,6 +14,7 @@ from ingestors.engine.budget import Jitter
 from ingestors.engine.connections.address import AddressBudget
 from ingestors.engine.connections.commands import LiveProtocol, PlanRules
 from ingestors.engine.connections.isolation import IsolatedBooks
+from ingestors.engine.feeds.ordering import Merged
 from ingestors.exchanges.definition import AdapterContext, BookSync, ConsecutiveIds, LocalNumbers, Ordering, SteadyState
 from ingestors.exchanges.exchange import Exchange
 from ingestors.exchanges.registry import definition_of
@@ -107,7 +108,9 @@ def open_live(
     host = urlsplit(type(config.own).model_fields[parts.url_setting].default or "").hostname or parts.url_setting
     stream = None
     if raw is not None:
-        stream = raw.stream(name, segment, kind, config.url(parts.url_setting), is_sequenced=parts.is_sequenced)
+        is_cumulative = isinstance(parts.ordering, BookSync | SteadyState) or parts.ordering is Merged
+        url = config.url(parts.url_setting)
+        stream = raw.stream(name, segment, kind, url, is_sequenced=parts.is_sequenced, is_cumulative=is_cumulative)
         parts = parts._replace(ordering=_keeping_answers(parts.ordering, stream))
     connections = LiveConnections(
         name,

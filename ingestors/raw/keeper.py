@@ -62,8 +62,22 @@ class RawKeeper:
         self._thread.start()
         self._timer = asyncio.get_running_loop().create_task(self._flush_regularly())
 
-    def stream(self, exchange: str, segment: str, kind: str, url: str, *, is_sequenced: bool = False) -> RawStream:
-        """Return a new stream. Of the exchange's settings it notes the choices, but no address and no secret."""
+    def stream(
+        self,
+        exchange: str,
+        segment: str,
+        kind: str,
+        url: str,
+        *,
+        is_sequenced: bool = False,
+        is_cumulative: bool = False,
+    ) -> RawStream:
+        """Return a new stream. Of the exchange's settings it notes the choices, but no address and no secret.
+
+        Args:
+            is_sequenced: one market's messages cannot be read without the others.
+            is_cumulative: a message builds on those before it.
+        """
         own: dict[str, Any] = {
             name: value
             for name, value in self._settings.config_of(exchange).own
@@ -75,6 +89,7 @@ class RawKeeper:
             "kind": kind,
             "settings": own,
             "is_sequenced": is_sequenced,
+            "is_cumulative": is_cumulative,
             "is_simulated": bool(self._settings.simulation_url),
         }
         name = f"{exchange}|{kind}|{len(self._streams)}"

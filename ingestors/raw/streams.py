@@ -123,7 +123,7 @@ class RawStream:
         for connection in self._connections:
             if connection.size_bytes:
                 fields = b'{"connection":%d,"bytes":%d}' % (connection.number, connection.size_bytes)
-                parts.append(line_of(connection.url, NOTE, first_ns, fields))
+                parts.append(line_of(connection.url, NOTE, connection.opened_ns, fields))
                 parts += connection.take()
                 parts.append(b"\n")
         if not parts:
@@ -146,12 +146,13 @@ class RawStream:
 class RawConnection:
     """The lines of one connection since the last block. Each begins with a line break."""
 
-    __slots__ = ("_heard_ns", "_parts", "_stream", "has_ended", "number", "size_bytes", "url")
+    __slots__ = ("_heard_ns", "_parts", "_stream", "has_ended", "number", "opened_ns", "size_bytes", "url")
 
     def __init__(self, stream: RawStream, number: int, url: str) -> None:
         self._stream = stream
         self._parts: list[bytes] = []
         self._heard_ns = stream.wall_ns()
+        self.opened_ns = self._heard_ns
         self.number = number
         self.url = url
         self.size_bytes = 0

@@ -1,7 +1,7 @@
 """Raw exchange traffic as it was captured, made into recordings: one line a message with the time it was received.
 
 A connection's URL, or its fragment, names the exchange. Its adapter reads the books, and the trades unless its
-stand-ins do. Trades without ids count from 1. The lines are described in ``relay.files.captures``.
+stand-ins do. Trades without ids count from 1. The lines are described in ``relay.files.capture_lines``.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from relay.errors import PeerError, SettingsError
 from relay.files.captures import CapturedTick, CaptureOptions, exchange_of, is_capture, read_captures
 from relay.protocol.contracts import is_contract
 from relay.protocol.kinds.registry import BOOK
+from relay.protocol.ranges import Range
 from relay.protocol.scaled import parse_number
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1.book_pb2 import BookUpdate
@@ -116,6 +117,9 @@ class _Read:
 
     def on_count(self, ticker: str, name: str) -> None:
         """Nothing is reported."""
+
+    def on_proved(self, ticker: str, kind: str, within: Range) -> None:
+        """Nothing is stored."""
 
 
 def _rows_of(

@@ -1,7 +1,6 @@
 """Captures of exchange traffic, as their readers and the import both see them.
 
-A line is ``<url> <-> <time>`` (connected), ``<url> <- <time>: <sent>``, ``<url> -> <time>: <REST answer>`` or
-``<time>: <received>``, with times in seconds. The exchanges' adapters read them; see ``ingestors/captures.py``.
+The lines are described in ``capture_lines``. The exchanges' adapters read them; see ``ingestors/captures.py``.
 """
 
 from __future__ import annotations
@@ -17,6 +16,7 @@ from typing import NamedTuple, Protocol
 
 from relay.errors import SettingsError
 from relay.files.content import FileContent
+from relay.protocol.ranges import Range
 
 __all__ = [
     "CaptureOptions",
@@ -29,7 +29,7 @@ __all__ = [
     "read_captures",
 ]
 
-_FIRST_LINE = re.compile(rb"\S+://\S+ (<-|->|<->) |[\d.]{9,}: |configuration: ")
+_FIRST_LINE = re.compile(rb"\S+://\S+ (<-|->|<->|<=>) |[\d.]{9,}: |configuration: ")
 
 
 class CaptureOptions(NamedTuple):
@@ -71,6 +71,9 @@ class CaptureSink(Protocol):
     def on_count(self, ticker: str, name: str) -> None:
         """Count something for the report; the ticker is empty if it is not known."""
 
+    def on_proved(self, ticker: str, kind: str, within: Range) -> None:
+        """Take time of which no row is missing. Only raw messages show that."""
+
 
 ReadCapture = Callable[[Iterable[Path], CaptureOptions, CaptureSink], None]
 
@@ -107,6 +110,9 @@ class _Tickers(set[str]):
 
     def on_count(self, ticker: str, name: str) -> None:
         """Nothing is reported."""
+
+    def on_proved(self, ticker: str, kind: str, within: Range) -> None:
+        """Nothing is stored."""
 
 
 def captured_tickers(path: Path) -> list[str]:

@@ -19,6 +19,7 @@ from relay.files.options import ReadOptions, read_options
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.recordings import BARS
 from relay.protocol.tickers import check_ticker_pattern, parse_ticker
+from spark_jobs.imports.raw_cli import RawOptions, run_raw
 
 if TYPE_CHECKING:
     from relay.tables import TableSettings
@@ -32,7 +33,7 @@ _SPARK_FROM_ROWS = 1_000_000
 
 
 @click.command("import")
-@click.argument("files", metavar="FILE...", nargs=-1, required=True, type=click.Path(path_type=Path))
+@click.argument("files", metavar="FILE...", nargs=-1, type=click.Path(path_type=Path))
 @click.option("--ticker", help="The market that the files hold, such as BTC/USDT.BINANCE. A capture names its own.")
 @click.option("--dry-run", is_flag=True, help="Check the files and show layout, range and first rows; store nothing.")
 @click.option("--json", "as_json", is_flag=True, help="Print the report as JSON.")
@@ -43,6 +44,16 @@ _SPARK_FROM_ROWS = 1_000_000
 @click.option("--yes", is_flag=True, help="With --undo, do not ask.")
 @click.option("--skip-off-grid", is_flag=True, help="Skip bars that do not start on their period's UTC grid.")
 @click.option("--skip-bad-rows", is_flag=True, help="Skip rows that cannot be stored; their time stays uncovered.")
+@click.option("--raw", metavar="TICKER", help="In place of files, parse this market's kept raw messages again.")
+@click.option("--start", help="With --raw: from this date or time on.")
+@click.option("--end", help="With --raw: up to this date or time.")
+@click.option("--output", type=click.Path(path_type=Path), help="With --raw: only write a capture, to this new file.")
+@click.option(
+    "--raw-folder",
+    type=click.Path(path_type=Path),
+    envvar="RELAY_INGESTOR_RAW_PATH",
+    help="With --raw: where the messages are.  [default: RELAY_INGESTOR_RAW_PATH, or ingestor/raw in the data folder]",
+)
 @read_options
 @click.option("--depth", type=click.IntRange(1, 500_000), help="Captures: the depth at which books were subscribed.")
 @click.option("--price-decimals", type=click.IntRange(0, 18), help="Captures: the precision of prices in checksums.")
@@ -74,13 +85,20 @@ def command(
     With --fill, stored rows never change, and the report says where the source disagrees with them. Of a backup, it
     takes every ticker and kind unless --ticker, which may be a pattern, or --kind says otherwise.
 
+    With --raw, today's adapters parse what the ingestors received from --start to --end, for --fill or --replace.
+
     Exit codes: 0 done, 2 a file or an option is invalid, 4 try again.
     """
     capture = CaptureOptions(*map(options.pop, CaptureOptions._fields))
+    raw = RawOptions(*map(options.pop, RawOptions._fields))
     reading = ReadOptions.take(options)
     from spark_jobs.imports.request import ImportRequest
 
     request = ImportRequest(files, None, reading, capture=capture, **options)
+    raw.check(files, {"--ticker": ticker, "--undo": undo, "--yes": yes, "--spark": spark})
+    if raw.raw is not None:
+        run_raw(raw, request, data, config, is_fill=fill, is_dry_run=dry_run, as_json=as_json)
+        return
     if undo:
         _undo(request, ticker, data, config, dry_run=dry_run, yes=yes)
         return
@@ -90,6 +108,22 @@ def command(
         _check_captures(files, ticker, capture)
     if yes:
         _warn("ignored --yes, which has an effect only with --undo")
+    outcome = _import(request, ticker, data, config, dry_run=dry_run, spark=spark, fill=fill)
+    for warning in outcome.warnings:
+        _warn(warning)
+    click.echo(json.dumps(outcome.as_json()) if as_json else printable("\n".join(outcome.lines())))
+
+
+def _import(
+    request: ImportRequest,
+    ticker: str | None,
+    data: Path | None,
+    config: Path | None,
+    *,
+    dry_run: bool,
+    spark: bool | None,
+    fill: bool,
+) -> ImportOutcome | FillOutcome:
     from relay.config import load_settings
     from spark_jobs.deletion.cli import finish_deletions
     from spark_jobs.imports.job import import_files
@@ -119,16 +153,11 @@ def command(
             tables = settings.tables() if settings else None
             if tables is not None and not dry_run:
                 finish_deletions(tables)
-            outcome: ImportOutcome | FillOutcome
             if tables is not None and fill:
-                outcome = _fill(request, ticker, tables, dry_run=dry_run)
-            else:
-                outcome = import_files(_with_ticker(request, ticker), tables, runner_for)
+                return _fill(request, ticker, tables, dry_run=dry_run)
+            return import_files(_with_ticker(request, ticker), tables, runner_for)
         except PeerError as error:
             raise SettingsError(str(error), code=error.code) from error
-    for warning in outcome.warnings:
-        _warn(warning)
-    click.echo(json.dumps(outcome.as_json()) if as_json else printable("\n".join(outcome.lines())))
 
 
 def _with_ticker(request: ImportRequest, ticker: str | None) -> ImportRequest:

@@ -25,8 +25,9 @@ from relay.files.series import SeriesOptions, SeriesReader
 from relay.files.source import NoRowsError
 from relay.files.staging import CHUNK_BYTES, Staging
 from relay.observability.progress import progress_bar
-from relay.protocol.kinds.registry import BOOK, KINDS
+from relay.protocol.kinds.registry import BOOK, KINDS, TICK
 from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range, union
 from relay.protocol.settling import default_settling
 from relay.protocol.tickers import Ticker, parse_ticker
 from relay.protocol.venues import usual_unit
@@ -67,6 +68,7 @@ class Intake:
 
     Attributes:
         counts: by ticker, what happened while books and feeds were followed.
+        proved: by ticker and kind, the time of which raw messages have every row.
     """
 
     def __init__(self, writer: BulkWriter | None) -> None:
@@ -85,6 +87,7 @@ class Intake:
         self._path = Path()
         self.counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
         self.warnings: list[str] = []
+        self.proved: defaultdict[tuple[str, str], list[Range]] = defaultdict(list)
 
     @property
     def series(self) -> list[StagedSeries]:
@@ -124,8 +127,10 @@ class Intake:
                     self._stage_ticks(ticker)
             except ValueError as error:
                 raise SettingsError(f"{path}: {error}; nothing was stored") from error
-            for key in self._reading:
-                self._series[key].staging.end_file()
+            for (ticker, kind), report in self._reading.items():
+                self._series[ticker, kind].staging.end_file()
+                if kind == "trades":
+                    report.proved = list(union(self.proved.pop((ticker, TICK.name), ())))
             self._reading = {}
 
     def on_row(self, ticker: str, kind: str, body: bytes) -> None:
@@ -146,6 +151,10 @@ class Intake:
     def on_count(self, ticker: str, name: str) -> None:
         """Count something for the report."""
         self.counts[ticker][name] += 1
+
+    def on_proved(self, ticker: str, kind: str, within: Range) -> None:
+        """Take time of which a capture has every row."""
+        self.proved[ticker, kind].append(within)
 
     def _stage_messages(self, ticker: str, kind: str) -> None:
         self._stage_captured(ticker, kind, self._messages.pop((ticker, kind)).take())

@@ -70,21 +70,31 @@ def run_import(
 
 
 def store_staged(
-    staged: Sequence[StagedSeries], request: ImportRequest, tables: TableSettings | None, run: ChunkRunner = run_here
+    staged: Sequence[StagedSeries],
+    request: ImportRequest,
+    tables: TableSettings | None,
+    run: ChunkRunner = run_here,
+    *,
+    is_dry_run: bool = False,
 ) -> list[ImportReport]:
-    """Write the data files of every ticker and kind. Only if none is refused, commit each."""
+    """Write the data files of every ticker and kind. Only if none is refused, and it is no dry run, commit each."""
     jobs = [_SeriesImport(series, request, run) for series in staged]
     if tables is None:
         for job in jobs:
             job.write(None)
         return [job.report for job in jobs]
     writer = BulkWriter(tables)
-    _claim_simulated(jobs, tables)
+    if not request.is_own and not is_dry_run:
+        _claim_simulated(jobs, tables)
     try:
         for job in jobs:
             job.write(writer)
         for job in jobs:
-            job.commit(writer, tables)
+            if is_dry_run:
+                job.report.is_dry_run = True
+                job.report.is_compared = True
+            else:
+                job.commit(writer, tables)
     finally:
         for job in jobs:
             job.discard()
@@ -275,7 +285,7 @@ def _summarize(report: ImportReport, results: Sequence[ChunkResult], *, is_compl
         report.covered = _without(present, unsettled)
         report.gap_count = len(_without(wholes, report.covered))
     elif report.files[0].kind == "trades":
-        report.is_unproved = not is_complete and not has_ids(results)
+        report.is_unproved = not (is_complete or has_ids(results) or all(file.proved for file in report.files))
     elif KINDS[report.files[0].kind].no_feed:
         report.is_unproved = not is_complete and any(
             _without([Range(file.first_ns, file.last_ns)], file.proved)

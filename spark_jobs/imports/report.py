@@ -50,7 +50,7 @@ class FileReport:
         kind: ``bars``, ``trades`` or the name of another kind.
         settled_ns: up to when the exchange had settled its bars when the file was last written.
         extent: of rows in a table's columns.
-        proved: of a kind without a feed, the time of which the file has every row.
+        proved: of a kind without a feed, or of trades without ids, the time of which the file has every row.
     """
 
     path: str
@@ -137,6 +137,7 @@ class ImportReport:
     Attributes:
         gap_count: the ranges inside the files that did not become covered.
         outcomes: of a feed's rows, for each file or group of overlapping files: "new", "equal" or "replaced".
+        is_compared: a dry run has compared the rows with the stored ones.
     """
 
     ticker: str
@@ -149,6 +150,7 @@ class ImportReport:
     bad_rows: list[str] = field(default_factory=list)
     gap_count: int = 0
     is_unproved: bool = False
+    is_compared: bool = False
     simulated: SimulatedCounts | None = None
     outcomes: dict[Extent, str] = field(default_factory=dict)
 
@@ -157,6 +159,9 @@ class ImportReport:
         counts = ", ".join(f"{count:,} {name}" for name, count in self.counts.items() if count)
         groups = [([self.files[at] for at in extent.sources], outcome) for extent, outcome in self.outcomes.items()]
         kind = self.files[0].kind
+        if self.is_compared:
+            groups = [(self.files, f"would be: {counts}")]
+        is_checked = self.is_dry_run and self.outcomes and not self.is_compared
         return [
             {
                 "ticker": self.ticker,
@@ -164,7 +169,7 @@ class ImportReport:
                 "rows": sum(file.rows for file in files),
                 "first": format_ns(min(file.first_ns for file in files)),
                 "last": format_ns(max(file.last_ns for file in files)),
-                "outcome": "checked" if self.is_dry_run and self.outcomes else outcome,
+                "outcome": "checked" if is_checked else outcome,
             }
             for files, outcome in groups or [(self.files, counts)]
         ]
@@ -172,12 +177,13 @@ class ImportReport:
     def as_json(self) -> dict[str, Any]:
         """Return it for programs."""
         stored = {"added": ADDED, "unchanged": "already stored", "replaced": "replaced", "differing": KEPT}
+        is_checked = self.is_dry_run and not self.is_compared
         return {
             "ticker": self.ticker,
             "kind": self.files[0].kind,
             "period_seconds": self.period_seconds or None,
             "dry_run": self.is_dry_run,
-            **({"rows": self.counts[ADDED]} if self.is_dry_run else {key: self.counts[n] for key, n in stored.items()}),
+            **({"rows": self.counts[ADDED]} if is_checked else {key: self.counts[n] for key, n in stored.items()}),
             "skipped": self.skipped,
             "bad_rows": self.bad_rows,
             "gaps": self.gap_count,

@@ -20,7 +20,11 @@ _OF_CANDLES = {"period", "bar_time", "skip_off_grid"}
 
 @dataclass(frozen=True, slots=True)
 class ImportRequest:
-    """The arguments of ``relay import``. Captures have no ``ticker``."""
+    """The arguments of ``relay import``. Captures have no ``ticker``.
+
+    Attributes:
+        is_own: the files are this installation's raw messages, so they take no ticker away from its simulation.
+    """
 
     paths: Sequence[Path]
     ticker: Ticker | None
@@ -30,6 +34,7 @@ class ImportRequest:
     skip_off_grid: bool = False
     skip_bad_rows: bool = False
     capture: CaptureOptions = field(default_factory=CaptureOptions)
+    is_own: bool = False
 
     def given(self) -> list[str]:
         """Return the names of the options about reading that are set."""

@@ -29,7 +29,7 @@ def store_spans(
     """Store the spans, after the trades.
 
     Ids prove what lies between the first and the last trade, so the span adds only their own timestamps. Without ids,
-    nothing shows a hole in a file, and only the user can state that there is none.
+    nothing shows a hole in a file, and only the user or raw messages can state that there is none.
     """
     ids = [number for result in results for number in result.edge_ids]
     files = [one for one in files if one.rows]
@@ -39,6 +39,7 @@ def store_spans(
         spans = [(first, Span(first.first_ns, last.last_ns + 1, min(ids), max(ids)))]
     else:
         spans = [(file, Span(file.first_ns, file.last_ns + 1)) for file in files if is_complete]
+        spans += [(file, Span(one.start_ns, one.end_ns)) for file in files for one in file.proved]
     store_kind_spans(writer, ticker, TICK.name, spans)
 
 

@@ -18,7 +18,7 @@ from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.values import BookChange
 from relay.protocol.backoff import backoff_ns
 from relay.protocol.books.journal import BookJournal, RunState
-from relay.protocol.books.levels import UNBOUNDED, PriceLevels, narrowed
+from relay.protocol.books.levels import UNBOUNDED, Bounds, PriceLevels, narrowed
 from relay.protocol.books.validity import CROSSED
 from relay.protocol.scaled import INT64_MAX
 
@@ -184,6 +184,15 @@ class BookEngine:
             return
         self._fetched = snapshot
         self._join(snapshot)
+
+    def restore(
+        self, levels: PriceLevels, time_ns: int, received_ns: int, sequence: int | None, bounds: Bounds, *, depth: int
+    ) -> None:
+        """Go on from a stored book that the next deltas of the stream follow."""
+        self._forget_deltas()
+        self._first_sequence = None
+        self.journal.snapshot(levels, time_ns, received_ns, sequence, bounds, depth=depth)
+        self._set_safe(levels)
 
     def on_fetch_failed(self, reason: str, now_ns: int) -> None:
         """The snapshot could not be had. A valid book stays."""

@@ -9,7 +9,8 @@ A *stream* is the connections of one exchange, segment and kind in one process. 
 numbers, so a missing number shows that messages are lost.
 
 The text of such a block is a series of sections. Each starts with a note that has ``connection`` and ``bytes``, the
-length of the lines that follow. REST answers are in the section of connection 0. A block with ``has_markets`` has the
+length of the lines that follow; its time is that at which the connection opened.
+REST answers are in the section of connection 0. A block with ``has_markets`` has the
 note ``source``, and a note ``market`` for each listing. One comes before a stream's first messages in each file.
 """
 
@@ -63,6 +64,16 @@ class BlockHead(NamedTuple):
     offset: int
 
 
+class Section(NamedTuple):
+    """Where a connection's lines start and end in a block's text. A line break precedes each line."""
+
+    connection: int
+    url: str
+    opened_ns: int
+    start: int
+    end: int
+
+
 def file_name(start_ns: int, writer: str, place: int) -> str:
     """Return the name of a new file."""
     return f"{datetime.fromtimestamp(start_ns // 10**9, UTC):%Y%m%dT%H%M%SZ}-{writer}-{place}.capture.zst"
@@ -113,10 +124,10 @@ def text_of(file: BinaryIO, head: BlockHead) -> bytes | None:
     return text
 
 
-def sections(text: bytes) -> Iterator[tuple[int, str, int, int]]:
-    """Yield each section's connection, its URL, and where its lines start and end. A line break precedes each line."""
+def sections(text: bytes) -> Iterator[Section]:
+    """Yield the sections of a block of messages."""
     at = 0
     while (start := text.find(b"\n", at)) >= 0 and (note := parse_line(text[at:start])) is not None:
         fields = json.loads(note.text)
-        yield fields["connection"], note.url, start, start + fields["bytes"]
+        yield Section(fields["connection"], note.url, note.time_ns, start, start + fields["bytes"])
         at = start + fields["bytes"] + 1

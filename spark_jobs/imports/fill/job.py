@@ -55,11 +55,14 @@ def fill_from_files(request: ImportRequest, tables: TableSettings, *, is_dry_run
     with _scratch() as folder:
         scratch = folder_tables(folder)
         outcome = import_files(request, scratch)
-        _check_not_simulated({one.ticker for one in outcome.reports}, tables)
+        if not request.is_own:
+            _check_not_simulated({one.ticker for one in outcome.reports}, tables)
         warnings = list(outcome.warnings)
+        if request.is_own:
+            warnings += [f"{name}: {count:,}" for counts in outcome.counts.values() for name, count in counts.items()]
         for report in outcome.reports:
             warnings += [f"skipped {count} {reason}" for reason, count in report.skipped.items()]
-            if report.is_unproved:
+            if report.is_unproved and not request.is_own:
                 warnings.append(
                     f"nothing proves that the files lack no {report.files[0].noun}, so that time stays missing; "
                     "if each has all from its first to its last, pass --complete"

@@ -1,0 +1,79 @@
+"""Today's adapter for a recorded stream, on a host that only repeats the recorded answers."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
+from typing import Any, TypeVar, cast
+from urllib.parse import urlsplit
+
+from pydantic import SecretStr
+
+from ingestors.clock import Clock, system_clock
+from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
+from ingestors.engine.values import Listing
+from ingestors.exchanges.definition import AdapterContext, SteadyState
+from ingestors.exchanges.http import HostClient, JsonResponse
+from ingestors.exchanges.numbers import decode_json
+from ingestors.exchanges.registry import definition_of
+from ingestors.exchanges.settings import ExchangeConfig
+from relay.errors import RelayError, SettingsError
+from relay.files.capture_lines import CaptureLine
+from relay.observability import Counters
+
+__all__ = ["RecordedSide"]
+
+_T = TypeVar("_T")
+
+
+class RecordedSide:
+    """Made from the note ``source``. It reaches no network.
+
+    Attributes:
+        live: the protocol and the ordering, as a feed with the recorded settings would get them.
+    """
+
+    def __init__(self, source: Mapping[str, Any]) -> None:
+        name = source["exchange"]
+        definition = definition_of(name)
+        open_side = definition.of_segment(source["segment"]).live.get(source["kind"])
+        if open_side is None:
+            raise SettingsError(f"expected an adapter for {source['kind']} of {name}, found none; install its package")
+        fields = definition.settings.model_fields
+        values = {key: value for key, value in source["settings"].items() if key in fields}
+        # A channel that needs a key asks for one, although it is never sent.
+        values |= {key: "unused" for key, field in fields.items() if field.annotation is SecretStr}
+        config = ExchangeConfig(name, definition.settings.model_validate(values))
+        self._answers: dict[str, bytes] = {}
+        self._now_ns = 0
+        clock = Clock(lambda: self._now_ns, lambda: self._now_ns, system_clock().sleep_ns)
+        context = AdapterContext(config, clock, lambda _: 0, Counters())
+        self._open = partial(open_side, context, cast("HostClient", self))
+        self.live = self._open()
+
+    def polled(self, listing: Listing, answer: CaptureLine) -> Any:
+        """Return the fields of a state that only REST has, or None. A poll may need several answers."""
+        # A new poll each time, because one remembers that an answer was not there yet.
+        ordering = self._open().ordering
+        if isinstance(ordering, SteadyState) and ordering.poll is not None:
+            return self.fetched(ordering.poll, listing, answer)
+        return None
+
+    def fetched(self, fetch: Callable[[Listing], Awaitable[_T]], listing: Listing, answer: CaptureLine) -> _T | None:
+        """Return what one of the adapter's requests makes of an answer; None if that is an error, or not enough."""
+        self._answers[urlsplit(answer.url).path] = answer.text
+        self._now_ns = answer.time_ns
+        try:
+            next(fetch(listing).__await__())
+        except StopIteration as end:
+            return cast("_T", end.value)
+        except (RelayError, ValueError, LookupError, TypeError):
+            return None
+        raise SettingsError("expected an adapter whose requests wait only for their host, found one that waits")
+
+    async def get(self, path: str, *_arguments: object, **_options: object) -> JsonResponse:
+        """Stands in for :meth:`HostClient.get`."""
+        for known, body in reversed(self._answers.items()):
+            if known.endswith(path):
+                return JsonResponse(decode_json(body), {})
+        raise ExchangeError(CallOutcome(OutcomeKind.TRANSIENT, f"no answer from {path} is kept"))

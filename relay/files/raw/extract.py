@@ -1,0 +1,287 @@
+"""Picks one market's lines out of the raw messages, and writes them as a capture.
+
+The capture has a part for each unbroken piece of a connection. It begins with a note that has ``source``, ``listing``,
+``stream`` and the wanted time, ``start_ns`` and ``end_ns``. A note ``book`` is the stored book at the next message.
+"""
+
+from __future__ import annotations
+
+import base64
+import gzip
+import json
+import re
+import shutil
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, BinaryIO, NamedTuple
+
+from relay.errors import SettingsError
+from relay.files.capture_lines import ANSWER, CONNECTED, NOTE, SENT, CaptureLine, line_of, parse_line
+from relay.files.raw.blocks import FILE_NS_MAX, BlockHead, RawFile, heads_of, raw_files, sections, text_of
+from relay.protocol.books.levels import Bounds, PriceLevels
+from relay.protocol.kinds.registry import BOOK, KINDS
+from relay.protocol.ranges import Range, describe, union
+from relay.protocol.times import TIME_NS_MAX
+
+__all__ = ["Extract", "RawSelection", "StoredBook", "write_capture"]
+
+_MARGIN_NS = 30 * 10**9
+"""Messages around the range prove its edges, and the exchange's clock is not ours."""
+_ENCODED = b': "base64:'
+
+
+class StoredBook(NamedTuple):
+    """A book from the tables. ``received_ns`` is that of its last update, by which its connection is recognized."""
+
+    time_ns: int
+    received_ns: int
+    sequence: int | None
+    levels: PriceLevels
+    bounds: Bounds
+    depth: int
+
+    def note(self) -> bytes:
+        """Return it as JSON."""
+        fields = {name: getattr(self, name) for name in ("time_ns", "sequence", "bounds", "depth")}
+        fields["decimals"] = self.levels.decimals
+        fields["levels"] = [base64.b64encode(part).decode() for part in self.levels.encode(0)]
+        return json.dumps({"book": fields}).encode()
+
+
+@dataclass(frozen=True, slots=True)
+class RawSelection:
+    """What is wanted.
+
+    Attributes:
+        kind: empty for all.
+        books: from which the book can go on where no snapshot of the exchange is kept.
+        book_from_ns: no earlier message is needed for the book; 0 to read from the start of each connection.
+    """
+
+    ticker: str
+    within: Range
+    kind: str = ""
+    books: Sequence[StoredBook] = ()
+    book_from_ns: int = 0
+
+
+@dataclass(slots=True)
+class Extract:
+    """What a capture has got.
+
+    Attributes:
+        messages: by kind.
+        origins: for each part, whether it is of a simulation.
+    """
+
+    messages: dict[str, int] = field(default_factory=dict)
+    origins: set[bool] = field(default_factory=set)
+
+
+def write_capture(folder: Path, selection: RawSelection, target: BinaryIO) -> Extract:
+    """Write the capture with gzip.
+
+    Raises:
+        SettingsError: there are no such messages.
+    """
+    files = sorted(raw_files(folder), key=lambda one: (one.writer, one.place))
+    extract = Extract()
+    with tempfile.TemporaryDirectory(prefix="relay-raw-") as spool:
+        pieces: list[_Piece] = []
+        for kind in [selection.kind] if selection.kind else [name for name, one in KINDS.items() if not one.no_feed]:
+            pieces += _pieces_of(files, selection, kind, Path(spool))
+        if not any(piece.first_ns < selection.within.end_ns and piece.reaches(selection.within) for piece in pieces):
+            raise SettingsError(_absence(folder, files, selection))
+        with gzip.GzipFile(filename="", fileobj=target, mode="wb", compresslevel=1) as capture:
+            for piece in pieces:
+                source = piece.market.source
+                extract.messages[source["kind"]] = extract.messages.get(source["kind"], 0) + piece.messages
+                extract.origins.add(source["is_simulated"])
+                capture.write(piece.head(selection.within) + b"\n")
+                with piece.path.open("rb") as lines:
+                    shutil.copyfileobj(lines, capture)
+    return extract
+
+
+class _Market:
+    """A ticker in one stream."""
+
+    def __init__(self, source: dict[str, Any], note: dict[str, Any]) -> None:
+        self.source = source
+        self.listing = note["listing"]
+        self._ticker = note["market"]
+        names = {*note["symbols"], self.listing.get("index_symbol")} - {"", None}
+        names |= {name.lower() for name in names}
+        names |= {json.dumps(name)[1:-1].replace("/", slash) for name in names for slash in ("/", "\\/")}
+        self._symbols = [name.encode() for name in sorted(names)]
+        self._named = re.compile(rb"(?<![\w/-])(?:%b)(?![\w/-])" % b"|".join(map(re.escape, self._symbols)))
+
+    def lines(self, text: bytes, url: str, start: int, end: int, *, is_carried: bool) -> list[CaptureLine]:
+        """Return its lines of a section. Searching the bytes is a hundred times as fast as looking at each line."""
+        starts = {at for word in (*self._symbols, _ENCODED) for at in _line_starts(text, word, start, end)}
+        if not starts and not is_carried:
+            return []
+        is_sequenced = self.source["is_sequenced"]
+        starts.update(_line_starts(text, b"\n" if is_sequenced else b"\n%b " % url.encode(), start, end))
+        lines = []
+        for at in sorted(starts):
+            whole = text[at : text.index(b"\n", at)]
+            if (line := parse_line(whole)) is None or line.arrow == CONNECTED:
+                continue
+            is_of_all = line.arrow == NOTE or (not line.arrow and (is_sequenced or _ENCODED in whole))
+            if is_of_all or self._named.search(line.text):
+                lines.append(line)
+        return lines
+
+    def answers(self, text: bytes, start: int, end: int) -> list[CaptureLine]:
+        """Return the REST answers for it. One without a query, such as all funding intervals, is for every market."""
+        lines = filter(None, map(parse_line, text[start:end].split(b"\n")))
+        may_share = self.source["kind"] != BOOK.name
+        return [one for one in lines if one.url.endswith(f"#{self._ticker}") or (may_share and "?" not in one.url)]
+
+
+@dataclass(slots=True)
+class _Piece:
+    """Lines of one connection between which none is lost."""
+
+    stream: str
+    url: str
+    market: _Market
+    path: Path
+    first_ns: int
+    last_ns: int = 0
+    messages: int = 0
+
+    def reaches(self, within: Range) -> bool:
+        return self.last_ns >= within.start_ns
+
+    def head(self, within: Range) -> bytes:
+        fields = {"source": self.market.source, "listing": self.market.listing, "stream": self.stream}
+        fields |= {"start_ns": within.start_ns, "end_ns": within.end_ns}
+        return line_of(self.url, NOTE, self.first_ns, json.dumps(fields).encode())
+
+    def add(self, lines: Sequence[CaptureLine], books: dict[int, StoredBook]) -> None:
+        with self.path.open("ab") as file:
+            for line in lines:
+                if not line.arrow:
+                    self.messages += 1
+                    self.last_ns = line.time_ns
+                    if (book := books.pop(line.time_ns, None)) is not None:
+                        file.write(line_of(self.url, NOTE, line.time_ns, book.note()) + b"\n")
+                file.write(line_of(*line) + b"\n")
+
+
+def _pieces_of(files: Sequence[RawFile], selection: RawSelection, kind: str, spool: Path) -> list[_Piece]:
+    """Return the pieces by stream and time."""
+    books = {one.received_ns: one for one in selection.books if kind == BOOK.name}
+    wanted = Range(_needed_from_ns(files, selection, kind) - _MARGIN_NS, selection.within.end_ns + _MARGIN_NS)
+    pieces: list[_Piece] = []
+    streams: dict[str, tuple[int, dict[int, _Piece]]] = {}
+    for stream, file, head, market in _blocks(files, selection.ticker, kind, wanted):
+        if (text := text_of(file, head)) is None:
+            continue
+        number, going = streams.get(stream, (0, {}))
+        if head.number != number + 1:
+            going = {}
+        streams[stream] = head.number, going
+        answers: list[CaptureLine] = []
+        for section in sections(text):
+            if not section.connection:
+                answers = market.answers(text, section.start, section.end)
+                continue
+            is_carried = section.connection in going
+            lines = market.lines(text, section.url, section.start, section.end, is_carried=is_carried)
+            if not is_carried and any(line.arrow in (b"", SENT) for line in lines):
+                path = spool / f"{kind}-{len(pieces)}"
+                going[section.connection] = _Piece(stream, section.url, market, path, lines[0].time_ns)
+                pieces.append(going[section.connection])
+            if section.connection in going:
+                going[section.connection].add(_merged(lines, answers), books)
+                if lines and lines[-1].text.startswith(b'{"ended"'):
+                    del going[section.connection]
+        # A connection without a section has been silent.
+        heard = {section.connection for section in sections(text)}
+        for connection in going.keys() - heard if answers else ():
+            going[connection].add(answers, books)
+    useful = [piece for piece in pieces if piece.last_ns >= selection.within.start_ns - _MARGIN_NS]
+    begun = {piece.stream: piece.first_ns for piece in reversed(useful)}
+    return sorted(useful, key=lambda piece: (begun[piece.stream], piece.stream, piece.first_ns))
+
+
+def _merged(lines: list[CaptureLine], answers: list[CaptureLine]) -> list[CaptureLine]:
+    """Keep the order of the lines, which sorting would not if the clock was set back."""
+    merged = list(lines)
+    for answer in answers:
+        later = (at for at, one in enumerate(merged) if one.arrow != ANSWER and one.time_ns > answer.time_ns)
+        merged.insert(next(later, len(merged)), answer)
+    return merged
+
+
+def _needed_from_ns(files: Sequence[RawFile], selection: RawSelection, kind: str) -> int:
+    """A book or another state may build on the first message of its connection."""
+    start_ns = selection.within.start_ns
+    if kind != BOOK.name and not KINDS[kind].has_state:
+        return start_ns
+    opened_ns = start_ns
+    for _, file, head, market in _blocks(files, selection.ticker, kind, Range(start_ns, start_ns + _MARGIN_NS)):
+        if market.source.get("is_cumulative", True):
+            found = sections(text_of(file, head) or b"")
+            opened_ns = min([opened_ns, *(section.opened_ns for section in found if section.connection)])
+    return max(opened_ns, min(start_ns, selection.book_from_ns)) if kind == BOOK.name else opened_ns
+
+
+def _blocks(
+    files: Sequence[RawFile], ticker: str, kind: str, wanted: Range
+) -> Iterator[tuple[str, BinaryIO, BlockHead, _Market]]:
+    """Yield the blocks of messages in a time whose stream has the ticker."""
+    prefix = f"{ticker.rpartition('.')[2]}|{kind}|" if kind else f"{ticker.rpartition('.')[2]}|"
+    for one in files:
+        if not wanted.start_ns - FILE_NS_MAX <= one.start_ns < wanted.end_ns + _MARGIN_NS:
+            continue
+        lists: dict[str, BlockHead] = {}
+        markets: dict[str, _Market | None] = {}
+        # An ingestor may delete it at any time.
+        with suppress(FileNotFoundError), one.path.open("rb", buffering=0) as file:
+            for head in heads_of(file):
+                if not head.stream.startswith(prefix):
+                    continue
+                if head.has_markets:
+                    lists[head.stream] = head
+                elif head.last_ns >= wanted.start_ns and head.first_ns < wanted.end_ns:
+                    if head.stream in lists:
+                        markets[head.stream] = _market_in(text_of(file, lists.pop(head.stream)) or b"", ticker)
+                    if (market := markets.get(head.stream)) is not None:
+                        yield f"{one.writer}|{head.stream}", file, head, market
+
+
+def _market_in(text: bytes, ticker: str) -> _Market | None:
+    at = text.find(b'{"market":%b,' % json.dumps(ticker, ensure_ascii=False).encode())
+    if at < 0:
+        return None
+    source = json.loads(text[text.index(b"{") : text.index(b"\n")])["source"]
+    return _Market(source, json.loads(text[at : text.index(b"\n", at)]))
+
+
+def _line_starts(text: bytes, word: bytes, start: int, end: int) -> Iterator[int]:
+    while (at := text.find(word, start, end)) >= 0:
+        yield text.rindex(b"\n", 0, at + 1) + 1
+        start = text.index(b"\n", at + 1)
+
+
+def _absence(folder: Path, files: Sequence[RawFile], selection: RawSelection) -> str:
+    what = f"{selection.ticker} {selection.kind}".strip()
+    expected = f"expected raw messages of {what} in {describe([selection.within])}"
+    if not files:
+        return (
+            f"{expected}, but {folder} has none at all; check --data or --raw-folder. "
+            "They are kept only with real exchanges, unless ingestor.raw_days says otherwise"
+        )
+    heads = (head for _, _, head, _ in _blocks(files, selection.ticker, selection.kind, Range(0, TIME_NS_MAX)))
+    wide = union(Range(head.first_ns, head.last_ns + _MARGIN_NS) for head in heads)
+    if not wide:
+        return f"{expected}, but {folder} has only other markets or kinds; check the spelling"
+    kept = [Range(one.start_ns, one.end_ns - _MARGIN_NS + 1) for one in wide]
+    return f"{expected}, found none; {folder} has them for {describe(kept)}"

@@ -1,0 +1,125 @@
+"""The options of ``relay import --raw``."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+import click
+
+from relay.access.redaction import printable
+from relay.errors import PeerError, SettingsError
+from relay.protocol.kinds.registry import KINDS, TICK
+from relay.protocol.ranges import Range
+from relay.protocol.tickers import typed_ticker
+from relay.protocol.time_arguments import parse_time_ns
+
+if TYPE_CHECKING:
+    from relay.tables import TableSettings
+    from spark_jobs.imports.request import ImportRequest
+
+__all__ = ["RawOptions", "run_raw"]
+
+
+class RawOptions(NamedTuple):
+    """As they were typed."""
+
+    raw: str | None
+    start: str | None
+    end: str | None
+    output: Path | None
+    raw_folder: Path | None
+
+    def check(self, files: Sequence[Path], of_files: Mapping[str, object]) -> None:
+        """Refuse a mix of these options with files and their options."""
+        if self.raw is not None:
+            if given := [name for name, value in {"FILE": files, **of_files}.items() if value]:
+                raise click.UsageError(f"--raw names the market and reads no file; leave {', '.join(given)} out")
+        elif not files:
+            raise click.UsageError("Missing argument 'FILE...'.")
+        elif self.start or self.end or self.output:
+            raise click.UsageError("--start, --end and --output are for --raw")
+
+
+def run_raw(
+    options: RawOptions,
+    request: ImportRequest,
+    data: Path | None,
+    config: Path | None,
+    *,
+    is_fill: bool,
+    is_dry_run: bool,
+    as_json: bool,
+) -> None:
+    """Import the raw messages, or write them as a capture."""
+    from spark_jobs.deletion.cli import finish_deletions
+    from spark_jobs.imports.raw import RawRequest, import_raw, save_capture
+
+    if is_fill + request.replace + (options.output is not None) != 1:
+        raise click.UsageError("--raw needs one of --fill, --replace and --output")
+    if options.output is not None and is_dry_run:
+        raise click.UsageError("--output stores nothing in the tables; leave --dry-run out")
+    folder = options.raw_folder or (data or Path(".data")) / "ingestor" / "raw"
+    try:
+        raw = RawRequest(folder, typed_ticker(options.raw or ""), _range_of(options), _kind_of(request))
+        if options.output is not None:
+            messages = save_capture(raw, _tables_if_any(data, config), options.output).messages
+            counts = ", ".join(f"{count:,} of {kind}" for kind, count in messages.items())
+            summary = {"path": str(options.output), "messages": messages}
+            click.echo(json.dumps(summary) if as_json else f"{options.output}: messages, {counts}")
+            return
+        tables = _tables(data, config)
+        if not is_dry_run:
+            finish_deletions(tables)
+        outcome = import_raw(raw, tables, is_fill=is_fill, is_dry_run=is_dry_run)
+    except PeerError as error:
+        raise SettingsError(str(error), code=error.code) from error
+    for warning in outcome.warnings:
+        click.echo(printable(f"warning: {warning}"), err=True)
+    click.echo(json.dumps(outcome.as_json()) if as_json else printable("\n".join(outcome.lines())))
+
+
+def _range_of(options: RawOptions) -> Range:
+    if not options.start or not options.end:
+        raise click.UsageError("--raw needs --start and --end")
+    start_ns = parse_time_ns(options.start, what="--start")
+    end_ns = parse_time_ns(options.end, what="--end")
+    if end_ns <= start_ns:
+        raise SettingsError(f"expected --start before --end, got {options.start} and {options.end}")
+    return Range(start_ns, end_ns)
+
+
+def _kind_of(request: ImportRequest) -> str:
+    from relay.files.detection import stated_kind
+    from spark_jobs.imports.request import flags_of
+
+    unused = [name for name in request.given() if name != "kind"]
+    unused += [name for name, value in request.capture._asdict().items() if value is not None]
+    if unused:
+        raise SettingsError(f"expected options that apply to raw messages, got {flags_of(unused)}; leave that out")
+    kind = stated_kind(request.options)
+    kind = TICK.name if kind == "trades" else kind
+    live = [name for name, one in KINDS.items() if not one.no_feed]
+    if kind and kind not in live:
+        raise SettingsError(f"expected a kind with a live feed ({', '.join(live)}), got {kind}")
+    return kind
+
+
+def _tables(data: Path | None, config: Path | None) -> TableSettings:
+    from relay.config import load_settings
+    from spark_jobs.runtime.data_folder import written_config
+    from spark_jobs.runtime.settings import JobSettings
+
+    return load_settings(JobSettings, config_file=config or written_config(data, is_batch=True)).tables()
+
+
+def _tables_if_any(data: Path | None, config: Path | None) -> TableSettings | None:
+    """The host of an ingestor may have no tables, and a capture can do without them."""
+    try:
+        return _tables(data, config)
+    except SettingsError:
+        if data is not None or config is not None:
+            raise
+        return None

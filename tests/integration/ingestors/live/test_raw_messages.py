@@ -1,0 +1,129 @@
+"""The files of raw messages: their bounds, their faults, and what a reader makes of them."""
+
+import gzip
+import io
+import os
+import shutil
+import threading
+import time
+from types import SimpleNamespace
+
+import pytest
+
+from ingestors.clock import system_clock
+from ingestors.raw.folder import RawBounds, RawFolder
+from ingestors.raw.keeper import RawKeeper
+from ingestors.raw.streams import RawStream
+from ingestors.settings import IngestorSettings
+from relay.files.capture_lines import message_of, parse_line
+from relay.files.raw.extract import RawSelection, write_capture
+from relay.observability import Counters
+from relay.protocol.ranges import Range
+from tests.support.live import listing
+from tests.support.processes import eventually
+from tests.support.stand_in import in_loop
+
+BTC = listing("BTC/USDT.BINANCE", "BTCUSDT")
+DAY_NS = 86_400 * 10**9
+SOURCE = {"exchange": "BINANCE", "kind": "tick", "is_sequenced": False, "is_simulated": False}
+
+
+def open_stream():
+    url = "wss://user:password@example.invalid/path-key"
+    stream = RawStream("BINANCE|tick|0", url, SOURCE, wall_ns=time.time_ns, on_full=lambda: None)
+    stream.add(BTC)
+    return stream, stream.opened(1, "/ws?apiKey=query-key")
+
+
+def capture(folder):
+    file = io.BytesIO()
+    now_ns = time.time_ns()
+    write_capture(folder, RawSelection(str(BTC.ticker), Range(now_ns - DAY_NS, now_ns), "tick"), file)
+    return gzip.decompress(file.getvalue())
+
+
+def pieces(folder):
+    """Return the messages of each unbroken piece."""
+    found = []
+    for line in map(parse_line, capture(folder).split(b"\n")[:-1]):
+        if b'"listing"' in line.text:
+            found.append([])
+        elif not line.arrow:
+            found[-1].append(message_of(line.text))
+    return found
+
+
+def test_one_markets_messages_come_back_without_secrets_and_a_damaged_block_breaks_the_connection(tmp_path):
+    stream, connection = open_stream()
+    folder = RawFolder(tmp_path, RawBounds(DAY_NS, 0.5), [b"echoed-key"])
+    odd = [b'{"s":"BTCUSDT","x":"\xe5\xb8\x81"}', b"\x00\xff\nBTCUSDT", b"BTCUSDT is\nno JSON"]
+    reads = [[b'["BTCUSDT","echoed-key"]', b'["WBTCUSDT"]', b'["ETHUSDT"]'], odd, *[[b'["BTCUSDT"]']] * 3]
+    sizes = []
+    for messages in reads:
+        connection.received(messages, time.time_ns())
+        sizes.append(folder.write([stream.take()]))
+    [path] = tmp_path.iterdir()
+    data = bytearray(path.read_bytes())
+    data[sum(sizes[:3]) - 5] ^= 1
+    # The last block is cut short, as by SIGKILL or for a reader during the write.
+    path.write_bytes(data[:-7])
+    folder.close()
+    assert pieces(tmp_path) == [[b'["BTCUSDT","**********"]', *odd], [b'["BTCUSDT"]']]
+    assert b"-key" not in capture(tmp_path)
+    assert b"password" not in capture(tmp_path)
+
+
+def test_the_oldest_files_go_for_age_for_size_and_for_a_filling_disk(tmp_path, monkeypatch):
+    disk = SimpleNamespace(total=10**6, free=10**6)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: disk)
+    old = tmp_path / "20200101T000000Z-ab-0.capture.zst"
+    foreign = tmp_path / "notes.txt"
+    for path in (old, foreign):
+        path.write_bytes(b"x")
+        os.utime(path, (0, 0))
+    stream, connection = open_stream()
+    folder = RawFolder(tmp_path, RawBounds(DAY_NS, 0.05), [])
+
+    def write(number):
+        connection.received([b'["BTCUSDT",%d,"%b"]' % (number, os.urandom(1_000).hex().encode())], time.time_ns())
+        folder.write([stream.take()])
+
+    write(0)
+    assert not old.exists()
+    for number in range(1, 80):
+        write(number)
+    assert 40_000 < sum(path.stat().st_size for path in tmp_path.iterdir()) <= 50_001
+    assert pieces(tmp_path)[-1][-1].startswith(b'["BTCUSDT",79,')
+    disk.free = 1_000
+    folder.sweep(time.time_ns())
+    with pytest.raises(OSError, match="nearly full"):
+        write(80)
+    assert list(tmp_path.iterdir()) == [foreign]
+
+
+@in_loop
+async def test_a_disk_that_hangs_costs_messages_and_never_a_wait(tmp_path, monkeypatch):
+    works = threading.Event()
+    write = RawFolder.write
+    monkeypatch.setattr(RawFolder, "write", lambda *arguments: works.wait() and write(*arguments))
+    monkeypatch.setattr("ingestors.raw.keeper._QUEUED_BYTES_MAX", 1)
+    counters = Counters()
+    keeper = RawKeeper(IngestorSettings(raw_path=tmp_path), [], clock=system_clock(), counters=counters)
+    stream = keeper.stream("BINANCE", "", "tick", "wss://example.invalid")
+    stream.add(BTC)
+    connection = stream.opened(1, "")
+    for number in (1, 2):
+        connection.received([b'["BTCUSDT",%d]' % number], time.time_ns())
+        keeper.flush()
+    assert counters.get("raw.dropped.bytes") > 0
+    monkeypatch.setattr("ingestors.raw.keeper._QUEUED_BYTES_MAX", 10**6)
+    works.set()
+    connection.received([b'["BTCUSDT",3]'], time.time_ns())
+    await keeper.close()
+    await eventually(lambda: len(pieces(tmp_path)) == 2, what="both blocks")
+    assert pieces(tmp_path) == [[b'["BTCUSDT",1]'], [b'["BTCUSDT",3]']]
+
+
+def test_only_real_exchanges_keep_them_by_default():
+    assert IngestorSettings().kept_raw_days == 3
+    assert IngestorSettings(simulation_url="http://127.0.0.1:1").kept_raw_days == 0
