@@ -125,6 +125,19 @@ def test_a_pattern_follows_listings_and_survives_a_restart():
     assert (desk.list.feeds, desk.store.load().recordings) == (set(), ())
 
 
+def test_a_market_leaves_and_another_joins_while_the_others_keep_their_jobs():
+    desk = Desk()
+    for ticker in (BTC, ETH):
+        desk.ask("ADD", ticker)
+    desk.turn()
+    [kept] = [job.job_id for job in desk.realtime.jobs.values() if job.ticker == BTC]
+    desk.ask("REMOVE", ETH)
+    desk.ask("ADD", "ETH/BTC.BINANCE")
+    desk.turn(60)
+    assert desk.list.feeds == {BTC, "ETH/BTC.BINANCE"}
+    assert [job.job_id for job in desk.realtime.jobs.values() if job.ticker == BTC] == [kept]
+
+
 def test_a_pattern_skips_what_a_market_does_not_serve_and_records_the_rest():
     desk = Desk()
     desk.unserved = {ETH: {"tick": "routed", "ohlc": "routed"}}
