@@ -23,7 +23,7 @@ export const STATES = {
   missing: "missing",
   fetching: "being fetched",
   waiting: "waiting for a source",
-  lost: "lost for good",
+  lost: "lost unless a source is added",
 };
 
 /** A series is chosen by its kind, or by the period of its bars, such as "1h". @param {{kind: string, period_seconds: number}} series */
