@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import signal
 import subprocess
+import sys
 import threading
 import time
 from collections import Counter
@@ -130,6 +131,7 @@ def _event(
     unavailable_s, doubled = watcher.take()
     lost_s = {f"{kind}_lost_s": _lost_s(client, kind, len(path.exchange.symbols), during) for kind in STREAMS}
     report.add(name, took_s=took_s, tables=difference or "equal what was sent", doubled_trades=doubled, **lost_s)
+    sys.stderr.write(f"{name}: {difference or 'equal'}, {lost_s}, {unavailable_s:.1f} s without a book\n")
     report.ratio(f"{name}_stored_seconds_lost", sum(lost_s.values()), goal_max=0)
     report.ratio(f"{name}_seconds_without_a_book", unavailable_s, goal_max=goal_s)
     return stored_bytes / sent
