@@ -39,6 +39,9 @@ class AliasedConnections:
     def lag_ns(self, ticker: str) -> int:
         return self._of(ticker).lag_ns(ticker)
 
+    def is_in_doubt(self, ticker: str) -> bool:
+        return self._of(ticker).is_in_doubt(ticker)
+
     def fault(self, ticker: str) -> str:
         return self._of(ticker).fault(ticker)
 

@@ -173,6 +173,10 @@ class LiveConnections:
         """Return the wall time up to which the ticker's connection has been processed, 0 without a connection."""
         return max(0, self._plan.alive_ns(ticker) - self._plan.delay_ns(ticker, self._clock.monotonic_ns()))
 
+    def is_in_doubt(self, ticker: str) -> bool:
+        """Return whether the ticker's connection is silent or late. From the first call on, pings keep that known."""
+        return self._plan.is_in_doubt(ticker, self._clock.monotonic_ns())
+
     def fault(self, ticker: str) -> str:
         """Return why a ticker cannot be subscribed, or an empty text."""
         return self._plan.fault(ticker)

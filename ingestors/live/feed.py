@@ -155,7 +155,7 @@ class Feed(ABC):
 
     @property
     def is_in_doubt(self) -> bool:
-        """Whether it withholds its state, because its connection is silent or late."""
+        """Whether its connection is known to be silent or late."""
         return False
 
     @property

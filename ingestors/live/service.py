@@ -296,6 +296,9 @@ class LiveService:
             feed.on_alive(connections.alive_ns(ticker), lag_ns=connections.lag_ns(ticker))
             feed.fault = connections.fault(ticker)
             feed.heartbeat()
+            if isinstance(feed, FeedRuntime) and isinstance(connections, LiveConnections | AliasedConnections):
+                # Otherwise a half-open connection of trades lasts for longer than a shadow holds its messages.
+                feed.is_connection_in_doubt = handover.is_under_way and connections.is_in_doubt(ticker)
             handover.check()
             progress(feed.emitted, feed.newest_ns, feed.logged)
 

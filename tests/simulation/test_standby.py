@@ -86,7 +86,8 @@ def test_the_standby_takes_over_and_no_stored_time_is_lost(event, delays):
         world.scheduler.run(4 * SECOND)
         books = {one.ticker: one for one in subscriber.events if isinstance(one, BookUpdate | BookUnavailable)}
         assert {ticker: type(one) for ticker, one in books.items()} == dict.fromkeys(world.markets, BookUpdate)
-        assert not any(feed.is_shadow for name, feed in world.ingestors[1].live._feeds.items() if "|" in name)
+        world.scheduler.run(SECOND)
+        assert not any(feed.is_shadow for feed in world.ingestors[1].live._feeds.values())
         world.scheduler.run(30 * SECOND)
         _assert_whole(world, subscriber)
         assert [one for one in subscriber.events if isinstance(one, Gap)] == []

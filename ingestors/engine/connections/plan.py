@@ -27,6 +27,7 @@ from ingestors.engine.connections.commands import (
 from ingestors.engine.connections.reconnect import ConnectGate, retry_wait_ns
 from ingestors.engine.connections.state import ConnectionPhase, ConnectionState, SendWindow
 from ingestors.engine.connections.ticker_watch import TickerWatch
+from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.values import (
     BadTrade,
     BookChange,
@@ -97,6 +98,14 @@ class ConnectionPlan:
     def delay_ns(self, ticker: str, now_ns: int) -> int:
         """Return how late messages arrive on a ticker's connection."""
         return max((connection.delay_ns(now_ns) for connection in self._serving(ticker)), default=0)
+
+    def is_in_doubt(self, ticker: str, now_ns: int) -> bool:
+        """Return whether all of a ticker's connections are silent or late. One of trades gets its proof here."""
+        doubts = []
+        for connection in self._serving(ticker):
+            connection.proof = connection.proof or ConnectionProof(now_ns, connection.number)
+            doubts.append(connection.proof.check(now_ns))
+        return bool(doubts) and all(doubts)
 
     def fault(self, ticker: str) -> str:
         """Return why a ticker cannot be subscribed; empty while it is, and during a reconnect that has not failed."""
@@ -371,7 +380,8 @@ class ConnectionPlan:
         watch.serving.add(connection.number)
         watch.fault = ""
         commands: list[PlanCommand] = []
-        if is_new and connection.proof is not None and connection.number == max(watch.serving):
+        is_carried = self._rules.needs_proof and is_new and connection.number == max(watch.serving)
+        if is_carried and connection.proof is not None:
             commands.append(Carried(ticker, connection.proof))
         if not watch.is_connected:
             watch.is_connected = True
