@@ -164,9 +164,11 @@ def proved(runs: Sequence[Run], spans: Iterable[Span], *, may_overlap: bool = Fa
             start_ns = min(start_ns, starts[run.first])
         if run.last in ends and (after is None or ends[run.last] <= after.first_ns):
             end_ns = max(end_ns, ends[run.last])
-        known.add_span(start_ns, end_ns - 1)
-        if after is not None and not (may_overlap and after.first_ns < run.last_ns):
+        if after is not None and may_overlap and after.first_ns <= run.last_ns:
+            end_ns = max(end_ns, after.first_ns + 1)
+        elif after is not None:
             holes.append((run.last_ns, after.first_ns))
+        known.add_span(start_ns, end_ns - 1)
     for first_ns, last_ns in holes:
         if not known.absent(first_ns, last_ns):
             known.remove_span(min(first_ns, last_ns), max(first_ns, last_ns))

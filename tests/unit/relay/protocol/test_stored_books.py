@@ -113,6 +113,8 @@ def test_a_standbys_run_goes_on_from_a_dead_ingestors_although_that_has_the_late
     runs = runs_of(table_of(old.bodies), "number")
     assert proved(runs, [], may_overlap=True) == [Range(T0 + 1, T0 + 30 * S)]
     assert len(proved(runs, [])) == 2
+    meeting = [runs[0]._replace(last_ns=runs[1].first_ns), runs[1]]
+    assert proved(meeting, [], may_overlap=True) == [Range(T0 + 1, T0 + 30 * S)]
 
 
 @pytest.mark.parametrize("seed", range(6))
