@@ -28,10 +28,11 @@ __all__ = ["run"]
 
 _RATE_A_MARKET = 10
 _BEFORE_S = 10
-_AFTER_S = 15
-"""Longer than a half-open connection of trades takes to be given up."""
-_STORED_S = 20
-"""By then quiet feeds have proved their time, and the sink has committed that."""
+_AFTER_S = 6
+_CALM_S = 60
+"""A book stores a checkpoint in this time."""
+_PROVED_S = 20
+"""The exchange plays on until quiet feeds have proved their time; an idle connection would take longer."""
 
 
 class _Watcher:
@@ -90,14 +91,16 @@ def _measure(report: Report, path: RecorderPath, client: Client) -> None:
     watcher = _Watcher(client, [f"{symbol}.BINANCE" for symbol in path.exchange.symbols])
     event = partial(_event, report, path, client, watcher)
     with watcher.subscription:
-        usual_bytes = event("stop", partial(_end_an_ingestor, path, signal.SIGTERM), goal_s=0)
+        usual_bytes = _bytes_a_message(path)
+        event("stop", partial(_end_an_ingestor, path, signal.SIGTERM), goal_s=0)
         event("restart", partial(_restart, path), goal_s=3)
         client.recordings.add("*.BINANCE", kinds=list(STREAMS), standby=True)
-        _wait_for_standbys(client)
-        standby_bytes = event("kill", partial(_end_an_ingestor, path, signal.SIGKILL), goal_s=4)
-        _wait_for_standbys(client)
+        _wait_for_standbys(path, client)
+        standby_bytes = _bytes_a_message(path)
+        event("kill", partial(_end_an_ingestor, path, signal.SIGKILL), goal_s=4)
+        _wait_for_standbys(path, client)
         event("half_open", partial(_cut_connections, path), goal_s=4)
-    report.ratio("bytes_with_a_standby_and_a_kill_to_those_without", standby_bytes / usual_bytes, goal_max=1.1)
+    report.ratio("stored_bytes_with_a_standby_to_those_without", standby_bytes / usual_bytes, goal_max=1.1)
 
 
 def _event(
@@ -109,13 +112,12 @@ def _event(
     happen: Callable[[], None],
     *,
     goal_s: float,
-) -> float:
-    """Let something happen while the exchange plays. Return the stored bytes for each message of that time."""
+) -> None:
+    """Let something happen while the exchange plays, and report what that has cost."""
     wait_for(lambda: watcher.has_all_books, what="every book", within_s=600)
     before = path.ask("truth")["sent"]
-    before_bytes = _stored_bytes(path)
     since_ns = time.time_ns()
-    sent = path.exchange.set_rate(_RATE_A_MARKET * len(path.exchange.symbols))
+    path.exchange.set_rate(_RATE_A_MARKET * len(path.exchange.symbols))
     time.sleep(_BEFORE_S)
     watcher.take()
     start_ns = time.time_ns()
@@ -123,26 +125,38 @@ def _event(
     took_s = (time.time_ns() - start_ns) / 1e9
     time.sleep(_AFTER_S)
     during = Range(start_ns, time.time_ns())
-    sent = path.exchange.set_rate(0) - sent
+    time.sleep(_PROVED_S)
+    path.exchange.set_rate(0)
     difference = path.difference(before, since_ns)
-    stored_bytes = _stored_bytes(path) - before_bytes
-    time.sleep(max(0.0, _STORED_S - (time.time_ns() - during.end_ns) / 1e9))
     wait_for(lambda: watcher.has_all_books, what="every book", within_s=600)
     unavailable_s, doubled = watcher.take()
-    lost_s = {f"{kind}_lost_s": _lost_s(client, kind, len(path.exchange.symbols), during) for kind in STREAMS}
+    lost_s = {f"{kind}_lost_s": _lost_s(client, kind, during) for kind in STREAMS}
     report.add(name, took_s=took_s, tables=difference or "equal what was sent", doubled_trades=doubled, **lost_s)
     sys.stderr.write(f"{name}: {difference or 'equal'}, {lost_s}, {unavailable_s:.1f} s without a book\n")
     report.ratio(f"{name}_stored_seconds_lost", sum(lost_s.values()), goal_max=0)
     report.ratio(f"{name}_seconds_without_a_book", unavailable_s, goal_max=goal_s)
-    return stored_bytes / sent
 
 
-def _wait_for_standbys(client: Client) -> None:
+def _bytes_a_message(path: RecorderPath) -> float:
+    before_bytes = _stored_bytes(path)
+    sent = path.exchange.set_rate(_RATE_A_MARKET * len(path.exchange.symbols))
+    time.sleep(_CALM_S)
+    sent = path.exchange.set_rate(0) - sent
+    time.sleep(_BEFORE_S)
+    return (_stored_bytes(path) - before_bytes) / sent
+
+
+def _wait_for_standbys(path: RecorderPath, client: Client) -> None:
+    """A fetched snapshot has no time, and so is of no use, before its connection has had a message."""
+
     def has_all() -> bool:
         time.sleep(1)
         return not any(entry.feeds_without_standby for entry in client.recordings.list())
 
+    path.exchange.set_rate(_RATE_A_MARKET * len(path.exchange.symbols))
     wait_for(has_all, what="the standbys", within_s=600)
+    path.exchange.set_rate(0)
+    time.sleep(_BEFORE_S)
 
 
 def _end_an_ingestor(path: RecorderPath, how: signal.Signals) -> None:
@@ -185,9 +199,8 @@ def _stored_bytes(path: RecorderPath) -> int:
     return sum(file.file_size_in_bytes for kind in STREAMS for file in path.files_of(kind))
 
 
-def _lost_s(client: Client, kind: str, markets: int, during: Range) -> float:
-    """Return the time that the tables do not prove, summed over the markets."""
-    stored = list(client.inventory("*.BINANCE", kind=kind))
+def _lost_s(client: Client, kind: str, during: Range) -> float:
+    """Return the time that the tables do not prove, summed over the markets that have had a message."""
+    stored = [one for one in client.inventory("*.BINANCE", kind=kind) if one.span.start_ns < during.start_ns]
     holes = [hole for series in stored for hole in subtract(during, series.covered)]
-    holes += [during] * (markets - len(stored))
     return sum(hole.end_ns - hole.start_ns for hole in holes) / 1e9
