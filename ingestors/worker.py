@@ -341,6 +341,8 @@ class Worker:
                 # A turn goes through all jobs, and each of them is answered by a ping.
                 if not isinstance(message, work_pb2.BrokerPing):
                     self._changed.set()
+                    # Hundreds of takeovers in a row take seconds, and unread connections would fall into doubt.
+                    await asyncio.sleep(0)
 
     async def _send(self, sockets: list[AsyncSocket]) -> None:
         while True:

@@ -201,7 +201,10 @@ class MessageEngine:
             self._is_waiting = False
             newest = messages[-1] if messages else last
             self._quiet.on_live(newest.timestamp, newest.received_at)
-        ready = self._accepted(messages, wall_ns)
+        # Most of what is held lies well before the seam, and comparing it with the last message would take long.
+        position = self._position(last)
+        ready = self._accepted([one for one in messages if self._position(one) >= position], wall_ns)
+        self._is_waiting &= not messages
         if self._timestamps is not None and messages and self.last is last and not self._is_unbroken:
             # A new run begins with the present state, as that of any new attempt does.
             self._seam = None
