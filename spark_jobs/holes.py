@@ -49,7 +49,7 @@ class IdGap(NamedTuple):
 
 
 class HoleFinder(msgspec.Struct, omit_defaults=True):
-    """The state of one ticker. Its methods take the ids that have come.
+    """Finds the lost trades of one ticker. The argument ``seen`` of its methods holds the ids that have arrived.
 
     Attributes:
         floor: ids up to it are from before the first record that was read; None until that is known.
@@ -85,7 +85,7 @@ class HoleFinder(msgspec.Struct, omit_defaults=True):
         return []
 
     def on_progress(self, last: int, time_ns: int, seen: IntervalSet) -> list[IdGap]:
-        """The feed has logged or declared every id up to ``last``; return those that are missing all the same."""
+        """Return the ids up to ``last`` that are missing, although the feed has logged them or declared a gap."""
         if self.floor is None:
             self.floor = self.checked = last
         absent = _absent(self.checked + 1, last, seen, [*self.declared, *self.given_up])

@@ -117,7 +117,10 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
 
 
 def _stop_together(queries: Sequence[SupervisedQuery]) -> None:
-    """Each query takes a second or more to stop on a busy machine, and one after the other they would be killed."""
+    """Stop the queries in parallel.
+
+    Each can take over a second, so a sequential stop would outlast the kill timeout.
+    """
     with ThreadPoolExecutor(max(len(queries), 1), "stop") as pool:
         list(pool.map(SupervisedQuery.stop, queries))
 

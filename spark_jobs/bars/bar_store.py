@@ -1,4 +1,4 @@
-"""Bars that have to be made from stored ticks: a thread that waits until the sink is far enough, and makes them."""
+"""A thread that builds bars from stored ticks, once the sink has stored all ticks of their buckets."""
 
 from __future__ import annotations
 
@@ -36,17 +36,17 @@ _TURN_MAX = 256
 _TOGETHER_TICKERS_MAX = 64
 _TOGETHER_SECONDS_MAX = 300
 _PART_NS = 6 * 3_600 * NANOSECONDS
-"""A bucket's ticks are read by parts of so much time: a week of them need not fit the memory."""
+"""A bucket's ticks are read in parts of this length, because a week of ticks may not fit in memory."""
 
 
 class BarLake(Protocol):
-    """What is read of the tables; one thread at a time."""
+    """The table reads that the bar store needs. Used by one thread at a time."""
 
     def offsets(self, name: str, *, job: str, cluster_id: str, topic_id: str) -> SourceOffsets:
-        """Return up to where a job has stored a table."""
+        """Return the log offsets up to which a job has stored a table."""
 
     def log_reached(self, cluster_id: str, topic_id: str) -> Mapping[int, int]:
-        """Return up to where the history topic is in the tables whole."""
+        """Return the offsets up to which all records of the history topic are stored."""
 
     def read_ticks_of(self, tickers: Sequence[str], *, within: Range) -> pa.Table:
         """Return the stored ticks of some tickers, ascending by ticker, time and number."""
@@ -91,7 +91,7 @@ class BarStore:
 
     Args:
         open_lake: opens the tables; called on the thread.
-        cluster_id, topic_id: the log that the sink's offsets must be of.
+        cluster_id, topic_id: the log that the sink's offsets must refer to.
         waiting: what waited when the state was saved.
         holes: by ticker, the trades that the log has lost, which ``market.gaps`` may not list yet.
     """
@@ -121,14 +121,14 @@ class BarStore:
         self._thread.start()
 
     def ask(self, buckets: Iterable[PendingBucket]) -> None:
-        """Have buckets made; a bucket that waits already waits for the later place."""
+        """Queue buckets. If a bucket is already queued, the new log offsets replace its old ones."""
         with self._lock:
             for one in buckets:
                 self._waiting[_key(one)] = one
         self._wanted.set()
 
     def hold(self, partition: int, *, trade_offset: int, gap_offset: int) -> None:
-        """Make nothing before the sink has this trade and gap: what comes next is in another partition."""
+        """Build no bar until the sink has stored these offsets, a ticker's last before it changed partition."""
         with self._lock:
             trade, gap = self._needed.get(partition, (-1, -1))
             self._needed[partition] = max(trade, trade_offset), max(gap, gap_offset)
@@ -138,12 +138,12 @@ class BarStore:
         return key in self._waiting
 
     def waiting(self) -> list[PendingBucket]:
-        """Return what is not made yet."""
+        """Return the buckets that are still queued."""
         with self._lock:
             return list(self._waiting.values())
 
     def close(self) -> None:
-        """End the thread after the bucket in hand; one that hangs is left behind."""
+        """Stop the thread after its current bucket. A thread that hangs is abandoned."""
         self._closing.set()
         self._wanted.set()
         self._thread.join(timeout=10.0)
@@ -173,7 +173,7 @@ class BarStore:
             lake.close()
 
     def _turn(self, lake: BarLake) -> int:
-        """Make what the sink is far enough for; return how many buckets that were."""
+        """Build and publish the buckets whose ticks and gaps are stored; return their number."""
         ticks, gaps = (
             lake.offsets(name, job=_ARCHIVE_JOB, cluster_id=self._log_id[0], topic_id=self._log_id[1]).end_offsets
             for name in (TICKS_TABLE, GAPS_TABLE)
@@ -209,9 +209,7 @@ class BarStore:
         return len(ready)
 
     def _make(self, lake: BarLake, group: Sequence[Recompute]) -> list[FinalBar]:
-        """Make one bucket of several tickers; a long one by itself, in parts, so that a week does not stay in
-        memory.
-        """
+        """Build the bars of one bucket for a group of tickers. Long buckets are read in parts, to bound memory."""
         tickers = [bucket.ticker for bucket in group]
         start_ns = group[0].start_ns
         period_seconds = group[0].period_seconds
@@ -261,7 +259,7 @@ class BarStore:
                 except (ValueError, ArithmeticError) as error:
                     unencodable[bucket.ticker] = error
             if bucket.ticker in unencodable:
-                # It will not fit the next time either, and the others wait behind it.
+                # Drop the bar: a retry would fail again and block the buckets behind it.
                 self._counters.add("bars.unencodable")
                 error_text = str(unencodable[bucket.ticker])
                 _LOG.error("bar_left_out", ticker=bucket.ticker, start_ns=bucket.start_ns, error=error_text)
@@ -269,7 +267,7 @@ class BarStore:
 
 
 def _groups(ready: Iterable[PendingBucket]) -> list[list[Recompute]]:
-    """Buckets that are read in one scan: short ones of one time, all tickers; a long one by itself."""
+    """Group buckets for one scan each: short buckets by period and start, long buckets also by ticker."""
     groups: dict[tuple[object, ...], list[Recompute]] = {}
     for bucket, _ in ready:
         alone = bucket.ticker if bucket.period_seconds > _TOGETHER_SECONDS_MAX else ""
@@ -284,7 +282,7 @@ def _groups(ready: Iterable[PendingBucket]) -> list[list[Recompute]]:
 
 
 def _part_of(bucket: Recompute, ticker: str, of: pa.Table | MadeBar, gaps: GapTimeline) -> MadeBar | None:
-    """Return the bar of a bucket as one piece of it makes it."""
+    """Return a bucket's partial bar from one piece: a table of ticks, or a shorter bar."""
     period_seconds = bucket.period_seconds
     start_ns = bucket.start_ns
     if isinstance(of, MadeBar):

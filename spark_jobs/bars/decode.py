@@ -47,7 +47,7 @@ def bar_events(records: pa.Table) -> Iterator[FeedRecord]:
 
 
 def record_events(record: RawRecord) -> list[FeedRecord]:
-    """Decode a record, without what is invalid or irrelevant for bars."""
+    """Decode a record, skipping messages that are invalid or irrelevant for bars."""
     events = []
     try:
         for message in messages_of(record):

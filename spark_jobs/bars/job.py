@@ -77,7 +77,7 @@ class BarsJob(StreamJob[BarParameters, BarResult]):
         control = context.topic(CONTROL_TOPIC)
         identity = identities[ticks]
         now_ns = context.clock()
-        # Before the snapshot, whose bars of unwanted periods are dropped. Leases are renewed every few seconds.
+        # Read the leases first: restoring the snapshot drops unwanted periods. Leases are renewed every few seconds.
         recent = offsets_since(log, control, now_ns - _MINUTE_NS)
         control_ends = dict(enumerate(log.end_offsets(control)))
         for records in record_tables(read_range(log, control, starts=recent, ends=control_ends)):

@@ -25,7 +25,7 @@ class FinalBar(NamedTuple):
 
 
 def key_of(message: market_pb2.OHLC) -> BarKey:
-    """Return which bucket a bar is of."""
+    """Return the key of a bar's bucket."""
     return (message.ticker, message.period_seconds, message.timestamp)
 
 
@@ -106,7 +106,7 @@ def is_same_bar(one: market_pb2.OHLC, other: market_pb2.OHLC) -> bool:
 
 
 def revised(bar: market_pb2.OHLC, last: market_pb2.OHLC | None) -> market_pb2.OHLC:
-    """Give a bar the revision after the last final one, or the same if they are equal."""
+    """Set a bar's revision to the one after ``last``, or to the same if the bars are equal; return the bar."""
     bar.revision = 0 if last is None else last.revision + (not is_same_bar(bar, last))
     return bar
 

@@ -1,4 +1,4 @@
-"""Where bars go: final ones into the log and then to the manager, running ones to the manager alone."""
+"""Publishes bars: final bars to the log and then to the manager, running bars only to the manager."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ LastStored = Callable[[Sequence[BarKey]], Mapping[BarKey, market_pb2.OHLC]]
 
 
 class BarPublisher:
-    """Publishes bars. A bar has the revision after the last one that the log holds, and goes there before anywhere.
+    """Publishes bars. A final bar gets the next revision after the log's last, and is logged before it is announced.
 
     Args:
         topic: of bars; the key is the ticker.
         starts: by partition, from where the log's own bars are read now; the table has everything before.
-        announced: by partition, up to where the process before has announced what it logged; what lies behind is
+        announced: by partition, the offset up to which the previous process announced its bars; later bars are
             announced by :meth:`republish`. Nothing for a partition that is not named.
         source: which log the deciding offsets belong to, 32 bits; kept in each record as the stamp's epoch, with the
             partition above it.
@@ -61,7 +61,7 @@ class BarPublisher:
         self._read_own(starts, announced or {})
 
     def republish(self) -> None:
-        """Announce what was logged shortly before this began: the process before may have died in between."""
+        """Announce the last logged bars again, in case the previous process died before announcing them."""
         with self._lock:
             for bar in self._unannounced.values():
                 self._announce(bar)
@@ -75,11 +75,11 @@ class BarPublisher:
     def publish(self, made: Iterable[FinalBar], *, stored: LastStored | None = None) -> int:
         """Log and announce final bars; return how many were new.
 
-        A bar that equals the last one keeps its revision and is not logged again. One that was closed before
-        the last one (records are read again after a restart) has already been published.
+        A bar that equals its last revision is not logged again. Neither is a bar that was closed by an earlier record
+        than its last revision, which happens when records are replayed after a restart.
 
         Args:
-            made: by the engine; or by the store, which always knows at least what the last bar knew.
+            made: bars from the engine, or from the store, whose data is never older than the last revision's.
             stored: for bars of the store, finds last revisions that are older than what this process has read.
 
         Raises:
@@ -105,7 +105,7 @@ class BarPublisher:
                 self._counters.add("bars.running")
 
     def _announce(self, bar: market_pb2.OHLC) -> None:
-        """Under the lock: the socket may move from thread to thread, but serves one at a time."""
+        """Send a bar to the manager. The caller holds the lock, because the socket is not thread-safe."""
         topic = market_topic(bar.ticker, "ohlc", period_seconds=bar.period_seconds)
         unstamped = market_pb2.OHLC()
         unstamped.CopyFrom(bar)
@@ -132,7 +132,7 @@ class BarPublisher:
         return fresh
 
     def _remember(self, bar: market_pb2.OHLC) -> None:
-        """Keep it encoded, because a message object takes several times the memory."""
+        """Cache a bar as its last revision, serialized, because a message object takes several times the memory."""
         self._last[sys.intern(bar.ticker), bar.period_seconds, bar.timestamp] = bar.SerializeToString()
 
     def _append(self, bars: Sequence[market_pb2.OHLC]) -> None:
@@ -156,7 +156,7 @@ class BarPublisher:
 
 
 def _is_replayed(bar: market_pb2.OHLC, last: market_pb2.OHLC, epoch: int, offset: int) -> bool:
-    """Return whether the engine has closed a bar by a record that lies before the one of the last published bar."""
+    """Return whether a bar comes from a replay: its closing record is no later than that of the published bar."""
     if last.stamp.publisher_epoch == epoch:
         return offset < last.stamp.topic_sequence
     # Offsets of two partitions of a grown topic cannot be compared, but a later bar has no fewer trades.

@@ -1,4 +1,4 @@
-"""A long bar out of final short ones, where these provably hold every trade, and out of ticks where they do not. Pure.
+"""Builds a long bar from short final bars that provably hold every trade, and from ticks elsewhere. Pure.
 
 A minute without a bar may have had no trades, or its bar may not be made yet; time alone does not tell. Trade
 numbers do: bars whose numbers run on without a gap, inside and from one to the next, miss nothing.
@@ -20,7 +20,7 @@ from spark_jobs.bars.stored_bar import QUOTE_DECIMALS, quote_units, stored_units
 __all__ = ["CHILD_SECONDS", "children_of", "pieces"]
 
 CHILD_SECONDS = 60
-"""Period of the bars that long ones are made of; the settings make it of every live ticker by default."""
+"""The period of the bars from which long bars are built. By default, every live ticker has it."""
 
 
 def children_of(rows: pa.Table) -> list[MadeBar]:
@@ -49,8 +49,8 @@ def pieces(children: Sequence[MadeBar], within: Range) -> Iterator[MadeBar | Ran
         if reached_ns < bar.start_ns:
             yield Range(reached_ns, bar.start_ns)
         yield bar
-        # The next bar's first number follows this one's last, so between them nothing was traded; but only the next
-        # bar's own time is certain to hold its trades.
+        # The next bar's first id follows this bar's last, so nothing was traded between the two. Continue at the next
+        # bar's start, because that bar is not proven yet.
         reached_ns = after.start_ns
     if reached_ns < within.end_ns:
         yield Range(reached_ns, within.end_ns)

@@ -35,7 +35,7 @@ def summed_events(records: pa.Table) -> Iterator[FeedRecord]:
 
 
 def _runs(records: pa.Table, columns: BatchColumns) -> Iterator[tuple[int, FeedRecord]]:
-    """Every bucket starts at a whole second, so a run lies in one bucket of each period."""
+    """Yield runs of trades with their record's index. A run stays within one second, and so within one bucket."""
     rows = columns.rows
     record = columns.record
     number, time_ns, price, amount = (np.ascontiguousarray(rows[name]) for name in TickRow._fields[:4])
@@ -76,7 +76,7 @@ def _tuples(*columns: NDArray[Any]) -> Iterator[Any]:
 
 
 def _sums(values: NDArray[np.int64], firsts: NDArray[np.int64]) -> NDArray[Any]:
-    """Return exact sums: the halves cannot overflow, and Python's integers join them."""
+    """Return the exact sum of each run. The 32-bit halves are summed separately, so that nothing overflows."""
     high, low = (np.add.reduceat(half, firsts).astype(object) for half in (values >> 32, values & 0xFFFF_FFFF))
     return np.asarray(high * 2**32 + low)
 

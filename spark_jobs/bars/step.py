@@ -101,7 +101,7 @@ class BarShard:
         return msgspec.msgpack.encode((self.builder.encode(), self.partitions, 1))
 
     def invalidate(self, broken: Mapping[int, int], partition_count: int) -> int:
-        """Leave open bars to the tables where the log has lost records; return how many tickers that concerns."""
+        """Invalidate the open bars of tickers in partitions that lost records; return the number of tickers."""
         count = 0
         for ticker, partition in self.partitions.items():
             if partition in broken or partition_of(ticker.encode(), partition_count) in broken:

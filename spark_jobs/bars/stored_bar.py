@@ -60,7 +60,7 @@ def bar_of_ticks(
 
 
 def joined_bar(first: MadeBar | None, second: MadeBar | None) -> MadeBar | None:
-    """Return the bar of a bucket whose ticks came in two parts, the earlier one first; None for a part without."""
+    """Merge two partial bars of one bucket, the earlier first. None stands for a part without trades."""
     if first is None or second is None:
         return second if first is None else first
     return first._replace(
@@ -87,8 +87,8 @@ def gap_timeline_of(gaps: pa.Table) -> GapTimeline:
 
 
 def stored_units(number: Decimal | None) -> int:
-    """Return a stored number, or none, in units of 10^-18."""
-    # The column's scale is the one that the units have.
+    """Return a stored number in units of 10^-18, or 0 for None."""
+    # The column has exactly this scale, so nothing is rounded.
     return 0 if number is None else int(number.scaleb(STORED_DECIMALS, _EXACT))
 
 

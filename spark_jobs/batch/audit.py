@@ -75,7 +75,7 @@ def audit(selection: BarSelection, *, limit: int) -> AuditReport:
     verdicts = session.sql(
         _VERDICTS,
         {"period_ns": selection.period_seconds * NANOSECONDS},
-        # Coverage before candles: what is covered is visible.
+        # Read coverage before candles, so that every covered candle is visible.
         coverage=selection.rows(COVERAGE_TABLE).where(f.col("period_seconds") == selection.period_seconds),
         ohlc=selection.bars(OHLC_TABLE),
         buckets=buckets.persist(),

@@ -47,7 +47,7 @@ class BookJob:
     depth: int = 0
 
     def shards(self, tickers: Sequence[str], within: Range) -> list[BookShard]:
-        """Return the tasks for the hours that have stored rows. No tickers are all."""
+        """Return the tasks for the hours that have stored rows. Empty ``tickers`` selects all."""
         shards = []
         period = self.period_seconds
         for ticker, spans in sorted(self._stored(tickers, within).items()):

@@ -158,7 +158,7 @@ def _run_trade_job(name: str, settings: JobSettings, options: BatchOptions) -> i
 
 
 def _pattern(text: str) -> str:
-    """``*/USDT`` leaves the exchange open, as in the SDK."""
+    """Return a checked ticker pattern. As in the SDK, ``*/USDT`` without an exchange matches every exchange."""
     try:
         pattern = check_ticker_pattern(text)
     except PeerError as error:
@@ -209,7 +209,7 @@ def _report_files(report: _Report, options: BatchOptions, what: str, missing: Se
 
 
 def _await_stored(store: SolePublisher, count: int, settings: JobSettings, *, is_json: bool) -> None:
-    """Return only when a read would find the bars."""
+    """Wait until the history job has stored the published bars."""
     if not count:
         click.echo("Nothing was stored: no bar is new or changed.", err=is_json)
         return
@@ -235,7 +235,7 @@ def _spark_errors(name: str) -> Iterator[None]:
 
 
 def _selected_times(options: BatchOptions) -> tuple[tuple[str, ...], int, Range]:
-    """Return tickers, no period, and the given range."""
+    """Return the tickers, a period of 0, and the time range from the options."""
     try:
         tickers = tuple(str(parse_ticker(ticker)) for ticker in options.tickers)
     except PeerError as error:

@@ -29,7 +29,7 @@ def proved_times(
     """Return, for each ticker of ``finished``, the nanoseconds of which every trade is stored.
 
     Args:
-        finished: how far a complete final bar vouches for the time after each ticker's newest trade.
+        finished: by ticker, the time after its newest trade that a complete final bar proves empty.
     """
     within = selection.within
     spans = selection.rows(SPANS_TABLE).where("kind = 'tick'").toArrow()

@@ -42,13 +42,13 @@ FROM {{rebuilt}} r LEFT JOIN stored s USING (ticker, start)
 
 
 class SolePublisher(NamedTuple):
-    """The way into the tables: a topic, and how far the history job has stored it."""
+    """The topic through which bars reach the tables, and the offsets that the history job has stored."""
 
     topic: OutputTopic[market_pb2.OHLC]
     stored_offsets: Callable[[], Mapping[int, int]]
 
     def wait_stored(self, patience_s: float) -> bool:
-        """Wait until the tables have every published bar; give up after so long without progress."""
+        """Wait until every published bar is stored. Return False after ``patience_s`` without progress."""
         reached = None
         deadline = 0.0
         while next(self.topic.read_back(offsets := self.stored_offsets()), None) is not None:
@@ -93,7 +93,7 @@ def rebuild_bars(
 
 @contextmanager
 def sole_publisher(settings: JobSettings, log: EventLog) -> Iterator[SolePublisher]:
-    """Take the bars job's place, so that no revision number is given to two different bars.
+    """Take the bars job's lock, so that no revision number is given to two different bars.
 
     Raises:
         SettingsError: the bars job is running.

@@ -34,7 +34,7 @@ class TradeShard(NamedTuple):
     """One task.
 
     Attributes:
-        spans: what is vouched for of the series whose holes matter. They are read before the tables' versions are
+        spans: the completeness evidence of the series whose holes matter. They are read before the tables' versions are
             pinned, so that none speaks of rows that the task does not see.
     """
 

@@ -1,4 +1,4 @@
-"""What the batch jobs share that read a series on executors and write one Parquet file for each task."""
+"""Shared parts of the batch jobs that read a series on executors and write one Parquet file per task."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Output:
     properties: dict[str, str]
 
     def write(self, ticker: str, start_ns: int, tables: Iterable[pa.Table]) -> None:
-        """Write a task's rows as they come; no file if there are none. A second try writes the same file."""
+        """Write a task's rows as they come, or no file if there are none. A retry overwrites the same file."""
         with ExitStack() as opened:
             writer = None
             for rows in tables:

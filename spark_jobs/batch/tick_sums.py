@@ -65,7 +65,7 @@ GROUP BY n.ticker, n.time_ns, n.trade_number
 
 
 class RebuiltBars(NamedTuple):
-    """What the stored ticks give.
+    """The bars and gaps derived from the stored ticks.
 
     Attributes:
         buckets: :data:`BAR_COLUMNS`, and ``skipped``: null, "unfinished", "open gap" or "overflow".

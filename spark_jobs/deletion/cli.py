@@ -176,7 +176,10 @@ def finish_deletions(settings: TableSettings) -> None:
 def undo_import(
     file: Path, ticker: str | None, data: Path | None, config: Path | None, *, dry_run: bool, yes: bool, kind: str = ""
 ) -> None:
-    """Delete the rows that came from files of this name. It is needed only to undo all of a capture or a backup."""
+    """Delete the rows imported from files of this name.
+
+    The file itself is needed only for a whole capture or backup.
+    """
     from relay.files.captures import is_capture
     from relay.tables.deleted import Deletion
     from relay.tables.deletion import TableDeleter
@@ -244,7 +247,7 @@ def _run(settings: JobSettings, deletion: Deletion, *, dry_run: bool, yes: bool)
 
 
 def _id_of(deletion: Deletion) -> str:
-    """The same command again has the same id, so that its records do not pile up."""
+    """Return the id of a deletion's record. Repeating a command gives the same id, so records do not pile up."""
     given_end_ns = 0 if deletion.end_ns == deletion.at_ns else deletion.end_ns
     source = deletion.imported_from or deletion.source
     same = deletion.ticker, deletion.kind, deletion.period_seconds, deletion.start_ns, source

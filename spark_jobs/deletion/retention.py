@@ -1,7 +1,7 @@
 """``keep_days``: moves each kind's cut-off, by whole UTC days, and deletes what lies before it.
 
 One wrong clock must not destroy the tables. So the cut-off counts back from the newest stored row if that is older than
-the clock, and it moves only a few days at once unless the operator says so (decision 0075).
+the clock, and it moves only a few days at once unless the operator confirms (decision 0075).
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class Cut(NamedTuple):
 
     Attributes:
         name: the id of its record.
-        held_days: the length of a move that needs the operator's word; 0 for an ordinary one.
+        held_days: the length of a move that needs the operator's confirmation; otherwise 0.
     """
 
     name: str
@@ -39,7 +39,7 @@ class Cut(NamedTuple):
 
 
 def expire_rows(tables: TableDeleter, keep_days: Mapping[str, int], *, now_ns: int) -> list[str]:
-    """Make the ordinary moves; return a warning for each of the others."""
+    """Advance the cut-offs and delete expired rows; return a warning for each move that needs confirmation."""
     for name, one in tables.records().items():
         if one.is_retention and one.kind not in keep_days:
             tables.forget(name)
@@ -86,7 +86,7 @@ def _due_cut(tables: TableDeleter, kind: str, days: int, known: Deletion | None,
     wanted = Deletion("", kind, 0, 0, end_ns, now_ns, keep_days=days)
     if known is None or stored is None or end_ns <= max(known.end_ns, stored.start_ns):
         return Cut(name, wanted)
-    # A lower setting is the operator's word for the days between the two.
+    # Lowering the setting counts as confirmation for the days between the old and the new value.
     days_before = known.keep_days or (known.at_ns - known.end_ns) // _DAY_NS
     step_days = (end_ns - known.end_ns) // _DAY_NS
     is_ordinary = step_days <= max(0, days_before - days) + _STEP_DAYS_MAX

@@ -1,4 +1,4 @@
-"""What maintenance does for ordered deletions: it finishes interrupted ones, and drops records that have no use."""
+"""Maintenance of deletions: finishes interrupted ones and drops records that are no longer needed."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _KEPT_NS = 2 * 86_400 * NANOSECONDS
 
 
 def tend_deletions(tables: TableDeleter, recordings: Callable[[], Sequence[Recording] | None], *, now_ns: int) -> None:
-    """Do what is due.
+    """Finish abandoned deletions, and drop old records that no recording needs.
 
     Args:
         recordings: returns the standing recordings, or None if they are unknown. Then every record stays.

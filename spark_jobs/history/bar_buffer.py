@@ -1,9 +1,9 @@
-"""Bars made from ticks wait a little, so that a second's bars are not a commit of their own each second.
+"""Buffers bars made from ticks, so that they do not cause a commit every second.
 
-So do the full batches of a long fetch: a commit costs ten times as much as decoding one of them.
+The full batches of a long fetch are buffered too: a commit costs ten times as much as decoding one batch.
 
-What waits is in memory only: the tables' offsets lie before it, so a start reads it again. Whatever else comes takes
-it along into its own commit, at once; so no batch is ever committed before one that came earlier.
+The buffer is in memory only. The tables' offsets lie before it, so a restart reads its records again. Any other batch
+is committed at once together with the buffer, which keeps commits in log order.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ class TickBarBuffer:
     Times are seconds of a monotonic clock.
 
     Args:
-        wait_s: how long the oldest waits; 0 holds nothing.
+        wait_s: the longest time that a batch is buffered; 0 turns buffering off.
         rows_max: this many bars made from ticks are committed at once.
     """
 
@@ -37,7 +37,7 @@ class TickBarBuffer:
         return self._rows
 
     def offer(self, batch: MicroBatch, *, now: float) -> bool:
-        """Take a micro-batch in if it may wait; return whether it does."""
+        """Buffer a micro-batch if it may wait; return whether it was buffered."""
         found = batch.rows
         rows = self._rows + len(found.tick_bars)
         if not self._wait_s or len(found.markets) or len(found.quarantine) or rows >= self._rows_max:
@@ -54,11 +54,11 @@ class TickBarBuffer:
         return True
 
     def is_due(self, *, now: float) -> bool:
-        """Return whether any has waited long enough."""
+        """Return whether the buffer has waited long enough to be committed."""
         return bool(self._batches) and now >= self._due
 
     def take(self) -> MicroBatch | None:
-        """Return all that waits as one micro-batch, and hold it no longer; None when nothing does."""
+        """Empty the buffer and return its content as one micro-batch, or None if it was empty."""
         batches = self._batches
         self._batches = []
         self._rows = 0

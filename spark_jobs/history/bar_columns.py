@@ -28,7 +28,7 @@ def bars_table(rows: Sequence[market_pb2.OHLC], **given: Any) -> pa.Table:
             log_partition, log_offset, is_fetched, is_provisional, and perhaps fetched_from; one value for each row.
 
     Raises:
-        ValueError: prices or volumes that cannot be, a number that does not fit its column, an unknown source.
+        ValueError: impossible prices or volumes, a number that does not fit its column, an unknown source.
         ArithmeticError, pyarrow.ArrowException: an integer that does not fit its column.
     """
     columns: dict[str, Any] = {

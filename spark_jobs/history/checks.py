@@ -27,7 +27,7 @@ _CLOCK_SLACK_NS = 300 * NANOSECONDS
 
 
 def check_batch(batch: market_pb2.OHLCBatch, key: bytes | None, *, seen_at_us: int) -> None:
-    """Check all but the rows' numbers.
+    """Check a batch, apart from the prices and volumes of its rows.
 
     Args:
         key: of its log record; the ticker, so that one market stays in order.
@@ -47,7 +47,7 @@ def check_batch(batch: market_pb2.OHLCBatch, key: bytes | None, *, seen_at_us: i
 
 
 def check_tick_bar(bar: market_pb2.OHLC, key: bytes | None, *, seen_at_us: int) -> None:
-    """Check all but prices and volumes of a bar that is in the log by itself, which only bars made from ticks do.
+    """Check a bar made from ticks, apart from its prices and volumes. Only such bars are logged outside a batch.
 
     Args:
         key: of its log record; the ticker.
@@ -73,9 +73,9 @@ def check_tick_bar(bar: market_pb2.OHLC, key: bytes | None, *, seen_at_us: int) 
 
 
 def check_market(market: market_pb2.Market, *, seen_at_us: int) -> None:
-    """Check that a market is one of its exchange, and that it was not listed in the future.
+    """Check that a market's id matches its exchange, and that its update time is not in the future.
 
-    A row stamped far ahead would stand before every later one of its market until then.
+    A row with a future time would override every later update of its market until that time.
 
     Args:
         seen_at_us: the job's clock, microseconds since the epoch.

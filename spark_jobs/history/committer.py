@@ -5,7 +5,7 @@
     records ─► trim by tick_bars'     ─► append       first: a revision that anybody can see in ohlc is known
             ─► trim by ohlc's offsets ─► merge bars ─┐ covered implies visible:
             ─► trim by coverage's     ─► append ─────┘ coverage is committed after the bars
-            ─► trim by changes'       ─► append       first: what holds now has its change
+            ─► trim by changes'       ─► append       first: every current row has its change recorded
             ─► trim by symbols'       ─► merge markets
             ─► trim by quarantine's   ─► append
     after all commits are visible: notifications to the manager
@@ -111,7 +111,7 @@ class HistoryCommitter:
         return Committed(frozenset(jobs), exchanges, changed, snapshot_id)
 
     def _coverage_complete(self) -> SourceOffsets:
-        """Return the offsets before which coverage is complete; its own stand still while only tick bars arrive."""
+        """Return the offsets before which coverage is complete. Its table's offsets stall if only tick bars arrive."""
         own = self._history.stored(COVERAGE_TABLE)
         if self._covered is None:
             self._covered = self._tables.covered(

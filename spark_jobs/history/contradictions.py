@@ -1,4 +1,4 @@
-"""Counts and logs bars made from ticks that yield to a fetched bar with different values."""
+"""Counts and logs bars made from ticks that are overridden by a fetched bar with different values."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from relay.tables.merge import BAR_NUMBERS
 __all__ = ["EXAMPLES_MAX", "ContradictionLog"]
 
 EXAMPLES_MAX = 10
-"""How many of one commit are logged with their values; the rest are only counted."""
+"""How many contradictions of one commit are logged with their values. The rest are only counted."""
 
 _LOG = logging.getLogger(__name__)
 
@@ -38,7 +38,7 @@ class ContradictionLog:
         self.note(replaced=replaced, refused=len(pairs) - replaced, examples=pairs.slice(0, EXAMPLES_MAX))
 
     def note(self, *, replaced: int, refused: int, examples: pa.Table) -> None:
-        """Note how many there are, and some of them in the same columns."""
+        """Count contradictions, and log the examples."""
         if replaced + refused == 0:
             return
         self._counters.add("history.tick_bars.replaced", replaced)

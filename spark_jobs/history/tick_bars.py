@@ -15,7 +15,7 @@ from spark_jobs.runtime.records import RawRecord
 __all__ = ["WRONG_VALUE", "tick_bars_of", "tick_bars_table"]
 
 WRONG_VALUE = (ValueError, ArithmeticError, TypeError, PeerError, pa.ArrowException)
-"""What a record raises by a value that cannot be, or that does not fit its column."""
+"""The exceptions raised for a record with a value that is invalid or does not fit its column."""
 
 _Found = Sequence[tuple[market_pb2.OHLC, RawRecord]]
 

@@ -133,7 +133,7 @@ class SparkBarsWriter:
             session.catalog.dropTempView(_VIEW)
 
     def _commit(self, session: SparkSession, *, first: datetime, last: datetime) -> None:
-        """Merge; again on the new head where maintenance has put files together that this one had read."""
+        """Run the merge, and retry if it conflicts with another commit, such as a compaction."""
         for tries in range(_MERGE_TRIES_MAX):
             try:
                 session.sql(self._statement(), args={"first": first, "last": last})
@@ -154,7 +154,7 @@ class SparkBarsWriter:
         """
 
     def _stored(self, session: SparkSession, first: datetime, last: datetime, *, kind: str) -> DataFrame:
-        """Bars of the table between two starts, of one of the two kinds and named as :func:`_by_key` names it."""
+        """Return the stored "made" or "fetched" bars between two starts, in a column named as in :func:`_by_key`."""
         is_of_kind = (
             "is_fetched = false" if kind == "made" else "is_fetched IS NOT false AND is_provisional IS NOT true"
         )
@@ -162,7 +162,7 @@ class SparkBarsWriter:
         return bars.select(*OHLC_KEY, f.struct(*BAR_NUMBERS).alias(kind))
 
     def _note(self, made: DataFrame, fetched: DataFrame, *, is_replaced: bool) -> None:
-        """Note the bars made from ticks that yield to a fetched one with other numbers."""
+        """Record the bars made from ticks that are overridden by a fetched bar with different values."""
         sides = [
             side.where(f.col(kind).isNotNull()).select(
                 *OHLC_KEY, *[f.col(f"{kind}.{name}").alias(f"{kind}_{name}") for name in BAR_NUMBERS]

@@ -25,10 +25,10 @@ NEW = "new"
 EQUAL = "equal"
 REPLACING = "replaced"
 _EDGE_NS = 5 * 10**9
-"""Files are cut by the time of receipt, so the exchange's times of two that follow one another may overlap a little."""
+"""Files are split by time of receipt, so the exchange times of consecutive files may overlap by this much."""
 _MIX = np.uint64(0x9E3779B97F4A7C15)
 _NOT_COMPARED = {"depth", *(column.name for column in (*LOG_POSITION, *SOURCE_COLUMNS))}
-"""Release 0.3.0 stored no depth, and its import of a file is still that file's."""
+"""Depth is ignored because release 0.3.0 stored none, and its import of a file must still compare equal."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,13 +56,13 @@ class Extent:
         return Extent(span, numbers, received, self.sources + other.sources)
 
     def overlaps(self, later: Extent) -> bool:
-        """Return whether one that starts later shares more with this one than their edges."""
+        """Return whether an extent that starts later overlaps this one by more than the tolerated edge."""
         is_next = self.has_receipts and later.received.start_ns >= self.received.end_ns
         edge_ns = _EDGE_NS if is_next and later.span.end_ns >= self.span.end_ns else 0
         return later.span.start_ns < self.span.end_ns - edge_ns
 
     def holds(self, rows: pa.Table) -> Any:
-        """Return which stored rows lie in its time, and do not belong to the file before or after it."""
+        """Return a mask of the stored rows in this extent, excluding those of the previous or next file."""
         times = rows["time_ns"].to_numpy()
         is_inside = (times >= self.span.start_ns) & (times < self.span.end_ns)
         if not self.has_receipts:
@@ -80,7 +80,7 @@ def extent_of(rows: pa.Table) -> Extent:
 
 
 def joined_extents(extents: Iterable[Extent], ticker: str, kind: Kind) -> tuple[Extent, ...]:
-    """Join those of files that overlap. The others stay apart, so that rows stored between them are left alone.
+    """Merge overlapping extents. The others stay separate, so that rows stored between them are left alone.
 
     Raises:
         SettingsError: two were recorded at the same time. Only books can be told apart then, by their runs.
@@ -193,7 +193,7 @@ class _Digest:
 
 
 def _cells(column: pa.Array, keys: Any) -> tuple[Any, Any] | None:
-    """Return a column's values as integers, and the key of the row of each."""
+    """Return a column's values as integers, and each value's row key; None for an unsupported type."""
     if pa.types.is_list(column.type):
         return column.flatten().to_numpy(), keys[pc.list_parent_indices(column).to_numpy()]
     if pa.types.is_decimal(column.type):

@@ -64,7 +64,7 @@ class StagedSeries:
 
 
 class Intake:
-    """Holds what the files hold until it is closed.
+    """Reads the files of an import and keeps their rows staged until it is closed.
 
     Attributes:
         counts: by ticker, what happened while books and feeds were followed.
@@ -153,7 +153,7 @@ class Intake:
         self.counts[ticker][name] += 1
 
     def on_proved(self, ticker: str, kind: str, within: Range) -> None:
-        """Take time of which a capture has every row."""
+        """Record a time range for which a capture has every row."""
         self.proved[ticker, kind].append(within)
 
     def _stage_messages(self, ticker: str, kind: str) -> None:
@@ -197,7 +197,7 @@ class Intake:
         return self._series[ticker, kind]
 
     def _read_tables(self, request: ImportRequest, ticker: Ticker) -> None:
-        """Read on after a file with bad rows, so that one refusal lists those of all files."""
+        """Read tabular and book files. Continue after a file with bad rows, so that one error lists them all."""
         refusals: list[str] = []
         empty: list[NoRowsError] = []
         effective: set[str] = set()

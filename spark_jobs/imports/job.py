@@ -77,7 +77,7 @@ def store_staged(
     *,
     is_dry_run: bool = False,
 ) -> list[ImportReport]:
-    """Write the data files of every ticker and kind. Only if none is refused, and it is no dry run, commit each."""
+    """Write the data files of every series, then commit each series unless one was refused or this is a dry run."""
     jobs = [_SeriesImport(series, request, run) for series in staged]
     if tables is None:
         for job in jobs:
@@ -105,7 +105,7 @@ def _claim_simulated(jobs: Sequence[_SeriesImport], tables: TableSettings) -> No
     source = FolderSource.of(tables)
     simulated = [job for job in jobs if source.simulates(job.report.ticker)]
     for job in simulated:
-        # Files that would be refused must not cost a ticker its rows.
+        # Check the files first, so that a refused import does not delete the ticker's simulated rows.
         if not SimulatedTicker(tables, job.report.ticker, source).is_claimed:
             job.write(None)
     told = set()
@@ -216,7 +216,7 @@ class _SeriesImport:
 
 
 def _spans_of(file: FileReport, unsettled: Sequence[Range], *, has_feed: bool) -> list[tuple[FileReport, Span]]:
-    """A feed's numbers prove its time, so its span only names the source."""
+    """Return the spans to store for a file. For a feed, the row numbers are the proof and the span names the source."""
     if has_feed and file.extent is not None:
         span = file.extent.span
         numbers = file.extent.numbers
@@ -244,7 +244,7 @@ def _refusal(results: Sequence[ChunkResult]) -> RelayError | None:
 
 
 def _emptiness(results: Sequence[ChunkResult]) -> SettingsError | None:
-    """An import that skips what the files hold is no success."""
+    """Return an error if all rows were skipped, or if most bars are off the grid."""
     kept = sum(result.counts.total() for result in results)
     skipped = sum((result.skipped for result in results), Counter[str]())
     found = ", ".join(f"{count} {reason}" for reason, count in skipped.items())
@@ -254,7 +254,7 @@ def _emptiness(results: Sequence[ChunkResult]) -> SettingsError | None:
 
 
 def _id_disorder(results: Sequence[ChunkResult]) -> SettingsError | None:
-    """Each chunk's ids are unique; across chunks they are if they ascend, apart from a few at the edges."""
+    """Return an error if trade ids repeat between chunks or do not ascend, apart from a few at the edges."""
     for early, late in pairwise(result.edge_ids for result in results if result.edge_ids and result.edge_ids[0] >= 0):
         if set(early) & set(late) or late[0] < early[-EDGE_IDS:][0] or early[-1] > late[:EDGE_IDS][-1]:
             return SettingsError(
@@ -304,7 +304,7 @@ def _without(ranges: Sequence[Range], others: Sequence[Range]) -> list[Range]:
 def cover_bars(
     writer: BulkWriter, tables: TableSettings, ticker: str, period_seconds: int, covered: Sequence[Range], now_ns: int
 ) -> None:
-    """Record what is newly covered. It follows the bars, because covered implies visible."""
+    """Record the newly covered ranges. Call it after the bars are committed: covered bars must be visible."""
     if not covered:
         return
     hull = Range(covered[0].start_ns, covered[-1].end_ns)
@@ -335,7 +335,7 @@ def cover_bars(
 
 @contextmanager
 def uninterrupted() -> Iterator[None]:
-    """Rows and their evidence are two commits, which Ctrl-C must not separate."""
+    """Ignore SIGINT and SIGTERM in the block, so that the commits of rows and of their evidence are not separated."""
     numbers = (signal.SIGINT, signal.SIGTERM) if threading.current_thread() is threading.main_thread() else ()
     handlers = {number: signal.signal(number, signal.SIG_IGN) for number in numbers}
     try:

@@ -72,11 +72,11 @@ class FileReport:
 
     @property
     def noun(self) -> str:
-        """What its rows are."""
+        """The plural noun for the file's rows, for messages."""
         return forms_of(KINDS[self.kind])[-1].noun if self.kind in KINDS else self.kind
 
     def add(self, rows: pa.Table) -> None:
-        """Take a batch of the reader into account."""
+        """Update the report with a batch of rows from the reader."""
         if self.kind in KINDS:
             self.extent = extent_of(rows) if self.extent is None else self.extent.widened(extent_of(rows))
         times = pc.min_max(rows["time_ns" if self.kind in KINDS else "time"]).as_py()
@@ -88,7 +88,7 @@ class FileReport:
             self.notes += [note for name, note in _ABSENT.items() if rows[name].null_count and note not in self.notes]
 
     def as_json(self) -> dict[str, Any]:
-        """Return it with numbers as exact text."""
+        """Return the report as a JSON object, with numbers as exact text."""
         names = ("path", "kind", "container", "layout", "columns", "rows", "first_rows", "skipped", "notes")
         return {name: getattr(self, name) for name in names} | {
             "first": format_ns(self.first_ns),
@@ -96,7 +96,7 @@ class FileReport:
         }
 
     def lines(self, *, with_rows: bool) -> list[str]:
-        """Return it for people."""
+        """Return the report as lines of text."""
         lines = [
             f"{self.path}: {self.rows} {self.noun} from {format_ns(self.first_ns)} to {format_ns(self.last_ns)}",
             f"  layout   {self.layout} ({self.container})",
@@ -117,10 +117,10 @@ class SimulatedCounts:
     ticks: int = 0
     is_removed: bool = True
     other_rows: int = 0
-    """Of every other data kind."""
+    """The number of rows of all other data kinds."""
 
     def line(self, ticker: str) -> str:
-        """Return it for people."""
+        """Return the counts as a line of text."""
         text = f"the simulation does not serve {ticker} in this folder"
         if not (self.bars or self.ticks or self.other_rows):
             return text
@@ -175,7 +175,7 @@ class ImportReport:
         ]
 
     def as_json(self) -> dict[str, Any]:
-        """Return it for programs."""
+        """Return the report as a JSON object."""
         stored = {"added": ADDED, "unchanged": "already stored", "replaced": "replaced", "differing": KEPT}
         is_checked = self.is_dry_run and not self.is_compared
         return {
@@ -192,7 +192,7 @@ class ImportReport:
         }
 
     def lines(self) -> list[str]:
-        """Return it for people."""
+        """Return the report as lines of text."""
         summaries = [
             "{ticker} {kind}: {rows:,} rows from {first} to {last}, {outcome}".format_map(one) for one in self.series()
         ]
@@ -237,7 +237,8 @@ class ImportOutcome:
     """The whole import.
 
     Attributes:
-        counts: by ticker, what happened while books and feeds were followed. What no adapter reads has no ticker.
+        counts: by ticker, what happened while books and feeds were followed. Messages that no adapter reads are counted
+            under "".
     """
 
     reports: list[ImportReport]
@@ -245,7 +246,7 @@ class ImportOutcome:
     warnings: list[str]
 
     def as_json(self) -> dict[str, Any]:
-        """Return it for programs. The fields of an only report are also at the top."""
+        """Return the outcome as a JSON object. If there is only one report, its fields are at the top level."""
         reports = [one.as_json() for one in self.reports]
         series = sorted(
             (row for one in self.reports for row in one.series()), key=lambda row: (row["ticker"], row["kind"])
@@ -254,7 +255,7 @@ class ImportOutcome:
         return head | {"series": series, "counts": self.counts, "warnings": self.warnings}
 
     def lines(self) -> list[str]:
-        """Return it for people."""
+        """Return the outcome as lines of text."""
         lines = [line for one in self.reports for line in one.lines()]
         for ticker, counts in self.counts.items():
             lines.append(f"{ticker or 'not read'}: " + "; ".join(f"{name}: {n:,}" for name, n in counts.items()))

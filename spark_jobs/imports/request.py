@@ -23,7 +23,7 @@ class ImportRequest:
     """The arguments of ``relay import``. Captures have no ``ticker``.
 
     Attributes:
-        is_own: the files are this installation's raw messages, so they take no ticker away from its simulation.
+        is_own: the files are this installation's raw messages, so importing them does not stop a ticker's simulation.
     """
 
     paths: Sequence[Path]
@@ -43,7 +43,7 @@ class ImportRequest:
 
 
 def file_name(path: Path) -> str:
-    """Return the name by which stored rows know a file."""
+    """Return the file name that is stored with imported rows."""
     return path.name.encode(errors="replace").decode()
 
 
@@ -72,7 +72,7 @@ def check_options(request: ImportRequest, effective: set[str], what: str, *, was
     """Return a warning about options without an effect, if release 0.3.0 read such files and ignored them.
 
     Raises:
-        SettingsError: it did not.
+        SettingsError: an option has no effect, and release 0.3.0 did not ignore it.
     """
     unused = [name for name in request.given() if name not in effective]
     if not unused:

@@ -97,7 +97,10 @@ def bar_spans(starts_ns: pa.ChunkedArray, period_seconds: int) -> list[Range]:
 
 
 def resolve_bars(new: pa.Table, stored: pa.Table, *, period_seconds: int, replace: bool) -> Resolution:
-    """Stored bars stay, except incomplete ones made from ticks, and with ``replace`` all that differ."""
+    """Resolve new bars against stored ones.
+
+    Stored bars stay, except incomplete bars made from ticks and, with ``replace``, provisional or differing bars.
+    """
     differs = _is_in(stored, differing_bars(new, stored), "start")
     is_provisional = stored["is_provisional"].fill_null(False)
     is_partial = pc.and_not(stored["incomplete"], fetched_mask(stored))
@@ -111,7 +114,7 @@ def resolve_bars(new: pa.Table, stored: pa.Table, *, period_seconds: int, replac
 
 
 def resolve_ticks(new: pa.Table, stored: pa.Table, span: Range, *, replace: bool) -> Resolution:
-    """Stored trades stay, unless ``replace`` is set.
+    """Resolve new trades against stored ones, which stay unless ``replace`` is set.
 
     Args:
         stored: the ticks in ``span``, and those elsewhere whose numbers lie among the new ones.
@@ -154,13 +157,16 @@ def resolve_rows(new: pa.Table, stored: pa.Table, span: Range, *, replace: bool)
 
 
 def differing_rows(rows: pa.Table, others: pa.Table) -> pa.ChunkedArray:
-    """Return where two tables of one kind state different values. What only one of them has is no difference."""
+    """Return a mask of the rows whose values differ between two aligned tables. A null is no difference."""
     names = [column.name for column in rows.schema if pa.types.is_decimal(column.type)]
     return any_of(pc.not_equal(rows[name], others[name]) for name in ("identity", *names))
 
 
 def _is_numbered_otherwise(new: pa.Table, stored: pa.Table, *, has_twin: pa.ChunkedArray) -> pa.ChunkedArray:
-    """A stored trade that the file lacks, amid the file's times, must have an id amid the file's ids."""
+    """Return a mask of the stored trades that use another id scheme than the file.
+
+    A stored trade that lies within the file's times but is not in the file must have an id within the file's ids.
+    """
     times, ids = (pc.min_max(new[name]).as_py() for name in ("time_ns", "trade_number"))
     at = stored["time_ns"]
     number = stored["trade_number"]

@@ -1,4 +1,4 @@
-"""Takes a ticker away from the simulation before real rows of it are stored."""
+"""Stops the simulation of a ticker before real rows of it are stored."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What an import vouches for (decision 0073)."""
+"""The spans of time that an import declares complete (decision 0073)."""
 
 from __future__ import annotations
 

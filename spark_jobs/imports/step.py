@@ -82,7 +82,7 @@ class ChunkResult:
     Attributes:
         present, unsettled: ranges with a finished bar, and ranges that must not become covered.
         edge_ids: the lowest and highest trade ids, ascending.
-        outcomes: of a feed's rows, what became of each file's.
+        outcomes: for a feed's rows, whether each extent is new, equal or replaced.
         error: returned, not raised, so that Spark does not retry the task and bury the message.
     """
 
@@ -209,7 +209,7 @@ def _feed_rows(parameters: ImportParameters, parts: dict[int, pa.Table], result:
 
 
 def _timed_rows(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) -> Resolution:
-    """Rows of a kind without a feed, each of which its time identifies."""
+    """Resolve rows of a kind without a feed. Such rows are identified by their time."""
     kind = KINDS[parameters.kind]
     identity = identity_of(kind)
 

@@ -29,7 +29,7 @@ class WorkSchedule:
         self._compacted_at = self._cleaned_at = float("-inf")
 
     def due(self, now: float) -> MaintenanceWork:
-        """Return what is due at a time of the monotonic clock; that is taken for done then."""
+        """Return the work that is due at a monotonic time, and mark it as done."""
         work = MaintenanceWork(
             is_compacting=bool(self._compaction_s) and now - self._compacted_at >= self._compaction_s,
             is_removing_orphans=bool(self._orphans_s) and now - self._cleaned_at >= self._orphans_s,
@@ -58,7 +58,7 @@ class MaintenanceThread:
         return self._turns.warnings
 
     def close(self) -> None:
-        """Stop; a group of files that is being rewritten is given up."""
+        """Stop the thread, abandoning any group of files that is being rewritten."""
         self._closing.set()
         self._thread.join(timeout=10.0)
 

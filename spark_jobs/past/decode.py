@@ -81,7 +81,7 @@ def _message_rows(kind: Kind, record: RawRecord, fetched: PastRows) -> pa.Table:
 
 
 def span_rows(records: Sequence[PastRows], *, deleted: Sequence[Range] = ()) -> Iterator[dict[str, Any]]:
-    """Yield what consecutive records of an attempt vouch for, with the source of each part.
+    """Yield the ``market.spans`` rows for consecutive records of an attempt, with the source of each part.
 
     Args:
         deleted: time whose rows are kept out of the table, because it was deleted after they were fetched.

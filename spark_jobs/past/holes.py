@@ -19,7 +19,7 @@ __all__ = ["lacking_books", "lacking_trades"]
 
 _MILLISECOND_NS = 10**6
 _EDGE_NS = 10**9
-"""Two sources may give one trade times that are so far apart."""
+"""The times that two sources give the same trade may differ by this much."""
 
 
 def lacking_books(
@@ -46,7 +46,7 @@ def lacking_trades(
     """Return the trades of the claimed time that are not stored, as one run for each range.
 
     Returns:
-        None if a stored trade amid them equals none of them. They are then of another kind, and would double it.
+        None if a stored trade in that time matches no fetched trade. Storing them could then duplicate it.
     """
     if not len(rows):
         return rows

@@ -31,7 +31,7 @@ __all__ = ["PAST", "PastJob"]
 
 PAST = "past"
 _BATCH_RECORDS_MAX = 64
-"""Two million trades. The sink of live ticks waits while a micro-batch runs."""
+"""About two million trades. Bounded because the sink of live ticks waits while a micro-batch runs."""
 
 
 class PastJob(StreamJob[PastParameters, PastResult]):

@@ -58,7 +58,7 @@ def _by_time(trade: _Trade) -> _Trade:
 
 
 def _claim_from(record: PastRows, start_ns: int) -> None:
-    """The market traded before the exchange's first trade, so the exchange has dropped that time."""
+    """Clip a record's spans to start at ``start_ns``: the exchange no longer serves the market's earlier trades."""
     for span in list(record.spans):
         if span.end <= start_ns:
             record.spans.remove(span)

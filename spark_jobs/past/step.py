@@ -129,7 +129,7 @@ def _store(
 def _store_in_holes(
     messages: Sequence[PastRows], rows: pa.Table, writer: SeriesFileWriter, written: _Written, result: PastResult
 ) -> tuple[str, str] | None:
-    """Do the same for rows that get their numbers here, and so cannot be told from stored ones by number."""
+    """Like :func:`_store`, for rows that are numbered here and so cannot be matched with stored rows by number."""
     first = messages[0]
     stored = writer.snapshot(KINDS[first.kind].storage)
     written.free = written.free or FreeNumbers(stored, first.ticker, writer.number)
@@ -148,7 +148,7 @@ def _store_in_holes(
 
 
 def _without_imported(rows: pa.Table, kind: Kind, ticker: str, writer: SeriesFileWriter) -> pa.Table:
-    """Drop the rows that a file has given under slightly other times, and so under other numbers."""
+    """Drop the rows that were already imported from a file, with slightly different times and numbers."""
     identity = identity_of(kind)
     if identity is None or not len(rows):
         return rows

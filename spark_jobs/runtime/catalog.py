@@ -52,7 +52,7 @@ def spark_catalog_properties(settings: JobSettings) -> dict[str, str]:
 
 
 def _translated(given: Mapping[str, str]) -> dict[str, str]:
-    """Most properties, such as ``token``, ``credential`` and ``header.*``, have one name in both libraries."""
+    """Return PyIceberg's properties under their Java names. Most, such as ``token`` and ``header.*``, are the same."""
     is_virtual = given.get("s3.force-virtual-addressing", "").lower() == "true"
     found = {"s3.path-style-access": str(not is_virtual).lower(), **given}
     found.pop("type", None)

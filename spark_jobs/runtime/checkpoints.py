@@ -20,11 +20,11 @@ class CheckpointLock(Protocol):
     """Held for the life of a job."""
 
     def close(self) -> None:
-        """Let it go."""
+        """Release the lock."""
 
 
 def lock_checkpoints(root: str, *, job: str) -> CheckpointLock:
-    """Make this process the one that runs a job on a checkpoint folder; a URL cannot be locked and is not.
+    """Lock a checkpoint folder so that only this process runs the job on it. A URL is not locked.
 
     Two runs of a job on different folders still cannot double a row: every commit checks the tables' own offsets.
 

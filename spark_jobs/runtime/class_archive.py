@@ -1,4 +1,4 @@
-"""Writes the class archive (AppCDS): a JVM that maps it need not parse and verify them again."""
+"""Writes the class archive (AppCDS), which saves later JVMs from parsing and verifying the classes again."""
 
 from __future__ import annotations
 

@@ -99,7 +99,7 @@ def run_shard(step: StepFunction[Any, Any], state: bytes, parameters: object, re
 
 
 def _tune_worker() -> None:
-    """Around each task Spark's worker rereads every zip file on its path and collects garbage; make both cheap."""
+    """Speed up two things that Spark's worker does for each task: rereading zip files and collecting garbage."""
     for path, importer in list(sys.path_importer_cache.items()):
         if isinstance(importer, zipimport.zipimporter):
             del sys.path_importer_cache[path]

@@ -86,7 +86,7 @@ class JobSnapshots:
         """Write a snapshot.
 
         Args:
-            pending: called after the output's end is read, so that what it lists is published behind that end.
+            pending: called after the output's end is read, so that the bars it lists are published after that offset.
 
         Raises:
             RetryableError: the log or the disk is unavailable.

@@ -25,7 +25,7 @@ class ManagerNotifier:
 
     def __init__(self, context: Context, endpoint: str, counters: Counters) -> None:
         endpoints = split_endpoints(endpoint)
-        # Nothing is queued for a member that is down: the leader has published it by the time that one returns.
+        # Queue nothing for a member that is down: by the time it returns, the leader has published the message.
         limits = SocketLimits(send_queue_max=10_000, immediate=len(endpoints) > 1)
         self._sockets = [
             open_socket(context, SocketKind.PUSH, connect=[one], limits=limits, server="manager") for one in endpoints

@@ -19,7 +19,7 @@ class QueryProgress:
         rows: records in it.
         rows_per_second: records it took in a second of its own time, rounded.
         batch_ms: how long it took, the commit included.
-        process_ms: of that, without asking the log for its end.
+        process_ms: the same, without the time to ask the log for its end offsets.
         lag: records that the log had and that the micro-batch has left, by topic.
         at: when the micro-batch began, ISO UTC.
     """
@@ -33,7 +33,7 @@ class QueryProgress:
     at: str
 
     def described(self) -> dict[str, object]:
-        """Return it for ``/status``."""
+        """Return the progress as an entry of ``/status``."""
         return {
             "batch_id": self.batch_id,
             "rows": self.rows,
@@ -45,7 +45,7 @@ class QueryProgress:
         }
 
     def count(self, counters: Counters, *, job: str) -> None:
-        """Set it as gauges, so that the metrics endpoint has it."""
+        """Publish the progress as gauges for the metrics endpoint."""
         counters.set(f"{job}.progress.rows_per_second", self.rows_per_second)
         counters.set(f"{job}.progress.batch_ms", self.batch_ms)
         counters.set(f"{job}.progress.process_ms", self.process_ms)

@@ -32,7 +32,7 @@ _TIMER_S = 0.5
 _VERIFY_EVERY = 10
 _WAIT_S = 0.2
 _AHEAD_SHARE = 4
-"""Spark rereads what the driver has read ahead when a backlog starts, so that is kept to a part of a micro-batch."""
+"""The driver reads ahead by at most 1/N of a micro-batch, because Spark rereads that when a backlog starts."""
 _TIMER_FAILED = {"history": "held_bars_not_committed", "bars": "bars_not_given"}
 _KAFKA_OPTIONS = {
     # The job notices lost records by its own offsets, reports them, and continues.
@@ -124,7 +124,7 @@ class JobQuery:
             if (before - self._planned) * _AHEAD_SHARE >= limit or not self._run_batch(None):
                 return
             if runner.records == before:
-                # The news may be an error of the consumer, which stays until the next read.
+                # The wake-up may have been a consumer error, which persists until the next read. Do not spin on it.
                 self._closing.wait(_WAIT_S / 10)
 
     def _await_records(self) -> bool:
@@ -150,7 +150,7 @@ class JobQuery:
                 _LOG.exception(_TIMER_FAILED.get(self._name, "timer_failed"))
 
     def _verify(self) -> None:
-        """Neither a topic that was replaced nor a consumer that is stuck shows as news."""
+        """Check for a replaced topic or a stuck consumer, neither of which wakes the loop that waits for records."""
         try:
             self._runner.verify()
             if self._runner.is_behind() and time.monotonic() > self._due_s + _TIMER_S:

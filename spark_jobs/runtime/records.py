@@ -77,7 +77,7 @@ def in_log_order(table: pa.Table) -> pa.Table:
         return table
     partitions = table["partition"].to_numpy()
     times = table["time_ms"].to_numpy()
-    # A clock that was set back changes no partition's order.
+    # Use the running maximum of each partition's times, so that a clock set back does not reorder it.
     bounds = np.flatnonzero(np.diff(partitions)) + 1
     reached = [np.maximum.accumulate(part) for part in np.split(times, bounds)]
     return table if len(reached) == 1 else table.take(np.argsort(np.concatenate(reached), kind="stable"))

@@ -30,7 +30,7 @@ class RefetchRequests:
         self._due: dict[LostTrades, tuple[int, int]] = {}
 
     def update(self, lost: Iterable[LostTrades]) -> None:
-        """Take all that is missing now."""
+        """Replace the set of missing ranges, and send the requests that are due."""
         before = self._due
         self._due = {}
         for one in lost:

@@ -137,7 +137,7 @@ class StreamRunner:
         """
         started = time.monotonic()
         name = self._spec.name
-        # The control topic comes last, so that it holds every order that was given before these records.
+        # The control topic comes last, so that it includes every command issued before these records.
         for reader in self._readers.values():
             reader.refresh(is_following=open_batch is None)
         if each_max:
@@ -196,7 +196,7 @@ class StreamRunner:
 
     @contextmanager
     def _changing(self) -> Iterator[None]:
-        """After a failure in this block the state is ahead of what was published: it is neither used nor saved."""
+        """Guard a change of the job's state. After a failure in the block, the state is neither used nor saved."""
         with self._lock:
             if self._is_closed or not self._is_consistent:
                 raise RetryableError(f"the {self._spec.name} job was interrupted; it restarts from what it has saved")
@@ -280,7 +280,7 @@ class StreamRunner:
 
     @property
     def _driver_records_max(self) -> int:
-        """The log tells only how many records wait. They are taken to be as full as those of the last micro-batch."""
+        """The driver's record limit. The tick limit is converted with the last micro-batch's ticks per record."""
         spec = self._spec
         if not spec.driver_ticks_max:
             return spec.driver_records_max

@@ -57,7 +57,7 @@ def open_session(settings: JobSettings, *, name: str, archiving: bool = False, i
     properties = {
         "spark.redaction.regex": "(?i)secret|password|token|access[.-]?key|credential|jaas",
         "spark.ui.enabled": "false",
-        # Even without a UI, the driver keeps the plans and metrics of a thousand of each.
+        # Even without a UI, the driver by default keeps the plans and metrics of a thousand of each.
         **dict.fromkeys(("spark.ui.retainedJobs", "spark.ui.retainedStages", "spark.sql.ui.retainedExecutions"), "20"),
         "spark.sql.session.timeZone": "UTC",
         "spark.ui.showConsoleProgress": str(is_batch and sys.stderr.isatty()).lower(),
@@ -87,7 +87,7 @@ def open_session(settings: JobSettings, *, name: str, archiving: bool = False, i
 
 @contextmanager
 def projections(session: SparkSession, *, are_compiled: bool) -> Iterator[None]:
-    """Have Spark compile its projections, or go over their expressions, for the length of a block.
+    """Make Spark compile or interpret its projections for the duration of a block.
 
     The Kafka source generates this code for every partition of every micro-batch, which pays only for large ones.
 
@@ -120,7 +120,7 @@ def check_spark(version: str) -> None:
 
 
 def _driver_properties(settings: JobSettings, *, compiler: str, archiving: bool) -> dict[str, str]:
-    """Under spark-submit the JVM is already running, and its own options decide these."""
+    """Return the driver's JVM properties. They have no effect under spark-submit, whose JVM is already running."""
     options = ["-XX:+UseSerialGC", *_COMPILERS[compiler]]
     if settings.class_archive is not None and (archiving or settings.class_archive.exists()):
         flag = "ArchiveClassesAtExit" if archiving else "SharedArchiveFile"

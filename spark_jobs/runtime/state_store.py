@@ -1,4 +1,4 @@
-"""A job's state on disk: whole snapshots, the newest that can be read counts."""
+"""A job's state on disk, as full snapshots. The newest readable snapshot is used."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class StateStore:
         """Write a snapshot and remove old ones; returns its size in bytes.
 
         Raises:
-            RetryableError: the disk is full or away; the snapshots before stay.
+            RetryableError: the disk is full or unavailable. Earlier snapshots are kept.
         """
         data = encode_snapshot(snapshot)
         number = self._number + 1

@@ -33,7 +33,7 @@ _DRIVER_LIMITS = {
     "bars": ((25_000, 500_000), (10_000, 10_000)),
     "triggers": ((25_000, 500_000), (2_500, 2_500)),
 }
-"""Records and ticks, on a local master and on a cluster (decision 0077)."""
+"""The most records and ticks that stay in the driver, for a local master and for a cluster (decision 0077)."""
 
 
 class ShardState(Protocol):

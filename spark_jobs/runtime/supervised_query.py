@@ -47,7 +47,7 @@ class SupervisedQuery:
         self._lag: dict[str, int] = {}
         self._cause = ""
         self._worked_at = time.monotonic()
-        # A rate misses the first rise of a counter that was not there before.
+        # Create the counters now: a rate query misses the first increase of a counter that did not exist.
         counters.add(f"{name}.query.failures", 0)
         counters.add(f"{name}.records.lost_to_retention", 0)
 
@@ -58,7 +58,7 @@ class SupervisedQuery:
 
     @property
     def is_blocked(self) -> bool:
-        """Whether it waits for a damaged table to be restored, which no restart of the driver would bring about."""
+        """Whether the job waits for a damaged table to be restored. Restarting the driver would not help."""
         return isinstance(self.error, DamagedTableError)
 
     @property
@@ -80,7 +80,10 @@ class SupervisedQuery:
         }
 
     def warnings(self) -> list[str]:
-        """Return its lines for ``relay status``. A job that keeps failing runs most of the time, without an error."""
+        """Return the job's warnings for ``relay status``.
+
+        A job that keeps failing is running most of the time, so a restart without progress is reported too.
+        """
         is_restarting = self._cause and self.error is None
         restarted = (
             [f"job {self.name} has restarted and processed nothing since: {self._cause}"] if is_restarting else []
@@ -95,7 +98,7 @@ class SupervisedQuery:
         """
         self._measure()
         if (running := self._running) is not None:
-            # The last micro-batch that succeeded says nothing of one that keeps failing.
+            # While the job is failing, report the current lag instead of that of the last successful micro-batch.
             self._lag = running.lag if self._cause or running.error else {}
             if running.error is None and self._is_active(running):
                 if running.progress:
@@ -130,7 +133,7 @@ class SupervisedQuery:
                 _LOG.error("job_not_closed", job=self.name, error=str(error))
 
     def _measure(self) -> None:
-        """Set the gauges that matter most while no micro-batch ends."""
+        """Update the lag and stuck-time gauges, which must move even when no micro-batch completes."""
         now_s = time.monotonic()
         if (running := self._running) is not None:
             lag = running.lag

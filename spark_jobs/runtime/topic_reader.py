@@ -18,7 +18,7 @@ __all__ = ["BROKER_RESTART_S", "LogChangedError", "TopicReader", "resume_offsets
 
 _LOG = logging.getLogger(__name__)
 BROKER_RESTART_S = 1.0
-"""A broker cannot come back with other records in less time."""
+"""The shortest time in which a broker can restart with different records."""
 _EMPTIED_START_MIN = 10**15
 _EMPTIED_JUMP_MIN = 10**9
 """The embedded log continues an emptied partition at the clock's microseconds (decision 0050)."""
@@ -57,7 +57,7 @@ class TopicReader:
         for partition, oldest in enumerate(log.start_offsets(topic)):
             start = starts.get(partition, 0)
             if _is_emptied(start, oldest):
-                # The jump is no number of records; how many were lost is unknown.
+                # The jump in offsets is not a record count, so the number of lost records is unknown.
                 counters.add(f"{job}.partitions.emptied")
                 _LOG.error("log_partition_emptied topic=%s partition=%d from=%d", topic, partition, start)
             elif start < oldest:
@@ -96,7 +96,7 @@ class TopicReader:
         self._trusted_at = asked_at
 
     def limit(self, records_max: int) -> None:
-        """Leave all but so many pending records of each partition to a later :meth:`refresh`."""
+        """Limit the pending records of each partition to ``records_max``, until the next :meth:`refresh`."""
         ends = {p: min(self.end.offsets[p], offset + records_max) for p, offset in self.cursor.offsets.items()}
         self.end = LogCursor(ends, self.end.before_ms)
 
@@ -169,7 +169,7 @@ class TopicReader:
             raise LogChangedError(f"topic {self.topic} has lost records that were already read; the job restarts")
 
     def _check_emptied(self, ends: Mapping[int, int]) -> None:
-        """Spark would cross the jump one micro-batch at a time, for years, and starve the other partitions."""
+        """Raise if a partition was emptied. Spark would take years to cross its offset jump, starving the others."""
         for partition, offset in self.cursor.offsets.items():
             has_jumped = _is_emptied(offset, ends.get(partition, 0))
             if has_jumped and _is_emptied(offset, self._log.start_offsets(self.topic)[partition]):

@@ -156,7 +156,7 @@ class _Batch:
         return pa.concat_tables([self.rows[kind.message].table(), *self._tables[kind]])
 
     def add(self, record: RawRecord) -> Exception | None:
-        """Return what is wrong with a record. The valid ticks of a batch are added despite an invalid one."""
+        """Add a record's messages; return the first error, or None. A batch's valid ticks are added regardless."""
         found: Exception | None = None
         try:
             for message in messages_of(record):

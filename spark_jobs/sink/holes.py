@@ -60,7 +60,7 @@ class SinkHoles:
             self._tickers[ticker].finder = HoleFinder(number, number, time_ns)
 
     def take(self, runs: Iterable[IdRun], gaps: pa.Table) -> list[LostTrades]:
-        """Take the ticks and the rows of ``market.gaps`` of a micro-batch; return all that is missing."""
+        """Process a micro-batch's id runs and ``market.gaps`` rows; return all ranges that are still missing."""
         runs = sorted(runs)
         for ticker, first, last, _, _ in runs:
             self._tickers[ticker].seen.add_span(first, last)

@@ -62,7 +62,7 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
         if TICKS_TABLE in self._series:
             stored_ms = self._sink.stored(TICKS_TABLE).before_ms
             if not stored_ms:
-                # The log is new, as after a restore. What the old one still held follows the table's newest trades.
+                # The log is new, as after a restore. Trades lost with the old log follow the table's newest ones.
                 stored_ms = min(self._tables.newest_live_ns(), self.context.clock()) // 1_000_000
             self._holes = SinkHoles(self._tables.newest_ticks(since_ns=(stored_ms - _RECENT_MS) * 1_000_000))
         # The small tables too, although they are committed first: one may have been rolled back.
@@ -91,7 +91,7 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
             sink.append(name, pa.concat_tables([result.rows[name] for result in results]), end)
         quarantined = sink.append(QUARANTINE_TABLE, pa.concat_tables([result.quarantine for result in results]), end)
         counters.add(f"{self.spec.name}.records.quarantined", quarantined)
-        # A span counts only once its row is stored, so it may come first. After the rows, a crash could lose it.
+        # Spans first: a span has no effect until its row is stored, and a crash after the rows could lose it.
         if len(spans := pa.concat_tables([result.spans for result in results])):
             self._tables.merge_spans(spans)
         for name in self._series:

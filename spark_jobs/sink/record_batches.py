@@ -18,7 +18,7 @@ from spark_jobs.ticks.checks import AHEAD_NS_MAX, TICK_TIME_NS_MIN, ticker_of
 __all__ = ["take_record_batches"]
 
 ToTable = Callable[[MessageColumns, dict[str, Any]], pa.Table]
-"""Gets the messages, and their tickers and log positions. Raises ``ValueError`` if one is invalid."""
+"""Converts messages, with their tickers and log positions, to a table. Raises ``ValueError`` if one is invalid."""
 
 
 def take_record_batches(records: pa.Table, kind: Kind, to_table: ToTable) -> tuple[list[pa.Table], pa.Table]:
@@ -38,7 +38,7 @@ def take_record_batches(records: pa.Table, kind: Kind, to_table: ToTable) -> tup
 
 
 def _decoded(batches: pa.Table, kind: Kind, to_table: ToTable) -> tuple[list[pa.Table], Any]:
-    """Return the rows, and which records they are of. Records are halved until the invalid ones are found."""
+    """Return the rows, and a mask of the decoded records. On an error, bisect to isolate the invalid records."""
     counts, fields = columns_of_records(kind.message, kind.type_id, *(batches[n].to_pylist() for n in ("key", "value")))
     if not counts.any():
         return [], counts > 0

@@ -17,7 +17,7 @@ from spark_jobs.sink.holes import IdRun, id_runs
 __all__ = ["SinkParameters", "SinkResult", "sink_step"]
 
 _LATE_NS = 60 * 10**9
-"""No file has newer rows: a day's file appears later than this, and a fill leaves the last five minutes alone."""
+"""Newer rows cannot be stored from a file yet: daily files appear later, and a fill skips the last five minutes."""
 
 
 class SinkParameters(NamedTuple):

@@ -12,7 +12,7 @@ __all__ = ["TICK_WRITERS"]
 
 
 class _TickWriters:
-    """Both jobs always run in one driver, under the lease of the job "ticks"."""
+    """State shared by the two jobs, which always run in one driver under the lease of the job "ticks"."""
 
     def __init__(self) -> None:
         self.turn = threading.Lock()
@@ -24,7 +24,7 @@ class _TickWriters:
             self._fetched[ticker] = max(number, self._fetched.get(ticker, number))
 
     def aware(self, writer: SeriesFileWriter) -> SeriesFileWriter:
-        """Return a writer of live ticks that looks up the ids which a fetch may have stored ahead of it."""
+        """Return a writer of live ticks that also checks for duplicates among ids that a fetch has already stored."""
         ahead = {t: number for t, number in self._fetched.items() if number > writer.highest.get(t, number)}
         return replace(writer, highest={**writer.highest, **ahead}) if ahead else writer
 

@@ -30,9 +30,9 @@ __all__ = [
 ]
 
 TICK_TIME_NS_MIN = 473_385_600_000_000_000
-"""1985: nothing was traded on any exchange we know before."""
+"""The start of 1985. No supported exchange has earlier trades."""
 AHEAD_NS_MAX = 600 * NANOSECONDS
-"""So far an exchange's clock may be ahead of an ingestor's; a trade of far ahead would hold up all bars before it."""
+"""How far an exchange's clock may be ahead of an ingestor's. A trade from the far future would block earlier bars."""
 _TICKERS_MAX = 65_536
 
 
@@ -65,10 +65,10 @@ def check_tick(tick: market_pb2.Tick, key: bytes) -> int:
 
 
 def check_ticker(ticker: str, key: bytes) -> None:
-    """Check that a record is of the ticker that its key is: by the key it was placed, and so it stays in order.
+    """Check that a record's ticker equals its key. The key selects the partition, which keeps a ticker in order.
 
     Raises:
-        ValueError, PeerError: it is no ticker in its one form, or another than the key.
+        ValueError, PeerError: the ticker is not in canonical form, or differs from the key.
     """
     # Cached by key: protobuf creates the ticker string at each access, so its hash is never reused.
     if ticker_of(key) != ticker:
@@ -77,9 +77,9 @@ def check_ticker(ticker: str, key: bytes) -> None:
 
 
 def quote_of(tick: market_pb2.Tick) -> tuple[int | None, int]:
-    """Return a tick's quote amount and its decimals; None where price and amount have to stand for it.
+    """Return a tick's quote amount and its decimals, or None if price x amount must be used instead.
 
-    That is where it was not sent, or without its decimals, or with more than a stored number can hold.
+    That is the case if it was not sent, was sent without decimals, or has too many decimals to be stored.
     """
     is_there = tick.HasField("quote_amount") and tick.HasField("quote_decimals")
     return (
@@ -98,7 +98,7 @@ def ticker_of(key: bytes) -> str | None:
 
 
 def trade_number(trade_id: str) -> int:
-    """Return the id as a number, -1 when it is none."""
+    """Return a trade id as a number, or -1 if it is not numeric."""
     is_number = trade_id.isascii() and trade_id.isdigit() and len(trade_id) <= 18
     return int(trade_id) if is_number else -1
 

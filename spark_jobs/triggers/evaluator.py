@@ -1,4 +1,4 @@
-"""All triggers at work on the records of the log: the matcher, and the bars that are made for it. Pure.
+"""Evaluates all triggers on the log's records, with the matcher and the bars that are built for it. Pure.
 
 ::
 
@@ -7,7 +7,7 @@
     trade ───────► matcher                 ▼
     heartbeat ───► bars ──► final bars ──► matcher, then the watermark ──► matches
 
-The watermark stops at an open gap. A gap that is given up stays behind as a span across which no absence is claimed.
+The watermark stops at an open gap. A gap that is given up is kept as a span in which no absence can match.
 """
 
 from __future__ import annotations
@@ -131,20 +131,20 @@ class TriggerEvaluator:
         return is_matched
 
     def cancel(self, trigger_id: str) -> bool:
-        """Match a trigger no longer; return whether it was known."""
+        """Stop matching a trigger; return whether it was known."""
         self._clients.pop(trigger_id, None)
         self._sources_changed = True
         return self.matcher.remove(trigger_id)
 
     def expire(self, before_ns: int) -> int:
-        """Match triggers no longer that expired before a time, though their tickers have not come so far."""
+        """Cancel triggers that expired before a time, even if their tickers lag behind it; return their number."""
         over = [t.trigger_id for t in self.matcher.triggers.values() if 0 < t.expires_ns < before_ns]
         for trigger_id in over:
             self.cancel(trigger_id)
         return len(over)
 
     def invalidate(self, tickers: Iterable[str]) -> None:
-        """Records of tickers were lost: bars that are under way are not whole, and no absence is known."""
+        """Note that records of tickers were lost, so their open bars are incomplete and no absence can be proven."""
         for ticker in set(tickers) & set(self._bars.tickers):
             self._bars.invalidate(ticker)
             self._waits[ticker].is_broken = True
@@ -280,7 +280,7 @@ class TriggerEvaluator:
         return self._named.get(ticker, frozenset())
 
     def _follow_sources(self) -> None:
-        """Make bars of what is named now, and of nothing else: what is not read cannot be known."""
+        """Update the bars and series to those that triggers name now, and drop the state of all others."""
         if not self._sources_changed:
             return
         before = self._named
@@ -304,7 +304,7 @@ class TriggerEvaluator:
 
 
 def _is_plausible(message: Any, ticker: str) -> bool:
-    """A single time from the far future would make every later value late."""
+    """Return whether a message is of the ticker and not from the far future, which would make later values late."""
     if getattr(message, "ticker", "") != ticker or not hasattr(message, "stamp"):
         return False
     time_ns = getattr(message, "exchange_time_reached", 0) or getattr(message, "timestamp", 0)

@@ -87,7 +87,7 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
         shards, offsets = self._restore_shards(identities[ticks])
         self.states = list(shards)
         self._routes = TriggerRoutes(shards)
-        # Before the definitions are read: the ticks of a trigger that is registered later lie behind these offsets.
+        # Read before the definitions, so that the ticks of any trigger registered later come after these offsets.
         ends = {name: dict(enumerate(log.end_offsets(context.topic(name)))) for name in (TICK_TOPIC, *SERIES_TOPICS)}
         self._publisher = TriggerEventPublisher(
             log=log,
@@ -115,7 +115,10 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
         return [TriggerParameters(self._lateness_ns, changes, expired_ns) for changes in self._routes.take_changes()]
 
     def route(self, records: DataFrame) -> DataFrame:
-        """Of a record that no shard needs only the offset travels, from which the driver learns the batch's end."""
+        """Copy each record to the shards that need it.
+
+        Unneeded records keep only their offsets, to mark the batch end.
+        """
         pairs = [{"key": t.encode(), "wanted_by": n} for n, tickers in enumerate(self._routes.tickers) for t in tickers]
         routes = records.sparkSession.createDataFrame(pa.Table.from_pylist(pairs, _ROUTES))
         return records.join(routes.hint("broadcast"), "key", "left").selectExpr(
@@ -160,7 +163,7 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
         return shards, saved.offsets
 
     def _rebuild_offsets(self, shards: Sequence[TriggerEvaluator], topic: str) -> dict[int, int]:
-        """Without a snapshot: from the first registration, but no further back than the settings allow."""
+        """Return where to start without a snapshot: at the first registration, within ``triggers_rebuild_hours``."""
         registered = [trigger.since_ns for shard in shards for trigger in shard.matcher.triggers.values()]
         if not registered:
             return {}

@@ -37,8 +37,8 @@ class _Last(msgspec.Struct):
 class TriggerEventPublisher:
     """Writes each event to the log once, and announces it at least once.
 
-    A trigger's events come in the order of their times. So what is older than its last one in the log, or has its
-    time and match_id, was logged before: records are read again after a restart.
+    A trigger's events come in time order. So an event that is older than the last logged one, or has the same time and
+    match_id, is a replay after a restart and is skipped.
 
     Args:
         topic: of events; the key is the trigger_id.
@@ -59,7 +59,7 @@ class TriggerEventPublisher:
         self._read_own(starts)
 
     def made_ns(self, trigger_id: str) -> int:
-        """Return when a trigger's last event that was read or logged was made, by the clock; 0 for none."""
+        """Return the wall-clock time at which a trigger's last known event was published, or 0."""
         last = self._last.get(trigger_id)
         return 0 if last is None else last.made_ns
 
@@ -69,7 +69,7 @@ class TriggerEventPublisher:
         return last.fired_at_ns if last is not None and last.made_ns < registered_ns else 0
 
     def republish(self, client_of: Callable[[str], str]) -> None:
-        """Announce what was logged shortly before this began: the process before may have died in between.
+        """Announce the last logged events again, in case the previous process died before announcing them.
 
         Args:
             client_of: finds the owner of a trigger.
@@ -112,7 +112,7 @@ class TriggerEventPublisher:
             self._notifier.send(response_topic(client_id).encode(), event)
 
     def _is_new(self, match: TriggerMatch, made_ns: int) -> bool:
-        """Return whether a event was not logged yet, and note it."""
+        """Return whether an event was not logged yet, and remember it."""
         last = self._last.get(match.trigger_id)
         if last is not None and (
             match.fired_at_ns < last.fired_at_ns
@@ -136,7 +136,7 @@ class TriggerEventPublisher:
             del self._last[next(iter(self._last))]
 
     def _read_own(self, starts: Mapping[int, int]) -> None:
-        """Learn what was logged. Without a place to begin at, that of the last minute counts as not announced."""
+        """Read back the logged events. Without start offsets, only those of the last minute count as unannounced."""
         for event, record in self._output.read_back(starts):
             self._note(
                 event.trigger_id, event.fired_at, event.match_id, event.stamp.published_at or record.timestamp_ns

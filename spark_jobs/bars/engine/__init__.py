@@ -1,1 +1,1 @@
-"""Bars from ticks, pure: no Spark, no clock, no I/O. Neither order nor batches of what comes in change a final bar."""
+"""Pure logic that builds bars from ticks. Final bars do not depend on the order or batching of the input."""

@@ -96,7 +96,7 @@ class Accumulator(msgspec.Struct):
         )
 
     def _refine(self, price_decimals: int, amount_decimals: int, quote_decimals: int) -> None:
-        """Bring what is there to scales at which old and new numbers are exact."""
+        """Rescale the stored numbers to at least these numbers of decimals."""
         if price_decimals > self.price_decimals:
             factor = 10 ** (price_decimals - self.price_decimals)
             self.open, self.high, self.low, self.close = (

@@ -19,7 +19,7 @@ __all__ = ["BarBuilder"]
 _MAGIC = b"MRBARS3\n"
 _DECODER = msgspec.json.Decoder(dict[str, TickerBars], dec_hook=decode_numbers)
 _OLDER: dict[bytes, Callable[[bytes], Any]] = {
-    # Each bucket with the whole of its last bar, in a form that sums outgrow, and in one that they do not.
+    # Older formats keep each bucket's whole last bar. Version 1 is msgpack, which large sums overflow; 2 is JSON.
     b"MRBARS1\n": msgspec.msgpack.decode,
     b"MRBARS2\n": msgspec.json.decode,
 }
@@ -51,12 +51,12 @@ class BarBuilder:
             state.want(self._periods(ticker))
 
     def invalidate(self, ticker: str) -> None:
-        """Records of a ticker are missing between those that were taken and those that come."""
+        """Note that records of a ticker were lost, so that its unfinished bars are built from the tables."""
         for series in self._tickers[ticker].series.values():
             series.invalidate()
 
     def move(self, ticker: str) -> None:
-        """A ticker's records are in another partition from here on: its offsets so far mean nothing there."""
+        """Reset a ticker's offsets, because its records have moved to another partition."""
         state = self._tickers[ticker]
         state.trade_offset = state.gap_offset = -1
 

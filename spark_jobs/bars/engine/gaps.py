@@ -29,22 +29,21 @@ class OpenGap(msgspec.Struct, frozen=True):
 
 
 class GapTimeline(msgspec.Struct):
-    """Takes notices in the order of the log; times are inclusive: the trades around a gap stand at its ends.
+    """A ticker's gaps, built from notices in log order. Times are inclusive: those of the trades around a gap.
 
-    A notice without a begin in time (0: an attempt that knows no trade before its own) begins at the newest trade that
-    is known here.
+    A notice whose start time is 0 (its attempt knows no earlier trade) starts at the newest trade known here.
     """
 
     open: list[OpenGap] = msgspec.field(default_factory=list)
     lost: list[tuple[int, int]] = msgspec.field(default_factory=list)
     known_from_ns: int = 0
-    """Before it nothing of the ticker is known; 0 until something is."""
+    """The earliest time of which anything is known; 0 until then."""
     newest_ns: int = 0
-    """Of the newest trade that was seen or stands at an end of a gap."""
+    """The time of the newest trade that was seen or that borders a gap."""
     holes: list[IdGap] = msgspec.field(default_factory=list)
     """Trades that the log has lost and that have not come again. They hold bars back like an open gap."""
     overdue: list[IdGap] = msgspec.field(default_factory=list)
-    """Holes that were waited for long enough: their bars are incomplete until the trades come."""
+    """Holes whose wait has timed out. Their bars are incomplete until the trades arrive."""
 
     @property
     def awaited(self) -> list[OpenGap | IdGap]:
@@ -52,7 +51,7 @@ class GapTimeline(msgspec.Struct):
         return [*self.open, *self.holes]
 
     def begin(self, time_ns: int) -> None:
-        """A trade of this time is known; 0 is none."""
+        """Extend the known time range to include a trade's time. A time of 0 is ignored."""
         if time_ns == 0:
             return
         if self.known_from_ns == 0 or time_ns < self.known_from_ns:
@@ -60,7 +59,7 @@ class GapTimeline(msgspec.Struct):
         self.newest_ns = max(self.newest_ns, time_ns)
 
     def take(self, gap: GapNotice) -> tuple[int, int] | None:
-        """Take a notice; return the time whose buckets it changes, None when it changes none."""
+        """Apply a notice; return the time range whose buckets it affects, or None."""
         ids = GapIds.of(gap.first, gap.last)
         from_ns = gap.from_ns or self.newest_ns
         self.begin(gap.from_ns)
@@ -77,7 +76,7 @@ class GapTimeline(msgspec.Struct):
         return changed_ns, max(gap.to_ns, changed_ns)
 
     def _open(self, opened: OpenGap) -> tuple[int, int] | None:
-        """An interruption replaces what reaches to its first id or behind."""
+        """Add an open gap. An interruption replaces the open gaps that reach its first id or go beyond it."""
         if opened.last is not None:
             if opened not in self.open:
                 self.open.append(opened)
@@ -90,10 +89,10 @@ class GapTimeline(msgspec.Struct):
         return (before_ns, opened.from_ns) if before_ns < opened.from_ns else None
 
     def begin_attempt(self) -> tuple[int, int] | None:
-        """Another attempt lives, which has opened an interruption: up to there everything is in the log or given up.
+        """Drop the gaps that precede a new attempt's interruption. All earlier trades are logged or given up.
 
-        The previous attempt can no longer close the gaps that it opened. Returns the time whose buckets it
-        changes.
+        The previous attempt can no longer close the gaps that it opened. Returns the time range whose buckets are
+        affected, or None.
         """
         if not self.open or self.open[-1].last is not None:
             return None

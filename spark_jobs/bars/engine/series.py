@@ -41,12 +41,12 @@ class Series(msgspec.Struct):
     """State of one (ticker, period).
 
     A bucket is open until its bar is final, then closed and kept for a while, so that a late trade makes a revision.
-    A bucket that is neither and ends at or before the floor is known to the store alone. Closed ones are many and
+    A bucket that is neither and ends at or before the floor exists only in the tables. Closed ones are many and
     seldom touched, so they stay encoded: they need little memory, and saving the state only copies them.
 
     Attributes:
         active_ns: a bucket that began earlier was not seen whole here; its bar is made from stored ticks.
-        floor_ns: buckets that end here or earlier are no longer kept. Before the first heartbeat that is all: only
+        floor_ns: buckets that end here or earlier are no longer kept. Before the first heartbeat none is kept: only
             a heartbeat confirms that all earlier trades have arrived.
     """
 
@@ -74,7 +74,7 @@ class Series(msgspec.Struct):
         return time_ns - (time_ns - origin_ns) % period_ns
 
     def first_open(self, time_ns: int) -> int:
-        """Return the start of the first bucket, from the one that holds a time on, whose first bar may still come."""
+        """Return the start of the earliest bucket, at or after a time, that may still get its first final bar."""
         start = max(self.start_of(time_ns), self.start_of(self.active_ns - 1) + self.period_ns, self.floor_ns)
         while start in self.closed:
             start += self.period_ns
@@ -107,7 +107,7 @@ class Series(msgspec.Struct):
             self.moving.add(start)
 
     def reconsider(self, from_ns: int, to_ns: int) -> None:
-        """What is known of the time between has changed: bars there may be complete now, or no longer."""
+        """Mark the buckets in a time range for re-evaluation, because their completeness may have changed."""
         self.touched.update(s for s in self.closed if s <= to_ns and s + self.period_ns > from_ns)
         ends = {self.start_of(from_ns), self.start_of(to_ns)}
         self.stored.update(start for start in ends if start + self.period_ns <= self.floor_ns)

@@ -99,8 +99,8 @@ class TickerBars(msgspec.Struct):
     def on_heartbeat(self, heartbeat: BarHeartbeat, rules: BarRules) -> list[MadeBar | Recompute]:
         """Apply a heartbeat; return the bars that it closes. Heartbeats of a replaced attempt are ignored.
 
-        But a manager that has forgotten a job (idle for days, or a lost store) restarts its attempt count: a lower one
-        that is far ahead is the one that lives.
+        A manager that has forgotten a job (idle for days, or a lost store) restarts its attempt count. So a lower
+        attempt is accepted if its time is far ahead.
         """
         if heartbeat.attempt < self.attempt and heartbeat.reached_ns <= self.reached_ns + _ANEW_NS:
             return []
@@ -119,11 +119,11 @@ class TickerBars(msgspec.Struct):
         return self._settle(self.reached_ns - rules.lateness_ns, rules)
 
     def on_clock(self, now_ns: int, rules: BarRules) -> list[MadeBar | Recompute]:
-        """Of a feed that has stopped, return what is over by the clock: its own time stands still."""
+        """If the feed is down, close its bars by the wall clock, because its own time no longer advances."""
         return self._settle(now_ns - rules.lateness_ns, rules) if self.is_down else []
 
     def _check_ids(self, heartbeat: BarHeartbeat, last: int) -> None:
-        """Make up for records that the log has lost: trades, and the messages that open or close a gap."""
+        """Detect trades and gap messages that the log has lost, and update the holes and open gaps."""
         gaps = self.gaps
         if heartbeat.attempt == self.attempt:
             before = list(gaps.open)
@@ -145,7 +145,7 @@ class TickerBars(msgspec.Struct):
             self._reconsider(gaps.take(GapNotice(GapStatus.OPEN, last + 1, None, 0, 0)))
 
     def _left_behind(self, before: list[OpenGap], *, below: int = 2**64) -> list[IdGap]:
-        """Return what is missing of the gaps that were open and have ended without a message of their own."""
+        """Return the missing trades of gaps that are no longer open but never got a closing message."""
         return [
             hole
             for gap in before

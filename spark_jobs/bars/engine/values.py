@@ -23,7 +23,7 @@ __all__ = [
 ]
 
 FILL_WAIT_NS = 600_000_000_000
-"""How long after their end lost trades are waited for, by the ticker's own time; a feed retries a fill as long."""
+"""How long lost trades are awaited after their end, in the ticker's time. A feed retries a fill equally long."""
 
 
 class BarTrade(NamedTuple):
@@ -66,7 +66,7 @@ class BarRules(msgspec.Struct, frozen=True):
     """Bounds of the engine.
 
     Attributes:
-        lateness_ns: how long after its end a bucket is waited with, by the ticker's own time.
+        lateness_ns: how long a bucket stays open after its end, in the ticker's own time.
         keep_ns: a late trade revises older final bars from the stored ticks.
         keeps_gaps: keep every bucket that an open gap may touch, for callers without access to the tables.
         spans_max: of separate ranges of known trade numbers of a ticker.
@@ -111,7 +111,7 @@ class MadeBar(NamedTuple):
 
 
 class Recompute(NamedTuple):
-    """A bucket whose bar has to be made from what is stored, once that has passed these places of the log.
+    """A bucket whose bar must be built from the tables, once the sink has stored these log offsets.
 
     Attributes:
         ticker, period_seconds, start_ns: the bucket.
@@ -132,7 +132,10 @@ class PendingBucket(NamedTuple):
     partition: int
 
     def within(self, ends: Mapping[int, int]) -> PendingBucket:
-        """Return it without offsets that the log has lost, at or after ``ends``: the sink may never reach those."""
+        """Return a copy without offsets at or after ``ends``.
+
+        The log has lost those, so the sink may never reach them.
+        """
         bucket = self.bucket
         end = ends.get(self.partition)
         if end is None:

@@ -21,7 +21,7 @@ _PAGE_BARS = 200_000
 
 
 class BarFill:
-    """A stored bar stays even if it is provisional or incomplete, and its time then stays uncovered.
+    """Fills a series of bars. A stored bar stays even if provisional or incomplete, and its time stays uncovered.
 
     Attributes:
         filled: the missing time that is covered once :meth:`tables` are stored.

@@ -20,13 +20,13 @@ __all__ = ["BookFill"]
 
 _PAGE_ROWS = 16_384
 _PART_NS = 900 * NANOSECONDS
-"""A run is held in memory."""
+"""The maximum length of a run, which is held in memory."""
 _SAMPLE_NS = 60 * NANOSECONDS
 _LEVELS_COMPARED = 10
 
 
 class BookFill:
-    """Compares the best levels once a minute.
+    """Fills a ticker's order book. Where both sides have it, their best levels are compared once a minute.
 
     Attributes:
         filled: the missing time that is proved once :meth:`tables` are stored.
@@ -55,7 +55,7 @@ class BookFill:
         self.filled = union(self.filled)
 
     def _wanted(self) -> list[Range]:
-        """Return the missing time that the source has, with the moments at the ends of its runs."""
+        """Return the missing time that the source covers, including the instants at both ends of its runs."""
         offered = union(Range(one.start_ns - 1, one.end_ns + 1) for one in self._task.offered.covered)
         return common(self._task.missing, offered)
 
@@ -80,7 +80,7 @@ def _parts(holes: list[Range]) -> Iterator[Range]:
 
 
 def _differ(ours: BookCursor | None, theirs: BookCursor | None) -> bool:
-    """Books after different updates say nothing: two connections may get them at different times."""
+    """Return whether the best levels differ. Books at different sequence numbers are not compared."""
     if ours is None or theirs is None or len({ours.value("sequence"), theirs.value("sequence")} - {None}) > 1:
         return False
     sides = (zip(_levels(ours, is_ask), _levels(theirs, is_ask), strict=False) for is_ask in (False, True))

@@ -96,7 +96,7 @@ def fill_from_backups(
 
 
 class _Filler:
-    """Commits each series by itself. A fill that was interrupted can be repeated."""
+    """Fills series and commits each separately, so an interrupted fill can be repeated."""
 
     def __init__(self, tables: TableSettings, *, is_dry_run: bool) -> None:
         self._settings = tables
@@ -108,7 +108,7 @@ class _Filler:
         self._tables.close()
 
     def fill(self, source: TableSettings, pattern: str, *, kind: str = "", name: str = "") -> list[FillReport]:
-        """Without a ``name`` for the source, its rows keep the names of their files."""
+        """Fill each matching series of a source. Without ``name``, rows keep the names of their files."""
         with closing(open_tables(source)) as lake:
             return [self._fill_series(lake, offered, name) for offered in lake.inventory(pattern, kind=kind)]
 
@@ -130,7 +130,7 @@ class _Filler:
         known = union([offered.span, *offered.covered])
         within = Range(known[0].start_ns, known[-1].end_ns)
         asked: SeriesRange | FeedRange
-        # The view is older than the evidence, so the commit notices whatever the evidence has missed.
+        # Take the view before reading the evidence, so that the commit detects any write that the evidence missed.
         if period:
             view = self._writer.view(OHLC_TABLE, ticker, period)
             asked = SeriesRange(ticker, period, within)
@@ -149,7 +149,7 @@ class _Filler:
         return FillTask(source, offered, view, within, proved, missing, report)
 
     def _is_stored(self, task: FillTask, name: str) -> bool:
-        """Return False if the platform has written into the missing time meanwhile."""
+        """Store a task's rows. Return False, storing nothing, if the platform wrote into the missing time meanwhile."""
         fill = _fill_of(task)
         unused: list[DataFile] = []
         try:
@@ -214,7 +214,7 @@ def _gathered(tables: Iterator[pa.Table]) -> Iterator[pa.Table]:
 
 
 def _labelled(rows: pa.Table, name: str) -> pa.Table:
-    """These rows were never in this installation's event log."""
+    """Return the rows with the source's name and without log positions: they were never in this event log."""
     values: dict[str, object] = {"log_partition": -1, "log_offset": -1}
     if name:
         values["imported_from"] = name
@@ -231,7 +231,7 @@ def _file_at(offered: StoredSeries, span: Range) -> str:
 
 
 def _watched(missing: Sequence[Range]) -> Sequence[Range]:
-    """Each range is a term of a filter."""
+    """Return the ranges to check for conflicts. Too many are merged, because each becomes a term of a filter."""
     if len(missing) <= _WATCHED_MAX:
         return missing
     return [Range(missing[0].start_ns, missing[-2].end_ns), missing[-1]]

@@ -37,13 +37,13 @@ class FillReport:
     refusal: str = ""
 
     def disagree(self, count: int, time_ns: int, what: str) -> None:
-        """Count disagreements of one sort, of which the first is at a time."""
+        """Count disagreements of one type. ``time_ns`` is the time of the first."""
         self.disagreements += count
         if len(self.examples) < _EXAMPLES_MAX:
             self.examples.append(f"{count:,} {what}, first at {format_ns(time_ns)}")
 
     def as_json(self) -> dict[str, Any]:
-        """Return it for programs."""
+        """Return the report as a JSON object."""
         names = ("source", "ticker", "kind", "added", "disagreements", "examples")
         return {name: getattr(self, name) for name in names} | {
             "period_seconds": self.period_seconds or None,
@@ -53,7 +53,7 @@ class FillReport:
         }
 
     def lines(self) -> list[str]:
-        """Return it for people."""
+        """Return the report as lines of text."""
         head = f"{self.ticker} {series_name(self.kind, self.period_seconds)} from {self.source}"
         lines = [f"{head}: nothing taken: {self.refusal}" if self.refusal else f"{head}: {self.added:,} rows added"]
         if self.filled:
@@ -75,12 +75,12 @@ class FillOutcome:
     is_dry_run: bool
 
     def as_json(self) -> dict[str, Any]:
-        """Return it for programs."""
+        """Return the outcome as a JSON object."""
         series = [one.as_json() for one in self.reports]
         return {"dry_run": self.is_dry_run, "series": series, "warnings": self.warnings}
 
     def lines(self) -> list[str]:
-        """Return it for people."""
+        """Return the outcome as lines of text."""
         lines = [line for one in self.reports for line in one.lines()]
         return [*lines, "Dry run: nothing was stored."] if self.is_dry_run else lines
 

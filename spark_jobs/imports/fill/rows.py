@@ -23,14 +23,14 @@ __all__ = ["RowFill"]
 
 _PAGE_ROWS = 200_000
 _NEAR_NS = max(SAME_RECORD_NS, 60 * NANOSECONDS)
-"""Two sources may give one row times that are so far apart."""
+"""The times that two sources give the same row may differ by this much."""
 _DISORDER_NS = NANOSECONDS
 """A trade with a missing id may lie so far outside the time between its neighbors."""
 _OTHER_IDS = "as of aggregated trades, another listing or a wrong --timezone"
 
 
 class RowFill:
-    """Compares the two sides a page at a time.
+    """Fills a series of independent rows, comparing source and tables one page at a time.
 
     Attributes:
         filled: the missing time that is proved once :meth:`tables` are stored.
@@ -54,7 +54,7 @@ class RowFill:
         """Yield the rows to store.
 
         Raises:
-            UnfitError: also after some rows.
+            UnfitError: the source does not fit the stored rows. Some rows may have been yielded already.
         """
         left = self._task.within
         columns = self._kind.storage.number_columns
@@ -98,7 +98,7 @@ class RowFill:
         self._agreed += int((matches.is_stored & ~matches.differs).sum())
 
     def _numbered(self, offered: pa.Table, holes: Any, is_taken: Any) -> pa.Table:
-        """Give local numbers anew: one run for each run of the source in each hole."""
+        """Return the taken rows with new local numbers: one run for each run of the source in each hole."""
         numbers = offered[self._number].to_numpy()
         order = np.argsort(numbers, kind="stable")
         is_break = (np.diff(numbers[order], prepend=0) != 1) | (np.diff(holes[order], prepend=-2) != 0)
@@ -109,7 +109,7 @@ class RowFill:
         return pa.concat_tables([offered.filter(is_taken & ~is_own), *renumbered])
 
     def _in_stored_series(self, trades: pa.Table) -> pa.Table:
-        """Each installation counts the restarts of a market's ids from its own first trade."""
+        """Renumber trades into the stored id series. Each installation counts id restarts from its own first trade."""
         numbers = trades[self._number].to_numpy().copy()
         times = trades["time_ns"].to_numpy()
         is_numbered = has_exchange_ids(numbers)
@@ -127,7 +127,7 @@ class RowFill:
     def _stored_base(self, number: int, time_ns: int) -> int:
         before, after = self._neighbors(time_ns)
         base = series_base_between((exchange_id(number), time_ns), before, after)
-        # Only a restart that one side has seen is believed.
+        # Accept a restart of ids only if the source or the tables have seen it.
         seen = [series_base(one[0]) for one in (before, after) if one is not None]
         if base is None or (base > max(seen, default=0) and not series_base(number)):
             found = f"{exchange_id(number)} at {format_ns(time_ns)}"

@@ -19,12 +19,12 @@ __all__ = ["FillTask", "UnfitError", "common", "places_in", "without"]
 
 
 class UnfitError(Exception):
-    """The source's rows cannot stand beside the stored ones. The text says why."""
+    """The source's rows are incompatible with the stored rows. The message says why."""
 
 
 @dataclass(frozen=True, slots=True)
 class FillTask:
-    """One series of the source, and the same of the tables.
+    """One series of the source, and the matching series of the tables.
 
     Attributes:
         within: the time of which the source has rows or evidence.
@@ -52,7 +52,7 @@ class FillTask:
 
 
 def without(ranges: Sequence[Range], others: Iterable[Range]) -> list[Range]:
-    """Return what of ascending ranges lies in none of the others."""
+    """Return the parts of ascending ranges that lie outside all of ``others``."""
     if not ranges:
         return []
     whole = Range(ranges[0].start_ns, ranges[-1].end_ns)
@@ -60,7 +60,7 @@ def without(ranges: Sequence[Range], others: Iterable[Range]) -> list[Range]:
 
 
 def common(ranges: Sequence[Range], others: Iterable[Range]) -> list[Range]:
-    """Return what of ascending ranges lies in one of the others."""
+    """Return the parts of ascending ranges that lie inside ``others``."""
     return without(ranges, without(ranges, others))
 
 

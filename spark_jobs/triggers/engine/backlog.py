@@ -1,4 +1,4 @@
-"""A bound on what all triggers buffer together. An overflow costs the triggers that cause it."""
+"""A bound on the total that all triggers buffer. On overflow, the triggers with the largest buffers lose entries."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ class BacklogShare(Protocol):
 
     @property
     def buffered(self) -> int:
-        """How much it holds."""
+        """The number of buffered entries."""
 
     def evict_half(self, out: list[MatcherOutput]) -> None:
-        """Hold the older half no longer."""
+        """Evict the older half of the entries."""
 
 
 class Backlog:
@@ -26,7 +26,7 @@ class Backlog:
 
     Args:
         buffered_max: of all triggers together.
-        overflow: name of the counter of triggers that had to give way.
+        overflow: name of the counter of evictions.
     """
 
     def __init__(self, buffered_max: int, overflow: str, counts: Counter[str]) -> None:
@@ -39,18 +39,18 @@ class Backlog:
         self._is_relieving = False
 
     def add(self, trigger_id: str, holder: BacklogShare) -> None:
-        """Take a trigger in, with what it holds."""
+        """Start tracking a trigger's buffer."""
         self._holders[trigger_id] = holder
         self._noted[trigger_id] = holder.buffered
         self.buffered += holder.buffered
 
     def remove(self, trigger_id: str) -> None:
-        """Take a trigger out, with what it still holds."""
+        """Stop tracking a trigger's buffer."""
         if self._holders.pop(trigger_id, None) is not None:
             self.buffered -= self._noted.pop(trigger_id)
 
     def note(self, trigger_id: str, out: list[MatcherOutput]) -> None:
-        """What a trigger holds has changed."""
+        """Update the total after a trigger's buffer has changed, and evict if it exceeds the bound."""
         buffered = self._holders[trigger_id].buffered
         self.buffered += buffered - self._noted[trigger_id]
         self._noted[trigger_id] = buffered
@@ -60,7 +60,7 @@ class Backlog:
             self._is_relieving = False
 
     def _relieve(self, out: list[MatcherOutput]) -> None:
-        """Evict half of each buffer above half the mean. That frees at least a quarter, so it is rare."""
+        """Evict half of each buffer larger than half the mean. That frees at least a quarter, so evictions are rare."""
         holding = [(trigger_id, holder) for trigger_id, holder in self._holders.items() if holder.buffered]
         share = self.buffered // (2 * len(holding))
         for trigger_id, holder in holding:

@@ -1,4 +1,4 @@
-"""One ticker's final bars of one period: put in order and judged by the conditions on them."""
+"""Sorts one ticker's final bars of one period, and evaluates the conditions on them."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class BarState(msgspec.Struct, omit_defaults=True):
         buffer: order of the bars, by start.
         count: how many were evaluated.
         volumes: ends and volumes of the last ones that had a volume, in units of 10^-EXACT_DECIMALS.
-        trail: ends of the last ones, as far as triggers of several sources have not come yet.
+        trail: end times of the recent bars that multi-source triggers have not passed yet.
     """
 
     source: Source
@@ -76,7 +76,7 @@ class BarEventSource:
         self._average_max = 0
 
     def is_whole(self, from_ns: int, before_ns: int) -> bool:
-        """Return whether every event from one time on and before another has come."""
+        """Return whether every event in [from_ns, before_ns) has arrived."""
         return self.state.buffer.is_whole(from_ns, before_ns)
 
     def lose(self, from_ns: int, to_ns: int) -> None:
@@ -88,7 +88,7 @@ class BarEventSource:
 
     @property
     def frontier_ns(self) -> int:
-        """Before it everything is evaluated."""
+        """The time before which all events are evaluated."""
         return self.state.buffer.frontier_ns
 
     def first_between(self, after: MatchItem | int, before: MatchItem | int) -> int | None:
@@ -96,7 +96,7 @@ class BarEventSource:
         return self.trail.first_between(after, before, self.state.count)
 
     def add(self, listener: SourceListener, signal: int, leaf: Condition) -> None:
-        """Judge a condition from now on."""
+        """Start evaluating a condition."""
         if not isinstance(leaf, BarTest | BarSurge):
             raise ValueError(f"expected a condition on bars, got {leaf}")
         listener.fresh.pop(signal, None)
@@ -105,7 +105,7 @@ class BarEventSource:
             self._average_max = max(self._average_max, leaf.count)
 
     def remove(self, listener: SourceListener, leaf: Condition) -> None:
-        """Judge a condition no longer."""
+        """Stop evaluating a condition."""
         self._conditions = [entry for entry in self._conditions if entry[0] is not listener or entry[2] != leaf]
         self._average_max = max(
             (leaf.count for _, _, leaf in self._conditions if isinstance(leaf, BarSurge)), default=0
@@ -132,7 +132,7 @@ class BarEventSource:
             self._go_on(out)
 
     def resume(self) -> None:
-        """All conditions of a restored state are there; nothing is derived from them."""
+        """Do nothing: after a restore, bar conditions have no derived values to recompute."""
 
     def _go_on(self, out: list[MatcherOutput]) -> None:
         for bar in self.state.buffer.release(self._rules):
@@ -173,7 +173,7 @@ class BarEventSource:
             self.listeners.show(item, hits, out)
 
     def _is_surge(self, volume: int | None, leaf: BarSurge, start_ns: int) -> bool:
-        """Return whether a volume is above the multiple of the mean of the bars before, of which there are enough."""
+        """Return whether a volume exceeds a multiple of the mean of the preceding bars; False if there are too few."""
         volumes = self.state.volumes
         if volume is None or len(volumes) < leaf.count or volumes[-leaf.count][0] < start_ns:
             return False

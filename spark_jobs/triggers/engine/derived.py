@@ -1,4 +1,4 @@
-"""Conditions on conditions, for one trigger: N of M, and repeats. Both hold at the event that fills them."""
+"""Derived conditions of one trigger: N of M, and repeats. Both hold at the event that completes their count."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class NOfMState(msgspec.Struct, omit_defaults=True, tag="n_of_m"):
 
 
 class RepeatState(msgspec.Struct, omit_defaults=True, tag="repeat"):
-    """Time and ordinal of the last matches; no more than are asked for."""
+    """The time and ordinal of the last n matches."""
 
     matches: list[tuple[int, int]] = msgspec.field(default_factory=list)
 

@@ -17,7 +17,7 @@ class GapWait(msgspec.Struct, omit_defaults=True):
     """The saved state of one ticker's wait.
 
     Attributes:
-        filled: by the first id of each open gap, the next id that it lacks and the time up to which it is filled.
+        filled: by the first id of each open gap, its next missing id and the time up to which it is filled.
         late: spans of time, both ends included, whose events were held back.
         is_connected: whether the feed has been up since the last heartbeat.
         is_broken: records were lost since the last heartbeat that advanced the ticker's time.
@@ -33,7 +33,7 @@ class GapWait(msgspec.Struct, omit_defaults=True):
         self.filled = {gap.first: self.filled.get(gap.first, (gap.first, gap.from_ns)) for gap in gaps.awaited}
 
     def on_trade(self, trade: BarTrade) -> None:
-        """Follow a fill, which comes in the order of the ids: its trades need not wait for its end."""
+        """Track the progress of a fill. It arrives in id order, so its trades need not wait for the gap to close."""
         for first, (wanted, _) in self.filled.items():
             if trade.number == wanted:
                 self.filled[first] = wanted + 1, trade.time_ns

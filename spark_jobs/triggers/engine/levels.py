@@ -11,7 +11,7 @@ from spark_jobs.triggers.engine.windows import TickWindow
 __all__ = ["CrossIndex", "MoveSeries", "RatioSeries", "SurgeSeries", "series_of"]
 
 Entry = tuple[SourceListener, int, Direction]
-"""Whose condition, the mask of its signal, which way."""
+"""A condition's listener, the bit mask of its signal, and its direction."""
 
 _MULTIPLE: int = 10**RATIO_DECIMALS
 _PERCENT: int = 100 * _MULTIPLE
@@ -42,7 +42,7 @@ class _Levels:
         self.entries[low:high] = kept
 
     def collect(self, low: int, high: int, way: Direction, hits: Hits) -> None:
-        """Note the entries of some places as hits, except those that wait for the other way."""
+        """Add the entries in [low, high) to the hits, except those for the opposite direction."""
         for listener, mask, direction in self.entries[low:high]:
             if direction is way or direction is Direction.EITHER:
                 hits[listener] = hits.get(listener, 0) | mask
@@ -80,7 +80,7 @@ class RatioSeries(_Levels):
         value: at the last tick; None when it had none.
         reach_ns: how far back it looks.
         needs_whole: whether the whole reach must lie behind the start of a trigger; else the number means nothing.
-        grows_with_reach: whether, above 0, looking back less far never gives a higher number.
+        grows_with_reach: whether, for positive prices, a shorter window never gives a higher value.
     """
 
     reach_ns = 0
@@ -92,7 +92,7 @@ class RatioSeries(_Levels):
         self.value: int | None = None
 
     def may_reach(self, level: int, time_ns: int, start_ns: int, *, is_positive: bool) -> bool:
-        """Return whether the number at the last tick can be at least a level, for one that looks back to a start.
+        """Return whether the value at the last tick could reach a level if the window began at ``start_ns``.
 
         Args:
             time_ns: of the last tick.
@@ -109,7 +109,7 @@ class RatioSeries(_Levels):
         raise NotImplementedError
 
     def move(self, value: int | None, hits: Hits) -> None:
-        """Take the number of the next tick; note the conditions that hold and did not at the tick before."""
+        """Set the value for the next tick, and add the conditions that have just become true to the hits."""
         before = self.value
         self.value = value
         if value is None or not self.levels or (before is not None and value <= before):
@@ -119,7 +119,7 @@ class RatioSeries(_Levels):
 
 
 class MoveSeries(RatioSeries):
-    """How far the price has moved: percent x 10^RATIO_DECIMALS, rounded down: exact against whole levels."""
+    """The price move in percent x 10^RATIO_DECIMALS, rounded down, which compares exactly with integer levels."""
 
     def __init__(self, window_ns: int, direction: Direction, reference: Reference) -> None:
         super().__init__()
@@ -143,9 +143,9 @@ class MoveSeries(RatioSeries):
 
 
 class SurgeSeries(RatioSeries):
-    """Amount of a window against the mean of those before it: times 10^RATIO_DECIMALS, rounded up, less 1.
+    """A window's amount over the mean of the preceding windows, times 10^RATIO_DECIMALS, rounded up, minus 1.
 
-    A multiple is exceeded when it is below the number rounded up, that is at most that less 1.
+    With this rounding, ``value >= level`` holds exactly when the true ratio is strictly above the level.
     """
 
     needs_whole = True
@@ -157,7 +157,7 @@ class SurgeSeries(RatioSeries):
         self._count = count
 
     def at(self, window: TickWindow, time_ns: int, price: int, start_ns: int) -> int | None:  # noqa: ARG002
-        """Return the number at a tick, as if all windows lay behind the start; None when nothing was traded in them."""
+        """Return the value at a tick, ignoring ``start_ns``; None if nothing was traded in any of the windows."""
         if window.history is None:
             return None
         first_ns = time_ns - self.reach_ns + 1

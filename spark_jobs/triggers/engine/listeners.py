@@ -14,7 +14,7 @@ class SourceListener(Protocol):
 
     Attributes:
         start_ns: events before it do not exist for the trigger.
-        fresh: signals that a source has to judge alone for now, and whether they held at the tick before.
+        fresh: new signals that are still evaluated for this trigger alone, and whether each held at the last tick.
         is_watching: whether an event on which no signal holds matters now.
     """
 
@@ -38,7 +38,7 @@ Hits = dict[SourceListener, int]
 
 
 class SourceListeners:
-    """Triggers of one source beyond those that wait for a condition."""
+    """The listeners of one source that need every event or every watermark, not only hits."""
 
     def __init__(self) -> None:
         self._strict: dict[str, SourceListener] = {}
@@ -52,7 +52,7 @@ class SourceListeners:
             self._timed[listener.trigger_id] = listener
 
     def remove(self, listener: SourceListener) -> None:
-        """Take one out."""
+        """Remove a listener."""
         self._strict.pop(listener.trigger_id, None)
         self._timed.pop(listener.trigger_id, None)
 
@@ -62,12 +62,12 @@ class SourceListeners:
 
     @staticmethod
     def hand(item: MatchItem, hits: Hits, out: list[MatcherOutput]) -> None:
-        """Hand an event to those on whose signals it is a hit."""
+        """Deliver an event to the listeners for which it is a hit."""
         for listener in sorted(hits, key=_id_of) if len(hits) > 1 else hits:
             listener.take(item, hits[listener], out)
 
     def show(self, item: MatchItem, hits: Hits, out: list[MatcherOutput]) -> None:
-        """Show an event to those that have to see every one and had no hit on it."""
+        """Deliver an event to the strict listeners that are watching and for which it is no hit."""
         for listener in self._strict.values():
             if listener.is_watching and listener not in hits:
                 listener.take(item, 0, out)

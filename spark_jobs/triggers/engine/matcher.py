@@ -27,10 +27,10 @@ __all__ = ["Matcher"]
 
 
 class Matcher:
-    """Matches triggers against events of any arrival order, cut into batches anyhow.
+    """Matches triggers against events, regardless of their arrival order and batching.
 
-    Every call takes the log's next record and returns its consequences. A watermark closes the time before it: what
-    belongs there has to be handed in first, a bar too.
+    Every call takes the log's next record and returns its outputs. A watermark closes the time before it, so all ticks
+    and bars of that time must be passed in first.
 
     Specified in proto/spec/0009. A tick that crosses nothing costs two binary searches, however many triggers there
     are.
@@ -77,7 +77,7 @@ class Matcher:
         return self._partial_matches.buffered
 
     def add(self, trigger: TriggerDefinition) -> bool:
-        """Match a trigger from now on; one that is known stays as it is, unless its definition differs.
+        """Start matching a trigger. A known trigger keeps its state, unless its definition has changed.
 
         Returns:
             Whether it is matched; False when it is over.
@@ -99,7 +99,7 @@ class Matcher:
         return True
 
     def remove(self, trigger_id: str) -> bool:
-        """Match a trigger no longer, and forget that it is over; return whether it was known."""
+        """Stop matching a trigger, or forget that it has ended; return whether it was known."""
         was_ended = self._ended.pop(trigger_id, None) is not None
         run = self._runs.pop(trigger_id, None)
         if run is None:
@@ -182,7 +182,7 @@ class Matcher:
         """Restore an encoded matcher; its counters start at zero.
 
         Raises:
-            StateError: the bytes are cut short, damaged, of another version, or do not hang together.
+            StateError: the bytes are cut short, damaged, of another version, or inconsistent.
         """
         state, patterns = decode_state(data)
         matcher = cls(rules)
@@ -238,7 +238,7 @@ class Matcher:
         self._periods.setdefault(source.ticker, {})[source.period_seconds] = driver
 
     def _retire(self, out: list[MatcherOutput]) -> None:
-        """Match triggers that are over no longer, and remember them."""
+        """Remove the triggers that have ended, and remember their ids."""
         for outcome in out:
             if isinstance(outcome, Ended):
                 self.remove(outcome.trigger_id)

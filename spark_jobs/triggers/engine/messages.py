@@ -1,4 +1,4 @@
-"""Between the matcher's values and the messages of the wire."""
+"""Converts the matcher's values to wire messages."""
 
 from __future__ import annotations
 

@@ -5,8 +5,8 @@
     place k         waits for stage k; all in it see the same events, so they leave it together, the oldest first
     place n         (n stages) waits for the negations at the end
 
-A match that begins never overtakes one that began before it, so every place is sorted by beginning and its windows end
-in that order too.
+A partial match never overtakes an older one. So each place is sorted by start time, and its windows end in that order
+too.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ __all__ = ["Complete", "Partial", "PartialMatches", "PartialState"]
 Complete = tuple[int, list[Matched]]
 """When a match was completed, and its events."""
 IsWhole = Callable[[Source, int, int], bool]
-"""Whether every event of a source has come from one time on and before another."""
+"""Returns whether every event of a source in a half-open time range has arrived."""
 
 
 class Partial(msgspec.Struct, omit_defaults=True):
@@ -52,7 +52,7 @@ class PartialMatches:
     Args:
         state: of one trigger; taken over and changed.
         partials_max: over it the one that began first is dropped (counted).
-        is_whole: where sources are known.
+        is_whole: tells whether a source is complete in a time range.
     """
 
     def __init__(
@@ -93,7 +93,7 @@ class PartialMatches:
         return self._skipped(done)
 
     def pass_time(self, time_ns: int, *, before_ns: int = 0) -> list[Complete]:
-        """Return the matches whose window at the end is over at a time, in order.
+        """Return, in order, the matches whose final negation window has ended by a time.
 
         Args:
             time_ns: everything before it is evaluated.
@@ -125,7 +125,10 @@ class PartialMatches:
 
     @contextmanager
     def blind(self) -> Iterator[None]:
-        """While this lasts events are left out: nothing is known not to have happened, nor later of what began then."""
+        """Mark a block in which events are skipped.
+
+        No absence matches in it, or later for partial matches open in it.
+        """
         self._is_blind = True
         yield
         self._is_blind = False
@@ -205,7 +208,7 @@ class PartialMatches:
         return False
 
     def _skipped(self, done: list[Complete]) -> list[Complete]:
-        """Apply the rule of what a match ends."""
+        """Apply "skip past last": drop the matches and partial matches that overlap a completed match."""
         if not self._pattern.skips_past_last or not done:
             return done
         kept: list[Complete] = []

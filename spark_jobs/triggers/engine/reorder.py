@@ -19,7 +19,7 @@ _UNSEEN_SPANS_MAX = 256
 
 
 class EventReorderBuffer(msgspec.Struct, Generic[E], omit_defaults=True):
-    """State of one source's order.
+    """The state of one source's reorder buffer.
 
     Attributes:
         waiting: events that are not evaluated yet, by number.
@@ -43,18 +43,18 @@ class EventReorderBuffer(msgspec.Struct, Generic[E], omit_defaults=True):
         self.unseen = spans
 
     def has_unseen(self, from_ns: int, before_ns: int) -> bool:
-        """Return whether events may be missing from one time on and before another."""
+        """Return whether events in [from_ns, before_ns) may be missing."""
         for first_ns, last_ns in reversed(self.unseen):
             if first_ns < before_ns:
                 return last_ns >= from_ns
         return False
 
     def is_whole(self, from_ns: int, before_ns: int) -> bool:
-        """Return whether every event from one time on and before another has come."""
+        """Return whether every event in [from_ns, before_ns) has arrived."""
         return self.watermark_ns >= before_ns and not self.has_unseen(from_ns, before_ns)
 
     def take(self, number: int, event: E, prefer: Callable[[E, E], E], counts: Counter[str], *, from_ns: int) -> int:
-        """Let an event wait, unless it lies before ``from_ns`` or is a repeat (counted); return how many wait."""
+        """Buffer an event and return the buffer's size. Repeats and events before ``from_ns`` are only counted."""
         waiting = self.waiting
         if event.time_ns < from_ns and number not in self.evaluated:
             counts["late"] += 1

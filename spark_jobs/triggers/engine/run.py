@@ -33,7 +33,7 @@ class RunState(msgspec.Struct, omit_defaults=True):
 
     Attributes:
         start_ns: events before it do not exist for the trigger.
-        fresh: signals that their source judges for this trigger alone, and whether they held at the last tick.
+        fresh: signals that their source evaluates for this trigger alone, and whether they held at the last tick.
         derived: of derived conditions, in their order.
         queue: hits of several sources that wait for the slowest; a heap.
         frontier_ns: before it everything of the trigger is evaluated; kept for several sources only.
@@ -70,11 +70,11 @@ class SourceProgress(Protocol):
     """How far a source has come."""
 
     def is_whole(self, from_ns: int, before_ns: int) -> bool:
-        """Return whether every event from one time on and before another has come."""
+        """Return whether every event in [from_ns, before_ns) has arrived."""
 
     @property
     def frontier_ns(self) -> int:
-        """Before it everything is evaluated."""
+        """The time before which all events are evaluated."""
 
     def first_between(self, after: MatchItem | int, before: MatchItem | int) -> int | None:
         """Return when its first event was between two events or times; None when there was none."""
@@ -135,7 +135,7 @@ class TriggerRun:
 
     @property
     def frontier_ns(self) -> int:
-        """Before it everything of the trigger is evaluated; kept for several sources only."""
+        """The time before which all of the trigger's events are evaluated. Kept only if it has several sources."""
         return self.state.frontier_ns
 
     @property
@@ -144,7 +144,7 @@ class TriggerRun:
         return self._only is None or self.pattern.tail is not None or self.state.trigger.expires_ns != 0
 
     def take(self, item: MatchItem, mask: int, out: list[MatcherOutput]) -> None:
-        """Take what happened at a source; with several sources it waits for the slowest."""
+        """Process an event from a source. With several sources, queue it until the slowest has caught up."""
         if self.is_over or item.time_ns < self.start_ns:
             return
         if self._only is not None:
@@ -201,7 +201,7 @@ class TriggerRun:
             state.skipped_ns = state.frontier_ns - 1
 
     def _pass_over(self, after: MatchItem | int, before: MatchItem | int, out: list[MatcherOutput]) -> None:
-        """Only the first event without a hit matters for a strict sequence."""
+        """Process the first non-hit between two events or times. Only the first matters for a strict sequence."""
         if not self.is_watching or self.is_over:
             return
         times = [source.first_between(after, before) for source in self._sources.values()]
@@ -223,7 +223,7 @@ class TriggerRun:
         self._watch()
 
     def _pass_time(self, time_ns: int, out: list[MatcherOutput]) -> None:
-        """Everything before a time is evaluated: windows at the end of a pattern are over, the trigger may be too."""
+        """Advance to a time: fire the matches whose final window has ended, and end the trigger if it has expired."""
         expires_ns = self.state.trigger.expires_ns
         if self.pattern.tail is not None:
             self._fire(self.partials.pass_time(time_ns, before_ns=expires_ns), out)

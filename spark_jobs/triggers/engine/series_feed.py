@@ -20,7 +20,7 @@ class SeriesFeed(msgspec.Struct, array_like=True):
     """The number of the last value, and the time up to which the series is accounted for.
 
     Attributes:
-        late: the numbers of the first values after recent gaps. What they cross was crossed during the gap.
+        late: the numbers of the first values after recent gaps. A level that they cross was crossed in the gap.
     """
 
     name: str

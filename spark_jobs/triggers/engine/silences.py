@@ -30,7 +30,7 @@ class SilenceTimers:
     def ended(
         self, last_ns: int, from_ns: int, until_ns: int, unseen: Sequence[tuple[int, int]]
     ) -> list[tuple[int, int, Hits]]:
-        """Return the silences that were full from one time to another, both included, in order.
+        """Return, in order, the silences that reached their duration between two times, inclusive.
 
         Args:
             last_ns: last trade; a silence begins with it or with the start of the trigger, whichever is later.
@@ -38,7 +38,7 @@ class SilenceTimers:
             unseen: ascending spans that may hold trades; a silence begins again after each.
 
         Returns:
-            When it was full, its duration, and for whom.
+            For each: when it reached its duration, the duration, and the hits.
         """
         if not self._entries or until_ns - last_ns < self._entries[0][0]:
             return []

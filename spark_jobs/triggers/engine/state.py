@@ -36,7 +36,7 @@ __all__ = ["MatcherState", "StateError", "compile_trigger", "decode_state", "enc
 
 _MAGIC = b"MRCEP2\n\0"
 _OLDER = (b"MRCEP1\n\0",)
-"""Without trails: what lay between hits was in the queues, where it is still understood."""
+"""Version 1 has no trails. It kept the events between hits in the queues, which this version still reads."""
 _PATTERNS_CACHED = 32_768
 _HEAD_BYTES = len(_MAGIC) + 8 + 4
 
@@ -73,7 +73,7 @@ def decode_state(data: bytes) -> tuple[MatcherState, list[CompiledPattern]]:
     """Return the state of bytes, and the pattern of each run.
 
     Raises:
-        StateError: it is cut short, damaged, of another version, or does not hang together.
+        StateError: it is cut short, damaged, of another version, or inconsistent.
     """
     if data[: len(_MAGIC)] not in (_MAGIC, *_OLDER):
         raise StateError(f"expected the state of triggers to begin with {_MAGIC!r}, got {data[: len(_MAGIC)]!r}")

@@ -1,4 +1,4 @@
-"""One ticker's ticks: put in order, judged by all conditions together, handed to the triggers they matter to."""
+"""Sorts one ticker's ticks, evaluates all conditions on them together, and delivers the hits to the triggers."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class TickState(msgspec.Struct, omit_defaults=True):
         last_ns: time of the last one.
         price, price_before: the last price and the last that differed from it, in units of 10^-EXACT_DECIMALS.
         window: what conditions look back to.
-        trail: times of the last ones, as far as triggers of several sources have not come yet.
+        trail: times of the recent ticks that multi-source triggers have not passed yet.
         last_number: of the last evaluated value of a series.
     """
 
@@ -69,7 +69,7 @@ class TickEventSource:
         self._forgets_at_gaps = series is not None and not series.is_slow
 
     def is_whole(self, from_ns: int, before_ns: int) -> bool:
-        """Return whether every event from one time on and before another has come."""
+        """Return whether every event in [from_ns, before_ns) has arrived."""
         return self.state.buffer.is_whole(from_ns, before_ns)
 
     def lose(self, from_ns: int, to_ns: int) -> None:
@@ -78,7 +78,7 @@ class TickEventSource:
 
     @property
     def frontier_ns(self) -> int:
-        """Before it everything is evaluated."""
+        """The time before which all events are evaluated."""
         return self.state.buffer.frontier_ns
 
     def first_between(self, after: MatchItem | int, before: MatchItem | int) -> int | None:
@@ -86,7 +86,7 @@ class TickEventSource:
         return self.trail.first_between(after, before, self.state.count)
 
     def add(self, listener: SourceListener, signal: int, leaf: Condition) -> None:
-        """Judge a condition from now on. It is judged alone while the listener has the signal among its fresh ones."""
+        """Start evaluating a condition. It is evaluated separately while its signal is in ``listener.fresh``."""
         mask = 1 << signal
         is_fresh = signal in listener.fresh
         match leaf:
@@ -108,7 +108,7 @@ class TickEventSource:
                 raise ValueError(f"expected a condition on ticks, got {leaf}")
 
     def remove(self, listener: SourceListener, leaf: Condition) -> None:
-        """Judge a condition no longer."""
+        """Stop evaluating a condition."""
         match leaf:
             case Cross():
                 self._crosses.remove(leaf.level, listener)
@@ -150,7 +150,7 @@ class TickEventSource:
             self._go_on(checked_ns, out)
 
     def resume(self) -> None:
-        """All conditions of a restored state are there: bring their numbers to where they were."""
+        """Recompute the values of the ratio series, once all conditions of a restored state have been added."""
         state = self.state
         if state.price is not None:
             for series in self._series.values():
@@ -215,7 +215,7 @@ class TickEventSource:
             self.listeners.show(item, hits, out)
 
     def _enter_crosses(self, time_ns: int, price: int) -> None:
-        """A threshold can be crossed once a price has been seen on one side of it."""
+        """Move new thresholds into the index, once a price has been seen on one side of them."""
         kept = []
         for new in self._new_crosses:
             listener, signal, leaf = new
@@ -239,7 +239,7 @@ class TickEventSource:
             self._judge_alone(time_ns, price, hits)
 
     def _judge_alone(self, time_ns: int, price: int, hits: Hits) -> None:
-        """A condition whose reach goes back before its trigger's start looks at less than the others."""
+        """Evaluate separately the conditions whose window still reaches back before their trigger's start."""
         kept = []
         is_positive = self.state.window.is_positive()
         for new in self._new_ratios:
@@ -262,7 +262,10 @@ class TickEventSource:
         self._new_ratios = kept
 
     def _is_known(self, series: RatioSeries, time_ns: int, start_ns: int = 0) -> bool:
-        """Missing trades cannot undo a move from an extreme, but they change a mean and a window's first price."""
+        """Return whether a series' value can be trusted.
+
+        Missing trades cannot undo a move from an extreme, but they change a mean and a window's first price.
+        """
         from_ns = max(time_ns - series.reach_ns + 1, start_ns)
         return series.grows_with_reach or not self.state.buffer.has_unseen(from_ns, time_ns + 1)
 

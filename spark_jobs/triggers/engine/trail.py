@@ -1,4 +1,4 @@
-"""When a source's events were, kept once for all triggers of several sources that have to know which event was next."""
+"""The times of a source's events, shared by all multi-source triggers that need to know which event came next."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class TrailReader(Protocol):
 
     @property
     def frontier_ns(self) -> int:
-        """Before it nothing is looked up any more."""
+        """The time before which the trigger looks nothing up."""
 
     def force(self, frontier_ns: int, out: list[MatcherOutput]) -> None:
         """Advance to a time without waiting for lagging sources."""
@@ -27,8 +27,8 @@ class TrailReader(Protocol):
 class Trail:
     """Times of one source's evaluated events, ascending: from where its slowest follower is, up to now.
 
-    A trigger of several sources waits for the slowest with its hits alone; what lies between two of them it looks up.
-    So an event costs the same however many triggers it may break.
+    A multi-source trigger queues only its hits while it waits for the slowest source, and looks up the events between
+    them here. So an event costs the same however many strict sequences it may break.
 
     Args:
         times: of the state; taken over and changed.
@@ -44,16 +44,16 @@ class Trail:
         self._followers: dict[str, TrailReader] = {}
 
     def add(self, follower: TrailReader) -> None:
-        """Keep from now on what a trigger may look up."""
+        """Add a follower, and keep the times that it may look up."""
         self._followers[follower.trigger_id] = follower
 
     def remove(self, follower: TrailReader) -> None:
-        """Keep no longer what only this trigger may look up."""
+        """Remove a follower, and drop the times that only it needed."""
         if self._followers.pop(follower.trigger_id, None) is not None:
             self.trim()
 
     def note(self, time_ns: int, out: list[MatcherOutput]) -> None:
-        """Take an event; times do not fall."""
+        """Append an event's time. Times must not decrease."""
         if not self._followers:
             return
         self._times.append(time_ns)

@@ -93,7 +93,7 @@ Event = TickEvent | BarEvent | SourceWatermark
 
 
 class EventKind(IntEnum):
-    """What happened; of one time silences come first, then bars, then ticks."""
+    """The kind of an event. At equal times, silences sort first, then bars, then ticks."""
 
     SILENCE = 0
     BAR = 1
@@ -106,7 +106,7 @@ class MatchItem(NamedTuple):
     Attributes:
         number: a tick's trade number, a bar's period in seconds, a silence's duration in ns.
         price, volume: of a bar its close and volume.
-        ordinal: how many events of its source came up to and with it.
+        ordinal: its position among the events of its source, from 1.
     """
 
     time_ns: int
@@ -121,7 +121,7 @@ class MatchItem(NamedTuple):
 
     @property
     def identity(self) -> str:
-        """What stays the same when it comes again."""
+        """A key that is the same when the event is replayed."""
         if self.kind == EventKind.TICK:
             return f"{self.ticker}|tick|{self.number}"
         return f"{self.ticker}|{'bar' if self.kind == EventKind.BAR else 'silence'}|{self.number}|{self.time_ns}"

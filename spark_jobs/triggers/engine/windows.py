@@ -23,16 +23,16 @@ class Reach(NamedTuple):
 
 
 class Extremes(msgspec.Struct, omit_defaults=True):
-    """Highest (sign 1) or lowest (sign -1) value since any time; a later one that is as extreme hides others."""
+    """Sliding maximum (sign 1) or minimum (sign -1), kept as a monotonic queue."""
 
     sign: int
     times: list[int] = msgspec.field(default_factory=list)
     values: list[int] = msgspec.field(default_factory=list)
-    """Of each time its value times the sign, falling."""
+    """The value at each time, multiplied by the sign, in descending order."""
     head: int = 0
 
     def push(self, time_ns: int, value: int) -> None:
-        """Add a value; times do not fall. Amortised constant."""
+        """Add a value, in amortised constant time. Times must not decrease."""
         signed = value * self.sign
         times = self.times
         values = self.values
@@ -48,7 +48,7 @@ class Extremes(msgspec.Struct, omit_defaults=True):
         return self.values[place] * self.sign if place < len(self.times) else None
 
     def trim(self, start_ns: int, entries_max: int) -> int:
-        """Forget what lies before a time, and what is over the bound; return how many went because of that."""
+        """Drop the entries before a time and those beyond ``entries_max``; return the number of the latter."""
         self.head = bisect_left(self.times, start_ns, lo=self.head)
         over = max(0, len(self.times) - self.head - entries_max)
         self.head += over
@@ -73,7 +73,7 @@ class TickHistory(msgspec.Struct, omit_defaults=True):
     head: int = 0
 
     def push(self, time_ns: int, price: int, amount: int) -> None:
-        """Add a tick; times do not fall."""
+        """Add a tick. Times must not decrease."""
         self.times.append(time_ns)
         self.prices.append(price)
         self.sums.append((self.sums[-1] if self.sums else self.before) + amount)
@@ -88,7 +88,7 @@ class TickHistory(msgspec.Struct, omit_defaults=True):
         return self._sum_before(end_ns) - self._sum_before(start_ns)
 
     def trim(self, start_ns: int, entries_max: int) -> int:
-        """Forget what lies before a time, and what is over the bound; return how many went because of that."""
+        """Drop the entries before a time and those beyond ``entries_max``; return the number of the latter."""
         self.head = bisect_left(self.times, start_ns, lo=self.head)
         over = max(0, len(self.times) - self.head - entries_max)
         self.head += over
@@ -114,7 +114,7 @@ class TickWindow(msgspec.Struct, omit_defaults=True):
     history: TickHistory | None = None
 
     def grow(self, reach: Reach) -> None:
-        """Keep from now on what conditions need."""
+        """Create the parts that the conditions now need."""
         if reach.extremes_ns and self.lows is None:
             self.lows = Extremes(-1)
             self.highs = Extremes(1)
@@ -122,7 +122,7 @@ class TickWindow(msgspec.Struct, omit_defaults=True):
             self.history = TickHistory()
 
     def shrink(self, reach: Reach) -> None:
-        """Keep no longer what no condition needs."""
+        """Drop the parts that no condition needs."""
         if not reach.extremes_ns:
             self.lows = self.highs = None
         if not reach.history_ns:
