@@ -80,7 +80,7 @@ class Admin:
         self.folder.audit.record("keys_created", who=self._who)
 
     def allow_new_topics(self) -> list[str]:
-        """Let the ingestor write the market topics that came after the keys were made; return them.
+        """Grant the ingestor the market topics that were added after the keys were created; return those topics.
 
         A topic from which the right was withdrawn is still named in the table, and stays as it is.
         """
@@ -197,7 +197,7 @@ class Admin:
                 for kind in kinds:
                     user[kind].pop(label, None)
                 if part_of(name):
-                    # The part's key file holds it, and it opens the event log.
+                    # The revoked key file also holds this password, which would still open the event log.
                     user["password"] = None
             elif owner in ("root", *PARTS):
                 raise SettingsError(f"the user {owner} is built in; revoke single keys with {owner}/NAME")

@@ -57,7 +57,7 @@ class AuditLog:
             raise StorageError(f"the audit log {self._folder} cannot be written: {error.strerror}") from error
 
     def report(self, action: str, *, who: str = "", address: str = "", port: str = "", detail: str = "") -> None:
-        """Queue what a peer caused for :meth:`flush`. Repeats become one line a minute, so floods fill no disk."""
+        """Queue an event caused by a peer for :meth:`flush`. Repeats become one line a minute, to bound the file."""
         kind: tuple[str, ...] = (action, who[:_FIELD_MAX], address, port)
         with self._lock:
             if kind not in self._repeats and len(self._repeats) >= _KINDS_MAX:

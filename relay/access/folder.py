@@ -28,7 +28,7 @@ _REVOKED_KEYS_MAX = 200
 
 
 class KeysFolder:
-    """Safe to share between threads."""
+    """Access to the keys folder. Thread-safe."""
 
     def __init__(self, path: Path) -> None:
         self.path = path

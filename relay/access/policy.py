@@ -17,7 +17,7 @@ from relay.protocol.v1 import recording_pb2, request_pb2, trigger_pb2
 __all__ = ["RequestRate", "authorize_request", "authorize_subscription"]
 
 _REQUEST_COST = 10
-"""Of a request, in lookups of one ticker: the SDK makes one for each ticker that it subscribes to."""
+"""The cost of a request, in ticker lookups. The SDK makes one lookup for each ticker that it subscribes to."""
 _EXCESS_PER_SECOND = 100
 _EXCESS_BURST = 1_000
 """Room for probes and refused requests, which cost the gateway time as well."""
@@ -42,7 +42,10 @@ class RequestRate:
         return self._messages.take(now_ns) > 0 or not self._refusals.has(now_ns, 1)
 
     def refusal(self, caller: Caller, now_ns: int) -> RetryableError | None:
-        """Count and return a refusal if no whole request is left. The error is shared, so do not raise it."""
+        """Return a refusal, and count it, if the rate limit has no room for one request.
+
+        The error object is shared, so do not raise it.
+        """
         if self._requests.has(now_ns, _REQUEST_COST):
             return None
         self._refusals.take(now_ns)
@@ -114,7 +117,7 @@ def _require_market_topic(caller: Caller, topic: str) -> None:
         return
     name, bar, kind = topic.partition("|")
     try:
-        # Without the bar, the topic is a prefix that other tickers may share.
+        # Without the "|", the topic is a prefix that may match other tickers.
         is_allowed = (
             caller.may_use_exchange(name) if kind == "ticker24h" else bar and caller.may_use(str(parse_ticker(name)))
         )

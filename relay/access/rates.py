@@ -1,4 +1,4 @@
-"""A token bucket that is given the time."""
+"""A token bucket without a clock: the caller passes the time."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ class TokenBucket:
         return self._used <= (self.burst - tokens) * self._scale
 
     def wait_ns(self, now_ns: int, tokens: int) -> int:
-        """Return how long it is until there are so many tokens; take none."""
+        """Return the nanoseconds until ``tokens`` are available, without taking any."""
         wait_ns = self.take(now_ns, tokens)
         if not wait_ns:
             self._used -= tokens * self._scale
         return wait_ns
 
     def spend(self, now_ns: int, tokens: int) -> None:
-        """Take tokens for what has been used already, into debt if need be."""
+        """Take tokens for work already done, going into debt if necessary."""
         self.take(now_ns, 0)
         self._used += tokens * self._scale
 

@@ -159,7 +159,7 @@ def _accelerator() -> list[_Finding]:
 
 
 def _settings(config: Path | None) -> list[_Finding]:
-    """Read what is set of every application that is installed; what only the supervisor writes may be missing."""
+    """Validate the settings of every installed application. Values that only the supervisor writes may be missing."""
     config = config or (Path(os.environ[CONFIG_FILE_VARIABLE]) if os.environ.get(CONFIG_FILE_VARIABLE) else None)
     tables = read_tables(config) if config is not None else {}
     findings = []

@@ -257,7 +257,7 @@ def _new_path(name: str, output: Path | None) -> Path:
     path = output or Path("{}-{}.key".format(*split_key_name(name)))
     if path.exists():
         raise SettingsError(f"{path} exists; move it away, or name another file with --output")
-    # Tried before the table changes, or a second attempt would meet the user that the first one created.
+    # Test the path before changing the table. Otherwise a retry would find the user that the first try created.
     write_private(path, "")
     path.unlink()
     return path

@@ -79,7 +79,7 @@ def root() -> None:
 def main() -> None:
     """Run the command; errors of the library become one line and an exit code."""
     try:
-        # Not standalone, click returns what a command hands to ctx.exit().
+        # With standalone_mode=False, click returns the code that a command passes to ctx.exit().
         code = root(standalone_mode=False, prog_name="relay")
         sys.exit(code if isinstance(code, int) else 0)
     except click.exceptions.Abort:
@@ -95,7 +95,7 @@ def main() -> None:
         click.echo(printable(redact(f"relay: {error} [{error.code}]")), err=True)
         sys.exit(_exit_code(error))
     except BrokenPipeError:
-        # Who read the output has seen enough; what is still buffered must not fail at the interpreter's end.
+        # The reader has closed the pipe. Redirect stdout so that the flush at exit does not fail too.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         sys.exit(EXIT_FAILED)
     except (OSError, UnicodeError) as error:

@@ -111,14 +111,14 @@ class _Source:
                 found[part["name"]] = values
         found |= {url: values for url in self._urls if (values := _asked(url, token)) is not None}
         if state["parts"]:
-            # Clients belong to no data folder; beside a platform they are of interest, too.
+            # Clients belong to no data folder, but show them too while a platform is running.
             found |= dict(shared.named_clients())
         self._known = {part["name"] for part in state["parts"]} | set(found)
         shown = {*self._wanted, *self._urls} if self._wanted else found
         return {name: self._matching(values) for name, values in found.items() if name in shown}
 
     def unknown(self) -> list[str]:
-        """Return a line for each wanted part that the last reading knows nothing of; none when nothing runs here."""
+        """Return an error line for each requested part that the last read did not find; none if nothing is running."""
         if not self._known:
             return []
         known = ", ".join(sorted(self._known))
@@ -180,7 +180,7 @@ def _watch(source: _Source, before: dict[str, Values], interval_s: float, *, as_
 
 
 def _rates(now: Mapping[str, Values], before: Mapping[str, Values], span_s: float) -> dict[str, dict[str, float]]:
-    """Return what has changed, in changes a second."""
+    """Return the rate per second of each counter that has changed."""
     return {
         part: {
             name: round((value - before[part][name]) / span_s, 1)
@@ -206,5 +206,5 @@ def _table(parts: Mapping[str, Values], before: Mapping[str, Values], span_s: fl
 
 
 def _cell(name: str) -> Text:
-    """Return a name as it is: brackets are no markup, and other processes may have written anything."""
+    """Return a name as literal text. Other processes wrote it, so brackets must not be read as markup."""
     return Text(shown_name(name, encoding=sys.stdout.encoding or "utf-8"))

@@ -1,21 +1,21 @@
-"""How many connections the system lets a process have: each is a file descriptor."""
+"""The limit on open file descriptors, which bounds a process's connections."""
 
 from __future__ import annotations
 
 __all__ = ["OWN_DESCRIPTORS", "allow_descriptors"]
 
 OWN_DESCRIPTORS = 256
-"""What a server needs beside its connections: its sockets and theirs inside of libzmq, memory, bells, files."""
+"""Descriptors that a server needs besides connections: its sockets, libzmq's, shared memory, wake-ups and files."""
 
 
 def allow_descriptors(wanted: int) -> int:
-    """Raise this process's soft limit of descriptors where it is lower than wanted, as far as the hard one allows.
+    """Raise this process's soft limit of descriptors to ``wanted``, as far as the hard limit allows.
 
     Args:
         wanted: descriptors.
 
     Returns:
-        The limit in force, at most ``wanted`` where there is none.
+        The limit in force, or ``wanted`` if it is unlimited.
     """
     # Windows has no such module, and clients there import this package.
     import resource

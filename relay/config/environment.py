@@ -1,4 +1,4 @@
-"""Lists and tables out of environment variables: names apart by commas, or JSON."""
+"""Parses lists and tables from environment variables, as comma-separated names or JSON."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class EnvironmentSource(EnvSettingsSource):
     """Environment variables of one application."""
 
     def _load_env_vars(self) -> Mapping[str, str | None]:
-        """Leave out the files of nested secrets, which would be taken for keys of their tables."""
+        """Load the variables, except the ``_file`` variables of nested secrets, which would be read as table keys."""
         files = {
             f"{self.env_prefix}{'__'.join(path)}_file".lower()
             for path, field in leaf_fields(self.settings_cls)

@@ -1,4 +1,4 @@
-"""Forms of settings that several applications have: refused with what was expected before anything starts."""
+"""Setting types shared by several applications, validated before anything starts."""
 
 from __future__ import annotations
 
@@ -50,4 +50,4 @@ Endpoints = Annotated[str, AfterValidator(_check_endpoints)]
 BootstrapServers = Annotated[str, AfterValidator(_check_servers)]
 """Kafka's brokers; may be empty where the application says so."""
 TopicPrefix = Annotated[str, Field(max_length=64, pattern=r"^[A-Za-z0-9._-]*$")]
-"""What stands before every topic's name; Kafka's own characters."""
+"""The prefix of every topic name, limited to the characters that Kafka allows."""

@@ -1,4 +1,4 @@
-"""What a settings file and the environment may speak of: a misspelt table or variable is an error, not silence."""
+"""The tables and variables that settings may use. A misspelt name is an error instead of being ignored."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ APPLICATIONS = {
     "web": "relay_client.web.settings:WebSettings",
     "notify": "relay_client.notify.settings:NotifySettings",
 }
-"""By name, so that an install without an application still knows the others (and no layer is crossed)."""
+"""Import paths as text, so that an uninstalled application is still known and no layer is crossed."""
 SHARED_VARIABLES = {"RELAY_KEYS": "keys_folder", "RELAY_TRUSTED_NETWORK": "trusted_network"}
 _PREFIX = "RELAY_"
 _OTHER_VARIABLES = frozenset(
     {CONFIG_FILE_VARIABLE, *SHARED_VARIABLES, "RELAY_CACHE", "RELAY_RECORDED_DATA", "RELAY_VERSION"}
 )
 _OF_A_CLUSTER = re.compile(r"RELAY_(SERVICE_(HOST|PORT)|PORT)(_.*)?")
-"""Put into every container by cluster software when a service is called relay."""
+"""Variables that Kubernetes puts into every container if a service is named relay."""
 
 
 def nearest(name: str, known: Iterable[str], *, cutoff: float = 0.6) -> str:
@@ -74,7 +74,7 @@ def read_tables(config_file: Path) -> dict[str, dict[str, object]]:
 
 
 def check_variables(prefix: str, fields: Iterable[str]) -> None:
-    """Refuse variables that no application knows, and of the application with ``prefix`` those that are no field.
+    """Refuse variables that belong to no application, and variables with ``prefix`` that name none of ``fields``.
 
     Raises:
         SettingsError: names the variable, and the known one that is most like it.

@@ -1,4 +1,4 @@
-"""Which public data a folder uses while the settings do not say: none if it is new, and as before if it is older."""
+"""The default public data of a folder: none for a new folder, and the earlier default for an older one."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _FILE = "public-data"
 
 
 def inherited_public_data(folder: Path, *, is_used: bool) -> tuple[str, ...]:
-    """Return a folder's names. One that ``is_used`` but has no note of them is from an earlier release."""
+    """Return the public data names saved in a folder. A used folder without that file is from an earlier release."""
     try:
         return tuple(name for name in (folder / _FILE).read_text(errors="replace").split() if name in PUBLIC_DATA)
     except FileNotFoundError:
@@ -25,7 +25,7 @@ def inherited_public_data(folder: Path, *, is_used: bool) -> tuple[str, ...]:
 
 
 def keep_public_data(folder: Path, names: Iterable[str]) -> None:
-    """Note a folder's names. Whoever uses the folder next reports that it cannot be written."""
+    """Save a folder's public data names. A write error is ignored, because the folder's next user reports it."""
     text = "".join(f"{name}\n" for name in names)
     path = folder / _FILE
     with suppress(OSError):
@@ -48,5 +48,5 @@ def inherited_notice(names: Iterable[str], exchanges: Collection[str]) -> str:
 
 
 def switch_advice(name: str, saving: str) -> str:
-    """Return a sentence on what a name would save, where its terms are, and how to switch it on."""
+    """Return a sentence on what a public data source would save, where its terms are, and how to enable it."""
     return f"{saving}; if its terms ({PUBLIC_DATA[name].terms_url}) allow your use, set {VARIABLE}={name}"

@@ -29,7 +29,7 @@ class RecordingSetting(BaseModel, frozen=True, extra="forbid"):
     @field_validator("since", mode="before")
     @classmethod
     def _as_text(cls, since: object) -> object:
-        """TOML has dates of its own."""
+        """Convert TOML's native dates to text."""
         return since.isoformat() if isinstance(since, date) else since
 
     @model_validator(mode="after")

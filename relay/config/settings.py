@@ -25,7 +25,7 @@ from relay.errors import SettingsError
 __all__ = ["ApplicationSettings", "load_settings"]
 
 _OFF = "off"
-"""No shared memory at all, to every part that reads ``shared_memory``."""
+"""The value of ``shared_memory`` that disables shared memory in every part."""
 
 
 class ApplicationSettings(BaseSettings):
@@ -110,7 +110,7 @@ def load_settings(
         values = Bound(**given)
     except ValidationError as error:
         lines = [_wrong(model, found) for found in error.errors(include_url=False)]
-        # Not chained where a value could be shown that must not be.
+        # Not chained, because the original error could show a secret.
         raise SettingsError("invalid settings: " + "; ".join(lines)) from None
     except ValueError as error:
         raise SettingsError(f"settings of {model.application} cannot be read: {error}") from error

@@ -1,4 +1,4 @@
-"""The durable event log behind a port; Kafka's client has its one home here."""
+"""The durable event log behind a port. Only this package uses the Kafka client."""
 
 from relay.eventlog.port import (
     BOOK_TOPICS,

@@ -19,9 +19,9 @@ _CALLBACKS_S = 5.0
 
 
 def read_range(log: EventLog, topic: str, *, starts: Mapping[int, int], ends: Mapping[int, int]) -> Iterator[LogRecord]:
-    """Yield a topic's records up to the ends, by when they were appended; those of one partition in its order.
+    """Yield a topic's records up to the end offsets, merged by append time, keeping each partition's order.
 
-    So the records of a key that are in two partitions, because the topic has grown, are in their order too.
+    This also keeps a key's records in order if they span two partitions because the topic has grown.
 
     Args:
         starts: first offset by partition; the oldest record if none is given or it was removed.
@@ -53,7 +53,7 @@ def _read_partition(log: EventLog, topic: str, partition: int, *, start: int, en
 
 
 def _timed(records: Iterable[LogRecord]) -> Iterator[tuple[int, LogRecord]]:
-    """Yield records with their times; a clock that was set back changes no partition's order."""
+    """Yield records with the running maximum of their times, so that a clock set back does not reorder them."""
     time_ns = 0
     for record in records:
         time_ns = max(time_ns, record.timestamp_ns)
@@ -61,7 +61,7 @@ def _timed(records: Iterable[LogRecord]) -> Iterator[tuple[int, LogRecord]]:
 
 
 def offsets_since(log: EventLog, topic: str, since_ns: int) -> dict[int, int]:
-    """Return by partition where the first record lies that was appended at or after a time; the end without one."""
+    """Return, by partition, the offset of the first record appended at or after a time, or the end offset."""
     return {**dict(enumerate(log.end_offsets(topic))), **log.offsets_at(topic, since_ns)}
 
 

@@ -1,4 +1,4 @@
-"""The event log on Kafka: idempotent producer, reads by assignment; librdkafka has its one home here."""
+"""The event log on Kafka, through librdkafka: an idempotent producer, and reads by partition assignment."""
 
 from __future__ import annotations
 
@@ -136,7 +136,7 @@ class KafkaEventLog:
         self._await_topics({topic.topic for topic in wanted})
 
     def _await_topics(self, missing: set[str]) -> None:
-        """What the controller has created a broker may not know for a moment."""
+        """Wait until new topics are visible. A broker may learn of them a moment after the controller."""
         deadline = time.monotonic() + _ADMIN_TIMEOUT_S
         while missing:
             try:
@@ -250,7 +250,10 @@ class KafkaEventLog:
         return self._admin
 
     def _list_offsets(self, topic: str, time_ms: int, *, is_retry: bool = False) -> list[int]:
-        """Ask for all partitions in one request; Kafka takes its markers for the beginning and the end as times."""
+        """Return each partition's offset at a time, in one request.
+
+        Kafka's earliest and latest markers count as times.
+        """
         partitions = range(self._partition_count(topic))
         with self._bounds_lock:
             consumer = self._bounds_consumer
@@ -310,7 +313,7 @@ class KafkaEventLog:
                     place.offset = step_over(consumer, message, place.offset)
                     deadline = time.monotonic() + _READ_TIMEOUT_S
                     break
-                # Most records of a partition are of other keys: nothing is made of those.
+                # Most records of a partition have other keys, so build no objects for those.
                 is_wanted = key is None or message.key() == key
                 if is_wanted and len(records) < limit and (message.offset() or 0) < end:
                     records.append(_record(message))

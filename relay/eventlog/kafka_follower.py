@@ -37,7 +37,7 @@ _AHEAD = {
 """Bounds of the read-ahead: a few seconds at thousands of ticks a second."""
 
 _AHEAD_MAX = 100_000
-"""Records kept that lie behind the ends: one partition brings them while another does not answer."""
+"""The most records kept from beyond the end offsets, which pile up while another partition does not answer."""
 
 _Place = tuple[str, int]
 
@@ -77,7 +77,7 @@ class KafkaFollower:
             if len(self._ahead) > _AHEAD_MAX:
                 text = f"following the log: {len(self._ahead)} records lie ahead and {sum(left.values())} are missing"
                 raise RetryableError(text, code=ErrorCode.UNAVAILABLE)
-            # Records behind the ends are no answer: they come as long as other partitions are written to.
+            # Records beyond the end offsets are no progress: they keep coming while other partitions are written to.
             if self._left(wanted) != left:
                 deadline = time.monotonic() + _ANSWER_S
             elif time.monotonic() > deadline:
@@ -126,7 +126,7 @@ class KafkaFollower:
             self._reached[place] = step_over(self._consumer, message, self._reached[place])
 
     def _pass_markers(self, places: Iterable[_Place]) -> None:
-        """What takes offsets without being a record, as transactions do, moves the position alone."""
+        """Advance past offsets that hold no record, such as transaction markers, using the consumer's position."""
         for reported in self._consumer.position([TopicPartition(*place) for place in places]):
             if reported.error is not None and reported.error.code() != KafkaError.NO_ERROR:
                 raise KafkaException(reported.error)

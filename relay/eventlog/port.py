@@ -135,7 +135,7 @@ class EventLog(Protocol):
     """Durable, partitioned, append-only log of keyed records."""
 
     def ensure_topics(self, topics: Sequence[TopicSpec]) -> None:
-        """Create what is missing. A topic that has grown since it was made is as good (0003).
+        """Create the missing topics. An existing topic with more partitions is accepted (0003).
 
         Raises:
             SettingsError: a topic exists with fewer partitions.
@@ -143,7 +143,7 @@ class EventLog(Protocol):
         """
 
     def prepare(self, topic: str) -> None:
-        """Learn what an append needs to know of a topic, so that appends to it never wait.
+        """Load a topic's metadata, so that appends to it never block.
 
         Raises:
             RetryableError: the log is unavailable, or the topic does not exist yet.
@@ -216,11 +216,11 @@ class EventLog(Protocol):
         """Return which log and topic this is."""
 
     def close(self) -> None:
-        """Flush shortly and release everything."""
+        """Flush briefly and release all resources."""
 
 
 def partition_of(key: bytes, partitions: int) -> int:
-    """Return the partition of a key; chosen by us, so that every client library puts a ticker at the same place."""
+    """Return a key's partition. It is computed here so that it does not depend on the client library."""
     return zlib.crc32(key) % partitions
 
 

@@ -33,7 +33,7 @@ class BadRows:
     times_ns: list[int] = field(default_factory=list)
 
     def add(self, count: int, described: Iterable[tuple[int, str]], times_ns: Iterable[int | None] = ()) -> None:
-        """Take more rows into account."""
+        """Count more bad rows, and keep the first descriptions."""
         self.count += count
         self.first = sorted([*self.first, *described])[:LISTED_MAX]
         if len(self.times_ns) < _TIMES_MAX:

@@ -156,7 +156,7 @@ class BookMessages:
                     self._lose("a bad line")
 
     def end(self) -> None:
-        """No more lines are read."""
+        """Mark the end of the file, after which the book is unknown."""
         self._journal.invalidate("the file ends", self._journal.received_ns)
 
     def _take(self, line: bytes) -> None:
@@ -186,7 +186,7 @@ class BookMessages:
             self._lose("a missing update")
 
     def _is_repeated(self, line: bytes, time_ns: int) -> bool:
-        """Without sequence numbers, only its text shows that an old line has come before."""
+        """Return whether an out-of-order line is a repeat. Without sequence numbers, only its text can show that."""
         key = hash(line)
         if time_ns < self._journal.time_ns and (key in self._recent or key in self._earlier):
             return True
@@ -248,7 +248,7 @@ class BookFile:
 
 
 def _is_market(symbol: str, ticker: Ticker) -> bool:
-    """OKX's names tell spot from contracts. Bybit's do not."""
+    """Return whether a symbol names the ticker. OKX's symbols distinguish spot from contracts; Bybit's do not."""
     if ticker.exchange == "OKX" and (symbol.count("-") > 1) != bool(ticker.settle):
         return False
     return is_name_of(without_contract_word(symbol, ticker), ticker)

@@ -30,13 +30,13 @@ _LOST = "the file has"
 _UPDATE_ROWS_MAX = 1_000_000
 _CLOCK_STEP_MAX_NS = 10**9
 _SILENCE_MAX_NS = 10 * 10**9
-"""The files do not mark disconnections. A delta proves a longer silence before it; a whole book cannot."""
+"""The longest silence allowed between whole books. Files do not mark disconnections; only a delta proves continuity."""
 _WHOLE_BOOKS = ("deribit", "coinbase", "bitmex")
-"""Their snapshots have every level."""
+"""The venues whose snapshots contain every level."""
 _CUT_LEVELS_MIN = 20
 """A file does not say whether its snapshot was cut short. No feed is cut to fewer levels than this."""
 _WIDEN_NS = 10**9
-"""A wider range is stored with a whole book, so at most this often."""
+"""The minimum interval between widenings of the known range, each of which stores a whole book."""
 
 
 class BookReader:

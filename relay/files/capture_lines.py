@@ -27,7 +27,7 @@ _BINARY = b'"base64:'
 
 
 class CaptureLine(NamedTuple):
-    """A received message has neither ``url`` nor ``arrow``."""
+    """One line of a capture. A received message has neither ``url`` nor ``arrow``."""
 
     url: str
     arrow: bytes
@@ -36,7 +36,7 @@ class CaptureLine(NamedTuple):
 
 
 def line_of(url: str, arrow: bytes, time_ns: int, text: bytes = b"") -> bytes:
-    """Return a line without its end."""
+    """Return a line without the newline."""
     head = b"%d.%09d" % divmod(time_ns, 10**9)
     if arrow:
         head = b"%b %b %b" % (url.encode(), arrow, head)
@@ -44,7 +44,7 @@ def line_of(url: str, arrow: bytes, time_ns: int, text: bytes = b"") -> bytes:
 
 
 def parse_line(line: bytes) -> CaptureLine | None:
-    """Return the parts of a line that has no end; None if it is of no known form."""
+    """Parse a line without its newline; return None if its form is unknown."""
     if (found := _LINE.match(line)) is None:
         return None
     time_ns = int(found[3]) * 10**9 + int((found[4] or b"").ljust(9, b"0")[:9])

@@ -33,7 +33,7 @@ _FIRST_LINE = re.compile(rb"\S+://\S+ (<-|->|<->|<=>) |[\d.]{9,}: |configuration
 
 
 class CaptureOptions(NamedTuple):
-    """What a capture may lack. None is found out from its messages.
+    """Facts that a capture may lack. A value of None is inferred from its messages.
 
     Attributes:
         depth: of the subscription, or the limit of a snapshot from REST.
@@ -72,7 +72,7 @@ class CaptureSink(Protocol):
         """Count something for the report; the ticker is empty if it is not known."""
 
     def on_proved(self, ticker: str, kind: str, within: Range) -> None:
-        """Take time of which no row is missing. Only raw messages show that."""
+        """Record a time range in which no row is missing. Only raw messages can prove that."""
 
 
 ReadCapture = Callable[[Iterable[Path], CaptureOptions, CaptureSink], None]
@@ -96,7 +96,7 @@ def exchange_of(url: str, names: Iterable[str]) -> str:
 
 
 def read_captures(paths: Iterable[Path], options: CaptureOptions, sink: CaptureSink) -> None:
-    """Pass on what the adapters read in captures. They lie above both callers, so an entry point names them."""
+    """Read captures into a sink. The adapters are in a higher layer, so they are loaded through an entry point."""
     read: ReadCapture = entry_points(group="relay.readers")["captures"].load()
     read(paths, options, sink)
 

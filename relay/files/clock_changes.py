@@ -20,7 +20,7 @@ _Numbers = NDArray[np.int64]
 
 @dataclass(frozen=True, slots=True)
 class Turns:
-    """For each local day on which the file shows it, the first row after the clock has turned."""
+    """For each local day on which the file shows the clock going back, the first row after the change."""
 
     rows: dict[int, int] = field(default_factory=dict)
     is_descending: bool = False

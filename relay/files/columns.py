@@ -137,7 +137,7 @@ def _plans(
 
 
 def _with(roles: _Roles, given: _Roles) -> _Roles:
-    """A layout's volume that the user gives another role is no longer the volume."""
+    """Merge the user's roles into a layout's. The layout's volume is dropped if the user reassigns its column."""
     return {role: at for role, at in roles.items() if role != "volume" or at not in given.values()} | given
 
 
@@ -265,7 +265,7 @@ def roles_by_name(header: Sequence[str], sample: Sample, ticker: Ticker, given: 
     )
     timelike = (at for at in others if sample[at] and all(map(_LIKE_A_TIME.fullmatch, sample[at])))
     roles.setdefault("time", next((at for at in timelike if at != roles.get("id")), free.get("time")))
-    # Under any name, because dates without their time of day would put every row at midnight.
+    # Accept a time of day under any name, because dates alone would put every row at midnight.
     roles.setdefault("clock", min((at for at in clocks if ":" in sample[at][0]), default=None))
     if {"open", "high", "low", "price"} <= roles.keys():
         roles.setdefault("close", roles["price"])
@@ -360,7 +360,7 @@ def _check_trades(
 
 
 def check_one_market(plan: ColumnPlan, header: Sequence[str], sample: Sample, noun: str) -> None:
-    """Refuse a file in which a column without a role tells markets apart that its symbols do not."""
+    """Refuse a file in which an unused column shows more markets than the symbol column does."""
     for at, name in enumerate(header):
         is_part = at not in plan.positions.values() and normal_name(name) in _MARKET_PARTS
         if is_part and len(set(sample[at])) > len(set(_symbols(plan, sample))):

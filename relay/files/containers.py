@@ -71,7 +71,7 @@ def _arrow_table(content: FileContent) -> RawTable:
 
 
 def _unpacked(content: FileContent) -> pa.Buffer:
-    """These formats need random access."""
+    """Return the decompressed file as a memory-mapped buffer, because Arrow formats need random access."""
     with content.open() as stream, tempfile.TemporaryFile() as file:
         shutil.copyfileobj(stream, file)
         file.flush()

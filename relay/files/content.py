@@ -112,7 +112,7 @@ class _Counted(io.RawIOBase):
 
 
 class _TarMember(io.RawIOBase):
-    """The only file of a tar archive. Only its end shows whether there is another."""
+    """The only member of a tar archive. A second member is detected only when the first has been read."""
 
     def __init__(self, archive: tarfile.TarFile, unpacked: IO[bytes]) -> None:
         self._unpacked = unpacked

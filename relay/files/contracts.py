@@ -119,7 +119,7 @@ def check_market(
 
 
 def _check_instrument(normal: Sequence[str], sample: Sample, ticker: Ticker, symbol: str) -> None:
-    """OKX names a spot market ``BTC-USDT``. Read as a contract's, its amounts would count contracts."""
+    """Refuse OKX's spot trades (``BTC-USDT``) for a contract ticker, which would read the amounts as contracts."""
     if ticker.exchange != "OKX" or not ticker.settle or symbol or not {"instrumentname", "createdtime"} <= set(normal):
         return
     if set(sample[normal.index("instrumentname")]) == {f"{ticker.base}-{ticker.quote}"}:
@@ -127,7 +127,7 @@ def _check_instrument(normal: Sequence[str], sample: Sample, ticker: Ticker, sym
 
 
 def _check_interest_unit(header: Sequence[str], sample: Sample, plan: ColumnPlan, ticker: Ticker) -> None:
-    """Many vendors give open interest as its value in dollars."""
+    """Refuse open interest that is a value in a currency, as many vendors give it, unless the market counts dollars."""
     role = "amount" if plan.data_kind == OPEN_INTEREST.name else "open_interest"
     at = plan.positions.get(role)
     counts_dollars = counts_contracts(ticker) and not has_own_size(ticker)
@@ -170,7 +170,7 @@ def is_row_count(ticker: Ticker, ids: Sequence[str]) -> bool:
 
 
 def without_contract_word(symbol: str, ticker: Ticker) -> str:
-    """Return a perpetual's symbol without the word by which some exchanges call it one."""
+    """Return a perpetual's symbol without a suffix such as ``-SWAP`` or ``-PERP``."""
     if not ticker.settle or "-" in ticker.settle:
         return symbol
     return re.sub(r"[-_ ](swap|perp|perpetual)$", "", symbol, flags=re.IGNORECASE)

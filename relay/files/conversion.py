@@ -1,4 +1,4 @@
-"""One batch of a file's cells to checked rows, by what has been found out about the file."""
+"""Converts one batch of a file's cells to checked rows, using the detected layout."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Batch:
     bad_numbers: list[int] = field(default_factory=list)
 
     def skip(self, mask: pa.Array, reason: str) -> None:
-        """Leave rows out that are of no use."""
+        """Drop the rows in a mask, and count them as skipped."""
         if count := pc.sum(mask).as_py():
             self.skipped[reason] += count
             self._keep(pc.invert(mask.fill_null(False)))
@@ -108,7 +108,7 @@ class Converter:
             batch.columns = without_signs(batch.columns, gives_side=self.sign_gives_side)
         self._step(batch, "", lambda rows: check_rows(self.kind, rows))
         if self.kind == "trades" and not self.keeps_empty:
-            # No exchange matches nothing, so the file has lost the amount.
+            # No real trade has an amount of zero, so the file has lost it.
             batch.skip(pc.equal(pc.sign(batch.columns["amount"]), 0), ZERO_TRADES)
         return batch
 
@@ -119,7 +119,10 @@ class Converter:
         self._step(batch, "time", lambda one: self.times.parse(one["time"], one["order"], one.get("clock")))
 
     def _step(self, batch: Batch, role: str, change: Callable[[_Columns], pa.Array | None]) -> None:
-        """Apply a change, without the rows that it refuses. Each check refuses all of its rows at once."""
+        """Apply a conversion, dropping the rows that it rejects and retrying.
+
+        A check rejects all its bad rows at once.
+        """
         column = f", column {self.names[role]!r}" if role else ""
         while True:
             try:
@@ -167,14 +170,14 @@ def refuse_nulls(role: str, rows: _Columns) -> None:
 
 
 def _receipts_ns(cells: pa.Array) -> pa.Array:
-    """A cell that is no time in microseconds becomes null, because the trade is of use without it."""
+    """Convert times of receipt from microseconds. An invalid cell becomes null, because the trade is still useful."""
     text = cells.cast(pa.string())
     micros = pc.if_else(pc.match_substring_regex(text, r"^[1-3][0-9]{15}$"), text, None)
     return pc.multiply(micros.cast(pa.int64()), 1_000)
 
 
 def _is_partial_bar(rows: _Columns, needed: Iterable[str]) -> pa.Array:
-    """A bar that shows trading but lacks a value. A row without prices and volume is a period without trades."""
+    """Return a mask of the bars that show trading but lack a value. A row without prices and volume had no trades."""
     was_traded = any_of(rows[name].is_valid() for name in REQUIRED["bars"][1:])
     if "volume" in rows:
         was_traded = pc.coalesce(pc.greater(rows["volume"].cast(pa.float64()), 0), was_traded)

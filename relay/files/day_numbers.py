@@ -51,7 +51,7 @@ def clock_of_fractions(cells: pa.Array) -> pa.Array:
 
 
 def _moment(cell: str) -> datetime:
-    """A third of a day has no exact fraction, so take the roundest time that the digits allow."""
+    """Return the roundest time that a day number's digits allow, since a third of a day has no exact fraction."""
     text = cell.replace(",", ".")
     micros = Decimal(text) * _DAY_US
     error = max(2, Decimal(_DAY_US) / 2 / 10 ** len(text.partition(".")[2]))

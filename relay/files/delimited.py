@@ -82,12 +82,12 @@ def _numbers_in(row: Sequence[str]) -> int:
 
 
 def _separator(lines: Sequence[str]) -> tuple[str, int]:
-    """Return it, and how many numbers show a row of data: three, or fewer where a time has a single value."""
+    """Return the separator, and how many numbers mark a data row: three, or fewer in a narrow table."""
     declared = re.match(r'"?sep=(.)', lines[0], re.IGNORECASE)
     separators = [declared[1]] if declared and declared[1] in _SEPARATORS else list(_SEPARATORS)
     numbers = {one: [_numbers_in(_split(line, one)) for line in lines] for one in separators}
     rows = {least: {one: sum(count >= least for count in numbers[one]) for one in separators} for least in (3, 2, 1)}
-    # Spaces and decimal commas cut a narrow table into more numbers than it has, but not its header into names.
+    # Spaces and decimal commas can split a narrow table into extra numbers, but do not split its header into names.
     named = [one for one in separators if any(count_known(_split(line, one)) >= 2 for line in lines[:20])]
     if named and 2 * rows[3][named[0]] < rows[1][named[0]]:
         return named[0], 2 if 2 * rows[2][named[0]] >= rows[1][named[0]] else 1
@@ -125,7 +125,7 @@ def _find_start(rows: Sequence[Sequence[str]], least: int) -> tuple[int | None, 
 
 
 def _header(names: Sequence[str], width: int) -> tuple[str, ...]:
-    """Trailing separators may make the header wider or narrower than the rows."""
+    """Return the header fitted to the rows' width, from which trailing separators may make it differ."""
     if any(names[width:]) or width > len(names) + 1:
         raise SettingsError(
             f"expected {len(names)} columns as in the header, but row 1 has {width}; no cell may hold a line break"

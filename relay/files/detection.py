@@ -31,7 +31,7 @@ _BIDS = ("bid", "b", "bids")
 _ASKS = ("ask", "a", "asks")
 _TYPE_COLUMNS = ("type", "kind", "action", "event", "eventtype", "datatype", "pricetype", "candletype")
 _ORDER_ACTIONS = ({"a", "c"}, {"add", "cancel"}, {"insert", "delete"}, {"partial", "update"}, {"make", "take"})
-"""Both of a pair occur where a file lists the orders or levels that enter and leave a book."""
+"""Pairs of actions that both occur in a file of order or level changes."""
 _LADDER_LEVELS = 3
 _EXCHANGE_VOLUMES = ("quote_volume", "buy_quote_volume")
 
@@ -50,8 +50,8 @@ def stated_kind(options: ReadOptions) -> str:
 def named_kind(path: Path, ticker: Ticker, *, is_tardis: bool = False) -> str:
     """Return the kind that a file's name or the nearest folder shows, or empty text.
 
-    Users name folders after their work or themselves, so only those that sources create count. Tardis's
-    liquidations and trades differ in nothing else, so for them any name of the file's own folder does.
+    Users name folders freely, so only folder names that data sources create count. For Tardis, any name of the file's
+    own folder counts too, because nothing else distinguishes its liquidations from its trades.
     """
     parts = [part.lower() for part in reversed(path.absolute().parts)]
     # An asset may be called INDEX or BOOK.
@@ -132,7 +132,7 @@ class _Detector:
         return self._of_other_columns()
 
     def _kind_in_cells(self) -> str:
-        """Our exports name their kind in a column where another kind has the same columns."""
+        """Return the kind named in the ``kind`` column, which our exports have where two kinds share their columns."""
         values = set(self._sample[self._names.index("kind")]) if "kind" in self._names else set()
         return next((one.kind.name for one in FORMS if values == {one.kind.name}), "")
 
@@ -262,7 +262,7 @@ class _Detector:
         return all(map(_ZERO.fullmatch, self._sample[position]))
 
     def _of_trades(self) -> list[ColumnPlan]:
-        """Several kinds have a time, a price and an amount."""
+        """Return the plans for a file with a time, a price and an amount, which may be trades or another kind."""
         _, roles = usual_roles(self._header, self._sample, self._ticker, self._options)
         has_ids = "id" in roles and bool(self._sample[roles["id"]])
         taken = {self._names[roles[role]] for role in ("price", "amount")}
@@ -290,7 +290,10 @@ class _Detector:
         return self._usual_plans()
 
     def _are_levels(self, roles: dict[str, int]) -> bool:
-        """Some sources call a taker's purchase a bid. Its price is then the higher one, and no amount is zero."""
+        """Return whether the rows are book levels instead of trades.
+
+        Some sources call a taker's purchase a bid, but then its price is the higher one, and no amount is zero.
+        """
         side = next((roles[role] for role in SIDES if role in roles), None)
         if side is None and "type" in self._names:
             side = self._names.index("type")

@@ -14,7 +14,7 @@ from relay.protocol.kinds.registry import GAP, KINDS, TICK
 __all__ = ["FORMS", "FORM_NAMES", "LIST_NAMES", "TIME_ALIASES", "KindForm", "plain_name"]
 
 TIME_ALIASES: Final = ("transactiontime", "createtime", "exchangetime", "eventtime")
-"""They count if a file has none of the usual names."""
+"""Names of the time column that are used if a file has none of the usual names."""
 _SHARED = (
     Role("received", Cell.TIME, "receivedns localtimestamp receivedat receipttimestamp"),
     Role("number", Cell.INTEGER),

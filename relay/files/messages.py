@@ -53,6 +53,6 @@ class MessageRows:
 
 
 def without_receipts(rows: pa.Table) -> pa.Table:
-    """A journal needs a clock, and may have got the exchange's. The table must not call that a time of receipt."""
+    """Zero the times of receipt. The journal may have been given exchange times, which must not be stored as such."""
     at = rows.schema.get_field_index("received_ns")
     return rows.set_column(at, rows.schema.field(at), pa.repeat(0, len(rows)))

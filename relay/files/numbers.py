@@ -190,7 +190,7 @@ def to_flags(cells: pa.Array, yes: Sequence[str], no: Sequence[str], advice: str
 
 
 def _is_short_and_plain(text: pa.Array) -> bool:
-    """Arrow's cast can overflow silently on long digit strings and large exponents."""
+    """Return whether Arrow's cast is safe. It can overflow silently on long digit strings and large exponents."""
     data = bytes(text.buffers()[2] or b"")
     return (pc.max(pc.binary_length(text)).as_py() or 0) <= 20 and b"e" not in data and b"E" not in data
 

@@ -281,7 +281,7 @@ class MarketFile:
         return self._converter.convert(self._batch({r: head[at][:_SAMPLE_ROWS] for r, at in positions.items()}, 0))
 
     def _check_ids(self, positions: dict[str, int], ids: list[str], *, is_stated: bool) -> None:
-        """Ids that cannot number the trades are kept as the exchange's own."""
+        """Check the id column. Ids that cannot number the trades are kept only as ``exchange_trade_id``."""
         at = positions["id"]
         if not any(cell.lstrip("-").replace(",", "").replace(".", "").isdecimal() for cell in ids):
             self._note(f"column {self._name(at)!r} holds no numbers, so it is not used as trade id")
@@ -294,7 +294,7 @@ class MarketFile:
             positions.setdefault("exchange_trade_id", at)
 
     def _find_alike(self, symbols: list[str]) -> None:
-        """The only market of a file need not be spelled like the ticker."""
+        """Accept a file's only symbol if it resembles the ticker, even if it is spelled differently."""
         if len(set(symbols)) == 1 and not self._is_wanted(symbols[0]) and is_alike(symbols[0], self._ticker):
             self._alike = symbols[0]
 
@@ -334,7 +334,7 @@ class MarketFile:
         return find_turns(times(), zone, are_bars=self.plan.kind == "bars")
 
     def _drop_zero_columns(self, first: dict[str, pa.Array]) -> None:
-        """Sources without a volume or a count write zeros. Prices that move show that there were trades."""
+        """Drop all-zero columns, which sources write when they lack a volume or count. Moving prices prove trading."""
         is_bars = self.plan.kind == "bars"
         if is_bars and "volume" not in first:
             self._note("the bars have no volume in the base asset, so it is stored as null")

@@ -101,7 +101,7 @@ class RecordConverter(Converter):
         self._step(batch, "", self._check_messages)
 
     def _check_messages(self, columns: Columns) -> None:
-        """A stored row is read as the kind's message, so it must come back from one unchanged."""
+        """Check that each row survives a round trip through the kind's message, as which it will be read."""
         kind = self.form.kind
         suspects = self.form.form.suspects
         rows = pa.table({column.name: columns[column.name] for column in own_columns(kind)})
@@ -129,7 +129,7 @@ class RecordConverter(Converter):
 
 
 def _is_same(value: object, other: object) -> bool:
-    """A message cannot tell an absent integer, flag or text from an empty one."""
+    """Compare two values, treating absent as equal to 0, false or empty text, as a message does."""
     if isinstance(value, Decimal) or isinstance(other, Decimal):
         return value == other
     return (value or None) == (other or None)

@@ -74,7 +74,7 @@ def any_of(masks: Iterable[pa.Array]) -> pa.Array:
 
 
 def check_rows(kind: str, rows: dict[str, pa.Array]) -> None:
-    """Raise for the rows whose values cannot be."""
+    """Raise for the rows with impossible values."""
     if kind == "bars":
         masks = [pc.less(rows[name], _ZERO) for name in _VOLUMES if name in rows]
         masks += [pc.less_equal(rows["low"], _ZERO), *([pc.less(rows["trades"], 0)] if "trades" in rows else [])]
@@ -150,7 +150,7 @@ def off_grid_error(rows: pa.Table, period_seconds: int) -> SettingsError:
 
 
 def unique_bars(rows: pa.Table) -> tuple[pa.Table, pa.Table]:
-    """Return bars by time, and the rows that contradict each other, none of which is among the first.
+    """Return the unique bars by time and, separately, the rows that contradict each other.
 
     Of a bar that was saved twice, once while it was running, the fuller row stays.
     """
@@ -170,7 +170,7 @@ def unique_bars(rows: pa.Table) -> tuple[pa.Table, pa.Table]:
 
 
 def unique_trades(rows: pa.Table) -> tuple[pa.Table, pa.Table]:
-    """Return trades by id, each once, and the rows of ids that different trades have.
+    """Return the unique trades by id and, separately, the rows whose id belongs to several different trades.
 
     Raises:
         SettingsError: files without ids disagree.

@@ -78,7 +78,7 @@ class SeriesReader:
                 yield table
 
     def _in_order(self, batches: Iterable[pa.Table]) -> Iterator[pa.Table]:
-        """Some archives interleave distant parts of a day. A feed's rows are taken in the order of their receipt."""
+        """Sort the rows, because some archives interleave distant parts of a day. A feed's rows sort by receipt."""
         is_by_receipt = not self._form.kind.no_feed and not self._file.plan.is_export
         with closing(Staging(LocalFileSystem(), tempfile.mkdtemp(prefix="relay-import-"), key="key")) as staging:
             for rows in batches:
@@ -140,14 +140,17 @@ class SeriesReader:
         else:
             is_after_gap = self._gaps(joined)
             is_after_gap[0] &= not is_first
-            # As a feed does, so that the numbers of two files never continue each other.
+            # Start from the time, as a feed does, so that the numbers of two files are never consecutive.
             self._number = self._number or rows["time"][0].as_py() // 1_000
             numbers = self._number + np.cumsum(is_after_gap.astype(np.int64) + ~is_repeat)
             self._number = int(numbers[-1])
         return _table(self._form.kind, self._ticker, rows.filter(~is_repeat), numbers[~is_repeat])
 
     def _repeats(self, joined: pa.Table) -> Any:
-        """Return which rows equal the one before. A state says nothing new then, but two events can be alike."""
+        """Return a mask of the rows that repeat the previous one.
+
+        Equal states are repeats, but equal events may not be.
+        """
         early = joined[:-1]
         late = joined[1:]
         if self._file.plan.is_export:

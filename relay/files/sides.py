@@ -61,7 +61,7 @@ def side_words(
 
 
 def without_signs(rows: dict[str, pa.Array], *, gives_side: bool) -> dict[str, pa.Array]:
-    """Return trades whose sales have a negative amount with plain amounts. A negative purchase stays, as a bad row."""
+    """Make the negative amounts of sales positive. A negative purchase is left as it is, and becomes a bad row."""
     sign = pc.sign(rows["amount"])
     if gives_side:
         rows = rows | {"taker_buy": pc.if_else(pc.equal(sign, 0), None, pc.greater(sign, 0))}

@@ -52,7 +52,7 @@ class Chunk:
 
 
 class Staging:
-    """A folder that the executors can read, too. ``key`` is the column of times.
+    """Stages rows in a folder that the executors can read too. ``key`` is the time column.
 
     Attributes:
         spans: of each input file, widened to whole seconds because a stored tick's time may be finer than the file's.

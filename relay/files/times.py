@@ -126,7 +126,7 @@ class TimeParser:
         return pc.ascii_lpad(clock, digits, "0")
 
     def _by_column(self, cells: pa.Array, rows: pa.Array) -> pa.Array | None:
-        """The usual forms, without a Python object for each row."""
+        """Parse the common formats by column, without a Python object for each row; return None for others."""
         if pa.types.is_timestamp(cells.type):
             times = cells.cast(pa.timestamp("ns", cells.type.tz)).cast(pa.int64())
             return times if cells.type.tz else self._localized(times, cells, rows)
@@ -241,7 +241,7 @@ def _unreadable(cell: str) -> str:
 
 
 def _latest_ns(unit: int) -> int:
-    """Read as seconds, a date and hour such as 2024010109 would be years in the future."""
+    """Return the latest plausible time. The bound for seconds is tight, so that 2024010109 is not read as seconds."""
     return time.time_ns() + 365 * _DAY if unit == _SECOND else TIME_NS_MAX
 
 

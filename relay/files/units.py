@@ -96,7 +96,7 @@ class VolumeUnit:
         return rows | {quote: counted}
 
     def _as_contracts(self, rows: _Rows) -> _Rows:
-        """The feeds of these markets count contracts, so a file's amounts stay, and their size gives the quote."""
+        """Keep the amounts in contracts, as these markets' feeds do. The contract size gives the quote amount."""
         role = self._role
         ticker = self._ticker
         is_sized = has_own_size(self._ticker)
@@ -143,7 +143,7 @@ class VolumeUnit:
             raise self._question(f"{base[is_too_much][0]:,.0f}, which is more {self._ticker.base} than is ever traded")
 
     def _check_ratio(self, *columns: NDArray[np.float64]) -> None:
-        """Two volumes must differ by a price."""
+        """Check that the quote volume divided by the base volume lies within the price range."""
         is_traded = (columns[0] > 0) & (columns[1] > 0)
         base, quote, low, high = (column[is_traded] for column in columns)
         is_other = (quote < base * low * 0.999) | (quote > base * high * 1.001)

@@ -1,4 +1,4 @@
-"""With keys, stands between the gateway's client sockets and its engine."""
+"""Authorizes the messages between the gateway's client sockets and its engine, when keys are in use."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ class Admission:
                 yield from handle(frames)
             if self._is_misaligned and not xpub.poll(0):
                 self._is_misaligned = False
-                # Not earlier: a mark that is repeated at once would keep the queue from ever emptying.
+                # Only now: a canary mark that is repeated at once would keep the queue from ever emptying.
                 canary.ask()
 
     def ticks(self, fast_path: Socket, messages_max: int) -> Iterator[list[bytes]]:
@@ -163,7 +163,7 @@ class Admission:
             self._suspend(xpub, received, "kept subscribing far above the limit subscriptions")
 
     def _skip(self, received: Received, canary: SubscriptionCanary) -> Iterable[Command]:
-        """Leave the socket's subscriptions alone, and make the sender repeat its own."""
+        """Discard a subscription that follows a stray message, and disconnect its sender so that it resubscribes."""
         if received.connection is not None:
             self._authenticator.disconnect(received.connection)
         if not received.public and canary.is_mark(received.frames):

@@ -78,7 +78,7 @@ class EventPort:
 
     @property
     def access_version(self) -> int:
-        """Of the table in force here; this port reloads it on its own."""
+        """The version of the access table in force here. This port reloads the table on its own."""
         return self._authenticator.table.version
 
     def close(self) -> None:

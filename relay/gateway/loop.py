@@ -216,7 +216,7 @@ class GatewayLoop:
                 poller.remove(self.router)
 
     def _forward_ticks(self, poller: Poller) -> set[Socket | int]:
-        """Forward published messages alone until something else has input or is due; return what has input."""
+        """Forward only published messages until other input arrives or a timer is due; return the ready sockets."""
         rings = self._rings
         count = self._counters.add
         own = {self.fast_path, self.published, *(reader.descriptor for reader in (rings.readers if rings else ()))}
@@ -271,7 +271,10 @@ class GatewayLoop:
             self._execute(handle(frames))
 
     def _fast_path_turn(self) -> Callable[[int], tuple[int, int]]:
-        """The forwarder does not see senders, so it is bypassed while some ingestor has a ticker list."""
+        """Return the function that serves the fast path.
+
+        The forwarder does not see senders, so it is bypassed while some ingestor has a ticker list.
+        """
         if self._admission is None:
             return self._fast_forwarder.turn
         self._execute(self._admission.release_closed())
@@ -292,11 +295,11 @@ class GatewayLoop:
         received, sent = self._published_forwarder.turn(_BURST)
         self._counters.add("published.forwarded", sent)
         if received:
-            # Heartbeats may be late, but what comes at all shows that the connection is alive: it is not cut off.
+            # Heartbeats may be late, but any message shows that the connection is alive, so do not reconnect.
             self._heartbeats.worked()
 
     def _poll(self, now_ns: int, poller: Poller) -> None:
-        """Do what is due; not at every turn, of which a stream of ticks makes thousands a second."""
+        """Do the periodic work. It is not done on every turn, because ticks cause thousands of turns a second."""
         if self._rings is not None:
             self._poll_rings(self._rings, poller)
         self._poll_due_ns = time.monotonic_ns() + _POLL_NS
@@ -368,7 +371,7 @@ class GatewayLoop:
         return commands
 
     def _switch(self, topic: bytes, *, on: bool, is_sbe: bool) -> None:
-        """Begin or end to broadcast a topic; what knows it natively learns of it with its next message."""
+        """Start or stop broadcasting a topic. The native forwarders look it up again at its next message."""
         if self._broadcast is None:
             return
         self._broadcast.want(topic, on=on, is_sbe=is_sbe)

@@ -39,7 +39,7 @@ def run_gateway(settings: GatewaySettings, *, parent_pid: int | None = None) -> 
 
 
 def _without_open_udp(settings: GatewaySettings) -> GatewaySettings:
-    """UDP is neither encrypted nor checked against ticker lists, so with keys it carries only what is named."""
+    """Return the settings with UDP limited to ``udp_topics`` if keys are in use: it has no encryption or checks."""
     group = settings.udp_group if settings.udp_topics else ""
     if settings.keys_folder is None or (group == settings.udp_group and not settings.udp_unicast_clients):
         return settings

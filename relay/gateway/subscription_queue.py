@@ -46,5 +46,5 @@ class SubscriptionQueue:
                 yield from self._engine.on_subscription(frames)[2]
             if self._is_misaligned and not self._xpub.poll(0):
                 self._is_misaligned = False
-                # Not earlier: a mark that is repeated at once would keep the queue from ever emptying.
+                # Only now: a canary mark that is repeated at once would keep the queue from ever emptying.
                 self._canary.ask()

@@ -25,7 +25,7 @@ def require_accelerator() -> None:
 
 
 def _import_structlog_without_rich() -> None:
-    """structlog loads rich for colored tracebacks if it can, which is a quarter of this server's start time."""
+    """Import structlog without rich, which it would load for colored tracebacks at a quarter of the start time."""
     if "rich" not in sys.modules:
         sys.modules["rich"] = None  # type: ignore[assignment]
         try:

@@ -129,12 +129,12 @@ class ControlPublisher:
 
 
 def _is_due(due_ns: int, now_ns: int) -> bool:
-    """A time further ahead than any that is ever set means that the clock was set back."""
+    """Return whether a time is due. A time further ahead than any that is ever set means the clock was set back."""
     return not now_ns < due_ns <= now_ns + _RENEW_NS
 
 
 def _merged(earlier: _Changes, later: _Changes) -> _Changes:
-    """A cancellation makes the changes before it obsolete."""
+    """Merge two lists of changes. A cancellation makes the changes before it obsolete."""
     for change in later:
         if change is None:
             earlier = (None,)

@@ -89,7 +89,7 @@ class CommandExecutor:
         return failed
 
     def refuse(self, commands: Sequence[Command]) -> None:
-        """Answer after a failed commit: what would have said that something is stored says that it is not."""
+        """After a failed commit, send a refusal in place of each reply that would have confirmed it."""
         for command in commands:
             if isinstance(command, SendReply):
                 self.answer(SendReply(command.routing, _refusal(command.message)))

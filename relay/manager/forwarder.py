@@ -1,4 +1,4 @@
-"""Notification forwarder: hints to the job book, firings noted, everything else on to subscribers."""
+"""Handles job notifications: passes hints to the job table, notes firings, and forwards the rest to subscribers."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ class NotificationForwarder:
         self._publisher.publish(topic, envelope.body, now_ns=now_ns)
 
     def _topic(self, envelope: Envelope) -> bytes:
-        """Return the topic; a notice about a request is only ever the manager's own word."""
+        """Return a notification's topic if it fits the message. Only the manager may publish a request's outcome."""
         topic = envelope.routing[0] if len(envelope.routing) == 1 else b""
         if not topic or len(topic) > TOPIC_BYTES_MAX or not _is_fitting(topic, envelope.message):
             raise EnvelopeError(

@@ -12,7 +12,7 @@ from relay.protocol.periods import NANOSECONDS
 __all__ = ["JobChecks"]
 
 _SLOW_COVERAGE_NS = 5 * NANOSECONDS
-"""After so long it is asked whether what an attempt delivered is still in the log."""
+"""After this long without coverage, check whether an attempt's records are still in the log."""
 
 
 class JobChecks:

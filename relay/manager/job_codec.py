@@ -135,7 +135,7 @@ def _without(value: Job | HistoryRequest, names: tuple[str, ...]) -> dict[str, A
 
 
 def _sound(value: T) -> T:
-    """Return the value, or raise ValueError when a whole number or a text in it is something else."""
+    """Return the value, or raise ValueError if an int, str or bool field holds another type."""
     for field in fields(value):  # type: ignore[arg-type]
         expected = {"int": int, "str": str, "bool": bool}.get(str(field.type))
         found = getattr(value, field.name)

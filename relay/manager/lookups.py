@@ -35,13 +35,13 @@ __all__ = ["Answered", "Failed", "JobsQuestion", "SymbolsFound", "SymbolsQuestio
 _WAITING_MAX = 10_000
 _REST_S_PER_JOB = 0.01
 _REST_S_MAX = 0.1
-"""Between two reads. A read holds the interpreter's lock and slows acknowledgements, so under load jobs share one."""
+"""The longest pause between reads. A read holds the GIL and slows acknowledgements, so jobs share one under load."""
 _MARKETS_MAX = 1_000_000
 
 
 @dataclass(frozen=True, slots=True)
 class JobsQuestion:
-    """Look at the tables for these jobs, as they are now; with what the event log held lately, where it is known."""
+    """A table read for these jobs, with the event log's recent end offsets if they are known."""
 
     jobs: tuple[Job, ...]
     log_ends: LogEnds | None = None
@@ -80,7 +80,7 @@ class SymbolsFound:
 
     @property
     def stored_count(self) -> int:
-        """Of all exchanges."""
+        """The number of stored markets of all exchanges."""
         return sum(self.stored.values())
 
 
@@ -160,7 +160,7 @@ class TableLookups:
         return _find_symbols(self._tables, question)
 
     def _evaluate(self, tables: TableReader, question: JobsQuestion) -> Answered:
-        """Look, and keep ends that the tables have not reached: where bars never cease, the newest never are."""
+        """Gather the evidence. Also keep older unread log ends: under steady load the tables never reach the newest."""
         newest = question.log_ends
         oldest = self._unread
         ends = tuple(one for one in (newest, oldest) if one is not None)
@@ -227,7 +227,7 @@ def _imported(tables: TableReader, question: SymbolsQuestion, listed: Sequence[M
 def gather_evidence(tables: TableReader, jobs: Sequence[Job], *, log_ends: Sequence[LogEnds] = ()) -> list[Evidence]:
     """Return the evidence for jobs: one scan for their coverage rows, then bars where a job may end.
 
-    How far the log has been read is asked first: a row that is not seen after that does not come out of it any more.
+    The tables' log position is read first, so a row from before it that is not found is known to be lost.
 
     Args:
         log_ends: where the log ended, newest first; the first that the tables have reached counts.
@@ -287,7 +287,7 @@ def _proved(
 
 
 def _deleted(tables: TableReader, jobs: Sequence[Job]) -> dict[str, Sequence[Range]]:
-    """Return what the manager's own jobs must not bring back."""
+    """Return the deleted ranges, which the manager's own jobs must not fetch again."""
     wanted = [
         FeedRange(job.ticker, job.data_kind, job.fetch)
         if job.data_kind
@@ -328,7 +328,7 @@ def _evaluate(bars: _BarCounts, job: Job, rows: list[CoverageRow]) -> Evidence:
 
 
 class _BarCounts:
-    """Counts of one look, each read once; the expected ones by one scan."""
+    """The bar counts of one table read, cached. The expected counts are loaded in one scan."""
 
     def __init__(self, tables: TableReader, expected: Sequence[SeriesRange]) -> None:
         self._tables = tables

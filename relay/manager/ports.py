@@ -37,7 +37,7 @@ class JobStore(Protocol):
         """Return outcomes that were not published, or last published at or after a time; oldest first."""
 
     def prune(self, *, ended_before_ns: int) -> int:
-        """Forget published ends from before a time, with their requests; return how many jobs."""
+        """Delete published jobs that ended before a time, with their requests; return the number of jobs."""
 
     def close(self) -> None:
         """Release the storage."""

@@ -38,7 +38,7 @@ class StopFlag:
         self._is_set = False
 
     def install(self) -> None:
-        """Take the signals; only in the main thread."""
+        """Install the signal handlers. Call it only in the main thread."""
         signal.signal(signal.SIGTERM, self._stop)
         signal.signal(signal.SIGINT, self._stop)
 

@@ -18,7 +18,10 @@ _BYTES_MAX = 128 << 20
 
 
 class RecentScans:
-    """After a stall, a client asks for the same seconds of every ticker, but only for a few tickers at a time."""
+    """Caches scanned tick batches.
+
+    After a stall, a client asks for the same seconds of every ticker, a few at a time.
+    """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -28,7 +31,7 @@ class RecentScans:
         self._timer: threading.Timer | None = None
 
     def add(self, records: Iterable[LogRecord]) -> None:
-        """Keep the tick batches among records. The keys that came first make room."""
+        """Cache the tick batches among records, evicting the oldest keys when full."""
         with self._lock:
             for record in records:
                 if record.value.startswith(BATCH_PREFIX):

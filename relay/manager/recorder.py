@@ -57,7 +57,10 @@ class RecorderReads:
         return active, {one.market_id: one.valid_from or one.updated_at for one in gone}
 
     def stored(self, questions: Mapping[Series, Range]) -> Sequence[Sequence[Range]]:
-        """What was deleted or has expired counts as stored, so that it is not fetched again."""
+        """Return the stored ranges of each question.
+
+        Deleted and expired time counts, so that it is not fetched again.
+        """
         tables = self._opened()
         wanted = [
             SeriesRange(ticker, period, within) if period else FeedRange(ticker, kind, within)
@@ -183,7 +186,7 @@ class Recorder:
         ]
 
     def ended(self, end: EndJob, *, now_ns: int) -> None:
-        """Take the end of any job."""
+        """Handle the end of any job."""
         if end.job.kind is JobKind.SYMBOLS:
             self._read_due_ns = min(self._read_due_ns, now_ns + _READ_SOON_NS)
         if end.evidence is not None:
@@ -202,7 +205,7 @@ class Recorder:
         return reply
 
     def _compare(self, now_ns: int) -> None:
-        """Look for the rows of the earlier marks, and set new ones. Those age also while a read hangs."""
+        """Check the earlier marks against the tables, and set new marks, which age even while a read hangs."""
         wanted = self._sink.wanted()
         self._sink.note({feed: self._feeds.newest_of(feed) for feed in self.recordings.feeds}, now_ns)
         if wanted and not self._is_comparing:

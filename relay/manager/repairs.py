@@ -30,8 +30,10 @@ _SHARING_MAX = 128
 """Replays in one scan, each of which collects up to a page."""
 _TOPIC_OF = {**{name: kind.log_topic for name, kind in KINDS.items()}, "ohlc": HISTORY_TOPIC, "trigger": TRIGGER_TOPIC}
 _WINDOWS_NS = (*(seconds * NANOSECONDS for seconds in (5, 20, 60, 200, 600, 2_000, 6_000, 21_600)), None)
-"""How far back to look for numbers, step by step; None for as far as the log goes. Nearly every loss is seconds old,
-and a step that reaches much too far back would be full before it comes to what is asked for."""
+"""The successively longer windows in which numbers are searched; None is the whole log.
+
+Nearly every loss is seconds old, and a scan that starts much too early would hit its limit before the wanted records.
+"""
 _RECENT_WINDOWS_NS = _WINDOWS_NS[:4]
 _CLOCK_SLACK_NS = 60 * NANOSECONDS
 """An exchange's clock may run ahead of ours by less than this, so a record may be older than its trade."""
@@ -42,13 +44,13 @@ _STEP_RECORDS = 20_000
 """Each step connects to the log again, which takes as long as reading thousands of records."""
 _BATCH_STEP_RECORDS = 5_000
 _SCAN_RECORDS_MAX = 500_000
-"""Of one key; a tick batch counts as ten."""
+"""The most records of one key that a scan reads. A tick batch counts as ten."""
 _Answers = dict[RepairWanted, request_pb2.ReplayResponse | None]
 """None for a replay that has to look further back than its queue does."""
 
 
 class RepairService:
-    """Repairs of recent data have a queue of their own: any other search may read hours of the log."""
+    """Serves replays. Recent repairs have their own queue, because any other search may read hours of the log."""
 
     def __init__(self, pool: WorkerPool, *, topic_prefix: str, imported: ImportedTickers | None = None) -> None:
         self._imported = imported
@@ -195,7 +197,7 @@ def _replay_together(
 
 
 def _starts_ns(replays: Sequence[RepairWanted], windows_ns: Sequence[int | None]) -> Iterator[int | None]:
-    """Yield where to begin each scan. A loss that is dated needs no search, which on a busy log takes seconds."""
+    """Yield each scan's start time. A loss with a known time needs no search, which takes seconds on a busy log."""
     now_ns = time.time_ns()
     longest_ns = _RECENT_WINDOWS_NS[-1] or 0
     dated = [one.published_after_ns for one in replays if one.takes_batches and one.last < _OPEN_END]

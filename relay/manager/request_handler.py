@@ -170,7 +170,7 @@ class RequestHandler:
         return [*self._table.submit(request, now_ns=now_ns), queued]
 
     def _repeated(self, request: HistoryRequest, known: StoredRequest, routing: Route) -> list[Command]:
-        """The id is known: the same answer again, or a conflict."""
+        """Answer a request whose id is known: as a duplicate, or with a conflict if it differs."""
         if not is_same_request(request, known.request):
             raise PeerError(
                 f"request_id {request.request_id} was submitted with other parameters; use a new one",

@@ -390,7 +390,7 @@ class ManagerService:
             self._execute(self._realtime.prune(now_ns), now_ns=now_ns)
 
     def clear_gauges(self) -> None:
-        """A deposed leader's last values must not raise alerts or count beside its successor's."""
+        """Zero the gauges, so that a deposed leader's last values neither raise alerts nor add to its successor's."""
         for name in ("manager.leader", "manager.periods.refused", "manager.repair.ranges", *dict(self._gauges())):
             self._counters.set(name, 0)
 

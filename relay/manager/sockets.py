@@ -50,12 +50,15 @@ class ManagerSockets:
 
 
 def _may_request(caller: Caller, frames: list[bytes]) -> bool:
-    """A job only renews its lease here."""
+    """Return whether a caller may send a request. Gateways may send any; a Spark job may only ask for its lease."""
     return Role.GATEWAY in caller.user.roles or frames[-1][:1] == bytes([MessageType.LEADER_QUERY])
 
 
 def _may_work(caller: Caller, frames: list[bytes]) -> bool:
-    """Only offers need a check: the other messages name a job id, which an ingestor learns by being given the job."""
+    """Return whether an ingestor may send a message.
+
+    Only offers need a check: the other messages name a job id, which an ingestor learns by being given the job.
+    """
     if caller.has_all_tickers:
         return True
     try:

@@ -102,7 +102,7 @@ class StatisticsService:
             text = f"unknown exchange {exchange[:80]!r}; known are {', '.join(sorted(self._exchanges)) or 'none yet'}"
             return [_refusal(routing, _Response.INVALID, ErrorCode.UNKNOWN_EXCHANGE, f"{text}; {ADD_EXCHANGE}")]
         newest = self._newest.get(exchange)
-        # Who asks for a further part reads on in what he has begun to read, however old that has become.
+        # A request for a later part continues the statistics that the client began to read, however old they are.
         if newest is not None and (query.part_index or 0 <= now_ns - newest.as_of_ns < self._rules.fresh_ns):
             return [_part(newest, query.part_index, routing)]
         if query.part_index:
@@ -140,7 +140,7 @@ class StatisticsService:
             lost = f"the 24 h statistics of {exchange} were acknowledged, but the event log does not hold them"
             return self._refuse(exchange, _Response.ERROR, ErrorCode.INTERNAL, lost) if is_fetched else []
         generated_ns = found.parts[0].generated_at
-        # Clocks differ: what was fetched just now is as old as we saw it, not as the ingestor's clock says.
+        # Clocks differ, so date a fresh fetch by our clock instead of the ingestor's.
         newest = _Newest(found.parts, now_ns if is_fetched else min(generated_ns, now_ns))
         self._newest[exchange] = newest
         if not is_fetched:

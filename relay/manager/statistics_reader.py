@@ -24,7 +24,7 @@ _WINDOWS_NS = (2 * 3_600 * NANOSECONDS, 26 * 3_600 * NANOSECONDS, None)
 _STEP_RECORDS = 50
 _GROUPS_MAX = 4
 _JUMP_NS = 3_600 * NANOSECONDS
-"""What comes later in the log and is so much older was made after an ingestor's clock was set right."""
+"""A later record that is this much older is taken to follow a correction of the ingestor's clock."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +32,7 @@ class StatisticsFound:
     """The newest statistics of an exchange that are complete in the log; no parts when it holds none.
 
     Attributes:
-        is_after_fetch: as the question said: it was put after a fetch had written its records.
+        is_after_fetch: the read was requested after a fetch had written its records.
     """
 
     exchange: str
@@ -90,7 +90,7 @@ class _Fold:
         count = part.part_count or 1
         group = self._open.setdefault((part.generated_at, count), {})
         group[part.part_index] = part
-        # The length first: a count is whatever a record says.
+        # Check the length first, because the count comes from the record and could be huge.
         if len(group) >= count and set(range(count)) <= group.keys() and self._is_newer(part.generated_at):
             self.newest = tuple(group[index] for index in range(count))
         while len(self._open) > _GROUPS_MAX:

@@ -40,7 +40,7 @@ class StoredNames:
         self._has_failed = False
 
     def is_awaited(self, now_ns: int) -> bool:
-        """Return whether jobs wait for the first read. Live data do not depend on the tables, so not for long."""
+        """Return whether jobs must wait for the first read. The wait is short: live data do not need the tables."""
         return not self._has_answer and 0 <= now_ns - self._started_ns < _PATIENCE_NS
 
     def poll(self, now_ns: int) -> None:

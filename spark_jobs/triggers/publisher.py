@@ -64,7 +64,7 @@ class TriggerEventPublisher:
         return 0 if last is None else last.made_ns
 
     def fired_before_ns(self, trigger_id: str, registered_ns: int) -> int:
-        """Return when an earlier trigger of an id fired last, by its exchange; 0 if none did before a registration."""
+        """Return the exchange time of an id's last event if it was published before ``registered_ns``, else 0."""
         last = self._last.get(trigger_id)
         return last.fired_at_ns if last is not None and last.made_ns < registered_ns else 0
 

@@ -53,8 +53,9 @@ class Broadcast:
 
 @dataclass(frozen=True, slots=True)
 class Recheck:
-    """Ask the client XPUB whether anybody holds a topic, as it is, by ``@`` or by ``@@``; tell it by
-    ``on_subscription_checked``.
+    """Ask the client XPUB whether a topic is held plainly, by ``@`` or by ``@@``.
+
+    The loop passes the answer to ``on_subscription_checked``.
     """
 
     topic: bytes

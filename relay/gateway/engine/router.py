@@ -1,7 +1,7 @@
 """Routing of the gateway: validates and forwards requests, fans out market data, answers probes.
 
-It keeps no table of requests: a request carries its way back in its own routing frames, so a relay can be killed at
-any time. What it knows is soft: when the manager was last heard, and which market topics it has subscribed upstream.
+It keeps no table of requests: a request carries its return path in its routing frames, so a relay can be killed at any
+time. It has only soft state: when the manager was last heard, and the market topics subscribed upstream.
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ class GatewayFacts:
     recorded_ticker: str = ""
 
     def transports(self) -> list[common_pb2.Transport]:
-        """Return the ways to market data, the one that is always there first."""
+        """Return the transports for market data, starting with TCP, which is always available."""
         transports = [common_pb2.Transport(kind=common_pb2.Transport.TCP, address=self.address)]
         if self.broadcast_name:
             shared = common_pb2.Transport(kind=common_pb2.Transport.SHM, host_id=self.host_id)
@@ -129,7 +129,7 @@ class GatewayEngine:
 
     @property
     def relay_epoch(self) -> int:
-        """Of this start."""
+        """The random epoch of this run of the gateway."""
         return self._facts.relay_epoch
 
     def start(self, *, is_socket_asked: bool = False) -> list[Command]:
@@ -142,7 +142,7 @@ class GatewayEngine:
         return [Upstream(prefix, on=True) for prefix in NOTIFICATION_PREFIXES]
 
     def manager_available(self, now_ns: int) -> bool:
-        """Return whether the manager has beaten within three intervals."""
+        """Return whether the manager has sent a heartbeat within three intervals."""
         last_seen_ns = self._manager_seen_ns
         return last_seen_ns is not None and now_ns - last_seen_ns <= MANAGER_HEARTBEATS_MISSED_MAX * HEARTBEAT_NS
 
@@ -207,9 +207,7 @@ class GatewayEngine:
         return [SendToClient(tuple(frames))]
 
     def passes_published(self, topic: bytes, version: bytes, type_id: int, *, now_ns: int) -> bool:
-        """Judge one message of the manager's publisher, and hear its heartbeats; return whether it goes to
-        subscribers.
-        """
+        """Return whether a message of the manager's publisher goes to subscribers, and note its heartbeats."""
         if topic in self._passed and version == VERSION_FRAME and type_id in _MARKET_IDS:
             return True
         reason = _published_fault(version, type_id, _MARKET_IDS)
@@ -227,14 +225,14 @@ class GatewayEngine:
         return True
 
     def passes_fast_path(self, topic: bytes, version: bytes, type_id: int) -> bool:
-        """Judge one message of an ingestor's publisher: only the data and heartbeats of feeds go to subscribers."""
+        """Return whether an ingestor's message goes to subscribers. Only the data and heartbeats of feeds do."""
         if self._fast_passed.get(topic) == type_id and version == VERSION_FRAME:
             return True
         reason = _published_fault(version, type_id, _FAST_PATH_IDS)
         if reason is None:
             ticker, bar, kind = topic.rpartition(b"|")
             is_of_ticker = bar and b"." in ticker and (_FAST_ID_OF.get(kind) or feed_type_id(kind)) == type_id
-            # What begins like a private topic would reach its subscribers, for a subscription is a prefix.
+            # Subscriptions match by prefix, so a topic that starts like a private one would reach its subscribers.
             if not is_of_ticker or topic.startswith(_NEVER_OF_INGESTORS) or len(topic) > TOPIC_BYTES_MAX:
                 reason = RejectReason.WRONG_TOPIC
         if reason is not None:
@@ -245,11 +243,11 @@ class GatewayEngine:
         return True
 
     def published_types(self, topic: bytes) -> bytes:
-        """Return the type ids that pass on a topic of the manager's publisher without being asked about again."""
+        """Return the type ids that may pass on a topic of the manager's publisher without another check."""
         return _MARKET_ID_BYTES if topic in self._passed else b""
 
     def fast_path_types(self, topic: bytes) -> bytes:
-        """Return the same for a topic of the fast path."""
+        """Return the type ids that may pass on a topic of the fast path without another check."""
         type_id = self._fast_passed.get(topic)
         return b"" if type_id is None else bytes((type_id,))
 
@@ -343,7 +341,7 @@ def _published_fault(version: bytes, type_id: int, allowed_ids: frozenset[int]) 
 
 
 def _remember(passed: dict[bytes, int], topic: bytes, type_id: int) -> None:
-    """Note a topic that was judged in full, so that the next message of it costs one look."""
+    """Cache a topic that has passed all checks, so that its next message costs one lookup."""
     if len(passed) >= _PASSED_MAX:
         passed.clear()
     passed[topic] = type_id

@@ -1,8 +1,8 @@
-"""Which market topics the relay has subscribed upstream: the first holder subscribes, the last one's leave ends it.
+"""The market topics that the relay has subscribed upstream, from their first holder until their last one leaves.
 
-Adding and subtracting would leak: two subscriptions of one topic on one socket surface one unsubscription only. So
-whether anybody still holds a topic is asked of the socket itself where it can tell, and counted where it cannot;
-a count may hold a topic too long, never lose one.
+Reference counting would leak: if one socket subscribes to a topic twice, only one unsubscription is reported. So the
+socket is asked whether a topic is still held, where it can tell. Otherwise holders are counted, which may keep a topic
+too long but never loses one.
 """
 
 from __future__ import annotations
@@ -87,5 +87,5 @@ class UpstreamTopics:
 
 
 def _names(topic: bytes) -> tuple[bytes, bytes, bytes]:
-    """Under which a topic is held."""
+    """Return the three subscriptions by which a topic can be held."""
     return topic, DEMAND_PREFIX + topic, SBE_DEMAND_PREFIX + topic

@@ -15,7 +15,7 @@ STALL_S = 30.0
 
 
 class Listener:
-    """Counts a connection from its first byte, whereas asyncio's servers see it only after the TLS handshake."""
+    """Accepts and counts connections from their first byte. asyncio's servers see them only after the TLS handshake."""
 
     def __init__(
         self, host: str, port: int, tls: ssl.SSLContext | None, limit: int, clock: Callable[[], float] = monotonic

@@ -42,11 +42,11 @@ class Upstream:
         self._attempts = lru_cache(10_000)(lambda _: TokenBucket(_ATTEMPTS_A_MINUTE, _ATTEMPTS_A_MINUTE, seconds=60))
 
     async def log_in(self, address: str, *, user: str = "", password: str = "", token: str = "") -> RemoteLog:
-        """Return the log as the holder of a token, or a user with a password, may use it."""
+        """Return a connection to the log with the rights of a token's holder, or of a user with a password."""
         if self._keys is None:
             return await asyncio.to_thread(self._connect)
         if 0 < len(user) <= _NAME_MAX and password:
-            # Right passwords count too: otherwise the answer would tell them from wrong ones beyond the limit.
+            # Correct passwords count too. Otherwise the answer would reveal them even beyond the limit.
             if self._attempts(address).take(time.monotonic_ns()):
                 raise RefusedError("OVERLOADED", f"over {_ATTEMPTS_A_MINUTE} passwords a minute; wait, or use a token")
             with suppress(AccessError):

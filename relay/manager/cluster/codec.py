@@ -28,7 +28,7 @@ class Prune:
 
 _CONFIG = ConfigDict(ser_json_bytes="base64", val_json_bytes="base64", extra="forbid", arbitrary_types_allowed=True)
 _NOT_STORED = {"__all__": {"evidence"}}
-"""What only the leader needs of an ended job. It holds messages that have no JSON form."""
+"""Fields that only the leader needs of an ended job. They hold messages that have no JSON form."""
 # Each change is wrapped in a list, because pydantic takes no configuration for a bare dataclass.
 _ADAPTERS: dict[bytes, TypeAdapter[Any]] = {
     kind.__name__.encode(): TypeAdapter(list[kind], config=_CONFIG)  # type: ignore[valid-type]

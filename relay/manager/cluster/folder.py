@@ -31,7 +31,7 @@ _SHARE_FILE = "give all managers the same cluster_secret_file, made with `openss
 
 @contextmanager
 def explained(settings: ManagerSettings) -> Iterator[None]:
-    """Turn the node's errors into the manager's, with the way back."""
+    """Translate the Raft node's errors into the manager's, with advice on how to recover."""
     try:
         yield
     except OSError as error:

@@ -22,7 +22,7 @@ _RESULT_BYTES_MAX = 16 * 1024
 
 
 class Follower:
-    """Answers requests with UNAVAILABLE, and remembers whom to tell if this manager is elected."""
+    """Answers requests with UNAVAILABLE, and remembers which peers to notify if this manager is elected."""
 
     def __init__(self, sockets: ManagerSockets, publisher: Publisher) -> None:
         self._sockets = sockets

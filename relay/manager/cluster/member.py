@@ -25,7 +25,7 @@ __all__ = ["ClusterMember", "open_member"]
 _log = structlog.get_logger(__name__)
 _REPORT_NS = 250_000_000
 _APPLY_EVERY_MS = 25
-"""Nobody waits for a follower's table, and entries cost less together. Raft's own threads acknowledge them at once."""
+"""Followers apply entries in batches, since nobody waits for their table. Raft's threads acknowledge at once."""
 
 
 @contextmanager

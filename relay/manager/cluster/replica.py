@@ -115,7 +115,7 @@ class ReplicatedJobStore:
         return self._replicate([Prune(ended_before_ns)])
 
     def close(self) -> None:
-        """Node and replica outlive the term."""
+        """Do nothing: the node and the replica outlive the term."""
 
     def _replicate(self, changes: Sequence[Change | Prune]) -> int:
         started_ns = time.monotonic_ns()

@@ -199,7 +199,7 @@ class PublishOutcome:
 
 @dataclass(frozen=True, slots=True)
 class PublishMarket:
-    """Market data to publish on its topic, with the next stamp of it; the log has it already."""
+    """Market data to publish with its topic's next stamp. It is already in the log."""
 
     topic: str
     message: Message
@@ -207,11 +207,11 @@ class PublishMarket:
 
 @dataclass(frozen=True, slots=True)
 class PublishTrigger:
-    """What the triggers job learns of a trigger, through the log; a serialised REGISTER, or None for CANCEL."""
+    """A trigger change for the triggers job, sent through the log: a serialised REGISTER, or None for CANCEL."""
 
     trigger_id: str
     definition: bytes | None
 
 
 Command = Change | SendReply | SendWork | PublishOutcome | PublishMarket | PublishTrigger
-"""Changes are committed together before anything is sent: what was said can always be read back."""
+"""Changes are committed together before anything is sent, so whatever was announced is also stored."""

@@ -14,7 +14,7 @@ __all__ = ["DemandTracker", "PeriodGrace"]
 class DemandTracker:
     """Topics held by at least one relay, by feed; prefixes and private topics make no demand.
 
-    Each period is work at every trade of its ticker, so only so many are wanted at once; the others wait.
+    Each period costs work at every trade of its ticker, so their number is limited and the others wait.
 
     Args:
         periods_max: wanted periods of one ticker; the earliest asked for stay.
@@ -38,7 +38,7 @@ class DemandTracker:
 
     @property
     def refused(self) -> dict[str, int]:
-        """How many periods are asked for over the bound, by ticker; one is wanted as soon as another ends."""
+        """How many requested periods exceed the limit, by ticker. They are admitted as others end."""
         return {
             t: len(asked) - self._periods_max for t, asked in self._periods.items() if len(asked) > self._periods_max
         }

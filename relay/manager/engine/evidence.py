@@ -63,7 +63,7 @@ class Verdict(Enum):
 
 @dataclass(frozen=True, slots=True)
 class LogEnds:
-    """What the event log of history held at a time.
+    """The offsets of the history topic at one time.
 
     Attributes:
         oldest, ends: by partition: the oldest offset that is kept, and the one after the last record.
@@ -77,7 +77,7 @@ class LogEnds:
     asked_ns: int
 
     def is_read(self, reached: Mapping[int, int]) -> bool:
-        """Return whether end offsets by partition, reached in this very log, leave nothing of it unread."""
+        """Return whether offsets that were reached in this log cover all its records."""
         return all(
             end <= max(oldest, reached.get(partition, 0))
             for partition, (oldest, end) in enumerate(zip(self.oldest, self.ends, strict=True))
@@ -86,7 +86,7 @@ class LogEnds:
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """One look at the tables for one job; coverage was read before bars and snapshot.
+    """The result of one read of the tables for one job. Coverage was read before the bars and the snapshot.
 
     Attributes:
         attempt: the job's attempt when it was looked at.
@@ -157,7 +157,7 @@ def is_whole(job: Job, covered: Iterable[Range]) -> bool:
 
 
 def is_worth_counting(job: Job, covered: tuple[Range, ...], last: CoverageRow | None) -> bool:
-    """Return whether the job may end by this look, so that its bars must be counted."""
+    """Return whether this read may end the job, in which case its bars must be counted."""
     return job.closing or last is not None or is_whole(job, covered)
 
 
@@ -167,7 +167,7 @@ def is_complete(job: Job, evidence: Evidence) -> bool:
 
 
 def judge(job: Job, evidence: Evidence, *, attempts_max: int) -> Verdict:
-    """Decide what follows from a look at the tables."""
+    """Decide what to do with a job, given the evidence from the tables."""
     if is_complete(job, evidence) or job.closing:
         return Verdict.END
     if job.state is JobState.CHECKING:
@@ -197,7 +197,7 @@ def is_delivery_lost(job: Job, evidence: Evidence) -> bool:
 
 
 def is_progress_lost(job: Job, evidence: Evidence) -> bool:
-    """Return whether the log had acknowledged more than has come by the closing row, before which all batches lie."""
+    """Return whether acknowledged batches are missing, although the closing row, which follows them, has arrived."""
     if job.kind is JobKind.PAST:
         # Stored rows can refute what a fetch has claimed, and another attempt would only claim it again.
         is_refused = evidence.last is not None and evidence.last.error_code == ErrorCode.REQUEST_CONFLICT

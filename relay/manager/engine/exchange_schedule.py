@@ -11,7 +11,7 @@ from relay.protocol.v1 import work_pb2
 __all__ = ["ExchangeSchedule", "is_due", "served_exchanges"]
 
 _SETTLE_NS = 30 * NANOSECONDS
-"""After a start the requests of clients go first."""
+"""The delay after a start, which lets clients' requests go first."""
 _RETRY_NS = 300 * NANOSECONDS
 _PARTIAL_NS = 30 * NANOSECONDS
 _OFFER_AGE_NS = 60 * NANOSECONDS
@@ -39,7 +39,7 @@ class ExchangeSchedule:
 
     @property
     def every_ns(self) -> int:
-        """From one start to the next; 0 when nothing is ever due."""
+        """The interval between fetches; 0 if none is ever due."""
         return self._every_ns
 
     def due(self, exchanges: Iterable[str], *, now_ns: int) -> list[str]:
@@ -54,11 +54,11 @@ class ExchangeSchedule:
         )
 
     def asked(self, exchange: str, *, at_ns: int) -> None:
-        """An exchange was asked then, by whatever cause."""
+        """Record that an exchange was asked at a time, for whatever reason."""
         self._due_ns[exchange] = max(at_ns + self._every_ns, self._first_ns)
 
     def failed(self, exchange: str, *, now_ns: int) -> None:
-        """It did not answer: ask again in five minutes, or earlier where the schedule says so."""
+        """Record a failed fetch, and retry in five minutes or at the regular interval if that is shorter."""
         self._due_ns[exchange] = now_ns + min(_RETRY_NS, self._every_ns)
 
     def answered(self, exchange: str, *, is_partial: bool, now_ns: int) -> None:
@@ -72,7 +72,7 @@ class ExchangeSchedule:
 
 
 def is_due(due_ns: int, *, now_ns: int, most_ns: int) -> bool:
-    """Return whether a time has come, or lies further ahead than it ever was put: then the clock was set back."""
+    """Return whether a time has come, or is more than ``most_ns`` ahead, which means that the clock was set back."""
     return not 0 < due_ns - now_ns <= most_ns
 
 

@@ -17,14 +17,14 @@ from relay.protocol.topics import split_feed
 __all__ = ["ANONYMOUS", "FeedShares", "has_share", "is_within_share"]
 
 ANONYMOUS = "-"
-"""In place of a mark: the subscribers whom no gateway names. Those of the web page have one share together."""
+"""The mark for subscribers that no gateway names. The web page's subscribers share one quota under it."""
 _HELD_PER_FREE = 3
 _FIRST_USER = "root"
 _PART_ROLES = (Role.INGEST, Role.GATEWAY, Role.JOB, Role.PROXY)
 
 
 def has_share(table: AccessTable, mark: str) -> bool:
-    """Return whether a mark gets only a share: that of an ordinary user who has colleagues."""
+    """Return whether a mark is limited to a share of the slots: an ordinary user's is, if there are several users."""
     callers = [Caller(name, user) for name, user in table.users.items()]
     if sum(map(_is_colleague, callers)) < 2:
         return False
@@ -33,7 +33,7 @@ def has_share(table: AccessTable, mark: str) -> bool:
 
 
 def is_within_share(held: int, *, free: int) -> bool:
-    """Return whether somebody who holds so many may take one more."""
+    """Return whether a user who holds ``held`` slots may take one more."""
     return held < _HELD_PER_FREE * free and (free > 1 or not held)
 
 
@@ -122,6 +122,6 @@ class _Tally:
 
 
 def _is_colleague(caller: Caller) -> bool:
-    """Every table has root and the parts, so they do not make a team."""
+    """Return whether a user competes for feeds. Root and the parts are in every table, so they do not count."""
     wants_feeds = caller.has_any((Role.SUBSCRIBE, Role.TRIGGERS))
     return wants_feeds and caller.name != _FIRST_USER and not caller.has_any(_PART_ROLES)

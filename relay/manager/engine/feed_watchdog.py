@@ -23,14 +23,14 @@ class _Trouble:
 
 
 class FeedWatchdog:
-    """Times each job from its first attempt that does not work until one does. The wait doubles with each restart."""
+    """Times each job from its first failing attempt until an attempt works. The wait doubles with each restart."""
 
     def __init__(self) -> None:
         self._troubled: dict[str, _Trouble] = {}
         self._checked_ns = 0
 
     def started(self, job_id: str, now_ns: int) -> None:
-        """An attempt begins, and works only once it says so."""
+        """Set the deadline for a new attempt, which counts as failing until it reports that it works."""
         trouble = self._troubled.setdefault(job_id, _Trouble(0))
         trouble.due_ns = now_ns + backoff_ns(RESTART_NS, trouble.restarts, max_ns=RESTART_MAX_NS)
 

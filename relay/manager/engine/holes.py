@@ -36,7 +36,7 @@ LISTED_MAX = 20
 _MINUTE_NS = 60 * NANOSECONDS
 _DAY_NS = 86_400 * NANOSECONDS
 _TAIL_NS = 15 * _MINUTE_NS
-"""The newest time is fetched once so much has gathered, which keeps a pattern within the exchange's rate limit."""
+"""The newest missing time is fetched once it is this long, which keeps a pattern within the exchange's rate limit."""
 _SETTLING_NS = 10 * _MINUTE_NS
 _WAIT_MAX_NS = 360 * _MINUTE_NS
 _PAUSE_MAX_NS = 15 * _MINUTE_NS
@@ -74,7 +74,7 @@ class HoleSummary(NamedTuple):
 
 
 class Fetch(NamedTuple):
-    """An unfinished job. One that is not due replaces provisional bars, or repeats a fetch of bars."""
+    """An unfinished job. A job that is not yet due will replace provisional bars, or repeat a fetch of bars."""
 
     span: Range
     is_due: bool = True
@@ -144,7 +144,7 @@ class SeriesHoles:
     def compare(
         self, read: Range, stored: Iterable[Range], fetches: Mapping[str, Fetch], *, received_ns: int, now_ns: int
     ) -> None:
-        """Take what the tables hold of the end of the promise. What is known of earlier time stays.
+        """Update the missing time from a read of the promise's newest part. Earlier holes are kept.
 
         Args:
             fetches: the unfinished jobs of the series, by id.
@@ -191,7 +191,7 @@ class SeriesHoles:
         return self._summaries[start_ns]
 
     def started(self, job_id: str, span: Range) -> None:
-        """Take a new job."""
+        """Record that a job has started."""
         self._fetches[job_id] = Fetch(span)
         self._end_pause()
         self._changed()
@@ -202,7 +202,7 @@ class SeriesHoles:
         self._changed()
 
     def ended(self, job_id: str, outcome: Outcome, *, now_ns: int) -> None:
-        """Take the end of a job."""
+        """Record a job's outcome, and when to retry what it left missing."""
         self._fetches.pop(job_id, None)
         left = subtract(outcome.asked, outcome.covered)
         earlier = [one for one in self._answers if intersect(one.span, left)]
@@ -226,7 +226,7 @@ class SeriesHoles:
         self._changed()
 
     def _due_end(self, tail: Range, *, received_ns: int, now_ns: int) -> int:
-        """Return where the part of the newest missing time ends that counts as a hole."""
+        """Return the time up to which the newest missing range counts as a hole."""
         ends_ns = [one.span.end_ns for one in self._fetches.values()]
         ends_ns += [one.span.end_ns for one in self._answers if now_ns < one.retry_ns and one.span != _ALL_TIME]
         asked_ns = min(tail.end_ns, max([tail.start_ns, *ends_ns]))
@@ -244,7 +244,7 @@ class SeriesHoles:
         return _TAIL_NS if self.series.period_seconds else max(_TAIL_NS, self.series.row_seconds * NANOSECONDS)
 
     def _answer(self, span: Range, outcome: Outcome, tries: int, now_ns: int) -> _Answer:
-        """See the table above."""
+        """Classify a range that a fetch left missing, by the table in the module docstring."""
         code = outcome.code
         age_ns = now_ns - span.end_ns
         wait_ns = backoff_ns(_MINUTE_NS, tries - 1, max_ns=_WAIT_MAX_NS)
@@ -282,7 +282,7 @@ class SeriesHoles:
 
     @property
     def _needs_source(self) -> bool:
-        """Whether nothing of it is recorded without one."""
+        """Whether the series is still growing and gets rows only from fetches."""
         return not self.series.is_live and not self.promise.has_ended
 
     def _note_health(self, failure: _Answer | None, now_ns: int) -> None:
@@ -296,7 +296,7 @@ class SeriesHoles:
             self._pause = replace(failure, span=_ALL_TIME, retry_ns=now_ns + pause_ns, tries=tries)
 
     def _end_pause(self) -> None:
-        """Its count stays, so that the next one is longer."""
+        """End the pause but keep its count of tries, so that the next pause is longer."""
         if self._pause is not None and self._pause.retry_ns:
             self._pause = replace(self._pause, retry_ns=0)
             self._changed()
@@ -335,7 +335,7 @@ def _summary(holes: Sequence[Hole]) -> HoleSummary:
 
 
 def _joined(holes: Iterable[Hole]) -> list[Hole]:
-    """Join the neighbors that several jobs have left for one reason."""
+    """Merge adjacent holes that have the same state and reason."""
     joined: list[Hole] = []
     for hole in sorted(holes):
         last = joined[-1] if joined else None

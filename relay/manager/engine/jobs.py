@@ -1,4 +1,4 @@
-"""The job book: every unfinished job with its requests, from CHECKING to its end."""
+"""The job table: every unfinished job with its requests, from CHECKING to its end."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ _CHECK_NS_PER_JOB = 10_000
 
 
 class JobTable:
-    """Unfinished jobs and their requests; what a job needs of slots goes to the broker."""
+    """The unfinished jobs and their requests. Slots are left to the broker."""
 
     def __init__(self, broker: Broker, rules: JobRules) -> None:
         self._broker = broker
@@ -77,7 +77,7 @@ class JobTable:
 
     @property
     def request_ids(self) -> Iterable[str]:
-        """Of the requests that still run."""
+        """The ids of the requests that are still running."""
         return self._by_request.keys()
 
     def find_request(self, request_id: str) -> HistoryRequest | None:
@@ -143,7 +143,7 @@ class JobTable:
         return [AddJob(job)]
 
     def mark(self, job_id: str, *, is_urgent: bool = False) -> None:
-        """Look at the tables for this job soon; at once when what is known of it has changed."""
+        """Schedule a table read for a job. An urgent one, after a change of the job's state, runs at once."""
         job = self._jobs.get(job_id)
         if job is not None and not job.is_of_exchange:
             self._lookups.mark(job_id, is_urgent=is_urgent)
@@ -162,7 +162,7 @@ class JobTable:
         return self._lookups.take(self._jobs, now_ns=now_ns)
 
     def save(self, job: Job) -> SaveJob:
-        """Take over a job's new state."""
+        """Replace a job's state, and return the command that stores it."""
         self._jobs[job.job_id] = job
         return SaveJob(job)
 
@@ -179,7 +179,7 @@ class JobTable:
     def delivered(
         self, job: Job, *, rows: int = 0, notice: str = "", bar: market_pb2.OHLC | None = None, now_ns: int
     ) -> list[Command]:
-        """An attempt wrote everything to the log: the rest is the history job's, and the deadline stands still."""
+        """Record that an attempt has logged everything. The deadline is suspended while the history job stores it."""
         if job.is_of_exchange:
             job = replace(job, progress_rows=rows, error_message=notice[:500])
             return self._end(job, Evidence(job.job_id, job.attempt, (), bars=rows, bar=bar), now_ns=now_ns)
@@ -251,7 +251,7 @@ class JobTable:
         return [self.save(waiting)]
 
     def given_back(self, job: Job, *, code: str, is_counted: bool, is_ban: bool, now_ns: int) -> list[Command]:
-        """An ingestor rejected an attempt; who refuses again and again uses up the attempts all the same."""
+        """Requeue a job that an ingestor has rejected. After several refusals, each counts as an attempt."""
         refusals = job.refusals + (0 if is_ban else 1)
         return self.try_again(
             replace(job, refusals=refusals),
@@ -262,7 +262,7 @@ class JobTable:
         )
 
     def evaluate(self, evidence: Evidence, *, now_ns: int) -> list[Command]:
-        """Decide by a look at the tables."""
+        """End, retry or keep a job, according to the evidence from the tables."""
         job = self._jobs.get(evidence.job_id)
         if job is None:
             return []
@@ -313,7 +313,7 @@ class JobTable:
         return [c for job in refused for c in self.close(job, code=ErrorCode.NO_DATA, text=text, now_ns=now_ns)]
 
     def close(self, job: Job, *, code: str, text: str, now_ns: int) -> list[Command]:
-        """No more attempts; the next look at the tables says what was reached."""
+        """Stop further attempts. The next table read ends the job with whatever is stored."""
         cancel = self._withdraw(job, now_ns=now_ns)
         self._leave_key(job)
         closing = replace(
@@ -343,7 +343,7 @@ class JobTable:
         return [ended, *(self.schedule(refetch) if refetch else ()), *cancel, *map(PublishOutcome, outcomes)]
 
     def _overtake(self, ended: Job, *, now_ns: int) -> list[Command]:
-        """A job delivered later was seen in the tables: the history job is neither away nor behind for older ones."""
+        """Start the deadlines of jobs delivered before one that has ended: the history job should have stored them."""
         if not ended.delivered_ns or ended.closing:
             return []
         older = [
@@ -366,7 +366,7 @@ class JobTable:
             self._by_key[job.join_key] = job.job_id
 
     def _leave_key(self, job: Job) -> None:
-        """Let later requests for the same get a new job."""
+        """Stop later identical requests from joining this job."""
         if self._by_key.get(job.join_key) == job.job_id:
             del self._by_key[job.join_key]
 

@@ -1,7 +1,7 @@
-"""When the tables are looked at for which job: small ones at once, long ones now and then and one by one.
+"""Schedules table reads for jobs: small jobs at once, long jobs periodically and one at a time.
 
-A look reads every coverage row of a job, so that looks at each hint would cost the square of its length; and while
-one is being read, all other jobs wait.
+A read covers every coverage row of a job, so reading at each notification would cost time quadratic in its length. All
+other jobs wait during a read.
 """
 
 from __future__ import annotations
@@ -19,18 +19,18 @@ _INTERVAL_NS_PER_BAR = NANOSECONDS // 50_000
 _INTERVAL_NS_MIN = 2 * NANOSECONDS
 _INTERVAL_NS_MAX = 30 * NANOSECONDS
 _DELIVERED_INTERVAL_NS_MAX = 5 * NANOSECONDS
-"""All is in the log: the next look may be the last, so it comes sooner."""
+"""Once a job is fully logged, the next read may be the last, so it comes sooner."""
 
 
 class LookupSchedule:
-    """Marks of jobs, and when a long job is due again."""
+    """The jobs that are marked for a read, and when each long job is next due."""
 
     def __init__(self) -> None:
         self._marked: dict[str, None] = {}
         self._not_before_ns: dict[str, int] = {}
 
     def mark(self, job_id: str, *, is_urgent: bool) -> None:
-        """Ask for a look; an urgent one does not wait for a long job's turn."""
+        """Request a read for a job. An urgent one does not wait for a long job's turn."""
         self._marked[job_id] = None
         if is_urgent:
             self._not_before_ns.pop(job_id, None)
@@ -55,7 +55,7 @@ class LookupSchedule:
 
 
 def _is_early(job: Job, now_ns: int) -> bool:
-    """A refetch costs no table read until it is due; the periodic reconciliation marks it again."""
+    """Return whether a refetch is not due yet, and so needs no read. The periodic reconciliation marks it again."""
     return job.state is JobState.CHECKING and job.not_before_ns > now_ns
 
 

@@ -31,7 +31,7 @@ __all__ = [
 
 NOTHING = Range(0, 0)
 Route = tuple[bytes, ...]
-"""Frames that lead to a peer, echoed as they came; empty when it was not heard since the start."""
+"""The routing frames of a peer, echoed unchanged; empty if the peer has not been heard since the start."""
 
 
 class JobKind(StrEnum):
@@ -166,12 +166,12 @@ class Job:
 
     @property
     def is_of_exchange(self) -> bool:
-        """Whether it is over with its WorkComplete: no table says what it brought."""
+        """Whether the job ends with its WorkComplete, because no table records its result."""
         return self.kind not in (JobKind.HISTORICAL, JobKind.PAST)
 
     @property
     def join_key(self) -> tuple[object, ...]:
-        """Identical running fetches share one job."""
+        """The key by which identical running fetches share one job."""
         asked = self.kind, self.ticker, self.period_seconds, self.fetch, self.limit, self.trade_number
         return *asked, self.data_kind, self.refresh, self.is_refetch
 

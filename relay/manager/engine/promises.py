@@ -36,7 +36,7 @@ class Series(NamedTuple):
 
     @property
     def row_seconds(self) -> int:
-        """So much time counts as one row."""
+        """The seconds of time that count as one row."""
         return self.period_seconds or KINDS[self.kind].row_seconds
 
 

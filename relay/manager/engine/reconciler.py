@@ -26,12 +26,12 @@ from relay.protocol.v1.recording_pb2 import RecordingHoles
 __all__ = ["Reconciler"]
 
 _JOBS_MAX = 8
-"""At once for each exchange."""
+"""The most jobs that run at once for each exchange."""
 _JOB_ROWS_MAX = 5_000
 """Of bars and the kinds without a feed. That is a few pages, so a client's request soon gets the slot."""
 _DAY_SECONDS = 86_400
 _RECENT_NS = 3_600 * NANOSECONDS
-"""Each comparison reads so much time. All that is promised is read as often, for what imports and deletions change."""
+"""How far back each comparison reads. Whole promises are reread at this interval, to notice imports and deletions."""
 
 
 class Reconciler:
@@ -84,7 +84,7 @@ class Reconciler:
         *,
         now_ns: int,
     ) -> None:
-        """Take what the tables hold of each question, deleted time included."""
+        """Update the holes from the stored ranges of each question, which include deleted time."""
         fetches: defaultdict[Series, dict[str, Fetch]] = defaultdict(dict)
         for job in self._table.jobs.values():
             if not job.is_of_exchange:
@@ -105,7 +105,7 @@ class Reconciler:
             self._note_failure(holes)
 
     def changed(self, added: Iterable[Entry], *, has_entries: bool) -> None:
-        """Start no job until the next comparison. What was lost of an entry that is added again is asked for anew."""
+        """Handle changed entries: start no job until the next comparison, and retry the lost holes of added entries."""
         self._turns.clear()
         if not has_entries:
             self._series.clear()
@@ -134,7 +134,7 @@ class Reconciler:
         return commands
 
     def ended(self, job: Job, evidence: Evidence, *, now_ns: int) -> None:
-        """Take the end of any job. A client's says nothing here, because it may have a limit, or be cancelled."""
+        """Record a job's outcome. A client's job is ignored, because it may have a limit or be cancelled."""
         holes = self._series.get(_series_of(job)) if job.is_refetch else None
         if holes is None:
             return
@@ -182,7 +182,7 @@ class Reconciler:
         return holes
 
     def _note_failure(self, holes: SeriesHoles) -> None:
-        """A feed's hole that cannot be fetched just now is no fault of its recording, which goes on."""
+        """Update ``failures``. A live feed's hole that cannot be fetched now is no failure: its recording continues."""
         is_needed = (holes.promise.has_past or not holes.series.is_live) and not holes.promise.has_ended
         if is_needed and (failure := holes.failure):
             self.failures[holes.series] = failure

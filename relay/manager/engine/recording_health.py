@@ -41,7 +41,7 @@ class Cause(StrEnum):
 
 
 class _Place(NamedTuple):
-    """All empty for a whole entry."""
+    """Where a problem is. All fields are empty for a problem of the whole entry."""
 
     ticker: str = ""
     kind: str = ""
@@ -131,7 +131,7 @@ class RecordingHealth:
         )
 
     def _problems(self, entry: Entry, now_ns: int) -> list[Problem]:
-        """Oldest first. A place keeps its time while one cause follows another."""
+        """Return an entry's problems, oldest first. A problem keeps its start time when only its cause changes."""
         known_ns = {one.place: one.since_ns for one in self.problems.get(entry.key, ())}
         problems = [
             one._replace(reason=one.reason[:_REASON_MAX], since_ns=min(one.since_ns, known_ns.get(one.place, now_ns)))

@@ -212,7 +212,10 @@ class RecordingList:
 
 
 def _skip_unserved(entry: Entry, matching: list[str], markets: ActiveMarkets) -> tuple[list[str], str]:
-    """Note what a pattern skips. Return the markets of which anything is left, and why a kind is left of none."""
+    """Set ``entry.unserved``.
+
+    Return the markets that serve any wanted kind, and a reason if no market serves a kind.
+    """
     wanted = [*entry.recording.kinds, *([BARS] if entry.recording.periods else [])]
     entry.unserved = frozenset((ticker, kind) for ticker in matching for kind in markets[ticker] if kind in wanted)
     served = [ticker for ticker in matching if any(kind not in markets[ticker] for kind in wanted)]

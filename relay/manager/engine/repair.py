@@ -181,7 +181,7 @@ class RepairCollector:
             if number is None or number in self._found or not self._fits_page(number):
                 continue
             is_over = len(self._found) >= self._wanted.limit or self._bytes + len(value) > REPLAY_BYTES_MAX
-            # A page holds one record at least, however long, or the next question would be the same.
+            # A page holds at least one record, however large. Otherwise the next request would be the same.
             if is_over and self._found and self._wanted.by == "time":
                 self.pause(offset, row)
                 return
@@ -190,7 +190,7 @@ class RepairCollector:
             self._highest = max(self._highest, number)
 
     def pause(self, offset: int, row: int = 0) -> None:
-        """Say that the log was not read to its end; the answer to a replay by time tells where to go on."""
+        """Record that the scan stopped early, so that the answer to a replay by time says where to continue."""
         if self._wanted.by == "time" and not self.is_full:
             self.is_full = True
             self._next_from = offset * ROWS_MAX + row
@@ -245,14 +245,14 @@ class RepairCollector:
                         yield offset, index, self._row_number(row), _TICK_HEAD + body
 
     def _ticks_of(self, offset: int, value: bytes) -> Iterator[tuple[int, int, int | None, bytes]]:
-        """Yield the same of a record batch, each of whose ticks is answered as a record of its own."""
+        """Like :meth:`_messages`, for a record batch. Each tick is returned as a record of its own."""
         with suppress(PeerError):
             for index, body in enumerate(islice(batch_bodies(value), ROWS_MAX)):
                 if offset * ROWS_MAX + index >= self._wanted.cursor:
                     yield offset, index, self._number(offset, _TICK_HEAD + body), _TICK_HEAD + body
 
     def _is_batch_asked(self, value: bytes, epoch: int) -> bool:
-        """Numbers ascend within a batch, so its ends decide."""
+        """Return whether a batch overlaps the requested range. Its numbers ascend, so its first and last row decide."""
         wanted = self._wanted
         if wanted.by == "time":
             return True
@@ -286,7 +286,10 @@ class RepairCollector:
         return row.topic_sequence if self._wanted.by == "sequence" else row.number
 
     def _fits_page(self, number: int) -> bool:
-        """One more than a page is kept, so that the answer can say where the next page starts."""
+        """Return whether a number fits the page.
+
+        One extra is kept, so that the answer can name the next page's start.
+        """
         return len(self._found) <= self._wanted.limit or number < self._highest
 
     def _number(self, offset: int, value: bytes) -> int | None:
@@ -314,7 +317,7 @@ class RepairCollector:
             number = self._in_range(_or_zero(message.trade_id), is_backfill=message.backfill)
             is_asked = number is not None
         else:
-            # Ticks whose ids are no numbers differ by their places alone.
+            # Ticks without numeric ids are identified by their offsets.
             number = _or_zero(message.trade_id) or -1 - offset
             is_asked = wanted.first <= message.timestamp < wanted.last
         return number if is_asked else None
@@ -326,7 +329,7 @@ class RepairCollector:
         return is_of_topic and bar.is_final and wanted.first <= bar.stamp.published_at < wanted.last
 
     def _in_range(self, number: int, *, is_backfill: bool = False) -> int | None:
-        """Note how far down the scan has come; return the number when it is asked for."""
+        """Track the lowest number scanned; return the number if it is in the requested range."""
         # A backfill is logged after higher ids, so its id does not show that the scan began before them.
         if not (is_backfill and self._wanted.by == "trade_id"):
             self.lowest = number if self.lowest is None else min(self.lowest, number)

@@ -172,7 +172,7 @@ def fetch_range(request: HistoryRequest, *, now_ns: int) -> Range:
 
 
 def new_history_job(request: HistoryRequest, *, rules: RequestRules, now_ns: int) -> Job:
-    """Return the job of a request that nothing running answers."""
+    """Return a new job for a request that no running job answers."""
     return Job(
         job_id=request.job_id,
         kind=request.kind,

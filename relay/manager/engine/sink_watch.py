@@ -57,7 +57,7 @@ class SinkWatch:
         self.read_error = ""
 
     def note(self, newest_ns: Mapping[str, int], now_ns: int) -> None:
-        """Take the time of the newest message of every recorded feed; 0 for one that has reported none."""
+        """Add a mark for each recorded feed, given the time of its newest message (0 if it has reported none)."""
         self._feeds = {name: self._feeds.get(name) or _Feed() for name in newest_ns}
         for name, feed in self._feeds.items():
             if newest_ns[name] in (0, feed.newest_ns):
@@ -73,7 +73,7 @@ class SinkWatch:
         return [_range_of(name, mark) for name, feed in self._feeds.items() for mark in feed.marks]
 
     def found(self, stored: Iterable[FeedRange]) -> None:
-        """Take the ranges that hold a row. A later row clears earlier marks too: what it skips is a reported hole."""
+        """Clear the marks whose ranges hold a row, and all earlier marks, since skipped rows are reported as holes."""
         self.read_error = ""
         having = set(stored)
         for name, feed in self._feeds.items():

@@ -152,7 +152,10 @@ class SlotBoard:
                 del self._free[slot.kind]
 
     def spend(self, key: SlotKey, *, job_id: str, attempt: int, state: SlotState, now_ns: int) -> None:
-        """The attempt is over, by its worker's word (SPENT) or ours (LAPSED): the slot waits for its next offer."""
+        """End an attempt, as reported by its worker (SPENT) or decided here (LAPSED).
+
+        The slot awaits its next offer.
+        """
         slot = self._slots.get(key)
         if slot is not None and slot.state is SlotState.BUSY and (slot.job_id, slot.attempt) == (job_id, attempt):
             self.put(replace(slot, state=state, since_ns=now_ns, job_id="", attempt=0))
@@ -163,7 +166,7 @@ class SlotBoard:
         self._parked[key] = max(until_ns, self._parked.get(key, 0))
 
     def park_slot(self, key: SlotKey, *, until_ns: int) -> None:
-        """Use this one slot no earlier than then."""
+        """Do not use this slot before a time."""
         slot = self._slots.get(key)
         if slot is not None:
             self.put(replace(slot, parked_until_ns=until_ns))

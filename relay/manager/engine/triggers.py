@@ -67,7 +67,7 @@ class TriggerRules:
 
 @dataclass(frozen=True, slots=True)
 class _Active:
-    """An active trigger, with what is asked of it often."""
+    """An active trigger, with its frequently used fields decoded."""
 
     stored: StoredTrigger
     client_id: str
@@ -227,7 +227,7 @@ class TriggerRegistry:
             )
 
     def _tickers_of(self, mark: str) -> list[tuple[str, ...]]:
-        """The mark comes first in an id, so one user's ids are adjacent."""
+        """Return the tickers of each of a user's triggers. An id starts with the mark, so a user's ids are adjacent."""
         later = islice(self._ids, bisect_right(self._ids, user_id(mark).rsplit("-", 2)[0]), None)
         own = takewhile(lambda one: mark_of(one) == mark, later)
         return [tuple(dict.fromkeys(split_feed(feed)[0] for feed in self._active[one].tickers)) for one in own]
@@ -287,7 +287,7 @@ class TriggerRegistry:
             self.notified.pop(trigger.trigger_id, None)
 
     def _drop_expiries(self) -> None:
-        """Forget those of triggers that were cancelled, before they are more than the others."""
+        """Drop the expiry entries of cancelled triggers, once they outnumber the active ones."""
         if len(self._expiries) > 2 * len(self._active) + _EXPIRIES_SPARE:
             grace_ns = self._rules.grace_ns
             self._expiries = [(a.expires_ns + grace_ns, t) for t, a in self._active.items() if a.expires_ns]

@@ -36,7 +36,7 @@ class UnknownRanges:
         self._series: dict[tuple[str, int], list[_Unknown]] = {}
 
     def note(self, job: Job, evidence: Evidence, *, now_ns: int) -> None:
-        """Take a job that ends. Only an attempt that read its whole range says what is unknown."""
+        """Record what an ending job left unknown. Only an attempt that read its whole range counts."""
         last = evidence.last
         if last is None or last.status == "ERROR" or job.kind is JobKind.PAST:
             return
@@ -52,7 +52,7 @@ class UnknownRanges:
                 before_ns = max((one.wait_ns for one in known if intersect(span, [one.span])), default=0)
                 wait_ns = min(max(2 * before_ns, _FIRST_WAIT_NS), _WAIT_MAX_NS)
                 found.append(_Unknown(span, last.error_code, last.error_message, wait_ns, now_ns + wait_ns))
-        # A new bar is the evidence that the time before it lacked.
+        # A new bar supplies the evidence that was missing for the time before it.
         newest_ns = job.fetch.start_ns if last.total_rows else 0
         kept = [
             replace(one, span=rest)

@@ -149,7 +149,7 @@ class Matcher:
         return out
 
     def lose(self, ticker: str, from_ns: int, to_ns: int) -> None:
-        """Claim no absence between two times, both included: trades of a ticker may be missing there."""
+        """Record that a ticker's trades may be missing between two times, inclusive. No absence matches there."""
         for source in self._periods.get(ticker, {}).values():
             source.lose(from_ns, to_ns)
 

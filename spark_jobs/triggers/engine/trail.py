@@ -83,7 +83,7 @@ class Trail:
         return self._times[place] if place < self._place(before, count, is_behind=False) else None
 
     def _place(self, limit: MatchItem | int, count: int, *, is_behind: bool) -> int:
-        """Return where the first event is that is not before a limit, or that is behind it."""
+        """Return the index of the first event at or after a limit; with ``is_behind``, strictly after an event."""
         times = self._times
         if isinstance(limit, int):
             return bisect_left(times, limit)
