@@ -1,4 +1,4 @@
-"""Registry lines that other installed packages add, as entry points."""
+"""Registry entries that other installed packages add as entry points."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ __all__ = ["with_plugins"]
 
 
 def with_plugins(group: str, built_in: Mapping[str, str]) -> dict[str, str]:
-    """Return a registry's own lines, then the entry points of ``group`` by name. Nothing is imported.
+    """Return a registry's built-in entries, then the entry points of ``group`` by name. Nothing is imported.
 
     Raises:
         SettingsError: a name is registered twice.

@@ -22,7 +22,7 @@ __all__ = ["SymbolService"]
 _Reply = request_pb2.SymbolReply
 _REFETCH_NS = 30 * NANOSECONDS
 _ARRIVAL_NS = 600 * NANOSECONDS
-"""How long markets may take from the fetch into the table; some may never come, so not for ever."""
+"""The longest wait for fetched markets to reach the table. It is bounded because some may never arrive."""
 
 
 class SymbolService:
@@ -46,10 +46,10 @@ class SymbolService:
         self._known_ns: dict[str, int] = {}
         """Start of the last fetch that was seen whole in the table."""
         self._awaited: set[str] = set()
-        """Exchanges whose fetch a client waits for: what it brings may be what was asked about."""
+        """The exchanges whose fetch a client is waiting for, because it may bring the requested market."""
 
     def fetched(self, exchange: str, count: int) -> None:
-        """A fetch has put so many markets into the log; the table shows them a little later, perhaps in parts."""
+        """Record how many markets a fetch has logged. The table shows them a little later, perhaps in parts."""
         self._fetched[exchange] = count
 
     def tick(self, served: Collection[str], *, now_ns: int) -> list[Command]:
@@ -101,7 +101,7 @@ class SymbolService:
         return SymbolsQuestion(asked, exchange, routing)
 
     def answer(self, found: SymbolsFound, *, now_ns: int) -> list[Command]:
-        """Answer by what the table holds; an empty or unwanted state starts a fetch."""
+        """Answer from the table. Start a fetch if the table lacks the markets or the query asks for a refresh."""
         question = found.question
         exchanges = [question.exchange] if question.exchange else sorted(self._exchanges)
         due = question.query.refresh and any(self._is_due(e, now_ns=now_ns) for e in exchanges)
@@ -119,7 +119,7 @@ class SymbolService:
         if last is not None and last.error_code == ErrorCode.BLOCKED and not is_fetching:
             return [_reply(question.routing, _Reply.ERROR, last.error_code, last.error_message)]
         commands: list[Command] = []
-        # What is on its way is not fetched again: each fetch would begin another wait.
+        # Do not refetch markets that are on their way: each fetch would start another wait.
         if not (found.stored_count and is_arriving and not due):
             for exchange in exchanges:
                 self._awaited.add(exchange)
@@ -157,7 +157,10 @@ class SymbolService:
         return SendReply(found.question.routing, reply)
 
     def _partial_fetch(self, question: SymbolsQuestion, exchanges: list[str]) -> Job | None:
-        """Return a last fetch that lacks a segment which the question may be about. Only contracts are in such."""
+        """Return a last fetch that missed a segment which the query may concern.
+
+        Only contracts are in such segments.
+        """
         query = question.query
         wants_contracts = is_contract(query.ticker) if query.ticker else query.with_contracts or is_contract(query.text)
         jobs = (self._last_jobs.get(exchange) for exchange in exchanges)
@@ -167,14 +170,14 @@ class SymbolService:
         """Return whether what was not found may be among markets that are on their way into the table."""
         if found.markets and not found.lacks_contracts:
             return False
-        # All are looked at: looking is also how an exchange becomes known.
+        # Check every exchange, without short-circuiting: the check also marks an exchange as known.
         waits = [self._is_pending(e, found.stored.get(e, 0), now_ns=now_ns) for e in exchanges]
         return any(waits)
 
     def _is_pending(self, exchange: str, stored_count: int, *, now_ns: int) -> bool:
-        """Return whether markets of an exchange may be missing from the table that a fetch has found or will find.
+        """Return whether a fetch has found or will find markets of an exchange that are not in the table yet.
 
-        Where an earlier fetch is stored whole, its successor by schedule lets nobody wait; a client's own does.
+        Once an earlier fetch is fully stored, a scheduled fetch makes nobody wait, but a client's own fetch does.
         """
         if exchange not in self._awaited and self._is_known(exchange, now_ns=now_ns):
             return False
@@ -203,7 +206,10 @@ class SymbolService:
         return self._table.start_of_exchange(JobKind.SYMBOLS, exchange, job_id=self._new_id(), now_ns=now_ns)
 
     def _is_due(self, exchange: str, *, now_ns: int) -> bool:
-        """A fetch that has just ended is not visible yet, so that asking again at once must not repeat it."""
+        """Return whether an exchange may be fetched again.
+
+        A fetch that has just ended is not visible yet, so it waits.
+        """
         if self._is_running(exchange):
             return False
         started_ns = self._started_ns.get(exchange)

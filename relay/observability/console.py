@@ -1,4 +1,4 @@
-"""Where tables are printed: in a terminal at its width, elsewhere at theirs, so that nothing is cut."""
+"""The console for tables. It fits a terminal's width, and otherwise truncates nothing."""
 
 from __future__ import annotations
 

@@ -11,7 +11,7 @@ __all__ = ["Cell", "Counters", "shown_name"]
 
 
 class Cell(Protocol):
-    """Where one counter's value lies; one in shared memory can be read by other processes."""
+    """The storage of one counter's value. A cell in shared memory can be read by other processes."""
 
     def add(self, amount: int = 1) -> None:
         """Add."""
@@ -30,7 +30,7 @@ def shown_name(name: str, *, encoding: str = "utf-8") -> str:
 
 
 class _OwnCell:
-    """A value that this process alone sees; of any size."""
+    """A counter of unbounded size that only this process sees."""
 
     __slots__ = ("_value",)
 
@@ -75,7 +75,7 @@ class Counters:
     reads from any.
 
     Args:
-        new_cell: makes the place of a new counter; where it returns None, or is None, this process alone sees it.
+        new_cell: allocates a new counter's cell. If it is None or returns None, only this process sees the counter.
     """
 
     def __init__(self, new_cell: Callable[[str], Cell | None] | None = None) -> None:

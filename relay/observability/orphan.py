@@ -24,7 +24,7 @@ def watch_parent(
     every_s: float = 0.5,
     grace_s: float = _GRACE_S,
 ) -> None:
-    """Call back once when the parent has died; end the process by force when it is still there after the grace.
+    """Call back once when the parent dies, and kill this process if it outlives the grace period.
 
     A clean stop may hang on peers that died with the parent, and nobody is left who would kill this process.
     None as ``parent_pid`` watches nothing.

@@ -1,4 +1,4 @@
-"""Counters in shared memory, where the accelerator is installed: others read them while they are counted."""
+"""Counters in shared memory, which other processes can read live. Needs the accelerator."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ __all__ = ["SHARED_MEMORY_OFF", "SharedSet", "new_counters", "read_shared_counte
 SHARED_MEMORY_OFF = "off"
 _PREFIX = "counters."
 _SIZE = 512
-"""Counters of one process; what is more stays in the process."""
+"""The most shared counters of one process. Further ones are private to it."""
 _TYPE_ID = 1_000
 _NUMBERS = itertools.count()
 _NAMES_TRIED_MAX = 64
 _LOCK_WAIT_S = 1.0
-"""How long a start waits for a process that holds the folder, in all."""
+"""The total time that a start waits for another process's lock on the folder."""
 
 
 class SharedSet:
@@ -45,16 +45,16 @@ class SharedSet:
         self._close = weakref.finalize(self, _unlink, self._set, os.getpid())
 
     def new_cell(self, name: str) -> Cell | None:
-        """Return the place of a new counter, None when its name is no label, too long for one, or the set is full."""
+        """Return a new counter's cell, or None if its name is not a valid label or the set is full."""
         with suppress(ValueError):
             return self._set.allocate(_TYPE_ID, name)
         return None
 
     def close(self) -> None:
-        """Remove the name; the end of the process does it, too. Harmless when repeated.
+        """Unlink the segment, as the end of the process also does. Idempotent.
 
-        While another process holds the folder the name stays, after a second: it is shown until this process ends, and
-        removed at the next start of any.
+        If another process holds the folder's lock for over a second, the segment stays. It is then shown until this
+        process ends, and removed when any process next starts.
         """
         self._close()
 
@@ -74,7 +74,7 @@ def new_counters(part: str, *, shared_memory: str = "") -> tuple[Counters, Share
     try:
         shared = SharedSet(part, folder=shared_memory)
     except relay_accel.AccelError:
-        # Counting must go on where there is no room: the process alone sees it then.
+        # Without room in shared memory, count privately.
         return Counters(), None
     return Counters(shared.new_cell), shared
 
@@ -87,7 +87,7 @@ def read_shared_counters(*, shared_memory: str = "") -> Mapping[tuple[str, int],
 
     Returns:
         Nothing where shared memory cannot be reached. A name has at most 64 characters and no control characters,
-        whatever was written there: U+FFFD stands for what none of ours has.
+        whatever was written there: U+FFFD replaces characters that our names never have.
 
     Raises:
         ImportError: the accelerator is not installed.
@@ -112,7 +112,7 @@ def _add_up(values: dict[str, int], counters: relay_accel.Counters) -> None:
 
 
 def _create(part: str, folder: str) -> relay_accel.Counters:
-    """Make a set; where containers share the folder, another's process of the same number may have had the name."""
+    """Create the counters. Retry under a new name, because containers can share a process id."""
     import relay_accel
 
     tries_left = _NAMES_TRIED_MAX
@@ -147,7 +147,7 @@ def _sets(folder: str) -> Iterator[tuple[str, relay_accel.Counters]]:
 
 
 def _remove_stale(folder: str) -> None:
-    """Remove what processes left that were killed, or could not remove it; waits once for who holds the folder."""
+    """Remove the segments that dead processes have left. Waits at most once for the folder's lock."""
     import relay_accel
 
     wait_s = _LOCK_WAIT_S

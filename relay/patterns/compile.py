@@ -1,4 +1,4 @@
-"""Checks a pattern and compiles it: what a manager refuses at registration, what a client builds, what a job matches.
+"""Validates and compiles a pattern. The manager, the SDK and the triggers job all use it.
 
 Does no I/O, and checks limits before it allocates, so any accepted pattern needs little memory.
 """
@@ -50,7 +50,7 @@ class _Step:
 
 
 def check_registration(request: trigger_pb2.CEPTriggerRequest) -> CompiledPattern:
-    """Check what a REGISTER says about its pattern, cooldown and expiry; ids are the caller's business.
+    """Check a REGISTER's pattern, cooldown and expiry. The caller checks the ids.
 
     Raises:
         PatternError: INVALID_PATTERN, with the place and the reason.
@@ -177,5 +177,5 @@ def _masks(negations: Sequence[_Step]) -> tuple[int, int]:
 
 
 def _claimed(table: ConditionTable, *, is_strict: bool, not_between: int) -> tuple[Source, ...]:
-    """Return the sources of which a step claims that something did not happen."""
+    """Return the sources in which a step requires that some event did not happen."""
     return table.sources() if is_strict else table.sources(not_between)

@@ -52,7 +52,7 @@ class ConditionTable:
 
     @property
     def conditions(self) -> tuple[Condition, ...]:
-        """All conditions; a signal is the place in here."""
+        """All conditions. A signal is an index into this tuple."""
         return tuple(self._signals)
 
     def sources(self, mask: int = -1) -> tuple[Source, ...]:

@@ -1,4 +1,4 @@
-"""Reads fields of a pattern; what is wrong is refused with its place."""
+"""Reads the fields of a pattern. An invalid field is refused with its path."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ def ticker(place: str, text: str) -> str:
     """Return a ticker in its unified form.
 
     Raises:
-        PatternError: it is none.
+        PatternError: the text is not a ticker.
     """
     try:
         return str(parse_ticker(text))
@@ -97,7 +97,7 @@ def period(place: str, seconds: int) -> int:
     """Return a bar's period.
 
     Raises:
-        PatternError: it is none.
+        PatternError: the number is not a valid period.
     """
     try:
         return check_period(seconds)

@@ -1,4 +1,4 @@
-"""The series that a pattern can watch beside trades and bars. The matcher takes each for a ticker of its own."""
+"""The series that a pattern can watch besides trades and bars. The matcher treats each as a separate ticker."""
 
 from __future__ import annotations
 

@@ -73,7 +73,7 @@ SOURCES_MAX = 8
 WINDOW_MS_MAX = 31 * _DAY_MS
 SILENCE_MS_MAX = 31 * _DAY_MS
 TICK_REACH_MS_MAX = _DAY_MS
-"""How far back ticks are kept for a window; longer ones are asked of bars."""
+"""How far back ticks are kept for a window. Longer windows must use bars."""
 VOLUME_COUNT_MAX = 1_000
 REPEATS_MAX = 1_000
 REPEAT_EVENTS_MAX = 1_000_000
@@ -94,7 +94,7 @@ class Source(NamedTuple):
 
 
 class Direction(IntEnum):
-    """Which way a price goes; numbers of the wire."""
+    """Which way a price goes. The values are those of the wire format."""
 
     UP = 0
     DOWN = 1
@@ -102,14 +102,14 @@ class Direction(IntEnum):
 
 
 class Reference(IntEnum):
-    """What a move is measured from; numbers of the wire."""
+    """What a move is measured from. The values are those of the wire format."""
 
     EXTREME = 0
     FIRST = 1
 
 
 class Field(IntEnum):
-    """A bar's number; numbers of the wire."""
+    """A numeric field of a bar. The values are those of the wire format."""
 
     OPEN = 0
     HIGH = 1
@@ -120,7 +120,7 @@ class Field(IntEnum):
 
 
 class Operator(IntEnum):
-    """How two numbers are compared; numbers of the wire."""
+    """How two numbers are compared. The values are those of the wire format."""
 
     LESS = 0
     LESS_OR_EQUAL = 1
@@ -141,7 +141,7 @@ class Cross:
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """The price has come to have moved by a percentage (units of ``10^-RATIO_DECIMALS`` percent)."""
+    """The price move in a window reaches a percentage (units of ``10^-RATIO_DECIMALS`` percent)."""
 
     source: Source
     percent: int
@@ -152,7 +152,7 @@ class Move:
 
 @dataclass(frozen=True, slots=True)
 class TickSurge:
-    """The amount of a window has come above a multiple (``10^-RATIO_DECIMALS``) of the windows before it."""
+    """A window's amount rises above a multiple (``10^-RATIO_DECIMALS``) of the mean of the windows before it."""
 
     source: Source
     multiple: int
@@ -199,7 +199,7 @@ Leaf = Cross | Move | TickSurge | BarSurge | BarTest | Silence
 
 @dataclass(frozen=True, slots=True)
 class NOfM:
-    """So many different ones of the member signals have matched inside a window."""
+    """At least ``n`` different member signals have matched within a window."""
 
     n: int
     members: tuple[int, ...]
@@ -208,7 +208,7 @@ class NOfM:
 
 @dataclass(frozen=True, slots=True)
 class Repeat:
-    """The member signal has matched so many times.
+    """The member signal has matched ``n`` times.
 
     Attributes:
         member: a leaf's signal.
@@ -228,7 +228,7 @@ Condition = Leaf | Derived
 
 @dataclass(frozen=True, slots=True)
 class Stage:
-    """An event that a match consists of, and what may not lie before it.
+    """One event of a match, and the events that must not precede it.
 
     Attributes:
         signals: mask of what it waits for.
@@ -277,7 +277,7 @@ class CompiledPattern:
     """A checked pattern.
 
     Attributes:
-        conditions: each once, the members of a derived one before it; a signal is the place in here.
+        conditions: each once, the members of a derived one before it; a signal is an index into it.
         stages: events of a match, in order; at least one.
         tail: negation at the end, or None.
         within_ns: the last event comes less than this after the first; 0 for no limit.
@@ -304,5 +304,5 @@ class CompiledPattern:
 
     @property
     def feeds(self) -> tuple[str, ...]:
-        """What a manager has to keep running for it, sorted."""
+        """The feeds that the manager must keep running for the pattern, sorted."""
         return tuple(sorted({feed_of(source.ticker) for source in self.sources}))

@@ -5,7 +5,7 @@ from __future__ import annotations
 __all__ = ["backoff_ns"]
 
 _DOUBLINGS_MAX = 64
-"""Takes any wait past any limit, and keeps the number small however long something has been failing."""
+"""Enough doublings to exceed any limit. The cap keeps the integer small however long the failures last."""
 
 
 def backoff_ns(first_ns: int, doublings: int, *, max_ns: int) -> int:

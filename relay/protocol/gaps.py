@@ -38,5 +38,5 @@ class GapIds(NamedTuple):
         return self.first <= gap.first and self.last is not None and gap.last <= self.last
 
     def replaces(self, gap: GapIds) -> bool:
-        """Return whether an interruption replaces an open gap: its opener answers for all from its first id on."""
+        """Return whether an interruption replaces an open gap. It covers all ids from its first one on."""
         return gap.last is None or gap.last >= self.first

@@ -1,10 +1,9 @@
 """Market messages in Simple Binary Encoding: protobuf's bytes ↔ records of version 0x02, equal value for value.
 
 A record is the version byte and one SBE message of ``market.xml``, whose template id is the message's type id. A ticker
-travels as a number, which a definition says before its first use; who gives numbers and who learns them is
-:mod:`relay.protocol.market_symbols`.
-Bytes are converted by the accelerator (:mod:`relay_accel.market`) without an object
-between: importing this is an ImportError without it. Specification: ``proto/spec/0018-market-data-in-sbe.md``.
+is sent as a number, which a definition announces before its first use; :mod:`relay.protocol.market_symbols` assigns and
+learns the numbers. The accelerator (:mod:`relay_accel.market`) converts the bytes directly, and importing this module
+without it raises ImportError. Specification: ``proto/spec/0018-market-data-in-sbe.md``.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ _PARSERS = {type_id: kind.FromString for type_id, kind in channel_types(Channel.
 
 
 class SymbolDefinition(NamedTuple):
-    """From here on a number means a ticker, under one epoch of the publisher."""
+    """Binds a number to a ticker for the rest of a publisher's epoch."""
 
     symbol_id: int
     epoch: int
@@ -76,7 +75,7 @@ def encode_body(body: bytes, symbol_id: int) -> bytes:
 
 
 def encode_known(body: bytes, symbol_ids: dict[str, int]) -> bytes | None:
-    """Return the record of a message by the numbers of tickers; None where its own has none yet.
+    """Return a message's record, using known ticker numbers; None if its ticker has no number yet.
 
     Raises:
         KeyError, EnvelopeError: as of :func:`encode_body`.
@@ -100,7 +99,7 @@ def encode_definition(definition: SymbolDefinition) -> bytes:
 
 
 def decode_known(record: bytes, tickers: dict[int, str]) -> Message | None:
-    """Return the message of a record by the tickers of numbers; None for a definition, and where its number is unknown.
+    """Return a record's message, using known ticker numbers; None for a definition or an unknown number.
 
     Raises:
         EnvelopeError: UNDECODABLE: the bytes are no record of version 0x02, or an enum is null.
@@ -113,7 +112,7 @@ def decode_known(record: bytes, tickers: dict[int, str]) -> Message | None:
 
 
 def read_definition(record: bytes) -> SymbolDefinition | None:
-    """Return the definition that a record is; None for a message. Bytes behind the record are passed over.
+    """Return the definition in a record, or None for a message. Trailing bytes are ignored.
 
     Raises:
         EnvelopeError: EMPTY_FRAME, WRONG_VERSION, or UNDECODABLE for bytes that are no message of the schema.

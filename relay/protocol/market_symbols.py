@@ -31,7 +31,7 @@ _EPOCH_MASK = 0xFFFF_FFFF
 
 
 class SbeOutcome(StrEnum):
-    """What a record is that brings no message; each is counted under its name."""
+    """Why a record yields no message. Each outcome is counted under its name."""
 
     DEFINITION = "definition"
     UNDEFINED_SYMBOL = "undefined_symbol"
@@ -40,7 +40,7 @@ class SbeOutcome(StrEnum):
 
 
 class SbeMarketEncoder:
-    """A publisher's side: gives each ticker a number, says it before its first use, and again to who joins.
+    """The publisher's side: numbers each ticker, and sends the definition before its first use and to new readers.
 
     Args:
         epoch: of the publisher's start: random, u64.
@@ -96,13 +96,13 @@ class SbeMarketEncoder:
 
 
 class SbeMarketDecoder:
-    """A reader's side: learns numbers, gives messages. Nothing that a peer sends raises.
+    """The reader's side: learns ticker numbers and returns messages. No input from a peer raises an error.
 
     Args:
         symbols_max: how many tickers of one epoch are kept; definitions of more are refused.
 
     Attributes:
-        outcomes: how often each outcome was.
+        outcomes: the count of each outcome.
     """
 
     def __init__(self, *, symbols_max: int = SYMBOLS_MAX) -> None:

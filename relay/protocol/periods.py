@@ -31,7 +31,7 @@ PERIOD_SECONDS_MAX = 52 * WEEK_SECONDS
 BARS_MAX = 100_000_000
 """Of one ticker in a read or a recording: three years of 1 s bars, or two centuries of 1 min bars."""
 WANTED_PERIODS_MAX = 64
-"""So many periods of one ticker's bars can be subscribed at once (0010): each is work at every trade."""
+"""The most periods of one ticker's bars that can be subscribed at once (0010). Each costs work at every trade."""
 
 _UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "w": WEEK_SECONDS}
 _TEXT = re.compile(r"([1-9][0-9]{0,8})(s|m|min|[hH]|[dD]|[wW])", re.ASCII)

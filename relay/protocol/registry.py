@@ -94,7 +94,7 @@ RETIRED_IDS = frozenset({0x02, 0x07, 0x08})
 SBE_IDS = (MessageType.TICK, MessageType.OHLC, MessageType.GAP, MessageType.HEARTBEAT)
 """Messages that have a form in SBE, under their type ids as template ids (version 0x02)."""
 SYMBOL_DEFINITION_ID = 0x100
-"""Template id of what says a ticker's number; above every type id, which are single bytes."""
+"""The template id of a ticker's definition. It is above every type id, since those are single bytes."""
 
 
 class Channel(StrEnum):

@@ -1,4 +1,4 @@
-"""The requests and log records of 0.3.0 for past trades and funding, as those that serve every data kind."""
+"""Converts the requests and log records of 0.3.0 for past trades and funding to the generic ones for any data kind."""
 
 from __future__ import annotations
 

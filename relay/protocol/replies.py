@@ -16,7 +16,7 @@ _RETRY = "the manager does not answer; retry with the same request_id after 1 s"
 
 
 def reply_routing(frames: list[bytes]) -> tuple[bytes, ...]:
-    """Return the frames to send an error back with, whatever the rest of the message is worth.
+    """Return the routing frames for an error reply, however malformed the rest of the message is.
 
     A REQ needs its empty delimiter (and the correlation id before it) back, or it stays stuck for ever; a DEALER that
     sent none gets none.

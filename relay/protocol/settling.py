@@ -22,7 +22,7 @@ class SettlingTimes:
 NO_SETTLING: Final = SettlingTimes(0, 0)
 _DEFAULTS: Final = {"BINANCE": SettlingTimes(300, 60), "KRAKEN": SettlingTimes(300, 60)}
 SLOWEST_SETTLING: Final = SettlingTimes(600, 60)
-"""That of every exchange about which nothing is known."""
+"""The default for an exchange about which nothing is known."""
 
 
 def default_settling(exchange: str) -> SettlingTimes:

@@ -11,7 +11,7 @@ __all__ = ["API", "FEED", "UNKNOWN", "archive_source", "check_source", "file_of"
 FEED = "feed"
 API = "api"
 UNKNOWN = "unknown"
-"""Of what a release before 0.4.0 fetched, or imported without noting the file."""
+"""The source of rows that a release before 0.4.0 fetched, or imported without recording the file."""
 _FILE = "file:"
 _FETCHED = re.compile(r"api|archive:[a-z0-9_.-]{1,64}")
 

@@ -24,7 +24,7 @@ _SPAN = re.compile(r"([0-9]{1,9})(s|m|min|[hH]|[dD]|[wW])", re.ASCII)
 _COMPACT_DATE = re.compile(r"((?:19|20)[0-9]{2})([01][0-9])([0-3][0-9])", re.ASCII)
 _SPAN_SECONDS = {"s": 1, "m": 60, "h": 3_600, "d": 86_400, "w": 604_800}
 _SPAN_SECONDS_MAX = 36_525 * 86_400
-"""A hundred years; how far back an exchange goes is another matter."""
+"""A hundred years. An exchange's own history may be much shorter."""
 _SHOWN_MAX = 80
 _DIGITS = re.compile(r"[+-]?([0-9]+)(?:\.([0-9]*))?", re.ASCII)
 
@@ -97,7 +97,7 @@ def _with_unit(whole: str, fraction: str | None) -> str:
 
 
 def _of_datetime(value: datetime, what: str) -> int:
-    # Of all datetimes only pandas' NaT is unlike itself.
+    # pandas' NaT is the only datetime that does not equal itself.
     if value != value:  # noqa: PLR0124
         raise _refused(f"{what}: expected a time, got NaT")
     if value.tzinfo is None or value.utcoffset() is None:

@@ -1,4 +1,4 @@
-"""Times: unsigned 64-bit nanoseconds since the epoch, UTC; the unit of a foreign integer is never guessed unseen."""
+"""Times as unsigned 64-bit nanoseconds since the epoch, UTC. The unit of a foreign integer is always checked."""
 
 from __future__ import annotations
 

@@ -79,7 +79,7 @@ _CEP = b"CEP:"
 _PROBE = b"PROBE:"
 _OUTCOME = b"OUTCOME:"
 RING_TOPIC = b"RING:"
-"""What a relay subscribes at publishers to be written into its memory (0013); no client may."""
+"""The topic that a relay subscribes to so that publishers write into its shared memory (0013). Clients may not."""
 _HOLDER = b"HOLDER:"
 _INTERNAL = (_OUTCOME, RING_TOPIC, _HOLDER)
 _DEMAND_KINDS = frozenset({*KINDS, "ohlc", "depth"})
@@ -204,7 +204,7 @@ def snapshot_topic(feed: str, nonce: str) -> str:
 
 
 def feed_type_id(suffix: bytes) -> int | None:
-    """Return the type id of a depth or snapshot topic by what follows its bar; None for any other topic."""
+    """Return the type id of a depth or snapshot topic, given the text after its ``|``; None for any other topic."""
     text = suffix.decode(errors="replace")
     name, _, nonce = text.removeprefix("snapshot:").partition(":")
     if text.startswith("snapshot:") and name in KINDS and KINDS[name].has_state and is_uuid_text(nonce):

@@ -31,7 +31,7 @@ _SPOT_SYMBOLS = {"deribit": r"[A-Z0-9]+[_/][A-Z0-9]+", "hyperliquid": r"[^:]*[@/
 """These have one name, so the symbol decides."""
 EXCHANGES_WITH_VENUES = {exchange for exchange, _ in _VENUES.values()} | set(map(str.upper, _SPOT_SYMBOLS))
 AGGREGATE_MARK = "0"
-"""Begins an exported id of an aggregated trade. It stays the same number, and no id of Tardis's begins so."""
+"""The prefix of an aggregated trade's exported id. It leaves the number unchanged, and no Tardis id has it."""
 
 
 def has_aggregate_ids(venue: str) -> bool:

@@ -112,7 +112,7 @@ class ReaderServer:
         self.counters.set("reader.reads_open", len(self._queue))
 
     def _refusal_of(self, error: Exception) -> RelayError:
-        """The cause may name accounts and addresses of the storage, which users with keys must not see."""
+        """Log an error and return the reply for it. With keys, hide the cause: it may name the storage's accounts."""
         text = "the reader could not read the tables; its log has the cause"
         if not isinstance(error, RelayError):
             _log.error("scan_failed", exc_info=error)

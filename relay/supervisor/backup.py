@@ -195,7 +195,7 @@ def _stage_server_files(source: Path, server: Server, stage: Path) -> None:
 
 
 def _put_in_place(stage: Path, staged: list[Path], target: Path) -> None:
-    """Rename the staged files over the earlier ones, and remove those that the source has no more."""
+    """Rename the staged files over the earlier ones, and remove those that the source no longer has."""
     from relay.tables.files import sync_path
 
     folders = [name for name in staged if (stage / name).is_dir()]
@@ -216,7 +216,7 @@ def _put_in_place(stage: Path, staged: list[Path], target: Path) -> None:
 
 
 def _copy_job_table(source: Path, target: Path) -> None:
-    """Of a cluster, the replica that was written last becomes a single manager's table, which can found a new one."""
+    """Copy the job table. Of a cluster, copy the newest replica, from which a new cluster can be founded."""
     table = max(job_tables(source), key=_written_s)
     # The manager holds the file exclusively. Until its write-ahead log starts over, that log has every page which a
     # checkpoint may be writing into the file.

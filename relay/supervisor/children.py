@@ -70,7 +70,7 @@ class Child:
         self.ready = False
 
     def renew(self, part: Part) -> None:
-        """Have it started as another part, with a clean record. Its process has ended."""
+        """Reuse this child for another part and reset its back-off. Its process must have ended."""
         self.part = part
         self.policy = RestartPolicy()
         self.start_at_s = 0.0
@@ -81,7 +81,7 @@ class Child:
         """Ask the process to end without a handover."""
         self.signal(signal.SIGTERM)
         if self.part.hands_over:
-            # Another signal, because two of a kind may be delivered as one.
+            # A different signal, because two of the same kind may be delivered as one.
             self.signal(signal.SIGINT)
 
     def rotate_log(self) -> None:

@@ -101,7 +101,7 @@ def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: 
     _check_replay(settings)
     if settings.replay_file is not None and is_capture(settings.replay_file):
         _check_capture(settings.replay_file, settings)
-        # Its past is only what has been played.
+        # A capture's history is only what has been replayed.
         settings = settings.model_copy(update={"replay_speed": settings.replay_speed or "1"})
         no_first_request = True
     elif settings.replay_file is not None:

@@ -44,11 +44,11 @@ _LOCK_S = 1.0
 """Readers hold the lock for an instant, shared; a start tries as long as that can take."""
 _SAME_START_S = 2
 _UNSAFE = '#?%,\\*[]{}"'
-"""End or change a URL, a list of folders, a properties file or a pattern somewhere on the way to a disk."""
+"""Characters that are special in a URL, a path list, a properties file or a pattern in which the path is used."""
 
 
 def check_data_folder(folder: Path) -> Path:
-    """Return the absolute path of a data folder that every part can write in its own kind of address.
+    """Return the absolute path of a data folder, after checking that it is safe in every part's URLs and settings.
 
     Raises:
         SettingsError: the path holds a character that ends or changes an address, or is no folder.
@@ -109,7 +109,7 @@ class DataFolder:
         draft.replace(self.path / STATE_FILE)
 
     def release(self, killed: Sequence[str] = ()) -> None:
-        """Give the folder free, as stopped cleanly, and note which parts had to be killed."""
+        """Unlock the folder, mark the stop as clean, and record which parts had to be killed."""
         with suppress(OSError):
             (self.path / _KILLED_FILE).write_text(" ".join(killed))
         with suppress(OSError):

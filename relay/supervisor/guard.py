@@ -45,7 +45,7 @@ def main(arguments: list[str]) -> int:
 
 
 def _die_with_parent() -> None:
-    """Let the kernel end the program when the guard is killed, which then can end nothing itself; Linux only."""
+    """Make the kernel kill the program if the guard itself is killed. Linux only."""
     with contextlib.suppress(OSError, AttributeError):
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
 

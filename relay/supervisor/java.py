@@ -47,7 +47,7 @@ class Java:
 
     @property
     def can_archive(self) -> bool:
-        """Whether this Java has the base archive that ours would stand on; the packaged JRE has none."""
+        """Whether this Java has the base class archive that ours builds on. The packaged JRE has none."""
         return (self.home / "lib" / "server" / "classes.jsa").is_file()
 
 

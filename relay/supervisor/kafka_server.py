@@ -139,7 +139,7 @@ class KafkaServer:
                 *self._java("64m"),
                 "kafka.tools.StorageTool",
                 "format",
-                # One id of 64 begins with a dash and would be read as an option of its own.
+                # One id in 64 starts with a dash, and as a separate argument would be read as an option.
                 f"--cluster-id={cluster_id}",
                 *("-c", str(self.folder / "server.properties")),
                 "--ignore-formatted",

@@ -14,7 +14,7 @@ OPTIONAL_PORTS = ("events", "reader", "reader_status")
 
 
 def with_free_ports(settings: UpSettings, report: Callable[[str], None]) -> UpSettings:
-    """Replace those that are taken, or that another part is set to."""
+    """Return the settings with a free port for each optional port that is taken or assigned to another part."""
     ports = settings.ports.model_dump()
     with ExitStack() as held:
         for name in OPTIONAL_PORTS:

@@ -1,4 +1,4 @@
-"""How the user calls this program: by its name where the shell finds it, else by its path."""
+"""How the user invokes this program: by name if the shell finds it, otherwise by path."""
 
 from __future__ import annotations
 

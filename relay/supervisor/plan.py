@@ -92,7 +92,7 @@ def platform_parts(
             simulation += ["--replay", str(settings.replay_file), "--ticker", settings.replay_ticker]
             simulation += settings.replay_options.arguments()
         part = process("simulation", *simulation, status_port=ports.simulation, health="/control/health", stop_rank=1)
-        # It stands for the exchanges, whose connections a restart must not end.
+        # The simulation stands in for the exchanges, whose connections must survive a restart.
         parts.append(replace(part, is_kept=True))
     return parts
 

@@ -32,7 +32,7 @@ _PROGRESS_S = 5.0
 def new_layout(
     request: Mapping[str, Any], environment: Mapping[str, str]
 ) -> Generator[None, None, tuple[Layout, dict[str, int]]]:
-    """Let the installed code lay the platform out. Return that, and the supervisor's own new settings.
+    """Run the installed code to plan the platform. Return the layout and the supervisor's own new settings.
 
     Raises:
         SettingsError: it refuses, or does not run.
@@ -124,7 +124,7 @@ class Replacement:
             raise
 
     def _replace_ingestors(self, parts: list[Part], spare: Part) -> Iterator[None]:
-        """Feeds move to the spare and back, so that each ingestor keeps its name, its port and its spill."""
+        """Replace the ingestors. Feeds move to the spare and back, so each keeps its name, port and spill."""
         if self._child(SPARE) is None:
             yield from self._add(spare)
         for part in parts:

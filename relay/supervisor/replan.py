@@ -1,4 +1,4 @@
-"""Lays out a running platform anew. The supervisor runs it as a process, because its own code is that of its start.
+"""Plans a running platform again. It runs as a separate process, because the supervisor still has the old code.
 
 ``python -m relay.supervisor.replan`` reads a request and prints the answer, as JSON: ``layout`` or ``refusal``.
 """

@@ -71,7 +71,7 @@ def _check_backup(backup: Path, server: Server) -> None:
 
 
 def _check_stopped(folder: Path) -> None:
-    """A manager holds its job table exclusively."""
+    """Raise if a manager is running, which shows as an exclusive lock on its job table."""
     for path in job_tables(folder):
         try:
             with closing(sqlite3.connect(path, timeout=0)) as table:
@@ -85,7 +85,7 @@ def _check_stopped(folder: Path) -> None:
 
 
 def _restore_job_table(backup: Path, folder: Path, report: Callable[[str], None]) -> None:
-    """The job table that was there calls requests done whose rows may be gone now, so it is set aside in any case."""
+    """Restore the job table. The existing one is always set aside: its finished requests may have lost their rows."""
     suffix = f".old-{time.time_ns() // 10**9}"
     for pattern in ("jobs.sqlite", "jobs.sqlite-wal", "jobs.raft", "jobs.replica", "jobs.replica-wal"):
         for path in folder.glob(f"manager*/{pattern}"):
@@ -128,7 +128,7 @@ def _restore_keys(backup: Path, server: Server, report: Callable[[str], None]) -
 
 
 def _restore_audit(saved: Path, folder: Path) -> None:
-    """The lines of a log form one chain, so those of the replaced keys move to a folder of their own."""
+    """Restore the audit log. Its lines form one hash chain, so the existing files move to a separate folder."""
     aside = folder / f"old-{time.time_ns() // 10**9}"
     for path in list(folder.glob("*.jsonl")):
         aside.mkdir(exist_ok=True)

@@ -14,5 +14,5 @@ __all__ = ["append_files"]
 
 
 def append_files(change: LeanTransaction, _io: FileIO, files: Iterable[DataFile], summary: Mapping[str, str]) -> None:
-    """Add a snapshot with the files, also if there is none."""
+    """Add a snapshot with the files, even if there are none."""
     FileChange(files).stage(change, summary)

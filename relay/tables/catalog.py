@@ -152,7 +152,7 @@ def ensure_tables(catalog: Catalog) -> None:
 
 
 def check_catalog_name(catalog: Catalog) -> None:
-    """Refuse a wrong name. An SQL catalog keeps each table under it, and with another one looks empty forever."""
+    """Refuse a wrong catalog name. An SQL catalog stores tables by it, and would look empty under another."""
     if not isinstance(catalog, SqlCatalog):
         return
     with Session(catalog.engine) as session:
@@ -168,7 +168,7 @@ def check_catalog_name(catalog: Catalog) -> None:
 
 
 def _check_not_lost(catalog: Catalog, name: str) -> None:
-    """A new table in the folder of a lost one would hide its rows, and recording would go on beside them."""
+    """Refuse to recreate a table that the catalog has lost. A new table in its folder would hide the old rows."""
     if not isinstance(catalog, SqlCatalog):
         return
     location = table_location(catalog.properties["warehouse"], name)
@@ -193,7 +193,7 @@ def _add_missing_columns(table: Table, columns: pa.Schema) -> None:
             with table.update_schema() as change:
                 change.union_by_name(pa.schema(missing))
         except CommitFailedException:
-            table.refresh()  # another process has the same start; what it has added is not missing any more
+            table.refresh()  # another process is adding the same columns
 
 
 def _add_shared_spec(table: Table) -> None:

@@ -1,4 +1,4 @@
-"""A catalog that is read for long: notices when the file of a SQLite catalog was deleted or replaced meanwhile.
+"""A long-lived catalog connection that notices when its SQLite file is deleted or replaced.
 
 An open connection keeps reading a deleted file, and never sees the new one that the writer has created.
 """

@@ -126,7 +126,7 @@ class SmallFile:
     rows: int
     size_bytes: int
     files_min: int | None = None
-    """So many files of its partition are worth merging, whatever the rules say. With 1, it is always rewritten."""
+    """Overrides the rules' minimum number of files to merge in its partition. With 1, the file is always rewritten."""
 
 
 @dataclass(slots=True)
@@ -234,7 +234,7 @@ def compact(
     """
     done = Compacted()
     with storage_errors(f"compacting market.{name}"):
-        # What shared files are divided into is merged with its partitions in a second pass.
+        # The second pass merges the pieces that shared files were split into with their partitions.
         for _ in range(2):
             table = open_table(catalog, name)
             if table is None or table.current_snapshot() is None:
@@ -263,7 +263,7 @@ class Window(NamedTuple):
 
 
 def _windows(table: Table, closed_before_ns: int) -> list[Window]:
-    """A manifest of several windows, as other engines write them, makes the whole table one."""
+    """Group the manifests by window. If one spans several, as other engines write them, the table is one window."""
     calendars = {spec_id: Calendar.of(spec) for spec_id, spec in table.specs().items()}
     found = defaultdict[int | None, list[ManifestFile]](list)
     for manifest in head_manifests(table):
@@ -331,7 +331,7 @@ class _RowsDifferError(Exception):
 
 
 class _NotingIO(FileIO):
-    """The table's own store; notes what is written."""
+    """Wraps the table's FileIO and records which files are written."""
 
     def __init__(self, io: FileIO) -> None:
         super().__init__(io.properties)
@@ -375,7 +375,7 @@ def _rewritten(table: Table, layout: _Layout, tasks: Sequence[FileScanTask]) -> 
 
 
 def _commit(catalog: Catalog, name: str, swaps: list[_Swap], done: Compacted, stopping: threading.Event) -> None:
-    """Swap what can be swapped; what cannot is given up, and its new files are removed again."""
+    """Commit the swaps. Those that conflict are abandoned, and their new files are removed."""
     while swaps and not stopping.is_set():
         change = FileChange(
             (file for swap in swaps for file in swap.new),

@@ -63,7 +63,7 @@ class TableCopy:
         self._added_sizes: list[int] = []
 
     def tables_id(self) -> str:
-        """Return what tells the original tables from others. Copies and moves keep it.
+        """Return the id of the original tables, which copies and moves preserve.
 
         Raises:
             SettingsError: the catalog has no tables.
@@ -99,7 +99,7 @@ class TableCopy:
         return sum(self._added_sizes) + (self._target / _CATALOG).stat().st_size
 
     def _retried(self, read: Callable[[], _T]) -> _T:
-        """Each try has less to copy than the one before, so maintenance soon cannot get in between."""
+        """Retry a read if a file disappears. Each try has less to copy, so it soon outruns maintenance."""
         for _ in range(_TRIES):
             try:
                 return read()
@@ -110,7 +110,7 @@ class TableCopy:
         raise RetryableError(f"the tables name a file that is not there: {missing}; try again, or see `relay status`")
 
     def _heads(self) -> list[_Head]:
-        """Evidence is committed after its rows, so at one moment it is never ahead of them."""
+        """Read all tables' heads at one moment. Evidence is committed after its rows, so it is never ahead of them."""
         with open_sql_catalog(self._source, what="back up") as catalog, storage_errors("reading the catalog"):
             check_catalog_name(catalog)
             rows = catalog_rows(catalog)
@@ -164,7 +164,7 @@ class TableCopy:
         _check_size(location, size, path.stat().st_size)
 
     def _add(self, path: Path, size: int, write: Callable[[Path], object]) -> Path:
-        """Return a file's place in the target, where it is whole and on the disk."""
+        """Copy a file unless the target has it complete, sync it, and return its path."""
         with suppress(FileNotFoundError):
             if path.stat().st_size == size:
                 return path

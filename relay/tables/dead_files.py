@@ -25,11 +25,11 @@ class _Dead(NamedTuple):
     due: datetime
     locations: set[str]
     shared: set[str]
-    """Manifests that list none of them."""
+    """The manifests that list none of the dead files."""
 
 
 class DeadFiles:
-    """Those of one table. What a restart forgets is left to :mod:`relay.tables.orphans`."""
+    """The dead files of one table. Those forgotten at a restart are left to :mod:`relay.tables.orphans`."""
 
     def __init__(self) -> None:
         self._waiting: list[_Dead] = []

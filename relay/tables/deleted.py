@@ -73,7 +73,7 @@ class Deletion:
 
     @property
     def of_source(self) -> str:
-        """The only source whose rows it takes; empty for all."""
+        """The only source whose rows are deleted; empty for all."""
         return file_source(self.imported_from) if self.imported_from else self.source
 
     @property
@@ -106,13 +106,13 @@ class Deletion:
         return [Range(*bounds) for bounds in self.stored.get(series_name(kind, period_seconds), ())]
 
     def has_taken(self, ticker: str, kind: str, time_ns: int) -> bool:
-        """Return whether it explains why a feed's row of this time is not stored."""
+        """Return whether this deletion explains why a feed's row of this time is not stored."""
         if self.of_source not in ("", FEED) or not self.concerns(ticker, kind):
             return False
         return self.start_ns <= time_ns < min(self.end_ns, self.at_ns)
 
     def known_rows(self, name: str) -> pc.Expression:
-        """Return which of :meth:`rows` were stored or on their way at the order. A feed may still fill a hole."""
+        """Return which of :meth:`rows` were stored or in flight when the deletion was ordered. Feeds may fill holes."""
         if self.stored is None or "received_ns" not in TABLE_COLUMNS[name].names:
             return pc.scalar(True)
         known = pc.field("received_ns") <= self.at_ns

@@ -44,12 +44,12 @@ __all__ = ["DeletedRows", "TableDeleter"]
 _Series = tuple[str, str, int]
 """Ticker, kind and period."""
 _RANGES_MAX = 100
-"""Of one series in a record. Every commit writes the table's properties again."""
+"""The most ranges of one series in a record. Bounded because every commit rewrites the table's properties."""
 
 
 @dataclass(frozen=True, slots=True)
 class DeletedRows:
-    """What a deletion takes of one series. ``span`` runs from its first row to the end of its last."""
+    """The rows that a deletion removes from one series. ``span`` runs from its first row to the end of its last."""
 
     ticker: str
     kind: str
@@ -59,14 +59,14 @@ class DeletedRows:
 
 
 class TableDeleter(TableRewriter):
-    """May run beside the jobs and beside other deletions."""
+    """Deletes rows. It may run concurrently with the jobs and with other deletions."""
 
     def records(self) -> dict[str, Deletion]:
         """Return the deletions by their ids. Coverage gets a record first and its end last."""
         return deletions(self._table(COVERAGE_TABLE).properties)
 
     def plan(self, deletion: Deletion) -> list[DeletedRows]:
-        """Return what a deletion would take."""
+        """Return the rows that a deletion would remove, by series."""
         found: dict[_Series, DeletedRows] = {}
         for name in (OHLC_TABLE, *SERIES_TABLES):
             for ticker, period, count, first_ns, last_ns in self._tallies(name, deletion):
@@ -118,8 +118,8 @@ class TableDeleter(TableRewriter):
     def finish(self, is_meant: Callable[[Deletion], bool] = lambda _: True) -> list[Deletion]:
         """Carry out the deletions that were ordered and are not done; return them.
 
-        Whoever stores rows on request calls this first. Otherwise they would be compared with rows that are about to
-        go, and go with them.
+        Call this before storing rows on request. Otherwise they would be compared with rows that are about to be
+        deleted, and be deleted with them.
         """
         unfinished = {
             name: one for name, one in self.records().items() if not (one.is_done or one.is_retention) and is_meant(one)
@@ -187,7 +187,7 @@ class TableDeleter(TableRewriter):
         return found
 
     def _cuts(self, deletion: Deletion) -> Callable[[_Series], Sequence[Range]]:
-        """Return the time that each series loses its evidence for."""
+        """Return a function that gives the time for which a series loses its evidence."""
         if not deletion.of_source:
             return lambda series: [deletion.range_of(series[2])] if deletion.concerns(*series) else []
         cuts: defaultdict[_Series, Sequence[Range]] = defaultdict(list)
@@ -277,7 +277,7 @@ def _few(spans: Sequence[Range]) -> list[list[int]]:
 
 
 def _spared_times(deletion: Deletion) -> Range:
-    """Return when a fetch must have run for its bars to stay. A time in the future comes from a wrong clock."""
+    """Return the fetch times whose bars survive a deletion. A time in the future comes from a wrong clock."""
     if deletion.is_retention:
         return Range(0, 0)
     return Range(deletion.at_ns + 1, max(deletion.at_ns + 1, time.time_ns()))
@@ -320,7 +320,7 @@ def _coverage_left(cuts: Callable[[_Series], Sequence[Range]], deletion: Deletio
 
 
 def _spans_left(cuts: Callable[[_Series], Sequence[Range]], deletion: Deletion, spans: pa.Table) -> pa.Table:
-    """A span with an id has no effect without that trade. One without ids is cut."""
+    """Return the spans that remain. A span without ids is cut; one with an id has no effect without its trade."""
     rows = []
     for row in spans.to_pylist():
         cut = cuts((row["ticker"], row["kind"], 0))

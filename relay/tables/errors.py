@@ -1,4 +1,4 @@
-"""Tells a failure of storage that passes by itself from one that needs an operator."""
+"""Distinguishes transient storage failures from those that need an operator."""
 
 from __future__ import annotations
 
@@ -15,6 +15,6 @@ class DamagedTableError(RetryableError):
 
 
 def reply_code(error: RelayError) -> str:
-    """Return the code under which a reader's client learns of an error. Clients take STORAGE for final."""
+    """Return the error code to send to a reader's client. Clients treat STORAGE as final."""
     is_passing = isinstance(error, RetryableError) and not isinstance(error, DamagedTableError)
     return ErrorCode.UNAVAILABLE if is_passing and error.code == ErrorCode.STORAGE else error.code

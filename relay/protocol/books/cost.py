@@ -96,7 +96,7 @@ def _take(
 
 
 def _known(levels: PriceLevels, bound: int | None, *, is_ask: bool) -> Iterator[tuple[int, int]]:
-    """Most orders end within a few levels, so a deep book is not read whole."""
+    """Yield a side's levels within the bound, in growing slices, since most orders end within a few levels."""
     start = 0
     while some := levels.side(is_ask, start, 4 * start + _FIRST_LEVELS):
         for price, amount in some:

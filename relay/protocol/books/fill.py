@@ -1,4 +1,4 @@
-"""Cuts the rows of a book to a hole, so that they stand on their own between the stored ones. No I/O."""
+"""Cuts a book's rows to a hole, as self-contained runs that fit between the stored ones. No I/O."""
 
 from __future__ import annotations
 

@@ -120,7 +120,7 @@ class BookJournal:
 
     @property
     def run_state(self) -> RunState | None:
-        """None while the next delta has other effects than its row."""
+        """Return the state of the run, or None while the next delta would do more than add its row."""
         leads = self._timestamps.leads
         if self.levels is None or self.sequence is None or leads is None:
             return None
@@ -235,7 +235,7 @@ class BookJournal:
         self._store(body)
 
     def on_lead(self, lead_ns: int | None) -> None:
-        """Take how far the timestamps on the book's connection are ahead of the local clock; None if unknown."""
+        """Set how far the connection's timestamps are ahead of the local clock; None if unknown."""
         self._timestamps.shown_lead_ns = lead_ns
 
     def has_stayed_crossed(self, now_ns: int) -> bool:
@@ -243,7 +243,7 @@ class BookJournal:
         return self.levels is not None and self._stays_crossed(self.levels, now_ns)
 
     def withhold(self, doubt: str) -> None:
-        """Take the book from its subscribers while it may be outdated, or with an empty text give it back.
+        """Hide the book from subscribers while it may be outdated. An empty ``doubt`` shows it again.
 
         Its rows are still stored: a late update is right for its own time.
         """
@@ -307,7 +307,7 @@ class BookJournal:
         self, levels: PriceLevels, time_ns: int, received_ns: int, sequence: int | None, bounds: Bounds
     ) -> None:
         if self.levels is None or (self._undated and not time_ns):
-            # The hole in the numbers ends the run before.
+            # The jump in the numbers ends the previous run.
             self._number = max(self._number + 1, self._first_number(time_ns or received_ns))
             self._undated = []
             self._row_ns = self._quiet_ns = 0
@@ -329,7 +329,7 @@ class BookJournal:
             self._undated = bodies
 
     def _stays_crossed(self, levels: PriceLevels, now_ns: int) -> bool:
-        """The time runs on through a new snapshot, which would otherwise give a crossed book another five seconds."""
+        """Return whether the book has been crossed for too long. A new snapshot does not reset the timer."""
         if not is_crossed(levels.best()):
             self.crossed_ns = 0
             return False
@@ -337,7 +337,7 @@ class BookJournal:
         return not self.may_cross and now_ns - self.crossed_ns >= CROSSED_NS
 
     def _check_time(self, time_ns: int, received_ns: int, *, earliest_ns: int) -> None:
-        """Hold back the rows of a doubtful timestamp. If it was wrong, they go, and a run starts at the next one."""
+        """Hold back the rows of a suspect timestamp. If it was wrong, drop them and start a run at the next one."""
         is_confirmed = self._timestamps.take(time_ns, received_ns)
         held = self._held
         self._held = None

@@ -74,7 +74,7 @@ def widened(best: tuple[int, int, int, int], bounds: Bounds) -> Bounds:
 
 
 def guessed_depth(bounds: Bounds, counts: tuple[int, int]) -> int:
-    """Return the depth of a whole book that states none, as those of release 0.3.0 do not: a usual size is a cut."""
+    """Guess the depth of a whole book that states none, as in release 0.3.0. A usual size is taken as the depth."""
     return max(counts) if bounds == UNBOUNDED and max(counts) in _USUAL_DEPTHS else 0
 
 

@@ -144,7 +144,7 @@ def _table(
 
 
 def _mids(bids: pa.Array, asks: pa.Array) -> pa.Array:
-    """A 19th decimal is rounded down, as in markouts."""
+    """Return the mid prices. A 19th decimal is rounded down, as in markouts."""
     halves = pc.multiply(pc.add(bids.cast(_WIDE_NUMBER), asks.cast(_WIDE_NUMBER)), Decimal("0.5"))
     return pc.round(halves, STORED_NUMBER.scale, "down").cast(STORED_NUMBER)
 

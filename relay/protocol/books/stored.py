@@ -166,7 +166,7 @@ class BookCursor:
 
 
 class _Crossings:
-    """Cuts the time out of stretches in which the book stays crossed, judged at the end of each second.
+    """Removes from stretches the time in which the book stays crossed, checked at the end of each second.
 
     The journal ends such a book itself, but not in a halted market or a silent file, and not before release 0.4.0.
     """

@@ -27,7 +27,7 @@ _LOSSES = (
     MISDATED,
     DELISTED,
 )
-"""How the reasons begin that leave open when the book went wrong. They are stored, so their words must stay."""
+"""The prefixes of the reasons that leave open when the book went wrong. They are stored, so do not reword them."""
 _FIRST_MESSAGES = 8
 
 
@@ -43,7 +43,7 @@ def is_crossed(best: tuple[int, int, int, int]) -> bool:
 
 
 class TimestampCheck:
-    """Finds a timestamp that is ahead of its time. A lead is a message's timestamp minus its time of receipt.
+    """Detects a timestamp that is too far in the future. A lead is a message's timestamp minus its time of receipt.
 
     Messages can be late but never early, so a lead beyond all earlier ones is suspect. The next message decides: it
     has the same lead if a clock was set, and the old one if the timestamp was wrong.
@@ -63,14 +63,14 @@ class TimestampCheck:
 
     @property
     def leads(self) -> tuple[int, int] | None:
-        """The longest lead that two messages in a row have had, and the last one; None while more than that counts.
+        """The longest lead of two consecutive messages, and the last lead; None during warm-up or suspicion.
 
         A next lead of at most the longer one plus :data:`STEP_NS` is not suspect.
         """
         return None if self.is_suspect or self._count < _FIRST_MESSAGES else (self._lead_ns, self._previous_ns)
 
     def follow(self, leads: tuple[int, int]) -> None:
-        """Take :attr:`leads` as they are after messages that were not suspect."""
+        """Set :attr:`leads` to their values after messages that were not suspect."""
         self._lead_ns, self._previous_ns = leads
 
     def latest_ns(self, received_ns: int) -> int:

@@ -38,7 +38,7 @@ def is_update(rows: pa.Table) -> Any:
 class Withdrawals:
     """Filters the pages of one read, in their order.
 
-    Quiet rows stand or fall with the next row of their run that is not quiet, however much later that is.
+    Quiet rows are kept or withdrawn according to the next non-quiet row of their run, however much later it is.
     """
 
     def __init__(self, read: ReadPage) -> None:

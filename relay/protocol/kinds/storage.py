@@ -121,7 +121,7 @@ class Storage:
         return self.columns_table(OfMessages(messages), given)
 
     def columns_table(self, fields: MessageColumns, given: Mapping[str, Any]) -> pa.Table:
-        """Return the same of the messages' columns. ``given`` holds their tickers and log positions.
+        """Like :meth:`series_table`, from the messages' columns. ``given`` holds their tickers and log positions.
 
         Raises:
             ValueError: one of them is invalid, or fits no column.

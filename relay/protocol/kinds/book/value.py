@@ -30,7 +30,7 @@ class BookUpdate(Record):
 
     @property
     def is_snapshot(self) -> bool:
-        """Whether it holds the whole book."""
+        """Whether the update holds the whole book."""
         return self.message.kind in (_Message.SNAPSHOT, _Message.CHECKPOINT)
 
     @property

@@ -29,20 +29,20 @@ def _finish(values: Columns) -> Columns:
 
 
 def _number(rows: pa.Table) -> Any:
-    """A special settlement follows a regular one of the same time, as a fetch numbers it."""
+    """Return the row numbers. A special settlement follows a regular one of the same time, as in a fetch."""
     times = rows["time_ns"].to_numpy()
     is_special = rows["is_special"].to_numpy()
     return time_number(times) + (is_special & np.isin(times, times[~is_special]))
 
 
 def _identity(rows: pa.Table) -> Any:
-    """Some sources have the hour, and others the moment of the calculation, a few milliseconds later."""
+    """Return keys by the nearest minute: some sources give the hour, and others a few milliseconds later."""
     minutes = (rows["time_ns"].to_numpy() + _MINUTE_NS // 2) // _MINUTE_NS
     return 2 * minutes + rows["is_special"].fill_null(False).to_numpy()
 
 
 def _proved(rows: pa.Table, is_complete: bool) -> tuple[Any, Any]:
-    """A settlement that states its interval proves that none is missing since the one before."""
+    """Return the proved ranges. A settlement that states its interval proves that none is missing before it."""
     regular = rows.filter(pc.invert(rows["is_special"]))
     times = regular["time_ns"].to_numpy()
     intervals_ns = regular["interval_seconds"].fill_null(0).to_numpy() * 10**9

@@ -30,7 +30,7 @@ _FITTING = pa.scalar(Decimal(9 * 10**9), STORED_NUMBER)
 
 
 def _finish(values: Columns) -> Columns:
-    """A side without an amount is empty. One that has only half of its values stays, and is refused as a suspect."""
+    """Make a side with the amount 0 empty. A side with only one of its values stays, and is refused later."""
     rows = dict(values)
     for side in ("bid", "ask"):
         is_empty = pc.equal(values[f"{side}_amount"], _ZERO).fill_null(False)
