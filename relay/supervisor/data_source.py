@@ -55,7 +55,7 @@ def claim_source(settings: UpSettings, report: Callable[[str], None] = lambda _:
 
 
 def _pass_on_public_data(settings: UpSettings, *, is_used: bool, report: Callable[[str], None]) -> None:
-    """The ingestor looks into its spill folder, which a backup leaves out, so the data folder has the note too."""
+    """Save the public data names in the ingestor's spill folder, and in the data folder: backups omit the spill."""
     folder = settings.data_folder.resolve()
     names = inherited_public_data(folder, is_used=is_used)
     keep_public_data(folder, names)

@@ -62,7 +62,7 @@ class TableDeleter(TableRewriter):
     """Deletes rows. It may run concurrently with the jobs and with other deletions."""
 
     def records(self) -> dict[str, Deletion]:
-        """Return the deletions by their ids. Coverage gets a record first and its end last."""
+        """Return the deletions by id, from the coverage table, which gets each record first and its end last."""
         return deletions(self._table(COVERAGE_TABLE).properties)
 
     def plan(self, deletion: Deletion) -> list[DeletedRows]:

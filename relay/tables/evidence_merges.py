@@ -1,6 +1,6 @@
-"""Which rows of ``market.coverage`` and ``market.spans`` say the same as many. No I/O (decision 0084).
+"""Merges many rows of ``market.coverage`` and ``market.spans`` into few equivalent ones. No I/O (decision 0084).
 
-Rows merge only within one source, and those of imports never, so that each source can still be removed alone.
+Rows are merged only within one source, and never for imports, so that each source can still be removed separately.
 """
 
 from __future__ import annotations
@@ -79,7 +79,7 @@ def _merged_rows(stretches: pa.Table, column: str) -> pa.Table:
 
 
 def merged_spans(rows: pa.Table, runs: pa.Table, *, before_ns: int) -> tuple[np.ndarray, pa.Table]:
-    """Return of each span whether it goes, and the spans that come instead. None that ends after a time goes.
+    """Return a mask of the spans to remove, and their replacements. Spans that end after ``before_ns`` stay.
 
     Args:
         runs: ``ticker``, ``kind``, ``first`` and ``last`` of the stored runs.
@@ -99,7 +99,7 @@ def merged_spans(rows: pa.Table, runs: pa.Table, *, before_ns: int) -> tuple[np.
 
 
 def _superseded(spans: pa.Table) -> pa.Table:
-    """Return a feed's spans of a silence that the next one of their origin continues."""
+    """Return a feed's spans that a later span of the same origin and silence supersedes."""
     if len(spans) < 2:
         return spans.slice(0, 0)
     key = ("ticker", "kind", "origin", "last_number")
@@ -111,7 +111,7 @@ def _superseded(spans: pa.Table) -> pa.Table:
 def _followed(spans: pa.Table, runs: pa.Table) -> pa.Table:
     """Return a feed's spans whose last row has its successor stored, so that the two rows prove the same time.
 
-    One of a long silence stays, because readers look only so far for the next row.
+    The span of a long silence stays, because readers search only a limited time for the next row.
     """
     key = ["ticker", "kind"]
     short = spans.filter(pc.field("end_ns") - pc.field("start_ns") < _LONG_SILENCE_NS)
@@ -126,7 +126,7 @@ def _are_equal(left: pa.Table, right: pa.Table, names: Sequence[str]) -> np.ndar
 
 
 def _joined_fetches(spans: pa.Table) -> tuple[pa.Table, pa.Table]:
-    """Return the spans that touch another of their source, and what they make together."""
+    """Return the spans that touch another span of their source, and the merged spans."""
     key = ["ticker", "kind", "name"]
     named = spans.append_column("name", spans["fetched_from"].fill_null(""))
     named = named.filter(pc.field("start_ns") < pc.field("end_ns"))

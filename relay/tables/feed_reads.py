@@ -128,7 +128,7 @@ class FeedReads:
         return self.read_spans_of(kind, [ticker], within=within)
 
     def read_spans_of(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> pa.Table:
-        """Return the same of several tickers."""
+        """Return the spans of several tickers that touch a range."""
         with storage_errors("reading market.spans"):
             table = open_table(self._catalog.current(), SPANS_TABLE)
             if table is None or not within:

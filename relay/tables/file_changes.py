@@ -36,7 +36,7 @@ from relay.tables.summaries import SummarizedFile, source_columns
 __all__ = ["FULL_ENTRIES", "FileChange", "FilesGoneError"]
 
 FULL_ENTRIES = 1_000
-"""A manifest of so many files is not merged with others."""
+"""A manifest with at least this many files is not merged with others."""
 _MERGED_AT_ONCE = 10
 
 
@@ -45,7 +45,7 @@ class FilesGoneError(Exception):
 
 
 class FileChange:
-    """May be committed again after it has lost a race.
+    """A set of added and removed data files. It can be committed again after a conflict.
 
     Args:
         added, removed: data files. Without any, the snapshot only carries its properties.
@@ -100,7 +100,7 @@ class FileChange:
                 if found := table.properties.keys() & set(unset):
                     change.remove_properties(*found)
         except CommitFailedException:
-            # A catalog's client that repeats a request is told of a conflict with its own commit.
+            # A catalog client that retries a request may get a conflict with its own commit.
             if table.refresh().metadata.snapshot_by_id(self._snapshot_id) is None:
                 _delete(table, [self._list])
                 raise
@@ -227,7 +227,10 @@ class FileChange:
 
 
 def _due_for_merging(manifests: Sequence[ManifestFile], calendars: Mapping[int, Calendar]) -> set[ManifestFile]:
-    """Ten of one window whose counts of files have as many digits, so an entry is rewritten at most three times."""
+    """Return the manifests to merge: ten or more of one window whose file counts have the same number of digits.
+
+    So an entry is rewritten at most three times.
+    """
     tiers = {
         one: (one.partition_spec_id, calendars[one.partition_spec_id].window_of(one), len(str(live_count(one))))
         for one in manifests
@@ -238,7 +241,7 @@ def _due_for_merging(manifests: Sequence[ManifestFile], calendars: Mapping[int, 
 
 
 def _by_manifest(entries: Iterable[ManifestEntry], calendars: Mapping[int, Calendar]) -> list[list[ManifestEntry]]:
-    """Divide entries by window. What changes stays apart from what does not, because it is likely to change again."""
+    """Group entries by window. Changed entries stay apart from existing ones, because they may change again."""
     groups = defaultdict[tuple[int, int, bool], list[ManifestEntry]](list)
     for entry in entries:
         file = entry.data_file

@@ -18,7 +18,7 @@ __all__ = ["FreeNumbers", "book_holes", "filled_books"]
 _PAGE_ROWS = 16_384
 _NEAR_NS = 10**9
 _UNSEEN_NUMBERS = 10**7
-"""Only the near end of a neighboring run is read. It is taken to go on for so many numbers."""
+"""Only the near end of a neighboring run is read. The run is assumed to extend by this many numbers."""
 
 
 class FreeNumbers:
@@ -35,7 +35,7 @@ class FreeNumbers:
         self._given: list[Run] = []
 
     def numbered(self, rows: pa.Table) -> pa.Table:
-        """Return rows that ascend in time with consecutive numbers. As a feed's, they start near their time."""
+        """Give consecutive numbers to rows that ascend in time. Like a feed's, the numbers start near their time."""
         first_ns = rows["time_ns"][0].as_py()
         last_ns = rows["time_ns"][-1].as_py()
         first = self._first_free(first_ns, last_ns, len(rows))

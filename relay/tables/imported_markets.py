@@ -24,7 +24,7 @@ class ImportedMarkets:
         self._known: dict[str, tuple[str, frozenset[str]]] = {}
 
     def tickers(self, catalog: Catalog | None) -> frozenset[str]:
-        """Return them from all tables."""
+        """Return the tickers that have imported rows in any table."""
         with storage_errors("looking for imported markets"):
             for name in (OHLC_TABLE, *SERIES_TABLES):
                 table = open_table(catalog, name)

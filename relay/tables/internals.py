@@ -66,7 +66,7 @@ class LeanTransaction(Transaction):
         self._stage(updates, requirements)
 
     def _rebuild_snapshot_updates(self) -> None:
-        """Called before a lost commit is tried again on another head, which is not this transaction's to decide."""
+        """Raise instead of letting PyIceberg retry a conflicting commit on the new head. The caller must decide."""
         raise CommitFailedException("the table has another head by now; decide again on it")
 
 
@@ -88,7 +88,7 @@ class HeaderManifestWriter(ManifestWriterV2):
 
 
 class _OneBlock(AvroOutputFile[ManifestEntry]):
-    """PyIceberg compresses each entry alone, which is slow to write and to read, and several times as large."""
+    """Writes all entries as one block. PyIceberg compresses each separately, which is slower and much larger."""
 
     def __enter__(self) -> AvroOutputFile[ManifestEntry]:
         self._entries: list[ManifestEntry] = []

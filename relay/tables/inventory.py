@@ -51,7 +51,7 @@ __all__ = ["inventory", "proved_of"]
 _PAGE_ROWS = 32_768
 _DAY_NS = 86_400 * NANOSECONDS
 _LEAD_NS = _DAY_NS
-"""The rows of this time before ``since`` are read too, because the last of them proves the time up to the next."""
+"""Rows from this long before ``since`` are read too, because the last of them proves the time up to the next."""
 
 
 @dataclass(slots=True)
@@ -65,7 +65,7 @@ class _Tally:
     by_source: defaultdict[str, list[dict[str, Any]]] = field(default_factory=lambda: defaultdict(list))
 
     def sources(self, row_ns: int) -> tuple[StoredSource, ...]:
-        """Return them by name. ``row_ns`` is the length of a row."""
+        """Return the sources, sorted by name. ``row_ns`` is the time that a row spans."""
         return tuple(
             StoredSource(
                 name,

@@ -1,4 +1,4 @@
-"""Keeps a feed's late rows out of a table that has got them from a file meanwhile, under other numbers.
+"""Drops a feed's late rows if the table has meanwhile got them from a file, under other numbers.
 
 Rows may wait for hours in the event log or in an ingestor's spill, where a fetch or a fill cannot see them. Books and
 other states need none of this: where their runs overlap, a read follows one.
@@ -22,7 +22,7 @@ from relay.tables.series_snapshot import SeriesSnapshot
 __all__ = ["without_twins"]
 
 _NEAR_NS = 10**9
-"""Two sources may give one row times that are so far apart."""
+"""The times that two sources give the same row may differ by this much."""
 
 
 def without_twins(rows: pa.Table, kind: Kind, snapshot: Callable[[], SeriesSnapshot], *, before_ns: int) -> pa.Table:

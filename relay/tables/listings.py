@@ -1,4 +1,4 @@
-"""Markets as exchanges list them, folded: what holds now, what has changed and when, and what has vanished.
+"""Folds exchanges' market listings into the current rows, their changes over time, and delistings.
 
 ::
 
@@ -120,7 +120,10 @@ def _take(record: Row, present: dict[str, Row], changes: list[Row]) -> None:
 
 
 def _is_other_market(before: Row, record: Row) -> bool:
-    """An ingestor that has not been told a stored name may give it to another market. The stored one stands."""
+    """Return whether a record is of another market than the stored row of its ticker, which then wins.
+
+    An ingestor that has not been told a stored name may give it to another market.
+    """
     ticker = record["ticker"]
     old = before["native_symbol"]
     new = record["native_symbol"]
@@ -144,7 +147,7 @@ def _place_of(listing: _Listing | None) -> tuple[int, int]:
 
 
 def _delist_vanished(listing: _Listing, present: dict[str, Row], changes: list[Row]) -> bool:
-    """Delist what a listing lacks, once all of its records are there; return False when it is not believed."""
+    """Delist the markets that a complete listing lacks. Return False if the listing is implausible."""
     of_exchange = [row for row in present.values() if row["exchange"] == listing.exchange]
     members = [row for row in of_exchange if row["listing_id"] == listing.listing_id]
     if len(members) != listing.count:

@@ -94,7 +94,7 @@ class TableMaintenance:
         """
         if name not in COMPACTED_TABLES:
             return Compacted()
-        # A day or an hour that has closed meanwhile makes work too, so that is part of what was seen.
+        # A day or an hour that has closed since also creates work, so both are part of the cache key.
         seen = f"{self._head(name)} {closed_before_ns // (86_400 * 10**9)} {now_ns // (3_600 * 10**9)}"
         if self._seen.get(name) == seen:
             return Compacted()

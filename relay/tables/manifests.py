@@ -160,7 +160,7 @@ def _header(manifest: ManifestFile, io: FileIO) -> dict[str, str]:
 
 
 def _text_of(rows: pa.Table) -> str:
-    """PyIceberg decodes the values of a header as text."""
+    """Encode a table as base64, because PyIceberg decodes header values as text."""
     sink = pa.BufferOutputStream()
     with pa.ipc.new_stream(sink, rows.schema, options=_COMPRESSED) as stream:
         stream.write_table(rows.combine_chunks())

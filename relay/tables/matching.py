@@ -34,7 +34,7 @@ class Matches(NamedTuple):
 
 
 def is_local(numbers: Any) -> Any:
-    """Return which numbers an installation has given by itself."""
+    """Return which numbers are local, that is, assigned by an installation instead of the exchange."""
     return (numbers >= LOCAL_NUMBERS.start) & (numbers < LOCAL_NUMBERS.stop)
 
 
@@ -75,13 +75,13 @@ def _is_in_all(name: str, sides: Sequence[pa.Table]) -> bool:
 
 
 def _as_text(rows: pa.Table, values: Sequence[str]) -> pa.ChunkedArray:
-    """A file and a socket may give one time with different precision."""
+    """Return each row's key as text. Times are cut to milliseconds, because sources differ in precision."""
     columns = [pc.divide(rows["time_ns"], _MILLISECOND_NS), *(rows[name] for name in values)]
     return pc.binary_join_element_wise(*(one.cast(pa.string()).fill_null("") for one in columns), " ")
 
 
 def _counted(keys: pa.ChunkedArray) -> pa.Array:
-    """Tell equal keys apart by how many came before, because two trades can be alike."""
+    """Append an occurrence count to each key, because two trades can be identical."""
     texts = keys.combine_chunks()
     codes = texts.dictionary_encode().indices.to_numpy()
     order = np.argsort(codes, kind="stable")

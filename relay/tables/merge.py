@@ -36,7 +36,7 @@ __all__ = [
 SPAN_GAP_BARS_MAX = 1_000
 """Two bars of a series further apart than this are in two spans, so that a merge does not read the years between."""
 BAR_NUMBERS = ("open", "high", "low", "close", "volume", "quote_volume", "buy_volume", "sell_volume", "trades")
-"""What two bars of one key may contradict each other in; a number that one of them lacks contradicts nothing."""
+"""The numbers in which two bars of one key are compared. A null contradicts nothing."""
 
 _PLACE = ("fetched_at_ns", "log_partition", "log_offset")
 
@@ -93,7 +93,7 @@ def latest_tick_bars(rows: pa.Table) -> pa.Table:
 
 
 def contradictions(existing: pa.Table, incoming: pa.Table) -> pa.Table:
-    """Return the bars made from ticks that yield to a settled fetched bar with other numbers.
+    """Return the bars made from ticks that are overridden by a settled fetched bar with different values.
 
     Args:
         existing: bars of the table, one of each key.
@@ -156,9 +156,9 @@ def key_spans(rows: pa.Table) -> list[tuple[str, int, Range]]:
 
 
 def series_spans(rows: pa.Table) -> list[tuple[list[str], int, Range]]:
-    """Return the spans of :func:`key_spans`, those of one period and range together with all their tickers.
+    """Return the spans of :func:`key_spans`, grouped by period and range, each with its tickers.
 
-    Two hundred tickers end their minute together: that is one filter then, not two hundred.
+    When two hundred tickers end their minute together, this gives one filter instead of two hundred.
     """
     tickers: defaultdict[tuple[int, Range], list[str]] = defaultdict(list)
     for ticker, period_seconds, within in key_spans(rows):

@@ -1,4 +1,4 @@
-"""Where each ticker's recording stands in ``market.ticks``."""
+"""Finds each ticker's newest recorded trade in ``market.ticks``."""
 
 from __future__ import annotations
 

@@ -46,7 +46,7 @@ class _Store:
             return self._kept.get(path)
 
     def keep(self, path: str, content: bytes | pa.NativeFile) -> None:
-        # The catalog keeps what it has parsed, and a table whose metadata file is gone must not seem whole.
+        # Do not cache metadata files: the catalog caches them, and a missing one must be noticed.
         if path.endswith((".avro", ".parquet")):
             with self._lock, suppress(ValueError):
                 self._kept[path] = content
@@ -62,7 +62,7 @@ def _weight(content: bytes | pa.NativeFile) -> int:
 
 @cached(LRUCache(16), lock=threading.Lock())
 def _store(_process: int, scheme: str, host: str | None, properties: tuple[tuple[str, str], ...]) -> _Store:
-    """PyIceberg makes a client, and so new connections, for each version of a table that it loads."""
+    """Return a shared store. PyIceberg would create a client, and new connections, for each table version."""
     return _Store(PyArrowFileIO(dict(properties)).fs_by_scheme(scheme, host))
 
 
@@ -123,7 +123,7 @@ class _Object(PyArrowFile):
 
 
 class _Ranges(io.RawIOBase):
-    """A position of its own in a handle that several readers share. Each opening would cost a request for the size."""
+    """A reader with its own position in a shared handle. Opening another handle would cost a request for the size."""
 
     def __init__(self, handle: pa.NativeFile) -> None:
         self._handle = handle
@@ -148,7 +148,7 @@ class _Ranges(io.RawIOBase):
 
 
 class _Upload(io.RawIOBase):
-    """Counts what it sends, and leaves a copy of a small file with the store."""
+    """An upload that counts its bytes, and caches a copy of a small file in the store."""
 
     def __init__(self, store: _Store, path: str, stream: OutputStream) -> None:
         self._store = store

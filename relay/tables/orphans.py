@@ -1,9 +1,8 @@
 """Orphan files: left by killed writers, commits that lost a race, and expired snapshots.
 
-A file that is written becomes part of a table only by its commit, so a young file may belong to a commit under way:
-only old ones are removed. The files are listed before the table is opened, so that whatever was committed meanwhile
-is known. Another catalog's table may lie in the same folder, of which only its metadata files tell: what such a table
-names is never judged here.
+A written file becomes part of a table only when it is committed, so a young file may belong to a running commit, and
+only old files are removed. The files are listed before the table is opened, so that commits made in between are seen.
+Another catalog's table may share the folder, which only its metadata files reveal. Its files are never removed.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ __all__ = ["Orphan", "find_orphans", "remove_orphans"]
 _LOG = logging.getLogger(__name__)
 _LOG.addHandler(logging.NullHandler())
 _FOLDERS = ("data", "metadata")
-"""The writers put nothing elsewhere; what else is in a table's folder is not ours to judge."""
+"""The only subfolders that writers use. Anything else in a table's folder is left alone."""
 _METADATA_SUFFIX = ".metadata.json"
 _GZIP_MAGIC = b"\x1f\x8b"
 
@@ -95,7 +94,7 @@ def _files(table: Table) -> Iterator[Orphan]:
 
 
 def _file_system(table: Table) -> FileSystem | None:
-    """The store of a table's files; None when another library serves it than the one that can list."""
+    """Return the file system of a table's files, or None if its FileIO is not PyArrow's and so cannot list them."""
     if not isinstance(table.io, PyArrowFileIO):
         _LOG.warning("orphans_not_looked_for table=%s io=%s", ".".join(table.name()), type(table.io).__name__)
         return None
@@ -149,7 +148,7 @@ def _own_files(table: Table, orphans: Sequence[Orphan]) -> list[Orphan]:
 
 
 def _table_uuid(metadata: bytes) -> str:
-    """Whose metadata these are; empty for what a kill has left half-written."""
+    """Return the table UUID in a metadata file, or empty text if the file is half-written."""
     try:
         text = gzip.decompress(metadata) if metadata.startswith(_GZIP_MAGIC) else metadata
         found = json.loads(text)
@@ -159,7 +158,7 @@ def _table_uuid(metadata: bytes) -> str:
 
 
 def _is_alone(catalog: Catalog, table: Table) -> bool:
-    """Whether no other table is in the folder of this one, or has the same."""
+    """Return whether no other table's folder equals, contains or lies inside this table's."""
     own = plain_path(table.location()).rstrip("/") + "/"
     for namespace in catalog.list_namespaces():
         for identifier in catalog.list_tables(namespace):

@@ -1,4 +1,4 @@
-"""Sends the requests to an object store side by side, because each of them waits tens of milliseconds."""
+"""Sends requests to an object store in parallel, because each waits tens of milliseconds."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def in_parallel(function: Callable[[T], R], items: Sequence[T], *, location: str
 
 
 def read_each(function: Callable[[T], R], items: Sequence[T], *, location: str) -> list[R]:
-    """Return the same for work that decodes Parquet, which several cores can share on a local disk too."""
+    """Like :func:`in_parallel`, for work that decodes Parquet, which also gains from several cores on a local disk."""
     if len(items) > 1 and is_local(location):
         return list(_decoders(os.getpid()).map(function, items))
     return in_parallel(function, items, location=location)
@@ -54,11 +54,14 @@ def prefetch(io: FileIO, locations: Sequence[str]) -> None:
 
 @cache
 def _decoders(_process: int) -> ThreadPoolExecutor:
-    """One thread more than cores fills the waits for the interpreter. Others would only crowd the processor's cache."""
+    """Return the decoding pool.
+
+    One thread more than cores covers waits for the GIL; more would thrash the CPU cache.
+    """
     return ThreadPoolExecutor(pa.cpu_count() + 1, "decode")
 
 
 @cache
 def _pool(_process: int, depth: int) -> ThreadPoolExecutor:
-    """A task that waited for tasks of its own pool could block it, so each level of nesting has one."""
+    """Return the pool for a nesting level. A task that waited for tasks of its own pool could deadlock it."""
     return ThreadPoolExecutor(2 * REQUESTS_MAX, "store", setattr, (_THREAD, "depth", depth + 1))

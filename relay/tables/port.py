@@ -161,7 +161,7 @@ class TableReader(Protocol):
     def log_reached(self, cluster_id: str, topic_id: str) -> Mapping[int, int]:
         """Return up to which offset of each partition of a history log every batch is in ``market.coverage``.
 
-        A partition that is left out has not been read as far as is known; a log of another identity reaches nothing.
+        A partition that is left out is not known to have been read. A log with another identity gives no offsets.
         """
 
     def deleted_of(self, wanted: Sequence[SeriesRange | FeedRange]) -> Sequence[Sequence[Range]]:
@@ -181,7 +181,7 @@ class TableReader(Protocol):
         return frozenset()
 
     def imported_tickers(self) -> frozenset[str]:
-        """Return the tickers that an import has taken away from the simulation."""
+        """Return the tickers that are no longer simulated because they were imported."""
         return frozenset()
 
     def bars_snapshot_id(self) -> int:
@@ -192,7 +192,7 @@ class TableReader(Protocol):
         return [self.coverage(ticker, period, within=within) for ticker, period, within in wanted]
 
     def count_bars_of(self, wanted: Sequence[SeriesRange]) -> Sequence[int]:
-        """Return :meth:`count_bars` of each; likewise."""
+        """Return :meth:`count_bars` of each range. A reader may override this with one scan."""
         return [self.count_bars(ticker, period, within=within) for ticker, period, within in wanted]
 
     def count_bars(self, ticker: str, period_seconds: int, *, within: Range) -> int:

@@ -30,7 +30,7 @@ QUOTE_REACH_NS = 86_400 * 10**9
 """The oldest quote that is joined, and the longest that a trade may have taken to arrive."""
 _FIRST_LOOK_BACK_NS = 10**9
 _JUMP_NS = 300 * 10**9
-"""Between times that lie further apart, looking back from the later one reads less than reading on."""
+"""For times further apart than this, looking back from the later one reads less than reading forward."""
 _PART_ROWS = 1_000_000
 """Of the trades that are joined at once. The row group of quotes at the edge of two parts is read by both."""
 _NO_TIMES = np.empty(0, np.int64)
@@ -79,7 +79,10 @@ class QuoteLookup:
         return found.take(places)
 
     def _walk(self, times: Times, columns: Sequence[str]) -> Iterator[pa.Table]:
-        """The last quote of a page answers the times up to the first quote of the next."""
+        """Yield the quotes for ascending times, page by page.
+
+        A page's last quote serves until the next page's first.
+        """
         start_ns = int(times[0])
         last_ns = int(times[-1])
         carried = self._last_before(start_ns, columns)
@@ -190,7 +193,7 @@ def mid_prices(bids: pa.ChunkedArray, asks: pa.ChunkedArray) -> pa.ChunkedArray:
 def _on_shared_clock(
     trades: pa.Table, quotes: QuoteLookup, offset_ns: int, names: Sequence[str]
 ) -> tuple[pa.Table, pa.Array | pa.ChunkedArray]:
-    """Return each trade's quote, and the clock that both have. A quote without the exchange's time has its receipt."""
+    """Return each trade's quote and the clock used to match it. Quotes without an exchange time match by receipt."""
     times = trades["time_ns"].to_numpy()
     found = quotes.before(times + offset_ns if offset_ns else times, names)
     by_exchange = _flags(pc.not_equal(*(found[name] for name in _TIMES)))
@@ -209,7 +212,7 @@ def _on_shared_clock(
 
 
 def _all_by_exchange(count: int) -> pa.ChunkedArray:
-    """The chunks share their memory."""
+    """Return a column that names the exchange's clock in every row. Its chunks share their memory."""
     chunk = _exchange_chunk()
     return pa.chunked_array([chunk] * (count // len(chunk)) + [chunk.slice(0, count % len(chunk))])
 

@@ -56,7 +56,7 @@ def lies_in(inner: pa.Table, outer: pa.Table, key: Sequence[str]) -> np.ndarray:
 
 
 def _on_one_line(ordered: pa.Table, key: Sequence[str]) -> tuple[np.ndarray, np.ndarray]:
-    """Return starts and ends as small numbers in the same order, those of each key above all of the key before."""
+    """Return starts and ends as ranks, shifted so that each key's ranks lie above those of the previous key."""
     count = len(ordered)
     _, ranks = np.unique(np.append(ordered["start_ns"].to_numpy(), ordered["end_ns"].to_numpy()), return_inverse=True)
     is_new = np.zeros(count, bool)

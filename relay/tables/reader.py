@@ -215,7 +215,8 @@ class LakeTables(FeedReads):
             starts_ns: nanoseconds since the epoch; a start that was never made has no row.
 
         Returns:
-            Rows in the columns of ``market.tick_bars``. Offsets that :meth:`offsets` gave for that table before this
+            Rows in the columns of ``market.tick_bars``. Records before the offsets that :meth:`offsets` gave before
+                this
             call are in the answer whole; what is behind them the log holds.
         """
         keys = pa.table(
@@ -373,7 +374,7 @@ class LakeTables(FeedReads):
 
 
 def _at_snapshot(table: Table, wanted: int | None) -> int | None:
-    """The head when it descends from the wanted snapshot (ids are random: ancestry counts), else the wanted one."""
+    """Return None, meaning the head, if it descends from the wanted snapshot or that is gone; else the wanted id."""
     head = table.current_snapshot()
     if not wanted or head is None or head.snapshot_id == wanted:
         return None

@@ -35,7 +35,7 @@ class Repair:
     """The metadata file that the catalog named."""
     version: Version
     rival: Version | None
-    """Another whole version of that number. Only the lost catalog knew which of the two commits had won."""
+    """Another complete version with that number. Only the lost catalog knew which of the two commits had won."""
 
 
 def rebuild_catalog(
@@ -91,7 +91,7 @@ def _needed(settings: TableSettings, name: str, row: CatalogRow | None) -> Repai
 
 
 def _is_same(location: str, named: str | None) -> bool:
-    """By the name, which is random: in a folder that was moved, the catalog has the old path."""
+    """Compare two locations by their random file names, because in a moved folder the catalog has the old path."""
     return named is not None and _file_name(location) == _file_name(named)
 
 
@@ -127,7 +127,7 @@ def _has_its_objects(io: FileIO, snapshot: Snapshot | None, sizes: dict[str, int
 
 
 def _apply(catalog: SqlCatalog, repair: Repair, row: CatalogRow | None) -> bool:
-    """Return False if a writer has moved the table's entry meanwhile."""
+    """Point the catalog at a repair's version. Return False if a writer has moved the table's entry meanwhile."""
     found = repair.version.location
     metadata = FromInputFile.table_metadata(load_file_io(catalog.properties, found).new_input(found))
     # Where the table says that it is. If its folder was moved, `relay up` notices that, and relocates it.

@@ -1,4 +1,4 @@
-"""Which stored rows say when they arrived. Joins and replays on the time of receipt all ask here."""
+"""Decides which stored rows have a true time of receipt, for all joins and replays that use it."""
 
 from __future__ import annotations
 

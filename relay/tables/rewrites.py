@@ -29,7 +29,7 @@ _FILES_PER_COMMIT = 100
 
 
 class Removal(NamedTuple):
-    """What goes from one table.
+    """The rows to remove from one table.
 
     Attributes:
         matching: selects the files that may hold such rows.
@@ -61,7 +61,7 @@ class TableRewriter:
             self._rewrite(name, removals[name], is_due)
 
     def _rewrite(self, name: str, removal: Removal, is_due: Callable[[Table], bool]) -> None:
-        """Files are rewritten before their commit starts, which would otherwise hold up a busy job."""
+        """Remove rows from one table. Files are rewritten before the commit starts, so as not to hold up a busy job."""
         planned = set[str]()
         clean = set[str]()
 
@@ -79,7 +79,7 @@ class TableRewriter:
 
         for tries in range(_TRIES):
             with storage_errors(f"removing rows from market.{name}"):
-                # A job may replace its newest files with every commit. They go first, while it waits.
+                # A job may replace its newest files with every commit, so rewrite those while it waits for its turn.
                 with take_turn(self._catalog, name) if tries else contextlib.nullcontext():
                     table = self._table(name)
                     if not is_due(table):

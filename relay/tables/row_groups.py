@@ -102,7 +102,7 @@ class RowGroup:
 
 @lru_cache(64)
 def _local_path(location: str) -> str:
-    """PyIceberg would parse the location again for each row group."""
+    """Return a location's path, cached, because PyIceberg would parse it again for each row group."""
     return PyArrowFileIO.parse_location(location)[2]
 
 
@@ -126,7 +126,7 @@ def _taken(values: pa.Array, rows: Indices | None) -> pa.Array:
 
 
 def _repeated(value: object, kind: pa.DataType, count: int) -> pa.Array:
-    """The groups of a long read share their constant columns."""
+    """Return a constant column. The row groups of a long read share its memory."""
     if not _LARGE_ROWS_MIN <= count <= _SHARED_ROWS:
         return pa.nulls(count, kind) if value is None else pa.repeat(pa.scalar(value, kind), count)
     return _shared(value, kind).slice(0, count)

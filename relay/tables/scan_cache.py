@@ -72,7 +72,7 @@ def manifests_of(snapshot: Snapshot, io: FileIO) -> list[_CachedManifest]:
 
 
 def checked_manifests(snapshot: Snapshot, io: FileIO) -> list[ManifestFile]:
-    """Return the same without caching, from a manifest list that is not truncated."""
+    """Return a snapshot's manifests without caching, after checking that the manifest list is not truncated."""
     whole_avro(io, snapshot.manifest_list)
     manifests = snapshot.manifests(io)
     if not manifests and snapshot.summary and int(snapshot.summary["added-data-files"] or 0):
@@ -87,7 +87,7 @@ def head_manifests(table: Table) -> Sequence[ManifestFile]:
 
 
 def whole_avro(io: FileIO, path: str, *, size_min: int = 0) -> bytes:
-    """Return a file's content. PyIceberg can read a truncated one as having fewer entries, which would stay cached."""
+    """Return an Avro file's content, refusing a truncated one, which PyIceberg would read as having fewer entries."""
     with io.new_input(path).open() as source:
         data = source.read()
     if len(data) < size_min or not is_whole_avro(data):

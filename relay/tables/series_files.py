@@ -122,7 +122,10 @@ class SeriesFileWriter:
         return again.write(pa.concat_tables(parts), late_before_ns=0 if written.fetched_ns else TIME_NS_MAX)
 
     def _stored_keys(self, rows: pa.Table, io: FileIO) -> pa.Table:
-        """Live ids ascend, so only backfills, repeats and a ticker's first rows after a start need a scan."""
+        """Return the stored keys that the rows may repeat.
+
+        Live ids ascend, so only backfills, repeats and a ticker's first rows after a start need a scan.
+        """
         tickers = pc.unique(rows["ticker"])
         highest = pa.array([self.highest.get(ticker, INT64_MAX) for ticker in tickers.to_pylist()], pa.int64())
         uncertain = rows.filter(pc.less_equal(rows[self.number], highest.take(pc.index_in(rows["ticker"], tickers))))

@@ -75,7 +75,7 @@ class SeriesSnapshot:
             return self._sorted(list(self.groups(ticker, within)), ticker, within, columns or self._storage.columns)
 
     def page(self, ticker: str, within: Range, rows: int, columns: pa.Schema | None = None) -> tuple[pa.Table, int]:
-        """Return about so many of the first rows, and the time up to which they reach. No row group is split."""
+        """Return about the first ``rows`` rows, and the time up to which they reach. No row group is split."""
         taken = list[RowGroup]()
         count = 0
         end_ns = within.end_ns
@@ -149,7 +149,7 @@ class SeriesSnapshot:
             self._open(self._table, [*before[-1:], *inside[: _at_once(inside)], *after[:1]])
 
     def having_rows(self, wanted: Sequence[tuple[str, Range]]) -> set[tuple[str, Range]]:
-        """Return the tickers and ranges that hold a row. A file is opened only while it can answer an open one."""
+        """Return the tickers and ranges that hold a row. A file is opened only if it may settle a remaining one."""
         waiting = set(wanted)
         if self._table is None:
             return set()
@@ -234,7 +234,7 @@ class SeriesSnapshot:
         return fitted(scan.to_table([self._tasks[group.path]]), columns)
 
     def _groups_of(self, table: Table, file: IndexedFile) -> list[RowGroup]:
-        """Delete files, other formats and renamed columns, which other engines can leave, go through PyIceberg."""
+        """Return a file's row groups. Delete files, other formats and renamed columns need PyIceberg, as one group."""
         is_plain = file.path.endswith(".parquet") and not (self._has_deletes and self._tasks[file.path].delete_files)
         groups = row_groups(table.io, file.path, self._storage.number, self._ids) if is_plain else []
         return groups or [RowGroup(file.path, file.rows, file.size_bytes, file.first_ns, file.last_ns)]
@@ -250,7 +250,7 @@ class SeriesSnapshot:
         return {task.file.file_path: task for task in self._table.scan().plan_files()} if self._table else {}
 
     def _sorted(self, groups: Sequence[RowGroup], ticker: str, within: Range, columns: pa.Schema) -> pa.Table:
-        """Only row groups that overlap are sorted together."""
+        """Return the groups' rows by time and number. Only row groups that overlap are sorted together."""
         key = ("time_ns", self._storage.number)
         if absent := [self._storage.columns.field(name) for name in key if name not in columns.names]:
             return self._sorted(groups, ticker, within, pa.schema([*columns, *absent])).select(columns.names)

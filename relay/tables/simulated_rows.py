@@ -25,7 +25,7 @@ __all__ = ["SimulatedRows"]
 
 _LOGGED = parse("log_partition >= 0")
 _IMPORTED = parse("log_partition < 0")
-"""Only imported rows have no place in the event log."""
+"""Matches imported rows, the only ones without a position in the event log."""
 
 
 class SimulatedRows(TableRewriter):
@@ -79,7 +79,7 @@ class SimulatedRows(TableRewriter):
         self._remove(removals)
 
     def _simulated_times(self, ticker: str) -> dict[int, IntervalSet]:
-        """An import of 0.2.0 covered the simulated bars that it left in place; without them that time is unknown."""
+        """Return the time of a ticker's simulated bars, by period. Imports of 0.2.0 marked that time as covered."""
         with storage_errors("reading market.ohlc"):
             bars = self._table(OHLC_TABLE).scan(_logged(ticker), ("period_seconds", "start")).to_arrow()
         times: dict[int, IntervalSet] = {}

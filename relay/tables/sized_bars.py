@@ -85,7 +85,7 @@ def sized_bars(
 
 
 class _Holes:
-    """The instants of the trades at a hole's edges belong to it, because a missing trade may share them."""
+    """The holes of a series. A hole includes the instants of its edge trades, which a missing trade may share."""
 
     def __init__(self, missing: Sequence[Range]) -> None:
         self._starts = np.array([one.start_ns for one in missing], np.int64)
@@ -184,7 +184,7 @@ def _ends(totals: _Totals, cuts: Sequence[int], size: Decimal, needed: Decimal) 
 
 
 def _sums(trades: pa.Table, firsts: _Ints, *, is_inverse: bool) -> pa.Table:
-    """VWAP weighs each price by the base asset, which an inverse contract's amount does not count."""
+    """Return the trade sums with VWAP weights. Those are in the base asset, so inverse amounts are converted."""
     prices = _rough(trades["price"].chunk(0))
     weights = _rough(trades["amount"].chunk(0))
     if is_inverse:

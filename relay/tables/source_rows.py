@@ -42,7 +42,7 @@ ONLY_FETCHED = {kind.storage.table for kind in KINDS.values() if kind.no_feed}
 
 
 def source_conditions(table: str, source: str) -> list[tuple[Condition, ...]]:
-    """Return alternatives, of each of which all conditions must hold; none if no row can be of the source."""
+    """Return a source's filter as an OR of ANDs of conditions; empty if no row can be from the source."""
     columns = TABLE_COLUMNS[table].names
     if "fetched_from" not in columns:
         # Gaps, and the revisions of live bars.
@@ -69,7 +69,7 @@ def source_filter(table: str, source: str) -> BooleanExpression:
 
 
 def source_rows(table: str, source: str) -> pc.Expression:
-    """Return the same for Arrow."""
+    """Return the Arrow filter for a source's rows."""
     found = pc.scalar(False)
     for all_of in source_conditions(table, source):
         found |= reduce(operator.and_, (one.arrow for one in all_of), pc.scalar(True))

@@ -50,7 +50,7 @@ def days_of(spans: pa.Table) -> set[int]:
 
 
 def latest_spans(spans: pa.Table) -> pa.Table:
-    """Keep the latest of each origin's spans, sorted by key. The trades in between prove what the earlier ones did."""
+    """Keep the latest span of each origin, sorted by key. The stored trades prove the time of the earlier ones."""
     ordered = spans.sort_by([(name, "ascending") for name in SPAN_KEY])
     origins = zip(*(ordered[name].to_pylist() for name in SPAN_KEY[:-1]), strict=True)
     last_rows = {origin: index for index, origin in enumerate(origins)}

@@ -24,7 +24,7 @@ __all__ = ["TimedSqlCatalog"]
 
 
 class _SharedMetadata(TableMetadataV2):
-    """PyIceberg deep-copies all snapshots for each update, although it never changes them in place."""
+    """Table metadata that shares its snapshots. PyIceberg deep-copies them for each update, but never mutates them."""
 
     def __deepcopy__(self, memo: dict[int, Any] | None = None) -> Self:
         return copy(self)
@@ -84,7 +84,7 @@ class TimedSqlCatalog(SqlCatalog):
 
 
 def _timed_factories(psycopg: Any, timeout_s: float) -> dict[str, type]:
-    """libpq has no read timeout, and TCP keepalives are answered by the kernel of a server that hangs."""
+    """Return psycopg classes with a read timeout. libpq has none, and a hung server still answers TCP keepalives."""
 
     class TimedCursor(psycopg.cursor):  # type: ignore[misc]
         def execute(self, *arguments: Any) -> None:

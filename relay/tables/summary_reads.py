@@ -40,7 +40,7 @@ class Question(NamedTuple):
 
 
 class _Found(NamedTuple):
-    """What a manifest tells. ``answered`` names the files that it tells of, if that is not all."""
+    """The summary from one manifest. ``answered`` names the files that it covers, if not all."""
 
     summary: pa.Table
     answered: set[str] | None = None

@@ -1,4 +1,4 @@
-"""Keeps what describes the rows from growing with time: merges evidence, and groups and completes manifests.
+"""Keeps metadata and evidence from growing over time: merges evidence rows, and groups and completes manifests.
 
 Each step is one swap of files or manifests. A step that another writer has overtaken waits for the next run.
 """
@@ -41,10 +41,10 @@ __all__ = ["merge_coverage", "merge_spans", "tidy_manifests"]
 _LOG = logging.getLogger(__name__)
 _LOG.addHandler(logging.NullHandler())
 _JOB_NS = 6 * 3_600 * NANOSECONDS
-"""A job that has stored nothing for so long has ended. One that has not would only fetch its range again."""
+"""A job that has stored nothing for this long counts as ended. If it has not, it only fetches its range again."""
 _OPEN_SPANS_NS = 2 * 86_400 * NANOSECONDS
 _WORTH_A_COMMIT = 100
-"""Rows that a merge saves."""
+"""The fewest rows that a merge must save to be committed."""
 _ROWS_AT_ONCE = 500_000
 
 
@@ -69,7 +69,7 @@ def merge_coverage(catalog: Catalog, *, now_ns: int, stopping: threading.Event) 
                     return saved
                 rows = merged_coverage(pa.concat_tables([rows, file_rows(table, some)]), running)
             if count - len(rows) >= _WORTH_A_COMMIT:
-                # Apart, because the manager's look-up of running jobs can then leave out all the others.
+                # Keep recent jobs in separate files, so that the manager's lookup of running jobs can skip the others.
                 is_recent = pc.is_in(rows["job_id"], running)
                 parts = (rows.filter(mask).sort_by("ticker") for mask in (is_recent, pc.invert(is_recent)))
                 new = [file for part in parts for file in write_files(table.metadata, part, table.io)]

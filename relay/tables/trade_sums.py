@@ -108,7 +108,7 @@ def trade_values(trades: pa.Table) -> pa.Array:
         return sent
     price = _array(trades["price"])
     amount = _array(trades["amount"])
-    # Arrow has no type for the product of any two stored numbers, but of one that can be stored a factor is small.
+    # Arrow cannot multiply two arbitrary stored numbers. But if the product can be stored, one factor is small.
     is_price_small = pc.less(pc.abs(price), _FACTOR_BELOW)
     small = pc.if_else(is_price_small, price, amount)
     large = pc.if_else(is_price_small, amount, price)

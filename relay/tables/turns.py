@@ -29,7 +29,7 @@ _OWN_LOCKS = defaultdict[str, threading.Lock](threading.Lock)
 """A REST catalog has no locks, so there only the jobs of one driver take turns."""
 _QUEUES = defaultdict[str, threading.Lock](threading.Lock)
 _TAKEN = ContextVar[frozenset[str]]("turns", default=frozenset())
-"""The tables whose turn this thread has taken. It must not wait for itself."""
+"""The tables whose turn this thread holds, so that it does not wait for itself."""
 
 
 @contextmanager
@@ -67,7 +67,7 @@ def _wait_for(acquire: Callable[[], bool]) -> None:
 
 
 def _lock(catalog: Catalog, name: str, held: ExitStack, *, is_taking: bool) -> Callable[[], bool]:
-    """Return one try to get the lock, which lasts until ``held`` is closed or the process ends."""
+    """Return a function that tries once to take the lock, which lasts until ``held`` is closed or the process ends."""
     if isinstance(catalog, SqlCatalog) and catalog.engine.dialect.name == "postgresql":
         connection = held.enter_context(catalog.engine.connect())
         attempt = select(func.pg_try_advisory_xact_lock(zlib.crc32(f"market-relay {catalog.name} {name}".encode())))

@@ -146,7 +146,7 @@ class IcebergTables:
 
     def merge_spans(self, rows: pa.Table) -> None:
         """Store spans of one source. Each replaces the earlier ones of its origin and day, so the table stays small."""
-        # The sinks of all kinds come at the same moment, and those that lost would have written their files in vain.
+        # The sinks of all kinds commit at the same moment, and the losers would have written their files in vain.
         with one_thread_at_a_time(SPANS_TABLE):
             self._replace(
                 SPANS_TABLE,
@@ -305,7 +305,7 @@ class _Fence:
     reached: SourceOffsets
 
     def is_passed(self, table: Table) -> bool:
-        """Return whether the table has what is to be committed already.
+        """Return whether the table already holds this commit.
 
         Raises:
             RetryableError: another writer has moved the table's offsets.

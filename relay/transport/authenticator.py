@@ -299,5 +299,5 @@ class Authenticator:
 
 
 def _rights(caller: Caller | None) -> object:
-    """What subscriptions in force depend on."""
+    """Return the rights on which a caller's subscriptions depend."""
     return caller and (caller.user.mark, caller.user.roles, caller.user.tickers, caller.user.recipients)

@@ -21,9 +21,9 @@ if TYPE_CHECKING:
 __all__ = ["BroadcastReader", "ClientBroadcast", "record_of", "split_record"]
 
 _FRAME_BYTES_MAX = 16
-"""What a record has beside topic and body: lengths, version, alignment."""
+"""A record's overhead besides topic and body: lengths, version, alignment."""
 _RECORD_SHARE = 8
-"""A record fills at most one part in so many of a broadcast."""
+"""A record may fill at most 1/N of a broadcast."""
 _GONE = ("left", "dead")
 _SLEEP_MS = {0: 0, 2: 1}
 _RECEIVE_MAX = 1_024
@@ -35,7 +35,7 @@ def record_of(topic: bytes, body: bytes, *, version: bytes = VERSION_FRAME) -> b
 
 
 def split_record(record: bytes) -> tuple[bytes, bytes, bytes]:
-    """Return topic, version and body; of what is no record, parts that are too short to be any."""
+    """Return a record's topic, version and body. A malformed record gives parts that are too short to be valid."""
     begin = 2 + int.from_bytes(record[:2], "little")
     return record[2:begin], record[begin : begin + 1], record[begin + 1 :]
 
@@ -88,7 +88,7 @@ class ClientBroadcast:
 
     @property
     def topics(self) -> int:
-        """How many topics are wanted here; in both forms is twice."""
+        """How many topics are broadcast. A topic that is wanted in both encodings counts twice."""
         return len(self._topics) + len(self._sbe)
 
     @property
@@ -136,7 +136,7 @@ class ClientBroadcast:
         return dict(self.transmitter.counts())["records"]
 
     def close(self) -> None:
-        """Give the end back, so that readers know, and remove the name."""
+        """Close the transmitter, which readers notice, and unlink the segment."""
         import relay_accel
 
         self.transmitter.close()
@@ -153,14 +153,14 @@ class BroadcastReader:
         relay_epoch: of the relay that reported it.
         host_id: as the relay reported it; empty where it did not.
         folder: of shared memory; empty for the usual one.
-        is_spinning: no sleeping: no bell is hung up.
+        is_spinning: busy-wait instead of sleeping, so no wake-up descriptor is created.
 
     Attributes:
         descriptor: becomes readable when there is something to read, after :meth:`arm`; None when spinning.
         is_lapped, is_corrupt: whether records were overwritten before they were read; whether it is of no use any more.
 
     Raises:
-        LookupError: it cannot be had; the text says why.
+        LookupError: the segment cannot be opened; the text says why.
     """
 
     def __init__(self, name: str, *, relay_epoch: int, host_id: str, folder: str, is_spinning: bool) -> None:
@@ -196,17 +196,17 @@ class BroadcastReader:
         return batch
 
     def arm(self, sleep_ms: int) -> int:
-        """Say that the reader will sleep in a poller; return for how long at most, 0 when something is there (ms)."""
+        """Prepare to sleep in a poller; return the longest sleep in milliseconds, or 0 if records are waiting."""
         return min(sleep_ms, _SLEEP_MS.get(self._receiver.arm(), sleep_ms))
 
     def spin(self, seconds: float) -> bool:
-        """Look without sleep for at most so long; return whether there is something. Lets other threads run."""
+        """Busy-wait at most this long; return whether there are records. Lets other threads run."""
         return self._receiver.spin(seconds)
 
     def state(self) -> SourceState:
-        """Return GONE if the relay has left, or is proven dead. Asks the system: not for each message."""
+        """Return GONE if the relay has left or is proven dead. Makes a system call, so do not call it per message."""
         return SourceState.GONE if self._receiver.transmitter_state()[0] in _GONE else SourceState.LIVE
 
     def close(self) -> None:
-        """End it; its bell is taken down."""
+        """Close the reader and its wake-up descriptor."""
         self._receiver.close()

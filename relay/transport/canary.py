@@ -1,4 +1,4 @@
-"""Asks a manual XPUB whether any peer holds a topic: a peer of our own adds it, and the topic count grows or not.
+"""Finds whether any peer of a manual XPUB holds a topic: our own peer adds it and sees if the topic count grows.
 
 The option acts on the pipe that was read last, so the question waits until the canary's own mark has been read.
 """
@@ -45,7 +45,7 @@ class SubscriptionCanary:
         return frames[0][:1] == b"\x01"
 
     def is_echo(self, frames: list[bytes]) -> bool:
-        """Return whether a message is the end of a mark, which means nothing."""
+        """Return whether a message is the canary's unsubscription of its mark, which can be ignored."""
         return len(frames) == 1 and frames[0] == b"\x00" + _MARK
 
     def is_subscribed(self, topic: bytes) -> bool:
@@ -62,7 +62,7 @@ class SubscriptionCanary:
 
 
 def _counts_topics(xpub: Socket) -> bool:
-    """A libzmq built without this option refuses it."""
+    """Return whether libzmq supports ``TOPICS_COUNT``."""
     try:
         xpub.getsockopt(zmq.TOPICS_COUNT)
     except (zmq.ZMQError, AttributeError):

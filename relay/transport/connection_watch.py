@@ -23,7 +23,7 @@ _ENDED = frozenset(
     )
 )
 _RECONNECT_NS = 5_000_000_000
-"""More than libzmq lets pass between two attempts of its own."""
+"""Longer than the interval between libzmq's own reconnection attempts."""
 
 
 class ConnectionWatch:
@@ -32,7 +32,7 @@ class ConnectionWatch:
     Args:
         socket: opened and not connected yet, so that nothing of its connection is missed.
         endpoint: connected to at once; the socket's only one.
-        after_ns: so long after a connection's end without another attempt it is reopened.
+        after_ns: a connection that has ended is reopened after this long without a new attempt.
 
     Raises:
         SettingsError: the endpoint makes no sense.

@@ -1,4 +1,4 @@
-"""The way of published messages from one socket to a publisher: judged once a topic, then untouched."""
+"""Forwards published messages from a socket to a publisher unchanged, checking each topic once."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ _MAPS = Path("/proc/self/maps")
 class SocketForwarder:
     """Passes published messages from one socket to a publisher, untouched and without blocking.
 
-    A topic is judged in Python once; its next messages go on natively, with every check that counts for them: three
-    frames, the version, the topic in full, the type.
+    A topic is checked in Python once. Its later messages are forwarded natively, where the frame count, the version,
+    the full topic and the type are still checked.
 
     Args:
         target: a publisher, whose sends never block.
@@ -141,5 +141,5 @@ def open_forwarder() -> relay_accel.Forwarder | None:
         library = next(line.split()[-1] for line in _MAPS.read_text().splitlines() if "libzmq" in line)
         return relay_accel.Forwarder(library, version=VERSION_FRAME)
     except (OSError, StopIteration):
-        # A libzmq that is linked in under no name of its own: Python forwards then.
+        # libzmq is linked statically and cannot be found by name, so Python forwards.
         return None

@@ -6,7 +6,7 @@ __all__ = ["ReconnectTimer"]
 
 
 class ReconnectTimer:
-    """Watches one connection: it fails although the other side is said to live.
+    """Decides when to reopen a connection that keeps failing although its peer should be alive.
 
     Args:
         after_ns: how long it may fail before it is reopened, and again after each time.

@@ -1,6 +1,6 @@
 """Market messages as SBE records of the relay's broadcast (proto/spec/0018), written where a client demands them so.
 
-Each topic says its ticker's number by itself: a reader looks at the records of its own topics alone.
+Each topic carries its own ticker definition, because a reader sees only the records of its own topics.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from relay.protocol.market_symbols import SbeMarketEncoder
 __all__ = ["DEFINITION_EVERY", "SbeRecords"]
 
 DEFINITION_EVERY = 1_000
-"""After so many records of a topic its definition is said again, for a reader that was overtaken before it read it."""
+"""A topic's definition is repeated after this many records, for a reader that was lapped before it read it."""
 
 
 class SbeRecords:
@@ -38,7 +38,7 @@ class SbeRecords:
     def begin(self, topic: bytes) -> list[bytes]:
         """Record a demand; return the records that announce the ticker's number to a new reader."""
         known = self._definition(topic)
-        # A ticker gets its number with its first message: who only asks for tickers uses up none.
+        # A ticker gets its number with its first message, so merely requesting tickers uses up no numbers.
         self._due[topic] = DEFINITION_EVERY if known else 1
         return known
 

@@ -1,4 +1,4 @@
-"""Names of the segments of shared memory that the tick path uses, and what is left of them by the dead."""
+"""The names of the tick path's shared memory segments, and removal of those that dead processes have left."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ Places = dict[str, Any]
 def memory_token(folder: str) -> str:
     """Return a text that is the same for two processes when they use one folder of one running kernel.
 
-    Equal texts promise nothing, different ones tell that a segment there cannot be this one: another host, container,
-    user or folder.
+    Equal tokens guarantee nothing. Different tokens prove that memory is not shared: the host, container, user or
+    folder differs.
 
     Args:
         folder: of shared memory; empty for the usual one.
@@ -63,9 +63,9 @@ def memory_token(folder: str) -> str:
 
 
 def remove_stale(place: Places) -> None:
-    """Remove what relays and ingestors left that were killed, or that could not remove it themselves.
+    """Remove the segments that dead relays and ingestors have left.
 
-    What cannot be removed is left to the next start; none of it is waited for twice.
+    A segment that cannot be removed is left for the next start. The folder's lock is waited for only once.
 
     Raises:
         relay_accel.AccelError: the folder cannot be read.

@@ -1,4 +1,4 @@
-"""Where ticks go at once: the fast path's port, and its ways towards the relays."""
+"""The fast path: the port through which ticks are published at once, and its transports to the relays."""
 
 from __future__ import annotations
 
@@ -35,9 +35,9 @@ __all__ = ["PublisherSink", "TickSink"]
 
 _POLL_NS = 1_000_000_000
 _CATCH_UP_A_TURN = 5_000
-"""Waiting messages that go out beyond the rate of new ones: 100,000 a second at the ingestor's twenty turns."""
+"""The most backlog messages sent per turn on top of new ones: 100,000 a second at twenty turns a second."""
 _OFFERED_MAX = 8
-"""Rings that one relay's connection offers: one, and those of earlier starts that it has not taken back yet."""
+"""The most rings that one relay's connection offers: the current one, and stale ones of earlier starts."""
 _LOG = structlog.get_logger(__name__)
 
 
@@ -61,7 +61,7 @@ class TickSink(Protocol):
         """Publish the messages of a block together at its end, which wakes each reader once. Not nested."""
 
     def turn(self, now_ns: int) -> None:
-        """Look after the transport; called every few milliseconds with the monotonic time."""
+        """Maintain the transport. Called every few milliseconds with the monotonic time."""
 
     def take_subscriptions(self) -> list[tuple[bytes, bool]]:
         """Return the topics whose subscriptions have changed, and whether each still has one."""
@@ -160,7 +160,7 @@ class PublisherSink:
 
 
 class _Link:
-    """The ways to one relay."""
+    """The socket and the ring to one relay."""
 
     def __init__(
         self,
@@ -227,7 +227,7 @@ class _Link:
             self._counters.add("live.publish.dropped", len(records) - kept)
 
     def _write_waiting(self, count_max: int) -> None:
-        """Write about so many. All at once would overflow a subscription's buffer before its reader has had a turn."""
+        """Write about ``count_max`` waiting records. Writing all at once would overflow a subscriber's buffer."""
         goal = self._waiting_count - count_max
         while self._waiting and self._waiting_count > goal:
             left = self._write(records := self._waiting.popleft())
@@ -263,7 +263,7 @@ class _Link:
             self._counters.add("live.publish.dropped", dropped)
 
     def turn(self, now_ns: int, *, is_due: bool) -> None:
-        """Take what the relay subscribes, and look after both ways."""
+        """Read the relay's subscriptions, and maintain the ring and the socket."""
         while (frames := receive(self._socket)) is not None:
             topic = frames[0][1:]
             is_on = frames[0][:1] == b"\x01"
@@ -279,7 +279,7 @@ class _Link:
             self._counters.add("live.publish.reconnects")
 
     def close(self) -> None:
-        """Close both ways."""
+        """Close the ring and the socket."""
         self._write_waiting(self._waiting_count)
         self._end_ring()
         self._write_waiting(self._waiting_count)
@@ -294,7 +294,7 @@ class _Link:
             self._open_ring()
 
     def _forget(self, topic: bytes) -> None:
-        """A relay takes its offer back, or its ring is of no use any more: another one that was offered may be."""
+        """Forget a ring that the relay has withdrawn or that has failed, and try another offered ring."""
         if topic in self._offered:
             self._offered.remove(topic)
         if topic == self._ring_topic:

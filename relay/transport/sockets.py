@@ -56,8 +56,10 @@ VERBOSE_SUBSCRIPTIONS: tuple[int, int] = (zmq.XPUB_VERBOSE, 1)
 
 _LIBZMQ_FLOOR = (4, 3, 3)
 _SUBSCRIPTIONS_MAX = 1_000_000
-"""Subscriptions queue towards publishers like messages, all at once after a reconnect; what is over the bound is lost
-without a word, so it is out of reach."""
+"""The queue bound for subscriptions, which are all resent at once after a reconnect.
+
+libzmq silently drops those over the bound, so it is set out of reach.
+"""
 _LAST = int(zmq.NOBLOCK)
 _MORE = int(zmq.NOBLOCK | zmq.SNDMORE)
 _HAS_MORE = int(zmq.RCVMORE)
@@ -268,7 +270,7 @@ def bind_socket(socket: zmq.Socket[bytes] | AsyncSocket, endpoint: str) -> None:
 
 
 def random_routing_id() -> tuple[int, bytes]:
-    """Return the option for a DEALER. libzmq's own ids count up, so another peer could claim one after its end."""
+    """Return a random routing id option for a DEALER. libzmq's own ids count up, so another peer could guess one."""
     return zmq.ROUTING_ID, secrets.token_hex(16).encode()
 
 

@@ -35,15 +35,14 @@ _DIGEST = 1_000, "digest of subscriptions"
 _NUMBERS = itertools.count()
 _SLEEP_MS = {0: 0, 2: 1}
 _GONE_NS = 10_000_000_000
-"""A writer whose process cannot be looked up (it lives in another container) is gone after so long without a
-heartbeat.
+"""A writer in another container, whose process cannot be checked, is gone after this long without a heartbeat.
 """
 _LOCK_WAIT_S = 0.02
-"""For a process that changes the folder. Its work takes microseconds; loops that carry ticks do not wait longer."""
+"""The longest wait for the folder's lock. Holders need microseconds, and loops that carry ticks must not stall."""
 
 
 class RingWriter:
-    """An ingestor's way into one relay's ring.
+    """An ingestor's writing end of one relay's ring.
 
     Args:
         topic: the relay's subscription.
@@ -92,14 +91,14 @@ class RingWriter:
         return len(record) <= self._producer.payload_length_max
 
     def poll(self) -> bool:
-        """Note that this side lives, and look at the other; False when the ring is of no use any more."""
+        """Send a heartbeat and check the reader; return False if the ring is no longer usable."""
         self._producer.heartbeat()
         state, _ = self._producer.consumer_state()
         self._is_read = state in ("alive", "unknown")
         return state not in ("left", "dead") and self._channel.is_named
 
     def close(self) -> None:
-        """End it; the relay reads what is left, and removes the name if it cannot be removed here now."""
+        """Close the ring. The relay reads what is left, and unlinks the segment if that fails here."""
         import relay_accel
 
         self._producer.close()
@@ -133,7 +132,7 @@ class RingReader:
         return self.consumer.stop == "corrupt" or (is_gone and self.consumer.arm() != 0)
 
     def close(self) -> None:
-        """Let go of it, and remove its name; if that cannot be now, the writer does, or the next look."""
+        """Close the ring and unlink its segment. If that fails, the writer or the next poll unlinks it."""
         import relay_accel
 
         self.consumer.close()
@@ -150,7 +149,7 @@ class RingReceiver:
         is_wanted, types_of, broadcast: as of :class:`~relay.transport.forwarder.Passage`.
 
     Attributes:
-        last_error: what hinders a look into the folder; empty when nothing does.
+        last_error: why the folder cannot be listed; empty if it can.
 
     Raises:
         LookupError: memory cannot be shared; the text says why.
@@ -247,7 +246,7 @@ class RingReceiver:
         self._native.forget_topic(topic)
 
     def arm(self, sleep_ms: int) -> int:
-        """Say that the relay will sleep in a poller; return for how long at most, 0 when something is there (ms)."""
+        """Prepare to sleep in a poller; return the longest sleep in milliseconds, or 0 if records are waiting."""
         for reader in self._readers.values():
             sleep_ms = min(sleep_ms, _SLEEP_MS.get(reader.consumer.arm(), sleep_ms))
         return sleep_ms
@@ -275,7 +274,7 @@ class RingReceiver:
         return read, sent + sum(self._gate.admit(*split_record(record)) for record in unknown)
 
     def close(self) -> None:
-        """Let go of all rings, and take the beacon down."""
+        """Close all rings, and unlink the beacon."""
         import relay_accel
 
         for reader in self._readers.values():

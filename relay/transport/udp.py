@@ -42,14 +42,14 @@ def host_of(endpoint: str) -> str:
 
 
 def _local_address(towards: str) -> str:
-    """Ask the routing table which of our addresses reaches a host. Nothing is sent."""
+    """Return our local address on the route to a host. Nothing is sent."""
     with socket.socket(type=socket.SOCK_DGRAM) as probe:
         probe.connect((towards, 1))
         return str(probe.getsockname()[0])
 
 
 def _stream_id(relay_epoch: int) -> int:
-    """Keep the streams of different gateways, and of different starts, apart on one group."""
+    """Return a stream id that separates different gateways, and different starts, on one multicast group."""
     return relay_epoch % (2**31 - 1) + 1
 
 
@@ -216,7 +216,10 @@ class UdpReader:
         return records
 
     def _is_new_loss(self) -> bool:
-        """A stream that has gone silent gives all its holes up at once. That is one outage, not a slow reader."""
+        """Return whether a loss is new.
+
+        A stream that goes silent gives up all its holes at once, which is one outage.
+        """
         before = self._packets_at_loss
         self._packets_at_loss = self._subscription.counts()["packets_received"]
         return self._packets_at_loss != before
