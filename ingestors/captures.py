@@ -113,7 +113,7 @@ class _Reader:
         self._frame_ns = 0
 
     def _on_frame(self, received_ns: int) -> None:
-        """A capture has no pings, so what comes in the second after a silence is taken for a backlog."""
+        """Track silences. A capture has no pings, so frames in the second after a silence are treated as a backlog."""
         if self._frame_ns and received_ns - self._frame_ns > _SILENCE_NS:
             self._doubt_until_ns = received_ns + _BACKLOG_NS
         self._frame_ns = received_ns
@@ -158,7 +158,10 @@ class _Reader:
             self._sink.on_count(ticker, "trades skipped, because no market list states the contract's size")
 
     def _is_new(self, ticker: str, native_id: str) -> bool:
-        """Such trades are stored without an id, so the ones that a new connection repeats are dropped here."""
+        """Return whether a trade's native id is new.
+
+        These trades are stored without ids, so repeats are dropped here.
+        """
         if (key := (ticker, native_id)) in self._native_ids:
             return False
         self._native_ids[key] = None

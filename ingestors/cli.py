@@ -182,7 +182,10 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
 
 
 def _with_public_data(settings: IngestorSettings) -> IngestorSettings:
-    """Note the folder's age before the spill makes it look used, and say what an older one goes on using."""
+    """Record the folder's public data before the spill makes it look used.
+
+    Also report what an older folder still uses.
+    """
     inherited = settings.inherited_public_data()
     keep_public_data(settings.spill_path, inherited)
     is_chosen = "public_data" in settings.model_fields_set or bool(settings.simulation_url)
@@ -192,7 +195,7 @@ def _with_public_data(settings: IngestorSettings) -> IngestorSettings:
 
 
 def _collect_seldom() -> None:
-    """A full garbage collection stops every feed for up to half a second, and waiting messages are no garbage."""
+    """Make garbage collection rare: a full collection stops every feed for up to half a second."""
     gc.freeze()
     gc.set_threshold(20_000)
 

@@ -1,4 +1,4 @@
-"""Time as the ingestor's drivers see it; handed in, so that tests decide what time it is."""
+"""The ingestor's clock, which is injected so that tests control the time."""
 
 from __future__ import annotations
 

@@ -59,7 +59,7 @@ _Type = work_pb2.DataRequest
 _RUNNING_SHARED_NS = 1_000_000_000
 _PAGES_AHEAD_MAX = 8
 _BURST_WEIGHT_A_PAGE = 100
-"""Guessed pages take only a small part of a budget, so that gap fills never queue behind them."""
+"""Prefetched pages take only a small part of a budget, so that gap fills never queue behind them."""
 _TOPICS = {
     _Type.SYMBOLS: SYMBOL_TOPIC,
     _Type.STATISTICS: TICKER_STATS_TOPIC,
@@ -158,7 +158,7 @@ class JobRunner:
         for segment, listings in lists:
             for listing in listings.values():
                 market = self._market(segment, listing)
-                # Whoever has all records of an answer knows what is not listed any more.
+                # A reader with all records of one answer can then tell which markets are no longer listed.
                 market.listing_id = listing_id
                 market.listing_count = count
                 await attempt.emit_market(market)
@@ -185,7 +185,7 @@ class JobRunner:
         return JobResult(True, len(rows))
 
     async def _shared_running_bar(self, exchange: Exchange, request: work_pb2.DataRequest) -> JobResult:
-        """Bots poll at the same moments, and one answer serves them all for a second."""
+        """Fetch a running bar. Bots poll at the same moments, so one answer is shared for a second."""
         params = request.historical
         now_ns = self._clock.wall_ns()
         if params.HasField("trade"):
@@ -281,7 +281,7 @@ class JobRunner:
         attempt: AttemptLog,
         pages: PagesAhead,
     ) -> list[Command]:
-        """Ask the exchange what the engine wants to know; a failure becomes the attempt's end."""
+        """Run one of the engine's requests against the exchange. A failure ends the attempt."""
         assert listing is not None  # noqa: S101 - the engine asks only after it was started with one
         adapter = exchange.adapter
         known = listing

@@ -1,4 +1,4 @@
-"""Writes one attempt's records to the event log and knows what the log has acknowledged."""
+"""Writes one attempt's records to the event log and tracks which are acknowledged."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ class AttemptLog:
         self._newest_ns = 0
 
     async def emit(self, batch: market_pb2.OHLCBatch) -> None:
-        """Append a batch; several may be in progress, except beside the last one.
+        """Append a batch. Several may be in flight at once, but the last one is written alone.
 
         Raises:
             StorageError: the log refuses the record for good, or does not answer.
@@ -71,7 +71,7 @@ class AttemptLog:
             await self.settle()
 
     async def emit_past(self, record: market_pb2.PastRows) -> None:
-        """Append fetched rows. One record follows the other, because each relies on those before it."""
+        """Append fetched rows. Records are written one at a time, because each relies on those before it."""
         await self.settle()
         await self._start(self._write_past(record))
         if record.is_last:
@@ -91,7 +91,7 @@ class AttemptLog:
             await self._reap()
 
     async def abandon(self) -> None:
-        """Start no further append; what the log already has in hand cannot be taken back."""
+        """Start no further append. Records already handed to the log cannot be withdrawn."""
         tasks = list(self._outstanding)
         self._outstanding.clear()
         for task in tasks:

@@ -1,4 +1,4 @@
-"""Asks for the next pages of a long range of candles while the present one is on its way."""
+"""Prefetches the next pages of a long range of candles while the current one is in flight."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from relay.protocol.ranges import Range
 __all__ = ["PagesAhead"]
 
 _STEADY_PAGES = 4
-"""So many pages must have followed each other before any is guessed."""
+"""How many consecutive pages must be requested before prefetching starts."""
 
 
 class PagesAhead:
-    """The engine still gets one page at a time, in its own order. Every request passes the host's budget.
+    """Prefetches pages. The engine still gets them one at a time and in order, and all pass the host's budget.
 
     Args:
         fetch: makes one request.
@@ -37,7 +37,7 @@ class PagesAhead:
         self._ahead: dict[BarsWanted, asyncio.Task[BarsPage]] = {}
 
     async def page(self, wanted: BarsWanted) -> BarsPage:
-        """Return the answer to a request, or raise its error. A retry or any other question ends the guessing."""
+        """Return the answer to a request, or raise its error. A retry or an unexpected request ends prefetching."""
         if wanted == self._expected:
             self._steady += 1
         else:
@@ -53,7 +53,7 @@ class PagesAhead:
         return await (self._fetch(wanted) if begun is None else begun)
 
     def close(self) -> None:
-        """Drop what was guessed. The host's gate has seen any refusal among it."""
+        """Drop the prefetched pages. The host's gate has already seen any refusal among them."""
         for task in self._ahead.values():
             if task.done() and not task.cancelled():
                 task.exception()

@@ -42,7 +42,7 @@ class PastFetch:
         self._awaited: Lack | None = None
 
     async def run(self) -> JobResult:
-        """Return the result; the last record of a fetch says the same.
+        """Run the job and return its result, which a fetch also writes in its last record.
 
         Raises:
             BannedError: give the job back.

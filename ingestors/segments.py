@@ -1,4 +1,4 @@
-"""Asks each host of an exchange, so that none of the others holds up the main one."""
+"""Queries each host of an exchange, so that a secondary host cannot hold up the main one."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class SegmentFailure(NamedTuple):
 async def ask_segments(
     exchange: Exchange, ask: Retrying, fetch: Callable[[Exchange, Retrying], Awaitable[T]]
 ) -> tuple[list[tuple[Exchange, T]], list[SegmentFailure]]:
-    """Return the answer of each segment, and the failures of those that had one short try.
+    """Return each segment's answer, and the failures of the secondary segments, which get one short try.
 
     Raises:
         RelayError: the main segment failed.

@@ -222,11 +222,11 @@ class IngestorSettings(_Base):
         )
 
     def inherited_public_data(self) -> tuple[str, ...]:
-        """Return the names that the spill folder brings along. Every ingestor has left its lock there."""
+        """Return the public data inherited from the spill folder. Its lock file shows that it was used before."""
         return inherited_public_data(self.spill_path, is_used=(self.spill_path / "lock").exists())
 
     def with_inherited_public_data(self) -> IngestorSettings:
-        """Return these settings with the folder's names, unless they have their own."""
+        """Return these settings with the folder's public data, unless ``public_data`` is set."""
         if "public_data" in self.model_fields_set:
             return self
         return self.model_copy(update={"public_data": self.inherited_public_data()})

@@ -20,7 +20,7 @@ T = TypeVar("T")
 
 
 class Retrying(Protocol):
-    """Asks until there is an answer, or raises what the job ends by."""
+    """Retries a call until it succeeds, or raises the error that ends the job."""
 
     def __call__(self, ask: Callable[[], Awaitable[T]], /) -> Awaitable[T]: ...
 

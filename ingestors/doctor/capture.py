@@ -13,7 +13,7 @@ __all__ = ["Capture", "SocketCapture"]
 
 
 class SocketCapture:
-    """The lines of one connection. The URL's fragment names the exchange, which a host of one's own would not."""
+    """The captured lines of one connection. The URL's fragment names the exchange, since a custom host would not."""
 
     def __init__(self, url: str, exchange: str) -> None:
         self._url = f"{without_credentials(url)}#{exchange}"
@@ -49,7 +49,7 @@ class Capture:
         self._answers.setdefault(exchange, []).append(line)
 
     def write(self, file: BinaryIO, secrets: Iterable[str]) -> None:
-        """Write it with gzip; ``secrets`` are taken out, in case that an exchange has repeated one."""
+        """Write the capture with gzip. ``secrets`` are removed, in case an exchange has echoed one."""
         hidden = [secret.encode() for secret in secrets if secret]
         opened = [(socket.lines, answers) for socket, answers in self._sockets if socket.lines]
         lines = [line for own, answers in opened for line in (own[0], *answers, *own[1:])]

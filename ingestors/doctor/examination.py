@@ -33,7 +33,7 @@ __all__ = ["Examination"]
 
 _OF_CONTRACTS = ("derivative", "liquidation")
 _UNUSUAL_SHARE = 10
-"""An unusual market is listened to for one part in this many of the busy one's time."""
+"""An unusual market is listened to for 1/N of the busy market's time."""
 
 
 class Examination:
@@ -110,7 +110,7 @@ class Examination:
                 await found.check("unusual markets", self._try_unusual(unusual, listen_ns // _UNUSUAL_SHARE))
 
     async def _try_unusual(self, listings: list[Listing], listen_ns: int) -> Verdict:
-        """Such markets may be quiet, so only refusals and unreadable answers count."""
+        """Check the unusual markets. They may be quiet, so only refusals and unreadable answers are faults."""
         by_kind = (self._subscribe(kind, side, listings, listen_ns) for kind, side in self._sides.items())
         results = await asyncio.gather(self._fetch_candles(listings), *by_kind)
         if faults := [fault for result in results for fault in result]:

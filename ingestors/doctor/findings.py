@@ -78,7 +78,7 @@ class Findings:
         self._verdicts: dict[str, Verdict] = {}
 
     def add(self, name: str, verdict: Verdict) -> None:
-        """Note a verdict; one for a known name takes that name's place."""
+        """Record a verdict, replacing any earlier one of that name."""
         self._verdicts[name] = verdict
 
     async def check(self, name: str, check: Awaitable[Verdict]) -> Verdict:

@@ -43,7 +43,7 @@ T = TypeVar("T")
 
 
 def judge_clock(before_ns: int, server_ns: int, after_ns: int) -> Verdict:
-    """Judge by what is certain: the exchange read its clock between two local times, maybe in whole seconds."""
+    """Judge the local clock, given that the exchange read its own between two local times, maybe in whole seconds."""
     ahead_ns = before_ns - server_ns - NANOSECONDS
     behind_ns = server_ns - after_ns
     if max(ahead_ns, behind_ns) <= _CLOCK_OFF_MAX_NS:

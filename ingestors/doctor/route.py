@@ -1,4 +1,4 @@
-"""The way to a host: proxy, each address, and the certificate's issuer."""
+"""Checks the route to a host: the proxy, each address, and the certificate's issuer."""
 
 from __future__ import annotations
 

@@ -30,7 +30,7 @@ _DEADLINE_SECONDS = 50
 
 
 def check_exchanges(config: Path | None, record: Path | None, up_exchanges: Sequence[str]) -> list[Finding]:
-    """Check the exchanges of ``relay up`` if they are set, and those of the ingestor unless only the former are.
+    """Check the exchanges of ``relay up`` and the ingestor's. Its default list is used only if ``relay up`` has none.
 
     Raises:
         SettingsError: the settings are invalid, or ``record`` is no name for a capture.
@@ -94,7 +94,7 @@ def _create(record: Path) -> BinaryIO:
 
 
 def _secrets(settings: IngestorSettings, names: Sequence[str]) -> list[str]:
-    """Not the proxy's password: no exchange sees it, and masking one like ``1234`` would alter prices and ids."""
+    """Return the exchanges' secrets to mask. The proxy's password is left out: masking ``1234`` would alter prices."""
     values = [value for name in names for _, value in settings.config_of(name).own if isinstance(value, SecretStr)]
     return [secret for value in values if (secret := value.get_secret_value())]
 

@@ -31,7 +31,7 @@ _LATE_NS = 5 * NANOSECONDS
 _OTHER_UNIT_NS = 86_400 * NANOSECONDS
 _UNITS = {"seconds": 10**9, "milliseconds": 10**6, "microseconds": 10**3, "nanoseconds": 1}
 _REFETCHED_MAX = 500
-"""The newest so many, which every host serves, also one without old trades."""
+"""How many of the newest trades are refetched. Every host serves these, even one without old trades."""
 _TRIES = 4
 
 
@@ -75,7 +75,7 @@ def judge_stream(heard: Listener, ordering: Ordering, *, offset_ns: int) -> Verd
 
 
 def _book_fault(changes: Sequence[BookChange], *, is_fetched: bool) -> str:
-    """Where the snapshot comes by REST, an empty one stands in for it."""
+    """Return what is wrong with a book's changes, or empty text. An empty snapshot stands in for a REST one."""
     if not changes:
         return ""
     first = changes[0]
@@ -188,7 +188,7 @@ async def refetch(trades: Mapping[int, LiveTrade], filler: LiveFiller, listing: 
 
 
 async def _fill(filler: LiveFiller, listing: Listing, sent: Sequence[LiveTrade], clock: Clock) -> dict[int, LiveTrade]:
-    """REST lags behind the socket, so it gets a few seconds."""
+    """Fetch the socket's trades by REST, retrying for a few seconds because REST lags behind the socket."""
     first = sent[0]
     last = sent[-1]
     tries = _TRIES

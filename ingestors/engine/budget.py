@@ -14,7 +14,7 @@ MINUTE_NS = 60 * NANOSECONDS
 BACKOFF_FIRST_NS = 5 * NANOSECONDS
 BACKOFF_MAX_NS = 60 * NANOSECONDS
 _MARGIN_SHARE = 10
-"""One part in this many of a counted minute is left to other programs on the address."""
+"""1/N of a minute's weight is left to other programs on the same address."""
 
 Jitter = Callable[[int], int]
 """Returns a whole number of [0, n)."""

@@ -103,7 +103,7 @@ class BadRow:
 
 @dataclass(frozen=True, slots=True)
 class Trade:
-    """One trade; ``taker_buy`` says which side took."""
+    """One trade. ``taker_buy`` says whether the taker was the buyer."""
 
     trade_id: str
     time_ns: int

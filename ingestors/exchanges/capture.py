@@ -47,7 +47,7 @@ class CapturedConnection(ABC):
 
     @classmethod
     def reads(cls, url: str) -> bool:  # noqa: ARG003
-        """Return whether it knows the messages of a connection to this exchange."""
+        """Return whether this class can read the messages of a connection to ``url``."""
         return True
 
     def needs_unit(self, ticker: str) -> bool:  # noqa: ARG002
@@ -59,7 +59,7 @@ class CapturedConnection(ABC):
         """Return a message's events, each with its data kind."""
 
     def on_answer(self, url: str, text: bytes, received_ns: int) -> Iterable[tuple[str, FeedEvent]]:  # noqa: ARG002
-        """Return those of a REST answer."""
+        """Return a REST answer's events, each with its data kind."""
         return ()
 
     @abstractmethod

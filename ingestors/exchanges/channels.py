@@ -1,4 +1,4 @@
-"""What the protocols share of exchanges that name each subscription by a channel and a symbol."""
+"""The base protocol for exchanges that name each subscription by a channel and a symbol."""
 
 from __future__ import annotations
 

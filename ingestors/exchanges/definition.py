@@ -102,7 +102,7 @@ class LocalNumbers(NamedTuple):
     recent: Callable[[Listing], Awaitable[Sequence[LiveTrade]]]
 
     async def newest(self, listing: Listing) -> int | None:
-        """Return the newest trade's time in microseconds, by which a mute channel is noticed."""
+        """Return the newest trade's time in microseconds, which is used to detect a silent channel."""
         trades = await self.recent(listing)
         return trades[-1].number if trades else None
 
@@ -152,7 +152,7 @@ class TradeStream(Protocol):
     async def close(self) -> None: ...
 
     async def recent(self, listing: Listing) -> Sequence[LiveTrade]:
-        """As in :class:`LocalNumbers`."""
+        """Return the newest trades, as :class:`LocalNumbers` describes."""
 
 
 class LiveSide(NamedTuple):

@@ -1,4 +1,4 @@
-"""One exchange as jobs see it: its adapter, its list of markets, and how far its clock is known."""
+"""One exchange as jobs see it: its adapter, its market list, and the latest known time of its clock."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class Exchange:
     ) -> None:
         self.past = past
         self.sources: dict[str, list[PastSource]] = {} if past is None else {TICK.name: [past]}
-        """By data kind, the sources of its past, the cheapest first."""
+        """The sources of past rows by data kind, cheapest first."""
         self.settling = settling or definition_of(adapter.capabilities.exchange).settling
         self.adapter = adapter
         self.host = host
@@ -61,7 +61,7 @@ class Exchange:
         self.markets = MarketList(adapter.markets, clock=clock)
         self.segments: dict[str, Exchange] = {}
         self.addresses: dict[str, AddressBudget] = {}
-        """By socket host, what the connections of all kinds and segments share."""
+        """The budgets by socket host, which the connections of all kinds and segments share."""
         self.is_listed = True
         self.timeouts = 0
         """How often it was too slow for :func:`~ingestors.segments.ask_segments`."""
@@ -72,11 +72,11 @@ class Exchange:
         return self.segments.get(segment_of(ticker), self) if self.segments else self
 
     def learn_from(self, request: DataRequest) -> None:
-        """Take note of the stored names that come with a job."""
+        """Record the stored names that come with a job."""
         self.learn([StoredName(one.ticker, one.native_symbol, one.is_alias) for one in request.names])
 
     def learn(self, names: Sequence[StoredName]) -> None:
-        """Take note of what stored tickers mean."""
+        """Record which markets the stored tickers refer to."""
         for part in (self, *self.separate_segments.values()):
             part.markets.learn(names)
 
@@ -91,7 +91,7 @@ class Exchange:
         return self.adapter.capabilities.exchange
 
     async def server_time_ns(self, *, enough_ns: int) -> int:
-        """Return the exchange's time; one known earlier will do when it is at or after ``enough_ns``."""
+        """Return the exchange's time. A cached time is used if it is at or after ``enough_ns``."""
         if self._server_ns < enough_ns:
             self._server_ns = await self.adapter.server_time_ns()
         return self._server_ns

@@ -17,7 +17,7 @@ __all__ = ["HostGate", "optional_endpoint"]
 
 
 _BACKGROUND_SHARE = 3
-"""Background requests get one part in this many of the budget."""
+"""Background requests get 1/N of the budget."""
 
 
 class HostGate:
@@ -44,9 +44,9 @@ class HostGate:
         self.host = name
         self.url = ""
         self.advice = ""
-        """What else helps if the host blocks this location, or cannot be reached."""
+        """Extra advice for when the host blocks this location or cannot be reached."""
         self.on_answer: Callable[[str, bytes], None] | None = None
-        """Is told the URL and body of every answer."""
+        """Called with the URL and body of every answer."""
 
     async def admit(self, weight: int, *, is_background: bool = False) -> None:
         """Wait for the budget, first come first served.

@@ -1,4 +1,4 @@
-"""One host's HTTP client: admitted by the shared budget, answers classified before anybody reads them."""
+"""One host's HTTP client. Requests wait for the shared budget, and answers are classified before they are read."""
 
 from __future__ import annotations
 
@@ -34,14 +34,14 @@ _BODY_BYTES_MAX = 128 * 1024 * 1024
 _FALLBACK_NS = 3_600 * NANOSECONDS
 """How long the fallback host is used before the main one is tried again."""
 _UNREACHABLE_NS = 300 * NANOSECONDS
-"""The same after a failed connect, which is more often temporary than a block is."""
+"""The same after a failed connect. It is shorter, because such a failure is more often temporary than a block."""
 _LARGE_BYTES = 1024 * 1024
 _LOG = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
 class Dialect:
-    """What is an exchange's own in HTTP answers.
+    """The exchange-specific rules for reading HTTP answers.
 
     Attributes:
         body_kind: classifies its error bodies.
@@ -65,7 +65,7 @@ class JsonResponse:
 
 
 class HostClient:
-    """GETs of one host.
+    """Sends requests to one host.
 
     Args:
         base_url: of the host, with or without a path.
@@ -270,7 +270,7 @@ def _fallback_mount(base_url: str, fallback_url: str, proxy_url: str) -> dict[st
 
 
 async def _json_or_none(body: bytes) -> object:
-    """A market list of megabytes is decoded on a thread, because this loop carries the live ticks."""
+    """Decode a body, or return None. A large one is decoded on a thread, because this loop carries the live ticks."""
     try:
         return await asyncio.to_thread(decode_large_json, body) if len(body) > _LARGE_BYTES else decode_json(body)
     except ValueError:

@@ -21,7 +21,7 @@ Fetch = Callable[[BarsWanted], Awaitable[BarsPage]]
 
 
 class ListingSearch:
-    """Remembers of each market when it was first seen, so that it is searched for once.
+    """Caches each market's first bar, so that it is searched for only once.
 
     Args:
         window_rows_max: buckets that one request may span.

@@ -1,4 +1,4 @@
-"""The exchange's own list of markets, kept for a while: native symbols and tickers both ways."""
+"""A cache of the exchange's market list, which maps between native symbols and tickers."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ __all__ = ["FRESH_NS", "REFRESH_FLOOR_NS", "LeftOutError", "Listings", "MarketLi
 
 FRESH_NS = 3_600 * NANOSECONDS
 REFRESH_FLOOR_NS = 60 * NANOSECONDS
-"""An unknown ticker makes the list be fetched again, but not more often than this."""
+"""An unknown ticker triggers a new fetch of the list, but at most this often."""
 
 
 _NAMED_MAX = 3
@@ -97,7 +97,7 @@ def _first(names: Sequence[str]) -> str:
 
 
 def read_listings(entries: Sequence[Any], read: Callable[[Any], Listing | None], *, name_key: str) -> Listings:
-    """Read an exchange's market list. ``read`` raises :class:`LeftOutError`, or returns None for want of a ticker."""
+    """Read an exchange's market list. ``read`` raises :class:`LeftOutError`, or returns None without a valid ticker."""
     found = Listings()
     found.read(entries, read, name_key=name_key)
     return found
@@ -120,7 +120,7 @@ class MarketList:
         self._as_listed = Listings()
 
     def learn(self, names: Iterable[StoredName]) -> None:
-        """Take note of what stored tickers mean."""
+        """Record which markets the stored tickers refer to."""
         if self._names.learn(names) and self._as_listed:
             self._listings = self._named(self._as_listed)
 

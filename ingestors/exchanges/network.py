@@ -1,4 +1,4 @@
-"""What REST, sockets and ccxt share on the way to an exchange: trusted authorities, and the words for a failure."""
+"""Network code shared by REST, sockets and ccxt: trusted certificate authorities, and the texts of failures."""
 
 from __future__ import annotations
 

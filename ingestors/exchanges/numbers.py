@@ -47,7 +47,7 @@ def decode_json(text: str | bytes, *, object_hook: Callable[[Any], Any] | None =
 
 
 def decode_large_json(text: bytes) -> object:
-    """The same for a thread: the C decoder lets other threads run only while it calls Python."""
+    """Decode JSON on a thread. The hook is needed because the C decoder lets other threads run only in Python calls."""
     return decode_json(text, object_hook=lambda entry: entry)
 
 
@@ -122,7 +122,7 @@ def as_object(value: object, what: str) -> dict[str, Any]:
 
 
 def read_bars(rows: Sequence[Any], read: Callable[[Any], FetchedBar], *, start_ns: Callable[[Any], int]) -> BarsPage:
-    """Read rows one by one; a row that does not parse becomes a bad row of its bucket, the others stand."""
+    """Read rows one by one. A row that does not parse becomes a bad row of its bucket, and the others are kept."""
     bars = []
     bad = []
     for row in rows:

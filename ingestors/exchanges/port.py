@@ -1,4 +1,4 @@
-"""The port that every exchange stands behind."""
+"""The interface that every exchange adapter implements."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class ExchangeAdapter(Protocol):
         """Ask once for trades from a time or a cursor on."""
 
     async def history_start_ns(self, listing: Listing, *, before_ns: int, period_seconds: int = 60) -> int | None:
-        """Return since when there is data, or any time before ``before_ns`` at which there was; None when unknown.
+        """Return when the data begins, or any time before ``before_ns`` that has data; None if unknown.
 
         ``period_seconds`` matters where an exchange keeps short bars for less time than long ones.
         """
@@ -45,7 +45,7 @@ class ExchangeAdapter(Protocol):
     def statistics_calls(
         self, listings: Mapping[str, Listing], *, now_ns: Callable[[], int]
     ) -> Sequence[StatisticsCall]:
-        """Return the calls that fetch the 24 h statistics of the whole exchange: one where it has one for all markets.
+        """Return the calls that fetch the whole exchange's 24 h statistics: just one if it covers all markets.
 
         Args:
             listings: by ticker.

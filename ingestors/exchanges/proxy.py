@@ -23,7 +23,7 @@ def proxy_for(url: str, configured: str = "") -> str | None:
 
 
 def _with_escaped_login(proxy: str) -> str:
-    """A ``/``, ``?`` or ``#`` in a password would end the host, so that the login is taken for it and shown."""
+    """Escape the login. A ``/``, ``?`` or ``#`` in a password would make the login parse as the host, and be shown."""
     scheme, _, rest = proxy.partition("://")
     login, at, host = rest.rpartition("@")
     return f"{scheme}://{quote(login, safe=':%', errors='surrogateescape')}{at}{host}"

@@ -1,4 +1,4 @@
-"""Which books of a host may fetch their snapshots."""
+"""Limits how many books of a host fetch their snapshots at once."""
 
 from __future__ import annotations
 

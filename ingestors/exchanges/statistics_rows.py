@@ -27,7 +27,7 @@ def by_native_symbol(listings: Mapping[str, Listing]) -> Mapping[str, Listing]:
 
 
 def read_statistics(entries: Iterable[tuple[str, R]], listings: Mapping[str, Listing], read: Read[R]) -> StatisticsPage:
-    """Read entries one by one; one that does not parse or is of no listed market is counted, the others stand.
+    """Read entries one by one. One that does not parse or has no listed market is counted and skipped.
 
     Args:
         entries: native symbol and row.

@@ -135,7 +135,7 @@ async def first_by_id(
 def read_rows(
     rows: Iterable[Any], read: ReadRow, *, listing: Listing, received_ns: int
 ) -> tuple[Sequence[LiveTrade], int]:
-    """Return the trades of an answer, ascending and unique, and how many rows were none."""
+    """Return an answer's trades, ascending and unique, and the number of invalid rows."""
     scale = Scale.of(listing)
     found = dict[int, LiveTrade]()
     bad = 0
@@ -150,7 +150,7 @@ def read_rows(
 
 
 def read_recent(rows: Sequence[Any], read: ReadRow, *, listing: Listing, received_ns: int) -> Sequence[LiveTrade]:
-    """Return trades that came newest first, oldest first. An invalid row is a hole, so those before it are left out."""
+    """Return newest-first rows as trades, oldest first. An invalid row is a hole, so older rows are left out."""
     scale = Scale.of(listing)
     found = list[LiveTrade]()
     for row in rows:
@@ -164,7 +164,7 @@ def read_recent(rows: Sequence[Any], read: ReadRow, *, listing: Listing, receive
 
 
 def not_shown(newest: int, last: int) -> ExchangeError:
-    """Return the error that makes the range be asked for again: REST lags behind the sockets by up to a second."""
+    """Return the error that makes the caller retry the range, since REST lags behind the sockets by up to a second."""
     return ExchangeError(
         CallOutcome(OutcomeKind.TRANSIENT, f"the exchange shows trades up to {newest} yet, not {last}")
     )

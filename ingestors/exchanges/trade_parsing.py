@@ -34,12 +34,12 @@ __all__ = [
 ]
 
 BAD = (ValueError, RelayError)
-"""What reading a trade's fields raises."""
+"""The exceptions that reading a trade's fields can raise."""
 UNREADABLE = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
-"""What decoding arbitrary bytes raises."""
+"""The exceptions that decoding arbitrary bytes can raise."""
 TEXT_LENGTH_MAX = 64
 _DECIMALS_SENT_MAX = 2 * STORED_DECIMALS
-"""More cannot be cut to the decimals that are stored: 64 bits hold eighteen zeros at the end."""
+"""A number with more decimals cannot be cut to the stored ones: 64 bits hold at most eighteen trailing zeros."""
 _EXPONENT = re.compile(r"([0-9]+)(?:\.([0-9]+))?[eE]([+-]?[0-9]{1,2})", re.ASCII)
 _POWERS: tuple[int, ...] = tuple(10**n for n in range(64))
 _EXCERPT_LENGTH = 120
@@ -62,7 +62,7 @@ class Scale(msgspec.Struct, frozen=True, gc=False):
 
 
 class IsoTimes:
-    """Reads ISO 8601 times; trades of one second share the work."""
+    """Parses ISO 8601 times, caching the part up to the second."""
 
     __slots__ = ("_head", "_head_ns")
 
@@ -146,7 +146,7 @@ def rescaled(units: int, decimals: int, decimals_min: int) -> tuple[int, int]:
     if units > 0 and decimals_min <= decimals <= _DECIMALS_SENT_MAX:
         found, rest = divmod(units, _POWERS[decimals - decimals_min])
         if not rest and found <= INT64_MAX:
-            # What happens nearly always.
+            # The common case.
             return found, decimals_min
     found, shown = _without_zeros(units, decimals) if units > 0 else (0, 0)
     if shown < decimals_min:
@@ -261,7 +261,7 @@ def _with_exponent(text: str) -> tuple[str, int]:
 
 
 def _without_zeros(units: int, decimals: int) -> tuple[int, int]:
-    """Cut zeros at the end of units above zero."""
+    """Remove the trailing zeros of positive units."""
     while units % 10 == 0:
         units = units // 10
         decimals = decimals - 1

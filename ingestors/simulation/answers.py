@@ -1,4 +1,4 @@
-"""A request as a shape sees it, and its answer: plain values, so that every rule is tried without a socket."""
+"""A simulated REST request and its answer, as plain values, so that every rule can be tested without a socket."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ class RestResponse:
 
 
 class RefusedCall(Exception):  # noqa: N818 - a way out of a handler, not a failure of the program
-    """Leaves a handler with an answer that refuses the call."""
+    """Raised by a handler to refuse the call with an answer."""
 
     def __init__(self, answer: RestResponse) -> None:
         super().__init__(answer.status)
@@ -88,7 +88,7 @@ Handler = Callable[[RestRequest], RestResponse]
 
 
 class RestShape(Protocol):
-    """The REST side of one exchange; a WebSocket side stands beside it over the same markets."""
+    """The simulated REST API of one exchange. Its WebSocket side serves the same markets."""
 
     @property
     def name(self) -> str:
@@ -104,7 +104,7 @@ class RestShape(Protocol):
         """Return headers that every answer carries."""
 
     def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:
-        """Return an error in the exchange's shape; status 0 takes its usual one."""
+        """Return an error in the exchange's format. Status 0 selects the exchange's usual status."""
 
 
 def json_answer(value: object, *, status: int = 200, headers: Mapping[str, str] | None = None) -> RestResponse:
@@ -113,7 +113,7 @@ def json_answer(value: object, *, status: int = 200, headers: Mapping[str, str] 
 
 
 def bent(rows: list[RowT], call: RestRequest) -> list[RowT]:
-    """Return rows with the call's row faults done to them: emptied, with a gap, off the grid, repeated."""
+    """Return the rows with the call's row faults applied: emptied, with a gap, off the grid, or repeated."""
     for fault in call.faults:
         if fault.kind == FaultKind.EMPTY:
             return []

@@ -26,13 +26,13 @@ _TRADES_MAX = 100_000
 
 
 def ended_day(text: str, call: RestRequest, market: MarketSource, *, ahead_ns: int = 0) -> Range:
-    """Return the day of a file's name, in a zone that is so far ahead of UTC. Refuse one that has no file."""
+    """Return the day in a file's name, in a time zone ``ahead_ns`` ahead of UTC. Refuse a day that has no file."""
     start = _parsed(text, "%Y-%m-%d")
     return _ended(start, start + timedelta(days=1), call, market, ahead_ns)
 
 
 def ended_month(text: str, call: RestRequest, market: MarketSource, *, ahead_ns: int = 0) -> Range:
-    """Return the same of a month."""
+    """Return the month in a file's name, like :func:`ended_day`."""
     start = _parsed(text, "%Y-%m")
     return _ended(start, (start + timedelta(days=32)).replace(day=1), call, market, ahead_ns)
 

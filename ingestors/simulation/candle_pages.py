@@ -45,7 +45,7 @@ def oldest_candles(
 def newest_candles(
     source: MarketSource, grid: Grid, *, start_ns: int, end_ns: int, limit: int, visible: Visible, flat: bool
 ) -> list[Candle]:
-    """Return the last ``limit`` candles that start in [start_ns, end_ns), ascending; arguments as the oldest ones."""
+    """Return the last ``limit`` candles that start in [start_ns, end_ns), ascending; see :func:`oldest_candles`."""
     low_ns, high_ns = span_of(source, grid, visible)
     floor_ns = max(grid.ceil_ns(start_ns), low_ns)
     stop_ns = min(end_ns, high_ns)

@@ -116,10 +116,10 @@ class _Read:
             self.sizes[ticker] = tick.quote_amount / tick.amount / (1 if is_inverse else tick.price)
 
     def on_count(self, ticker: str, name: str) -> None:
-        """Nothing is reported."""
+        """Ignore the count."""
 
     def on_proved(self, ticker: str, kind: str, within: Range) -> None:
-        """Nothing is stored."""
+        """Ignore the proved range."""
 
 
 def _rows_of(

@@ -1,4 +1,4 @@
-"""What the stand-ins share of exchanges that name each subscription by a data kind and a symbol."""
+"""The base session for stand-ins of exchanges that name each subscription by a data kind and a symbol."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class ChannelSession(PlainSession):
         self._shown: dict[tuple[str, str], BookStep] = {}
 
     def opened(self, moment: Moment) -> Sequence[ToSend]:  # noqa: ARG002 - the port's signature
-        """Say nothing."""
+        """Send nothing."""
         return ()
 
     def turned(self, moment: Moment) -> Sequence[ToSend]:

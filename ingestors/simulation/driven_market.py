@@ -43,7 +43,7 @@ class _Drive:
 
 
 class DrivenMarket:
-    """A market in front of a modelled one.
+    """Wraps a modelled market so that its trade rate can be set.
 
     Args:
         base: serves everything before the first drive.
@@ -66,7 +66,7 @@ class DrivenMarket:
 
     @property
     def listing(self) -> SimulatedListing:
-        """The market's facts."""
+        """The market's listing."""
         return self._base.listing
 
     @property
@@ -124,7 +124,7 @@ class DrivenMarket:
         return trades
 
     def _block(self, number: int) -> list[SimulatedTrade]:
-        """Return an aligned run of trades, made ahead: a turn of the sockets needs a few of them at a time."""
+        """Return a cached block of trades. They are made ahead, because each turn of the sockets needs only a few."""
         block = self._blocks.get(number)
         if block is None:
             if len(self._blocks) >= _BLOCKS_MAX:
@@ -140,7 +140,7 @@ class DrivenMarket:
         return [SimulatedTrade(*row) for row in zip(ids, *columns, strict=True)]
 
     def candles(self, grid: Grid, *, start_ns: int, end_ns: int, visible: Visible) -> list[Candle]:
-        """Return the candles with trades that start in [start_ns, end_ns); driven ones by the minute, closed once."""
+        """Return the candles with trades that start in [start_ns, end_ns). Closed driven minutes are built once."""
         if not self._drives or end_ns <= self._drives[0].start_ns:
             return self._base.candles(grid, start_ns=start_ns, end_ns=end_ns, visible=visible)
         edges = grid.edges_ns(start_ns, end_ns)
@@ -221,5 +221,5 @@ class DrivenMarket:
 
 
 def _exact_sum(values: Integers) -> int:
-    """Return an exact sum: in two limbs, because a busy minute's quote volume passes 64 bits."""
+    """Return an exact sum, added in two parts because a busy minute's quote volume exceeds 64 bits."""
     return int((values // _LIMB).sum()) * _LIMB + int((values % _LIMB).sum())

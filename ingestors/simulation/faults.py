@@ -153,13 +153,13 @@ class FaultSchedule:
             self.add(fault)
 
     def add(self, fault: HttpFault) -> int:
-        """Put a fault into force and return its number."""
+        """Activate a fault and return its number."""
         self._added += 1
         self._entries.append(_Entry(self._added, fault, fault.count))
         return self._added
 
     def clear(self) -> None:
-        """Take every fault out of force."""
+        """Remove all faults."""
         self._entries.clear()
 
     def states(self) -> Sequence[FaultState]:

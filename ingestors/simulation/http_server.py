@@ -23,12 +23,12 @@ _HTML = b"<html>\n<head><title>%d</title></head>\n<body><center><h1>%d</h1></cen
 
 
 def html_answer(status: int, headers: Mapping[str, str]) -> web.Response:
-    """Return the page that stands for a server before the exchange itself."""
+    """Return an HTML error page, as a proxy in front of the exchange would send."""
     return web.Response(status=status, body=_HTML % (status, status), content_type="text/html", headers=headers)
 
 
 class ShapeApplication:
-    """Serves one shape.
+    """Serves one exchange's simulated REST API.
 
     Args:
         clock: the exchange's time.

@@ -1,4 +1,4 @@
-"""The rate limits that a test can set, and a token bucket. Time is handed in."""
+"""The rate limits that a test can set, and a token bucket. The caller passes the time."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class TokenBucket:
 
 
 class SlidingWindow:
-    """Weight within the last so many seconds."""
+    """Limits the weight used within a sliding window of time."""
 
     def __init__(self, *, weight_max: int, seconds: int) -> None:
         self._weight_max = weight_max

@@ -13,7 +13,7 @@ __all__ = ["MODEL_MARKETS", "ModelMarket"]
 
 @dataclass(frozen=True, slots=True)
 class ModelMarket:
-    """A listing and its character.
+    """A listing and the parameters of its trading.
 
     Attributes:
         price_units: middle of its price path.

@@ -70,7 +70,7 @@ class ModelledMarket:
 
     @property
     def listing(self) -> SimulatedListing:
-        """The market's facts."""
+        """The market's listing."""
         return self._market.listing
 
     @cached_property

@@ -1,4 +1,4 @@
-"""One market as an exchange's sockets send it: how far trades have gone out, to whom, and counts of them."""
+"""One market as an exchange's sockets send it: the position in its trades, its subscribers, and counts."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ class MarketFeed:
         return self.source.trades(max(self.position - count, 0), self.position)
 
     def advance(self, now_ns: int, *, count_max: int) -> Sequence[SimulatedTrade]:
-        """Return trades that came to exist since the last call, at most ``count_max``, and move past them."""
+        """Return the new trades since the last call, at most ``count_max``, and advance past them."""
         end = self.source.position_at(now_ns + 1)
         if end <= self.position:
             return ()
@@ -101,13 +101,13 @@ class SocketSession(BookSession, Protocol):
         """Return the answers to a message of the client."""
 
     def ponged(self, payload: bytes, moment: Moment) -> Sequence[ToSend]:
-        """Take the answer to a ping."""
+        """Handle the answer to a ping."""
 
     def pinged(self, moment: Moment) -> Sequence[ToSend]:
-        """Count a ping of the client; the pong is the connection's own work."""
+        """Count a client's ping. The connection itself sends the pong."""
 
     def turned(self, moment: Moment) -> Sequence[ToSend]:
-        """Return heartbeats, pings and ends that are due; called often."""
+        """Return the heartbeats, pings and closes that are due. Called often."""
 
     def traded(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
         """Return the messages that carry trades of a subscribed market, oldest first."""
@@ -116,7 +116,7 @@ class SocketSession(BookSession, Protocol):
         """Return the messages that repeat known trades of a subscribed market, as after subscribing."""
 
     def notice(self, kind: str, moment: Moment) -> Sequence[bytes]:
-        """Return the exchange's own words for ``shutdown``, ``maintenance`` or ``online``; nothing when it has none."""
+        """Return the exchange's message for ``shutdown``, ``maintenance`` or ``online``, if it has one."""
 
     def left(self) -> None:
-        """Give every subscription back: the connection is gone."""
+        """End all subscriptions, because the connection is gone."""

@@ -75,7 +75,7 @@ def grouped(columns: MinuteColumns, edges_ns: Sequence[int]) -> list[Candle]:
 
 
 def _sums(values: Integers, first: Integers) -> list[int]:
-    """Return exact sums: in two limbs, because the quote volume of a week passes 64 bits."""
+    """Return exact sums, added in two parts because a week's quote volume exceeds 64 bits."""
     high = np.add.reduceat(values // _LIMB, first).tolist()
     low = np.add.reduceat(values % _LIMB, first).tolist()
     return [int(h) * _LIMB + int(lo) for h, lo in zip(high, low, strict=True)]

@@ -21,7 +21,7 @@ __all__ = ["CYCLE_MINUTES", "PARTS", "AssetPath", "MinuteTrades", "asset_path", 
 CYCLE_MINUTES = 131_101
 """About three months, and a prime, so that the order never repeats at the same time of day."""
 PARTS = 100_000_000
-"""Moves are in these parts of the market's middle price."""
+"""The unit of moves: 1/N of the market's middle price."""
 _MOODS = 12
 _SHAPES_EACH = 16
 _SHAPES = _MOODS * _SHAPES_EACH
@@ -95,7 +95,7 @@ class MinuteTrades:
 
 
 def minute_trades(market: ModelMarket, path: AssetPath, *, seed: int, symbol: str) -> MinuteTrades:
-    """Return them. The main markets trade more when the price moves more, and the others stay quiet."""
+    """Return a market's trades in each shape. Main markets trade more when the price moves more; others stay quiet."""
 
     def random(purpose: str, numbers: Integers, bound: int) -> Integers:
         return draw(purpose_key(seed, symbol, f"busy {purpose}"), numbers, bound)

@@ -45,5 +45,5 @@ def seconds_number(time_ns: int, places: int) -> msgspec.Raw:
 
 
 def ratio_units(numerator: int, denominator: int) -> int:
-    """Return the quotient rounded half up, 0 for an empty denominator."""
+    """Return the quotient rounded half up, or 0 if the denominator is 0."""
     return (2 * numerator + denominator) // (2 * denominator) if denominator else 0

@@ -1,4 +1,4 @@
-"""What the REST stand-ins share of exchanges that are asked through ccxt. They have no rate limit of their own."""
+"""The base of the REST stand-ins for exchanges that are queried through ccxt."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ MS_NS = 1_000_000
 
 
 class CandleTexts(NamedTuple):
-    """``value`` is the sum of price times volume."""
+    """A candle as the exchanges write it. ``value`` is the sum of price times volume."""
 
     start_ms: int
     open: str
@@ -134,7 +134,7 @@ class PlainRest(ABC):
         return 1
 
     def headers(self) -> Mapping[str, str]:
-        """Return no header of its own."""
+        """Return no extra headers."""
         return {}
 
     @abstractmethod

@@ -1,4 +1,4 @@
-"""What sessions share whose exchange takes no notice of pings and has no words for its own stops."""
+"""The base session for exchanges that ignore pings and do not announce shutdowns."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ __all__ = ["PlainSession"]
 
 
 class PlainSession(SocketSession):
-    """A connection's start.
+    """Base class of a simulated WebSocket session.
 
     Args:
         feeds: by the name that the exchange uses.
@@ -24,19 +24,19 @@ class PlainSession(SocketSession):
         self._limits = limits
 
     def ponged(self, payload: bytes, moment: Moment) -> Sequence[ToSend]:  # noqa: ARG002 - the port's signature
-        """Take no notice."""
+        """Ignore the pong."""
         return ()
 
     def pinged(self, moment: Moment) -> Sequence[ToSend]:  # noqa: ARG002 - the port's signature
-        """Take no notice."""
+        """Ignore the ping."""
         return ()
 
     def notice(self, kind: str, moment: Moment) -> Sequence[bytes]:  # noqa: ARG002 - the port's signature
-        """Say nothing: there is no such message."""
+        """Send nothing: there is no such message."""
         return ()
 
     def booked(self, stream: BookStream, step: BookStep, moment: Moment) -> Sequence[bytes]:  # noqa: ARG002
-        """Say nothing, as an exchange without books."""
+        """Send nothing, like an exchange without books."""
         return ()
 
     def left(self) -> None:

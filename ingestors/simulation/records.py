@@ -49,7 +49,7 @@ class SimulatedListing:
 
     @property
     def expiry(self) -> datetime | None:
-        """Of a dated contract. The exchanges that are served let them expire at 08:00 UTC."""
+        """When a dated contract expires: 08:00 UTC on all served exchanges. None for other markets."""
         terms = self.symbol.partition(":")[2].split("-")[1:]
         return datetime.strptime(terms[0], "%y%m%d").replace(hour=8, tzinfo=UTC) if terms else None
 
@@ -95,7 +95,7 @@ class Candle:
 
     @property
     def is_traded(self) -> bool:
-        """Whether its prices are of trades; else they repeat the close before, as exchanges fill empty bars."""
+        """Whether its prices come from trades. Otherwise they repeat the previous close, as in filled empty bars."""
         return bool(self.trades) or self.volume_units > 0
 
 
@@ -122,7 +122,7 @@ class BookStep(NamedTuple):
     is_snapshot: bool = False
 
     def best(self, depth: int | None = None) -> BookStep:
-        """Return it with the levels in order, best first, and at most ``depth`` on a side."""
+        """Return a copy with the levels sorted best first, and at most ``depth`` on each side."""
         bids = sorted(self.bids.items(), reverse=True)
         asks = sorted(self.asks.items())
         return self._replace(bids=dict(bids[:depth]), asks=dict(asks[:depth]))
@@ -144,18 +144,18 @@ class BookSource(Protocol):
         """Return the book as REST serves it."""
 
     def on_subscribed(self, position: int) -> None:
-        """Somebody gets the steps after this one."""
+        """Called when a subscriber starts to get the steps after this one."""
 
 
 class MarketSource(Protocol):
     """One market's trades, addressed by position from its first trade, and its candles."""
 
     def __hash__(self) -> int:
-        """By identity, so that what is rendered from it can be cached."""
+        """Hash by identity, so that what is rendered from a market can be cached."""
 
     @property
     def listing(self) -> SimulatedListing:
-        """The market's facts."""
+        """The market's listing."""
 
     @property
     def book(self) -> BookSource:

@@ -89,7 +89,7 @@ class ReplayedMarket:
 
     @property
     def times_ns(self) -> Sequence[int]:
-        """Times of the trades, ascending; none of a replayed market of candles."""
+        """The times of the trades, ascending. Empty for a replayed market of candles."""
         return self._times_ns
 
     @property
@@ -99,7 +99,7 @@ class ReplayedMarket:
         return min([*self._times_ns[:1], *self._starts_ns[:1], *books_ns], default=self.end_ns)
 
     def listed_by(self, time_ns: int) -> ReplayedMarket:
-        """Return this recording as a market that exists at a time already, also before its first row."""
+        """Return a copy that is listed by ``time_ns``, even if that is before its first row."""
         other = copy(self)
         other.listing = replace(self.listing, listed_ns=min(self.listing.listed_ns, time_ns))
         return other
@@ -238,7 +238,7 @@ def _candle(row: dict[str, Any], listing: SimulatedListing) -> Candle:
 
 
 def _units(number: Decimal, decimals: int) -> int:
-    """Return the exact units; of any size, since what fits no 64 bits must reach the one who reads it as it is."""
+    """Return the exact units, of any size, because a value beyond 64 bits must reach the client unchanged."""
     return int(number.scaleb(decimals, _EXACT))
 
 

@@ -30,7 +30,7 @@ class ReplayPace(StrEnum):
     STEP = "step"
     """Only control calls move time."""
     MAX = "max"
-    """As fast as the clients take it; it stands while nobody is subscribed."""
+    """As fast as the clients read. Time stands still while nobody is subscribed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +108,7 @@ class ReplayClock:
         self._began = None
 
     def turn(self, *, wall_ns: int, is_subscribed: bool, is_backed_up: bool) -> None:
-        """Move on: by the factor, or at ``max`` past the next trades unless clients are away or behind."""
+        """Advance by the speed factor, or at ``max`` past the next trades unless clients are absent or behind."""
         if not self.is_running or (self._waits and not is_subscribed):
             return
         self._waits = False

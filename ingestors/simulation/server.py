@@ -255,7 +255,7 @@ def _replay_clock(recordings: tuple[ReplayedMarket, ...], replay: LiveReplay | N
 
 
 def _clock_of(recordings: tuple[ReplayedMarket, ...], wall_clock: Clock) -> Clock:
-    """Return a clock that stands at the end of the last recording, so that its newest rows are the newest at all."""
+    """Return a clock fixed at the end of the last recording, so that its last rows are the exchange's newest."""
     if not recordings:
         return wall_clock
     end_ns = max(recording.end_ns for recording in recordings)

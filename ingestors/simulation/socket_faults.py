@@ -59,7 +59,7 @@ class SocketFaultKind(StrEnum):
     SHUTDOWN = "shutdown"
     """Binance's ``serverShutdown``, then close code 1001 after ``delay_ms``."""
     ALTER = "alter"
-    """A book's update comes with another amount at its best bid; only a checksum can show that."""
+    """A book's update comes with another amount at its best bid; only a checksum can reveal it."""
     RESET_SEQUENCE = "reset_sequence"
     """A model book's sequence numbers start again."""
     FINER_STEP = "finer_step"
@@ -86,7 +86,7 @@ class SocketFault:
         count: happens so often (trades, connections, handshakes), then never again; None means until cleared.
         percent: chance for each trade, ping or handshake, drawn from the schedule's seed.
         first_id, last_id: only trades of these ids, both included.
-        every_trades: only each so-manieth trade of the matching ones; 0 for all.
+        every_trades: only every Nth of the matching trades; 0 for all.
         channel: of a mute. With ``books``, a drop, double, bad_json or truncated hits book updates, not trades.
         close_code: of a disconnect.
         window: trades that overtake a reordered one.
@@ -183,7 +183,7 @@ class SocketFaultSchedule:
             self.add(fault)
 
     def add(self, fault: SocketFault) -> int:
-        """Put a fault into force and return its number."""
+        """Activate a fault and return its number."""
         self._added += 1
         remaining = 1 if fault.count is None and fault.kind in _ONCE else fault.count
         self._entries.append(_Entry(self._added, fault, remaining))
@@ -191,7 +191,7 @@ class SocketFaultSchedule:
         return self._added
 
     def clear(self) -> None:
-        """Take every fault out of force."""
+        """Remove all faults."""
         self._entries.clear()
         self.has_trade_faults = False
 

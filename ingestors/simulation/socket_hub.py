@@ -1,4 +1,4 @@
-"""All sockets of one exchange: who is connected, what each turn sends, and what faults do to it. No socket inside."""
+"""All sockets of one exchange, without I/O: the connections, what each turn sends, and the effects of faults."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class ClientConnection(Protocol):
 
     @property
     def unsent_bytes(self) -> int:
-        """What the client has not taken yet."""
+        """How many bytes the client has not read yet."""
 
     def send(self, items: list[ToSend]) -> None:
         """Send in order; a close is the last."""
@@ -66,7 +66,7 @@ class SocketHub:
 
     @property
     def unsent_bytes(self) -> int:
-        """The most that any client has not taken yet."""
+        """The most bytes that any client has not read yet."""
         return max((client.unsent_bytes for client in self._clients.values()), default=0)
 
     @property
@@ -85,7 +85,7 @@ class SocketHub:
         return True
 
     def add(self, client: ClientConnection, moment: Moment) -> None:
-        """Take a new connection and send what comes first."""
+        """Add a new connection and send its opening messages."""
         self.connects += 1
         self._clients[client.session] = client
         items = list(client.session.opened(moment))
@@ -105,7 +105,7 @@ class SocketHub:
         self._send(client, items)
 
     def turn(self, moment: Moment) -> int:
-        """Send everything that is due and return how many trades and book updates came to exist."""
+        """Send everything that is due, and return the number of new trades and book updates."""
         trades = 0
         for feed in self.feeds.values():
             if feed.sessions:
@@ -233,7 +233,7 @@ def _spoiled(texts: Sequence[bytes], kind: SocketFaultKind | None) -> list[bytes
 
 
 def _garbled(text: bytes) -> bytes:
-    """Return what nobody can read: no JSON, or a message of an unknown schema."""
+    """Return an unreadable copy of a message: invalid JSON, or binary with an unknown schema."""
     if isinstance(text, Binary):
         return Binary(text[:4] + b"\xff\xff" + text[6:])
     return b"{" + text.replace(b'":', b'"=')

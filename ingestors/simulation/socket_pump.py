@@ -1,4 +1,4 @@
-"""The loop that moves the sockets: a turn moves a live replay's clock and sends what has come to exist."""
+"""The loop that drives the sockets. Each turn advances a live replay's clock and sends what is new."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class SocketPump:
         self._wall_clock = wall_clock
 
     async def run(self) -> None:
-        """Turn until cancelled: each millisecond while trades are asked for, without a pause while a replay races."""
+        """Run turns until cancelled: each millisecond while subscribed, and with no pause in a replay at full speed."""
         while True:
             is_moving = self._move()
             trades = self.turn()

@@ -51,7 +51,7 @@ class SocketSide:
 
     @property
     def hub(self) -> SocketHub:
-        """The exchange."""
+        """The exchange's hub."""
         return self._hub
 
     def handler(self, path: str) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
@@ -74,7 +74,7 @@ class SocketSide:
         await asyncio.gather(*(client.ended() for client in list(self._clients)))
 
     def moment(self) -> Moment:
-        """Return the instant."""
+        """Return the current exchange time and wall time."""
         return Moment(self._clock(), self._wall_clock())
 
     def _refusal(self, request: web.Request) -> web.Response | None:
@@ -134,7 +134,7 @@ class SocketSide:
 
 
 class _OpenConnection:
-    """One connection: whole frames go to the transport directly, between the library's own, which are whole as well."""
+    """One connection. It writes whole frames directly to the transport, so they never split the library's own."""
 
     def __init__(self, session: SocketSession, socket: web.WebSocketResponse, transport: asyncio.Transport) -> None:
         self.session = session
@@ -145,7 +145,7 @@ class _OpenConnection:
 
     @property
     def unsent_bytes(self) -> int:
-        """What the client has not taken yet."""
+        """How many bytes the client has not read yet."""
         return self._transport.get_write_buffer_size()
 
     def send(self, items: list[ToSend]) -> None:
@@ -166,7 +166,7 @@ class _OpenConnection:
             self._end(end)
 
     def write(self, data: bytes) -> None:
-        """Write whole frames, unless the end has begun."""
+        """Write whole frames, unless the connection is closing."""
         if not self.is_closing and not self._transport.is_closing():
             self._transport.write(data)
 

@@ -57,7 +57,7 @@ class TradeFaultInjector:
         return bool(self._delayed)
 
     def inject(self, trades: Sequence[SimulatedTrade], *, wall_ns: int) -> list[OutgoingTrades]:
-        """Return what goes out of new trades and of held ones whose time has come."""
+        """Return the batches to send, made of the new trades and the delayed ones that are now due."""
         if not self._faults.has_trade_faults and not self._delayed:
             return [OutgoingTrades(trades)] if trades else []
         batches: list[OutgoingTrades] = []

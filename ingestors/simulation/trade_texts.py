@@ -1,4 +1,4 @@
-"""Trades as the exchanges' sockets write them; made by hand because tens of thousands a second are."""
+"""Trades as the exchanges' sockets write them. Formatted by hand, since tens of thousands are sent a second."""
 
 from __future__ import annotations
 

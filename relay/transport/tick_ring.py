@@ -146,7 +146,7 @@ class RingReceiver:
     Args:
         relay_epoch: of the relay's start.
         folder: of shared memory; empty for the usual one.
-        is_wanted, types_of, broadcast: as of :class:`~relay.transport.forwarder.Passage`.
+        is_wanted, types_of, broadcast: as of :class:`~relay.transport.forwarder.SocketForwarder`.
 
     Attributes:
         last_error: why the folder cannot be listed; empty if it can.

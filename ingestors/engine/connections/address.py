@@ -41,7 +41,7 @@ class AddressBudget:
         return AddressUse(len(self._connections), len(self._subscriptions), tuple(self._connects))
 
     def share(self, others: Sequence[AddressUse]) -> None:
-        """Take what the other processes at this address use. Their news is late, so rates are split evenly."""
+        """Record what the other processes at this address use. Their reports lag, so rates are split evenly."""
         self._sharers = 1 + sum(one.subscriptions > 0 for one in others)
         self._others = AddressUse(
             sum(one.connections for one in others),

@@ -1,4 +1,4 @@
-"""Charges a book message that cannot be used to its own book, or to all books if nobody can tell whose it is."""
+"""Attributes an unusable book message to its own book, or to all books if its ticker is unknown."""
 
 from __future__ import annotations
 

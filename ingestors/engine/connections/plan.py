@@ -100,7 +100,7 @@ class ConnectionPlan:
         return max((connection.delay_ns(now_ns) for connection in self._serving(ticker)), default=0)
 
     def is_in_doubt(self, ticker: str, now_ns: int) -> bool:
-        """Return whether all of a ticker's connections are silent or late. One of trades gets its proof here."""
+        """Return whether all of a ticker's connections are silent or late. Starts the proof of a trade connection."""
         doubts = []
         for connection in self._serving(ticker):
             connection.proof = connection.proof or ConnectionProof(now_ns, connection.number)
@@ -112,7 +112,7 @@ class ConnectionPlan:
         return "" if (watch := self._watches.get(ticker)) is None else watch.fault
 
     def add(self, listing: Listing, now_ns: int) -> None:
-        """Take a market on; the next tick subscribes it."""
+        """Add a market. The next tick subscribes it."""
         ticker = str(listing.ticker)
         if ticker in self._watches:
             return
@@ -124,7 +124,7 @@ class ConnectionPlan:
         self._new_connection({ticker: listing}, due_ns=now_ns)
 
     def remove(self, ticker: str) -> list[PlanCommand]:
-        """Give a market up."""
+        """Remove a market."""
         return self._drop(ticker, is_refused=False)
 
     def resubscribe(self, ticker: str, now_ns: int) -> list[PlanCommand]:
@@ -321,7 +321,7 @@ class ConnectionPlan:
         return []
 
     def _stall(self, watch: TickerWatch, connections: Sequence[ConnectionState], now_ns: int) -> list[PlanCommand]:
-        """Report it, and subscribe again; when that has failed before, on a new connection."""
+        """Report a stalled ticker and resubscribe it, on a new connection if that has failed before."""
         ticker = str(watch.listing.ticker)
         connection = connections[-1]
         watch.stalled(now_ns)
@@ -417,7 +417,7 @@ class ConnectionPlan:
     def _lost(
         self, connection: ConnectionState, cause: LostCause, text: str, now_ns: int, *, wait_ns: int = 0
     ) -> list[PlanCommand]:
-        """Go on without a connection: its tickers have another, or get one when it is time."""
+        """Handle a lost connection: its tickers use another one, or get a new one after the retry wait."""
         del self._connections[connection.number]
         old, successor = self._unlink(connection)
         commands: list[PlanCommand] = []
@@ -444,7 +444,7 @@ class ConnectionPlan:
         return commands
 
     def _unlink(self, connection: ConnectionState) -> tuple[ConnectionState | None, ConnectionState | None]:
-        """Take a connection out of its hand-over; return the one before and the one behind it."""
+        """Detach a connection from its handover; return its predecessor and its successor."""
         old = self._connections.get(connection.replaces) if connection.replaces is not None else None
         successor = self._connections.get(connection.successor) if connection.successor is not None else None
         if old is not None:

@@ -13,7 +13,7 @@ __all__ = ["ConnectGate", "retry_wait_ns"]
 
 
 def retry_wait_ns(failures: int, rules: PlanRules, jitter: Jitter) -> int:
-    """Return the wait before the next attempt: almost none after the first failure, then doubling, half of it drawn."""
+    """Return the wait before the next attempt: almost none at first, then doubling, with half of it random."""
     if failures <= 1:
         return jitter(rules.retry_first_ns + 1)
     return _drawn(backoff_ns(rules.retry_ns, failures - 2, max_ns=rules.retry_max_ns), jitter)

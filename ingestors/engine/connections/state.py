@@ -181,13 +181,13 @@ class ConnectionState:
         return self.successor is None and self.retire_ns is None and len(self.listings) < tickers_max
 
     def put(self, listing: Listing) -> None:
-        """Take a market on."""
+        """Add a market."""
         self.listings[str(listing.ticker)] = listing
         if self.phase is ConnectionPhase.OPEN:
             self.fresh.append(listing)
 
     def drop(self, ticker: str, *, is_refused: bool = False) -> None:
-        """Give a market up; one that the exchange refused is not subscribed there."""
+        """Remove a market. One that the exchange refused needs no unsubscription."""
         listing = self.listings.pop(ticker, None)
         self.confirmed.discard(ticker)
         self._begun.discard(ticker)
@@ -232,7 +232,7 @@ class ConnectionState:
         return commands
 
     def ping_due(self, now_ns: int) -> list[PlanCommand]:
-        """Return a ping after half of the silence that is taken for death."""
+        """Return a ping once the connection has been silent for half of the silence limit."""
         is_due = now_ns - self.active_ns >= self.protocol.limits.silence_ns // 2
         if self._is_pinged or not is_due or not self.window.take(now_ns, is_ping=True):
             return []

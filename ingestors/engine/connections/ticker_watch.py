@@ -1,4 +1,4 @@
-"""One ticker's silence: a quiet market is not dead, so that only evidence of newer trades makes it stalled."""
+"""Watches a ticker's silence. A market may just be quiet, so only evidence of newer trades marks it as stalled."""
 
 from __future__ import annotations
 
@@ -59,12 +59,12 @@ class TickerWatch:
             self.behind_ns = None
 
     def on_failed(self, text: str) -> None:
-        """A connection or a request failed, which is the ticker's fault only if no connection serves it."""
+        """Record a failed connection or request as the ticker's fault text, unless another connection serves it."""
         if not self.serving:
             self.fault = text[:_FAULT_CHARACTERS_MAX]
 
     def on_poll(self, number: int, now_ns: int) -> None:
-        """REST has named the newest trade of a silent market. A lower id than ours may be that of a relisted one."""
+        """Record a silent market's newest trade id from REST. An id below ours may mean that it was relisted."""
         if self.newest is not None and number < self.newest < LOCAL_NUMBERS.start:
             self.newest = number - 1
             self.evidence = 0

@@ -1,4 +1,4 @@
-"""When "no row" means "nothing happened": enough answers of different shape that prove themselves.
+"""Decides when a missing row means that nothing was traded: when enough answers to different windows agree.
 
 Only time between two rows of one period can be empty (:class:`RowBounds`). Before the oldest row the exchange may have
 dropped its bars, and after the newest it may be late.
@@ -41,7 +41,7 @@ _WIDE_SHAPES = {1: (2, 0), 4: (1, 1), 7: (2, 0)}
 _GAPS_ONE_BY_ONE_MAX = 8
 """More gaps are asked for as one."""
 _PAUSES_NS = (0, 0, 0, NANOSECONDS, 0, 5 * NANOSECONDS, 15 * NANOSECONDS)
-"""Before each round: a fault that passes has passed by the last one."""
+"""The pause before each round, long enough that a transient fault is over by the last round."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +72,7 @@ class RowBounds:
 
 
 class Absence:
-    """How often each time was denied by an answer that proved itself.
+    """Counts how many valid answers had no row for each time.
 
     Args:
         is_dense: the exchange sends rows for buckets without trades too.
@@ -86,7 +86,7 @@ class Absence:
 
     @property
     def denied(self) -> list[Range]:
-        """What enough answers had no row for."""
+        """The ranges for which enough answers had no row."""
         return self._levels[-1]
 
     def proven(self, period_seconds: int, bounds: RowBounds) -> list[Range]:
@@ -155,7 +155,10 @@ class SearchPlan:
         return self._coarser[-1] if self._coarser else None
 
     def note(self, period_seconds: int, *, has_rows: bool) -> None:
-        """Take the outcome of an answer: after silence a longer period is next, else the same in the other shape."""
+        """Record an answer's outcome.
+
+        After an empty one, try a longer period; otherwise the same in the other shape.
+        """
         if period_seconds == self._period_seconds:
             return
         self._is_again = has_rows and not self._is_again

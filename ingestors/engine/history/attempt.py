@@ -198,12 +198,15 @@ class HistoryEngine:
         return [EmitBatch(batch) for batch in self._writer.flush(now_ns)] if self._writer.has_pending else []
 
     def _fetch_clock(self) -> FetchClock:
-        """A cached exchange time will do only if the whole range had settled by then."""
+        """Return the command to fetch the exchange's time.
+
+        A cached time suffices only if the whole range had settled.
+        """
         longest_seconds = max(self._settling.bars_seconds, self._settling.trades_seconds)
         return FetchClock(self._whole.end_ns + longest_seconds * NANOSECONDS)
 
     def _apply_settling(self, server_ns: int) -> None:
-        """The endpoint that serves the newest bars decides how long they are provisional."""
+        """Set how long bars are provisional, according to the endpoint that serves the newest bars."""
         is_from_trades = bool(self._segments) and self._segments[-1].kind is SegmentKind.TRADES
         seconds = self._settling.trades_seconds if is_from_trades else self._settling.bars_seconds
         self._unsettled_ns = server_ns - seconds * NANOSECONDS
@@ -316,7 +319,7 @@ class HistoryEngine:
         return self._end(now_ns) if self._is_full() else self._next(now_ns)
 
     def _without_unlisted(self, settled: Settled) -> Settled:
-        """Take back the proof of what lies before the listing: nothing can be known about it."""
+        """Remove the time before the listing from the covered ranges, since nothing can be known about it."""
         if self._listed_ns is None or self._first_bucket_ns(self._listed_ns) <= settled.span.start_ns:
             return settled
         self._before_listing = True
@@ -326,7 +329,7 @@ class HistoryEngine:
         return Settled(settled.span, settled.bars, settled.bad, tuple(covered), settled.unplaced)
 
     def _first_bucket_ns(self, listed_ns: int) -> int:
-        """A bar whose first parts may have been dropped would be a wrong bar."""
+        """Return the start of the first usable bucket. One whose first parts may have been dropped is skipped."""
         align = align_up_ns if self._capabilities.may_drop_old_bars else align_down_ns
         return align(listed_ns, self._job.period_seconds)
 

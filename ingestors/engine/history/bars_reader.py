@@ -108,7 +108,7 @@ class BarsReader:
 
     @property
     def is_probing(self) -> bool:
-        """Whether the last request is only about what lies around the segment, so that its failure ends nothing."""
+        """Whether the last request only probes around the segment, so that its failure does not end the attempt."""
         is_longer = bool(self._questions) and self._questions[0].period_seconds != self._period_seconds
         return is_longer or self._probe is not None or self._later is not None
 
@@ -245,7 +245,7 @@ class BarsReader:
         stretch.unplaced.extend(placed.unplaced)
 
     def _evaluate(self, stretch: _Stretch, placed: PlacedRows, wanted: BarsWanted) -> None:
-        """Count what the answer denies, if it proves itself; a row of unknown time could belong anywhere."""
+        """Count the buckets that a valid answer has no rows for. A row of unknown time makes an answer invalid."""
         buckets = placed.buckets
         if not buckets:
             self._counts.empty_answers += not placed.unplaced
@@ -308,7 +308,7 @@ class BarsReader:
         return self._gaps(stretch, self._absence.proven(self._period_seconds, self._bounds))
 
     def _on_probe(self, placed: PlacedRows, probe: Question) -> Settled | None:
-        """Leap over what no answer is evidence about, up to the first row of the longest period."""
+        """Skip the time that no answer gives evidence about, up to the first row of the longest period."""
         first_ns = min(placed.buckets, default=None)
         if first_ns is None and self._probes == 1:
             return None

@@ -259,7 +259,7 @@ def _row(
     price_decimals: int,
     units: Sequence[int],
 ) -> market_pb2.OHLC:
-    """Setting only the fields that have a value costs half of what keyword arguments do."""
+    """Build a bar's message. Setting only the fields that have a value costs half as much as keyword arguments."""
     row = make()
     row.ticker = ticker
     row.timestamp = bar.start_ns

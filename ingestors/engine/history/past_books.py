@@ -81,7 +81,7 @@ class BookRecords:
         self._is_open = is_wanted and goes_on
 
     def _known_until_ns(self, section: Sequence[bytes]) -> int:
-        """A record has all rows of its last moment, unless the next section has more of them."""
+        """Return up to when a record is complete. That includes its last moment, unless the next section shares it."""
         deltas = section[self._parts : self._parts + 1]
         is_shared = any(BookUpdate.FromString(one).timestamp == self._section_ns for one in deltas)
         return self._section_ns + (1 if self._is_open and not is_shared else 0)

@@ -52,7 +52,7 @@ class TradeBars:
         self._unplaced: list[str] = []
         self._gaps: list[Range] = []
         self.settled_ns = span.start_ns
-        """Everything before it has been given away."""
+        """The time before which all bars have been returned."""
 
     def skip_to(self, time_ns: int) -> None:
         """Take everything before a bucket start as known."""
@@ -95,7 +95,7 @@ class TradeBars:
             self._bad.setdefault(part.start_ns, reason)
 
     def settle(self, until_ns: int) -> Settled | None:
-        """Return what lies before a bucket start, None when that is nothing new."""
+        """Return the settled stretch before a bucket start, or None if there is nothing new."""
         until_ns = min(until_ns, self._span.end_ns)
         if until_ns <= self.settled_ns:
             return None

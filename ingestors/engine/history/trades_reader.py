@@ -33,9 +33,9 @@ __all__ = ["TradesReader", "TradesWanted"]
 _LOOKBACK_NS = 60 * NANOSECONDS
 _LOOKBACK_FACTOR = 8
 _TRIES_MAX = 5
-"""Answers to one question that do not join, before the gap is taken as one."""
+"""How many answers to one request may fail to connect to the known trades before the gap is accepted."""
 _STARTS_MAX = 16
-"""Answers to the first question: eleven reach back forty years."""
+"""The most tries to find the first page. Eleven reach back forty years."""
 _PAUSES_NS = (0, 0, NANOSECONDS, 5 * NANOSECONDS, 15 * NANOSECONDS)
 
 

@@ -21,7 +21,7 @@ class BarsWanted:
 
 @dataclass(slots=True)
 class ReadCounts:
-    """What was odd about the answers."""
+    """Counts of the anomalies in the answers."""
 
     off_grid: int = 0
     doubled: int = 0
@@ -35,7 +35,7 @@ class ReadCounts:
 
 @dataclass(frozen=True, slots=True)
 class Settled:
-    """A stretch of time about which everything is known that can be.
+    """A stretch of time for which no further request can add anything.
 
     Attributes:
         bars: ascending, one a bucket.

@@ -143,7 +143,7 @@ def _edges(rows: Iterable[TradedMarket]) -> dict[str, list[_Edge]]:
 
 
 def _turnover(row: TradedMarket, price: Fraction) -> tuple[Fraction, Fraction]:
-    """Return what was traded in units of the quote and of the base asset; one that was not sent by the last price."""
+    """Return the turnover in the quote and in the base asset. A missing one is derived from the last price."""
     if row.quote_volume is not None:
         quote = Fraction(row.quote_volume)
         return quote, Fraction(row.volume) if row.volume is not None else quote * _inverse(price)

@@ -66,14 +66,14 @@ class BinanceFiller:
             raise not_shown(newest, end)
 
     async def newest(self, listing: Listing) -> int | None:
-        """An aggregate names the last trade in it, and costs a sixth of asking for trades."""
+        """Return the newest trade id. An aggregate names its last trade, and costs a sixth of a request for trades."""
         params = {"symbol": listing.native_symbol, "limit": "1"}
         answer = await self._host.get("/api/v3/aggTrades", params, weight=4)
         numbers = [whole(row["l" if self._is_single else "a"]) for row in as_list(answer.json, "aggTrades")]
         return max(numbers, default=None)
 
     async def first_at(self, listing: Listing, time_ns: int) -> TradeMark | None:
-        """The trades of an aggregate share its time, and it names the first of them."""
+        """Return the first trade at or after a time, from its aggregate, whose trades all share one time."""
         params = {"symbol": listing.native_symbol, "limit": "1", "startTime": str(time_ns // 1_000_000)}
         answer = await self._host.get("/api/v3/aggTrades", params, weight=4, headers=_MICROSECONDS)
         rows = as_list(answer.json, "aggTrades")

@@ -113,7 +113,7 @@ class BinanceAdapter:
         return listings
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
-        """Both bounds of the endpoint are inclusive."""
+        """Fetch a page of klines. Both bounds of the endpoint are inclusive."""
         rows = await self._klines(
             listing.native_symbol,
             INTERVALS[wanted.period_seconds],
@@ -126,7 +126,7 @@ class BinanceAdapter:
         return bars_page(rows)
 
     async def fetch_trades_page(self, listing: Listing, wanted: TradesWanted) -> TradesPage:
-        """The cursor is the first id of the next page."""
+        """Fetch a page of aggregated trades. The cursor is the first id of the next page."""
         start = {"startTime": str(-(-wanted.start_ns // _MILLISECOND_NS))}
         params = start if wanted.cursor is None else {"fromId": wanted.cursor}
         answer = await self._host.get(
@@ -141,11 +141,11 @@ class BinanceAdapter:
         return TradesPage(trades, cursor, is_end=len(rows) < _PAGE_ROWS_MAX, bad=bad)
 
     async def history_start_ns(self, listing: Listing, *, before_ns: int, period_seconds: int = 60) -> int | None:
-        """The first kline ever."""
+        """Return the start of the market's first kline."""
         del before_ns, period_seconds
         symbol = listing.native_symbol
         if symbol not in self._listed_ns:
-            # Two answers of different shape: what one fault makes of the first row must not be remembered.
+            # Ask twice with different limits, so that one faulty answer is not cached.
             found = [await self._klines(symbol, "1m", {"startTime": 0, "limit": limit}) for limit in (1, 2)]
             if not all(found) or found[0][0][0] != found[1][0][0]:
                 return None
@@ -155,7 +155,7 @@ class BinanceAdapter:
     def statistics_calls(
         self, listings: Mapping[str, Listing], *, now_ns: Callable[[], int]
     ) -> Sequence[StatisticsCall]:
-        """One call."""
+        """Return the one call that fetches the statistics of all markets."""
         del now_ns
         known = by_native_symbol(listings)
 

@@ -46,7 +46,7 @@ class BinanceSbeProtocol(BinanceProtocol):
         super().__init__(stream="trade")
 
     def endpoint(self, listings: Sequence[Listing]) -> str:  # noqa: ARG002 - the port's signature
-        """Times are microseconds without asking."""
+        """Return the stream's path. Its times are always in microseconds."""
         return "/ws"
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:

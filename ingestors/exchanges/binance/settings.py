@@ -67,11 +67,14 @@ class BinanceSettings(ExchangeSettings):
 
     @property
     def is_main_market(self) -> bool:
-        """Another base URL may be another market (Binance.US, a test net), whose data must not be mixed with these."""
+        """Whether the base URL is the default.
+
+        Another may be another market, such as Binance.US, whose data must not mix.
+        """
         return bool(self.base_url.rstrip("/") == type(self).model_fields["base_url"].default)
 
     def with_public_data(self, names: Collection[str]) -> Self:
-        """An explicit URL is the user's choice, whatever the names are."""
+        """Return the settings with the URLs of the named public data. An explicitly set URL is never overridden."""
         urls = {}
         if VISION in names and "socket_url" not in self.model_fields_set:
             urls["socket_url"] = "wss://data-stream.binance.vision"

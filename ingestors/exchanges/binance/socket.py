@@ -93,7 +93,10 @@ class BinanceProtocol:
         return LIMITS
 
     def endpoint(self, listings: Sequence[Listing]) -> str:  # noqa: ARG002 - the port's signature
-        """Streams are subscribed by messages, because only those are confirmed."""
+        """Return the stream's path.
+
+        Streams are subscribed by message, because only those subscriptions are confirmed.
+        """
         return "/stream?timeUnit=MICROSECOND"
 
     def subscribe(self, listings: Sequence[Listing]) -> list[bytes]:

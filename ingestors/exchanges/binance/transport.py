@@ -1,4 +1,4 @@
-"""What Binance's binary streams ask for before they are used: single trades, a key, and the accelerator."""
+"""The prerequisites of Binance's binary streams: single trades, an API key, and the accelerator."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _KEY_HEADER = "X-MBX-APIKEY"
 
 
 def sbe_protocol(stream: BinanceStream) -> Callable[[], LiveProtocol]:
-    """Return what makes a connection's protocol.
+    """Return the factory of a connection's protocol.
 
     Args:
         stream: whose ids the ticker's log has; the binary streams know those of single trades alone.
@@ -42,7 +42,7 @@ def sbe_protocol(stream: BinanceStream) -> Callable[[], LiveProtocol]:
 
 
 def api_key_headers(settings: BinanceSettings) -> Mapping[str, str]:
-    """Return the headers of a handshake; the key is the one place where the secret is taken out.
+    """Return the handshake's headers. This is the only place where the secret key is unwrapped.
 
     Raises:
         SettingsError: there is no key, or none that a header can hold. The text never has the key.

@@ -39,7 +39,7 @@ async def _open_interest(rest: RestSide, listing: Listing, within: Range) -> Seq
 
 # "Get Open Interest": {"openInterest": "161", "singleOpenInterest": "80.5", "timestamp": "1700006400000"}
 def _sample(row: Any) -> Any:
-    """``openInterest`` is the sum of both sides."""
+    """Read a sample of open interest. ``openInterest`` is the sum of both sides."""
     time_ms = row["timestamp"]
     return open_interest(time_ms, row.get("singleOpenInterest") or str(EXACT.divide(number(row["openInterest"]), 2)))
 

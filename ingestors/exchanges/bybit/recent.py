@@ -18,7 +18,7 @@ __all__ = ["recent_trades"]
 
 
 async def recent_trades(host: HostClient, clock: Clock, listing: Listing) -> Sequence[LiveTrade]:
-    """Return them oldest first."""
+    """Return the newest trades, oldest first."""
     category = listing.segment or "spot"
     limit = 60 if category == "spot" else 1_000
     answer = await host.get(

@@ -25,7 +25,7 @@ _CONTRACT_LISTS = (
 
 
 class BybitAdapter(OwnMarketsAdapter):
-    """An address may make 600 requests in five seconds."""
+    """Bybit's REST adapter. An address may make 600 requests in five seconds."""
 
     limits = BudgetLimits(3_600, 200)
     contracts = ContractRules((5, 6), (5, 5), tuple({"type": "swap", "subType": one} for one in ("linear", "inverse")))

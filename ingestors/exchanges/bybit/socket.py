@@ -136,7 +136,7 @@ class BybitProtocol(ChannelProtocol):
 
 
 class BybitTrades(BybitProtocol):
-    """Every message has the type ``snapshot``, but none repeats a trade."""
+    """Trades. Every message has the type ``snapshot``, but none repeats a trade."""
 
     topic = "publicTrade"
 

@@ -13,7 +13,7 @@ __all__ = ["ContractRules", "include_contracts"]
 
 
 class ContractRules(NamedTuple):
-    """Of one exchange.
+    """How ccxt reports the contracts of one exchange.
 
     Attributes:
         linear, inverse: the columns of amount and quote volume in the exchange's own candle.

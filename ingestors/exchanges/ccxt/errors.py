@@ -42,7 +42,7 @@ def outcome_of(error: Exception, exchange: str) -> CallOutcome | None:
     if kind is None and "BaseError" not in names:
         return None
     if kind is OutcomeKind.BAD_SYMBOL and "interval" in str(error).lower():
-        # MEXC has one code for both.
+        # MEXC has one code for a bad symbol and a bad interval.
         kind = OutcomeKind.BAD_INTERVAL
     text = f"{exchange} through ccxt: {type(error).__name__}: {str(error)[:200]}"
     if (cause := error.__cause__) is not None:
@@ -103,7 +103,7 @@ def guard(
 
     client.on_rest_response = on_response
     client.fetch = fetch
-    # The same authorities as for the other exchanges; ccxt's own context ignores SSL_CERT_FILE.
+    # Trust the same certificate authorities as for other exchanges; ccxt's own context ignores SSL_CERT_FILE.
     client.ssl_context = trust_store()
     client.timeout = config.timeout_seconds * 1_000
     return gate

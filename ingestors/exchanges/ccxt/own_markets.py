@@ -1,4 +1,4 @@
-"""An adapter that reads its exchange's market list itself and hands it to ccxt, so that ccxt names nothing."""
+"""An adapter that reads the market list itself and passes it to ccxt, so that no market's name depends on ccxt."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class OwnMarketsAdapter(CcxtAdapter, ABC):
 
     @abstractmethod
     async def _read_markets(self, listings: Listings) -> None:
-        """Ask for the exchange's rows, and add them."""
+        """Fetch the exchange's markets and add them to ``listings``."""
 
     def _spot(self, market_id: str, base: str, quote: str) -> Listing:
         return self._named(market_id, base, quote, "")

@@ -98,7 +98,7 @@ def is_known_to_ccxt(exchange_id: str) -> bool:
 
 
 def keep_numbers_as_text(client: Any) -> None:
-    """Let neither ccxt nor its JSON decoder make binary floats: numbers stay text from the answer on."""
+    """Keep numbers as text, so that neither ccxt nor its JSON decoder makes binary floats."""
     client.on_json_response = decode_json
     client.number = str
 
@@ -149,21 +149,21 @@ class CcxtAdapter:
 
     @property
     def capabilities(self) -> Capabilities:
-        """Probably right for most exchanges, proven for none."""
+        """Generic capabilities, which are probably right for most exchanges but verified for none."""
         return self._capabilities
 
     async def server_time_ns(self) -> int:
-        """The local clock where the exchange offers none."""
+        """Return the exchange's time, or the local time if it offers none."""
         if self.client.has.get("fetchTime"):
             return whole(await self.call("fetch_time")) * _MILLISECOND_NS
         return whole(self.client.milliseconds()) * _MILLISECOND_NS
 
     async def markets(self) -> Listings:
-        """ccxt keeps one market for each symbol, so the list is taken from its index by id."""
+        """Return the markets from ccxt's index by id, because its index by symbol keeps only one for each symbol."""
         by_symbol = await self.call("load_markets", True)
         by_id = getattr(self.client, "markets_by_id", None)
         entries = [one for same in by_id.values() for one in same] if by_id else list(by_symbol.values())
-        # The one that ccxt means by a symbol comes first, and so keeps the name that earlier releases gave it.
+        # The market that ccxt means by a symbol comes first, so it keeps the name that earlier releases gave it.
         entries.sort(key=lambda one: by_symbol.get(one["symbol"], one).get("id") != one.get("id"))
         taken = set(self._symbols.values())
         kept = [self._with_lasting_symbol(one, taken) if one.get("spot") else one for one in entries]
@@ -172,7 +172,7 @@ class CcxtAdapter:
         return read_listings(kept, self._listing, name_key="symbol")
 
     def _with_lasting_symbol(self, entry: dict[str, Any], taken: set[str]) -> dict[str, Any]:
-        """Running jobs ask ccxt by symbol, so a symbol stays with its id when the list changes."""
+        """Keep a market's symbol stable when the list changes, because running jobs ask ccxt by symbol."""
         market_id = str(entry.get("id") or entry["symbol"])
         if market_id not in self._symbols:
             symbol = str(entry["symbol"])
@@ -186,7 +186,7 @@ class CcxtAdapter:
         return 1
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
-        """A range that the exchange refuses has no rows, which proves nothing about it."""
+        """Fetch a page of bars. A range that the exchange refuses gives no rows, which does not prove it empty."""
         page = await self._page(listing, wanted)
         if not self.client.has.get("fetchTime"):
             self._check_clock(wanted.window.end_ns)
@@ -198,13 +198,13 @@ class CcxtAdapter:
         raise ExchangeError(CallOutcome(OutcomeKind.UNKNOWN, f"{listing.ticker}: trades cannot be paged through ccxt"))
 
     async def history_start_ns(self, listing: Listing, *, before_ns: int, period_seconds: int = 60) -> int | None:
-        """A bar of the period before ``before_ns``, else the first one after it."""
+        """Return the start of some bar before ``before_ns``, or else of the first bar after it."""
         rows = RowSearch(period_seconds, self._capabilities, now_ns=(now_ns := await self.server_time_ns()))
         run = partial(self._run, listing, period_seconds=period_seconds)
         key = (listing.native_symbol, period_seconds)
         from_ns = before_ns
         if (unserved := self._unserved.get(key)) is not None and unserved.start_ns <= before_ns <= unserved.end_ns:
-            # A retention edge moves on, so the search goes on from the remembered one.
+            # The retention limit only moves forward, so the search continues from the remembered limit.
             before_ns = unserved.start_ns
             from_ns = unserved.end_ns
         else:
@@ -222,7 +222,7 @@ class CcxtAdapter:
     def statistics_calls(
         self, listings: Mapping[str, Listing], *, now_ns: Callable[[], int]
     ) -> Sequence[StatisticsCall]:
-        """Only where the exchange reports all markets at once."""
+        """Return the statistics calls, which fail unless the exchange reports all markets at once."""
         known = by_native_symbol(listings)
 
         async def fetch(*arguments: object) -> StatisticsPage:
@@ -253,7 +253,7 @@ class CcxtAdapter:
         await self.client.close()
 
     def _check_clock(self, end_ns: int) -> None:
-        """Refuse bars that a local clock which is ahead would take for settled, judged by the newest answer's date."""
+        """Refuse bars that only look settled because the local clock is ahead of the newest answer's date."""
         sent = getattr(self.client, "last_response_headers", None) or {}
         headers = {name.lower(): value for name, value in sent.items()}
         if (date_ns := http_date_ns(headers.get("date", ""))) is None:
@@ -269,7 +269,7 @@ class CcxtAdapter:
             raise ExchangeError(CallOutcome(OutcomeKind.UNKNOWN, text))
 
     async def _fetch(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
-        """One bar earlier is asked for too, because some exchanges leave out the bar at ``since``."""
+        """Fetch bars, starting one bar early because some exchanges leave out the bar at ``since``."""
         period_ns = wanted.period_seconds * NANOSECONDS
         since_ns = max(0, wanted.window.start_ns - period_ns)
         limit = min(wanted.rows_max + 1, (wanted.window.end_ns - since_ns) // period_ns)
@@ -287,7 +287,7 @@ class CcxtAdapter:
         return {}
 
     async def _page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
-        """ccxt reports a refused range like a refused period. The period's newest bar tells them apart."""
+        """Fetch a page. ccxt reports a refused range like a refused period; the newest bar tells them apart."""
         try:
             return await self._fetch(listing, wanted)
         except ExchangeError as error:
@@ -316,7 +316,7 @@ class CcxtAdapter:
         """Call a method of the client, with its errors classified."""
         try:
             return await getattr(self.client, method)(*arguments)
-        except Exception as error:  # ccxt's own tree, known only once it is imported
+        except Exception as error:  # ccxt's own exceptions, known only once it is imported
             if (outcome := outcome_of(error, self._exchange)) is None:
                 raise
             if outcome.kind is OutcomeKind.THROTTLED:

@@ -14,7 +14,7 @@ from relay.protocol.periods import parse_period
 __all__ = ["CcxtSettings"]
 
 _DEPTH_SLACK_BARS = 5
-"""The edge moves on while a job runs."""
+"""A margin, because the limit of the history moves while a job runs."""
 
 
 def _check_period(text: str) -> str:
@@ -48,7 +48,7 @@ class CcxtSettings(ExchangeSettings):
     """How many of the newest bars of a period the exchange serves."""
 
     def with_known(self, exchange: str) -> CcxtSettings:
-        """Return these settings, with what is known of the exchange where they say nothing."""
+        """Return these settings, with unset fields filled from the exchange's known limits."""
         known = CcxtSettings.model_validate(self.known) if self.known else _KNOWN.get(exchange, CcxtSettings())
         return known.model_copy(update=self.model_dump(exclude_none=True, include=set(CcxtSettings.model_fields)))
 

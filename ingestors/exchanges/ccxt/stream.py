@@ -78,12 +78,12 @@ class CcxtStream:
         watch.task = asyncio.get_running_loop().create_task(self._run(watch))
 
     def remove(self, ticker: str) -> None:
-        """Not every exchange can unsubscribe, so its trades may keep coming until the connection ends."""
+        """Remove a ticker. Not every exchange can unsubscribe, so its trades may arrive until the connection ends."""
         if (watch := self._watches.pop(ticker, None)) is not None and watch.task is not None:
             watch.task.cancel()
 
     def resubscribe(self, ticker: str) -> None:
-        """Do nothing: trades never ask for it."""
+        """Do nothing: trade feeds never resubscribe."""
 
     def alive_ns(self, ticker: str) -> int:
         watch = self._watches.get(ticker)
@@ -166,7 +166,7 @@ class CcxtStream:
             watch.consumer(Disconnected(str(watch.listing.ticker), LostCause.DISCONNECT))
 
     def _read(self, rows: Iterable[Mapping[str, Any]], listing: Listing) -> list[LiveTrade]:
-        """Ids may be absent or shared, so a trade is told apart by all of its fields."""
+        """Read trades. Ids may be absent or shared, so a trade is identified by all of its fields."""
         scale = Scale.of(listing)
         received_ns = self._clock.wall_ns()
         seen = Counter[str]()
@@ -195,19 +195,20 @@ class CcxtStream:
                 if rest.id not in module.exchanges:
                     raise module.NotSupported(f"ccxt has no WebSocket client for {rest.id}")
                 self._client = self._prepared(getattr(module, rest.id)({"options": {"tradesLimit": _CACHED_TRADES}}))
-                # Its own fetch would do this, and some exchanges ask for a token before their first socket.
+                # The client's own fetch would open it, and some exchanges need a token before their first socket.
                 self._client.open()
             wanted = self._adapter.client.markets
             if symbol not in (self._client.markets or ()):
                 await self._client.load_markets(True)
             loaded = self._client.markets
             if wanted and any(loaded.get(name, {}).get("id") != market["id"] for name, market in wanted.items()):
-                # Its list is newer or has twins, so a symbol might mean another market than the adapter's.
+                # The client's list is newer or has duplicates, so a symbol might mean another market than the
+                # adapter's.
                 self._client.set_markets(list(wanted.values()))
         return self._client
 
     def _prepared(self, client: Any) -> Any:
-        """Keep numbers as text, and give the client our URLs, proxy, authorities and rate budget."""
+        """Keep numbers as text, and give the client our URLs, proxy, certificate authorities and rate budget."""
         kind = type(client)
         base_url = self._config.url("socket_url").rstrip("/")
         keep_numbers_as_text(client)

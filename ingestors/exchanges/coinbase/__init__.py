@@ -46,7 +46,7 @@ def _open_ticks(context: AdapterContext[CoinbaseSettings], host: HostClient) -> 
 
 
 def _open_books(context: AdapterContext[CoinbaseSettings], _host: HostClient) -> LiveSide:
-    """Also for quotes: Coinbase's ticker comes only with trades."""
+    """Return the live side of books. It also serves quotes, because Coinbase's ticker comes only with trades."""
     if context.config.own.api == "advanced":
         return LiveSide(
             "advanced_socket_url", CoinbaseAdvancedBookProtocol, BookSync(), "json level2", is_sequenced=True

@@ -37,7 +37,7 @@ class CoinbaseFiller:
         del after_time_ns
 
         async def fetch(wanted: int) -> IdPage:
-            # Trades come newest first below ``after``; ids have no gaps, so this is the thousand from the wanted on.
+            # Trades come newest first below ``after``. Ids have no gaps, so this is the 1,000 from ``wanted`` on.
             after = wanted + _PAGE_ROWS_MAX
             trades = await self._trades(listing, {"after": after, "limit": _PAGE_ROWS_MAX})
             return IdPage(trades, is_end=not trades or trades[-1].number < after - 1)

@@ -9,11 +9,11 @@ from relay.protocol.codes import ErrorCode
 __all__ = ["UnnamedRefusals"]
 
 _ROUNDS = 2
-"""An error may belong to an earlier request, so a product is given up only when a second round leaves it over too."""
+"""An error may belong to an earlier request, so a product is dropped only if a second round does not confirm it."""
 
 
 class UnnamedRefusals:
-    """Asks for each product of a refused request alone. Those left when every request is answered are the refused.
+    """Retries each product of a refused request alone. Those still unconfirmed after all answers are the refused ones.
 
     Args:
         pending: the protocol's unconfirmed products by id; refused ones are removed from it.
@@ -43,12 +43,12 @@ class UnnamedRefusals:
         self._rounds = 0
 
     def on_confirmed(self) -> list[FeedEvent]:
-        """A product was confirmed, and has left ``pending``."""
+        """Handle the confirmation of a product, which has been removed from ``pending``."""
         self._has_confirmed = True
         return self._conclude()
 
     def on_error(self, text: str) -> list[FeedEvent]:
-        """An error came that names neither a product nor the rate of messages."""
+        """Handle an error that names neither a product nor the message rate."""
         self._text = text
         if self._left():
             self._errors += 1
@@ -64,7 +64,7 @@ class UnnamedRefusals:
         return [name for name in self._asked if name in self._pending]
 
     def _is_to_blame(self, names: list[str]) -> bool:
-        """While nothing was confirmed, the exchange itself may be failing."""
+        """Return whether the products caused the error. Until one is confirmed, the exchange itself may be failing."""
         return self._has_confirmed or all(self._pending[name].status is not ListingStatus.ACTIVE for name in names)
 
     def _conclude(self) -> list[FeedEvent]:

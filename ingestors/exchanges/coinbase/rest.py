@@ -74,7 +74,7 @@ class CoinbaseAdapter:
         return read_listings(as_list(answer.json, "products"), self._listing, name_key="id")
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
-        """Both bounds of the endpoint are inclusive, and without either both would be ignored."""
+        """Fetch a page of candles. Both bounds are inclusive, and the endpoint ignores one without the other."""
         last_ns = wanted.window.end_ns - wanted.period_seconds * NANOSECONDS
         answer = await self._host.get(
             f"/products/{listing.native_symbol}/candles",
@@ -88,7 +88,7 @@ class CoinbaseAdapter:
         return read_bars(as_list(answer.json, "candles"), _bar, start_ns=lambda row: whole(row[0]) * NANOSECONDS)
 
     async def fetch_trades_page(self, listing: Listing, wanted: TradesWanted) -> TradesPage:
-        """Pages by trade id only: the cursor is the newest id that is known."""
+        """Fetch a page of trades. Paging is by trade id only: the cursor is the newest known id."""
         if wanted.cursor is None:
             raise ExchangeError(CallOutcome(OutcomeKind.UNKNOWN, "trades are served by trade id, not from a time on"))
         # Trades come newest first below ``after``; ids have no gaps, so this asks for the thousand after the cursor.
@@ -102,7 +102,7 @@ class CoinbaseAdapter:
         return TradesPage(trades, str(newest), is_end=newest < after - 1, bad=bad)
 
     async def history_start_ns(self, listing: Listing, *, before_ns: int, period_seconds: int = 60) -> int | None:
-        """Searched for by days, hours, minutes."""
+        """Search for the market's first bar by days, then hours, then minutes."""
         del period_seconds
         return await self._search.find(
             listing.native_symbol,
@@ -114,7 +114,7 @@ class CoinbaseAdapter:
     def statistics_calls(
         self, listings: Mapping[str, Listing], *, now_ns: Callable[[], int]
     ) -> Sequence[StatisticsCall]:
-        """One call for all products; it is undocumented, so each product is asked for if it fails.
+        """Return one call for all products. It is undocumented, so if it fails, each product is fetched alone.
 
         The documented ``/products/volume-summary`` has no prices.
         """

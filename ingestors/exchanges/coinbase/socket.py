@@ -145,7 +145,7 @@ class CoinbaseProtocol:
             )
         except BAD as error:
             return (BadTrade(scale.ticker, f"{error}; trade {message.trade_id}"),)
-        # The trade before the subscription comes once more.
+        # ``last_match`` repeats the last trade before the subscription.
         return (Trades(scale.ticker, (trade,), message.type == "last_match"),)
 
     def _heartbeat(self, message: _Message) -> Sequence[FeedEvent]:
@@ -194,7 +194,7 @@ class CoinbaseProtocol:
 
 
 def is_bought(maker_side: str) -> bool:
-    """Return whether the taker bought, from the maker's side in any case.
+    """Return whether the taker bought, given the maker's side in upper or lower case.
 
     Raises:
         ValueError: it is neither side.
@@ -206,5 +206,5 @@ def is_bought(maker_side: str) -> bool:
 
 
 def named_products(text: str, pending: dict[str, Listing]) -> list[Listing]:
-    """Take those of the pending products that a refusal names."""
+    """Remove and return the pending products that a refusal names."""
     return [listing for name in _PRODUCT.findall(text) if (listing := pending.pop(name, None)) is not None]

@@ -21,7 +21,7 @@ _NO_LIQUIDATIONS = (("liquidation", "Deribit's live trades do not say which of t
 
 
 class DeribitAdapter(OwnMarketsAdapter):
-    """Deribit allows 20 requests a second."""
+    """Deribit's REST adapter. Deribit allows 20 requests a second."""
 
     limits = BudgetLimits(1_080, 20)
     contracts = ContractRules((5, 6), (6, 6))

@@ -147,7 +147,7 @@ class DeribitProtocol(ChannelProtocol):
 
 
 class DeribitTrades(DeribitProtocol):
-    """``trade_seq`` counts an instrument's trades; ``trade_id`` counts those of a whole currency."""
+    """Trades. ``trade_seq`` counts an instrument's trades; ``trade_id`` counts those of a whole currency."""
 
     channel = "trades"
 
@@ -186,7 +186,7 @@ class DeribitBooks(DeribitProtocol):
 
 
 class DeribitQuotes(DeribitProtocol):
-    """An empty side has the price null or 0."""
+    """Quotes. An empty side has the price null or 0."""
 
     channel = "quote"
     interval = ""

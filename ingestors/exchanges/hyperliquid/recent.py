@@ -19,7 +19,7 @@ __all__ = ["recent_trades"]
 
 
 async def recent_trades(host: HostClient, clock: Clock, listing: Listing) -> Sequence[LiveTrade]:
-    """Return them oldest first."""
+    """Return the newest trades, oldest first."""
     query = {"type": "recentTrades", "coin": listing.socket_symbol}
     answer = await host.get("/info", weight=query_weight(query), body=query)
     return read_recent(as_list(answer.json, "trades"), _trade, listing=listing, received_ns=clock.wall_ns())

@@ -41,13 +41,13 @@ class HyperliquidAdapter(OwnMarketsAdapter):
 
     @staticmethod
     def weight_of(body: str) -> int:
-        """Every request is a query in its body."""
+        """Return the weight of the query in a request's body."""
         return query_weight(json.loads(body or "{}"))
 
     def statistics_calls(
         self, listings: Mapping[str, Listing], *, now_ns: Callable[[], int]
     ) -> Sequence[StatisticsCall]:
-        """One for spot, and one for each list of perpetuals."""
+        """Return one call for spot, and one for each list of perpetuals."""
         known = {listing.listed_as: listing for listing in listings.values()}
 
         async def fetch(dex: str | None) -> StatisticsPage:
@@ -59,7 +59,7 @@ class HyperliquidAdapter(OwnMarketsAdapter):
         return [partial(fetch, dex) for dex in (None, *sorted(dexes))]
 
     def _candle_parameters(self, end_ms: int) -> dict[str, int]:
-        """Without an end the answer runs to the present, and each 60 rows of it weigh 1."""
+        """Return the end time. Without it the answer runs to the present, and every 60 rows weigh 1."""
         return {"until": end_ms}
 
     async def _read_markets(self, listings: Listings) -> None:
@@ -127,7 +127,7 @@ def _object_or_empty(row: object) -> _Row:
 
 
 def _price_step(price: object, decimals_max: int) -> Decimal:
-    """A price has five significant digits, within a number of decimals."""
+    """Return the price step. A price has five significant digits, but at most ``decimals_max`` decimals."""
     known = optional_number(price)
     decimals = min(decimals_max, _PRICE_DIGITS - 1 - known.adjusted()) if known else decimals_max
     return Decimal(1).scaleb(-max(0, decimals))

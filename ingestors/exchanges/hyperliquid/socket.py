@@ -83,7 +83,7 @@ class HyperliquidProtocol(ChannelProtocol):
         books_max=1_000,
         connections_max=10,
         subscriptions_max=1_000,
-        # Of 2,000 a minute for all connections of all kinds.
+        # The limit is 2,000 a minute for all connections of all kinds.
         messages_per_second_max=30,
         is_rate_shared=True,
         connects_max=28,
@@ -136,7 +136,7 @@ class HyperliquidTrades(HyperliquidProtocol):
     def _events(self, data: msgspec.Raw, received_ns: int) -> Sequence[FeedEvent]:
         rows = _TRADES.decode(data)
         if not rows and self._just_subscribed:
-            # A market without recent trades. The message names none, but it follows its subscription's answer.
+            # An empty snapshot names no market, so it belongs to the last one acknowledged.
             self._just_subscribed.popitem()
         if not rows or (scale := self._scales.get(coin := rows[0].coin)) is None:
             return ()
@@ -188,7 +188,7 @@ class HyperliquidFastBooks(HyperliquidBooks):
 
 
 class HyperliquidQuotes(HyperliquidProtocol):
-    """An empty side is null."""
+    """Quotes. An empty side is null."""
 
     channel = "bbo"
 

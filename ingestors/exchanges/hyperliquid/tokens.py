@@ -42,7 +42,7 @@ class Token(NamedTuple):
 
 
 def read_tokens(rows: Iterable[Any]) -> dict[int, Token]:
-    """Return tokens by their field ``index``, which is not their position. The older of two keeps a name."""
+    """Return tokens by their ``index`` field, which is not their position. If two share a name, the older keeps it."""
     readable = [row for row in rows if isinstance(row, dict) and {"index", "name", "szDecimals"} <= row.keys()]
     tokens = {}
     taken = set()

@@ -76,7 +76,7 @@ class _Checksum:
 
 class _OtherChannel(KrakenProtocol):
     def _declined(self, data: bytes, received_ns: int, error: Exception) -> Sequence[FeedEvent]:
-        """Read a message that is not one of the channel's, or is a broken one."""
+        """Read a message that belongs to another channel or is malformed."""
         channel = head_text(data, b"channel")
         if channel != self._channel["channel"] or head_text(data, b"method"):
             return () if channel == "trade" else super().on_message(data, received_ns)
@@ -87,7 +87,7 @@ class _OtherChannel(KrakenProtocol):
 
 
 class KrakenBookProtocol(_OtherChannel):
-    """Kraken does not remove the levels that leave the subscribed ``depth``, so they are cut."""
+    """Reads books. Kraken does not remove the levels that leave the subscribed ``depth``, so they are cut here."""
 
     def __init__(self, depth: int = 100) -> None:
         super().__init__()
@@ -118,7 +118,7 @@ class KrakenBookProtocol(_OtherChannel):
 
 
 class KrakenQuoteProtocol(_OtherChannel):
-    """The ticker is sent whenever the best prices change."""
+    """Reads quotes from the ticker, which is sent whenever the best prices change."""
 
     def __init__(self) -> None:
         super().__init__()

@@ -60,7 +60,7 @@ class _Kraken(CapturedConnection):
         return self.parsed("tick", KrakenProtocol, symbols, text, received_ns) if channel == "trade" else ()
 
     def _depth_of(self, symbol: str, text: bytes) -> int:
-        """Without an acknowledgement or an option, it is the least depth that holds the snapshot."""
+        """Return a book's depth. Without an acknowledgement or an option, use the least that holds the snapshot."""
         if not self.options.depth and symbol not in self._depths and head_text(text, b"type") == "snapshot":
             book = msgspec.json.decode(text)["data"][0]
             longest = max(len(book["bids"]), len(book["asks"]))
@@ -91,7 +91,7 @@ class _Kraken(CapturedConnection):
 
 
 def _book(parts: list[dict[str, Any]]) -> dict[str, Any]:
-    """Each level has a time, and the newest is the message's. A snapshot has no checksum."""
+    """Convert a book of version 1. The message's time is that of its newest level. A snapshot has no checksum."""
     bids, asks = (
         [level for part in parts for key in (side, f"{side}s") for level in part.get(key, ())] for side in "ba"
     )

@@ -34,13 +34,13 @@ class KrakenFiller:
     async def fill(
         self, listing: Listing, *, first: int, last: int | None, after_time_ns: int
     ) -> AsyncIterator[Sequence[LiveTrade]]:
-        """Cursors go back to the exchange as they came."""
+        """Yield the missing trades in pages. Cursors are passed back to the exchange unchanged."""
         since = cursor_before(after_time_ns)
         reached = first - 1
         if after_time_ns <= 0:
             since = await self._since_before(listing, first)
         if last is None:
-            # Asked for before paging: a busy market trades faster than the budget allows to page after it.
+            # Fetch the end before paging: a busy market trades faster than the budget lets us page.
             last = await self.newest(listing)
             if last is None or last < first:
                 return
@@ -98,7 +98,7 @@ def _kraken_trade(row: Sequence[Any], scale: Scale, received_ns: int) -> LiveTra
     return make_trade(
         scale,
         whole(row[6]),
-        # Finer than the socket's microseconds here: one trade has one time, whether by socket or REST.
+        # REST is finer than the socket's microseconds. Truncate, so that a trade has the same time from both.
         seconds_ns(row[2]) // 1_000 * 1_000,
         price=str(row[0]),
         amount=str(row[1]),

@@ -39,7 +39,7 @@ _TRADES_MAX = 1_000
 _ROUNDING_NS = 100_000
 """Old trades show four decimals of a second."""
 _LAST_24_H = 1
-"""Kraken's pairs of numbers are of today and of the last 24 hours."""
+"""The index of the 24-hour value in Kraken's pairs, whose first value is today's."""
 _TOKENIZED = "tokenized_asset"
 _NOT_OFFERED = (OutcomeKind.BAD_INTERVAL, OutcomeKind.BAD_SYMBOL, OutcomeKind.BLOCKED, OutcomeKind.UNKNOWN)
 _STATUSES = {
@@ -102,7 +102,7 @@ class KrakenAdapter:
             return {}
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
-        """``since`` is exclusive, and there is no end."""
+        """Fetch candles. The endpoint's ``since`` is exclusive, and it takes no end."""
         since = wanted.window.start_ns // NANOSECONDS - wanted.period_seconds
         result = await self._result(
             "OHLC", {**pair_parameters(listing), "interval": wanted.period_seconds // 60, "since": since}
@@ -111,16 +111,16 @@ class KrakenAdapter:
         return read_bars(rows, _bar, start_ns=lambda row: whole(row[0]) * NANOSECONDS)
 
     async def fetch_trades_page(self, listing: Listing, wanted: TradesWanted) -> TradesPage:
-        """The cursor goes back to the exchange as it came."""
+        """Fetch a page of trades. The cursor is passed back to the exchange unchanged."""
         since = wanted.cursor if wanted.cursor is not None else cursor_before(wanted.start_ns)
         return await self._trades(listing, since=since, count=_TRADES_MAX)
 
     async def history_start_ns(self, listing: Listing, *, before_ns: int, period_seconds: int = 60) -> int | None:
-        """The first trade ever."""
+        """Return the time of the market's first trade."""
         del before_ns, period_seconds
         symbol = listing.native_symbol
         if symbol not in self._listed_ns:
-            # Two answers of different shape: what one fault makes of the first trade must not be remembered.
+            # Ask twice with different counts, so that one faulty answer is not cached.
             found = [await self._first_trade_ns(listing, count=count) for count in (1, 2)]
             if found[0] is None or found[0] != found[1]:
                 return None
@@ -134,7 +134,7 @@ class KrakenAdapter:
     def statistics_calls(
         self, listings: Mapping[str, Listing], *, now_ns: Callable[[], int]
     ) -> Sequence[StatisticsCall]:
-        """One call for each asset class; its keys are the pairs' canonical names."""
+        """Return one call for each asset class. An answer's keys are the pairs' canonical names."""
 
         async def fetch(params: Mapping[str, str]) -> StatisticsPage:
             entries = as_object(await self._result("Ticker", params), "Ticker")

@@ -145,7 +145,7 @@ class KrakenProtocol:
         return self._acknowledged(message) if message.method == "subscribe" else ()
 
     def on_timer(self, now_ns: int) -> list[bytes]:
-        """Ask for a sign of life now and then, which also keeps the connection."""
+        """Return a ping when one is due, which also keeps the connection open."""
         if self._pinged_ns is None:
             self._pinged_ns = now_ns
         if now_ns - self._pinged_ns < _PING_NS:

@@ -85,12 +85,12 @@ async def _locate(context: AdapterContext[Any], rest: RestSide, module: int, tas
 
 
 def _is_same_name(listed: str, wanted: str) -> bool:
-    """Files of funding are called both ``fundingrates`` and ``fundingRate``."""
+    """Compare file names. Funding files are called both ``fundingrates`` and ``fundingRate``."""
     return listed.lower().replace("rates-", "rate-") == wanted.lower().replace("rates-", "rate-")
 
 
 def _trusted(url: str, context: AdapterContext[Any]) -> str:
-    """An answer must not send the ingestor to any other host."""
+    """Return the URL if its host is OKX's. An answer must not send the ingestor to any other host."""
     found = urlsplit(url)
     index = urlsplit(context.config.url("trades_url"))
     is_okx = found.scheme == "https" and (found.hostname or "").endswith(".okx.com")

@@ -57,7 +57,7 @@ class _AnyBooks(OkxBooks):
 
 
 def _agrees(levels: PriceLevels, checksum: int) -> bool:
-    """The signed CRC-32 of the best 25 bids and asks in turn, written without trailing zeros."""
+    """Check the checksum: the signed CRC-32 of the best 25 bids and asks, alternating and without trailing zeros."""
     pairs = zip_longest(levels.side(False, 0, 25), levels.side(True, 0, 25))
     numbers = (
         one for pair in pairs for level in filter(None, pair) for one in map(from_scaled, level, levels.decimals)

@@ -45,7 +45,7 @@ _ORDERS = msgspec.json.Decoder(list[_Orders], strict=False)
 
 
 def _index_of(listing: Listing) -> str:
-    """Captured traffic has no market list, so there the name must tell: ``BTC-USD_UM-SWAP`` has ``BTC-USD``."""
+    """Return a contract's index. Captures have no market list, so ``BTC-USD_UM-SWAP`` gives ``BTC-USD`` by its name."""
     return listing.index_symbol or "-".join(listing.socket_symbol.split("-")[:2]).partition("_")[0]
 
 

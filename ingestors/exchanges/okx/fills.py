@@ -41,7 +41,7 @@ class OkxFiller:
         return trades[-1].number if trades else None
 
     async def first_at(self, listing: Listing, time_ns: int) -> TradeMark | None:
-        """The trade after the last earlier one. Without an earlier one, older trades may have been dropped."""
+        """Return the successor of the last earlier trade. If there is none, older trades may have been dropped."""
         earlier = await self._before(listing, type=_BY_TIME, after=time_ns // 1_000_000)
         if not earlier:
             text = f"OKX has no trade of {listing.ticker} before {format_ns(time_ns)}; it keeps three months of trades"

@@ -44,7 +44,7 @@ class FundingPages:
         return (self.page_rows - 2) * _HOUR_NS
 
     async def plan(self, task: PastTask, ranges: Sequence[Range]) -> PastPlan:
-        """Raise NOT_IMPLEMENTED for a future that pays no funding."""
+        """Plan the requests. Raises NOT_IMPLEMENTED for a future that pays no funding."""
         listing = task.listing
         if listing.expires_ns is not None and not listing.has_dated_funding:
             text = f"expected a perpetual such as BTC/USDT:USDT.BINANCE, got {listing.ticker}, which has no funding"

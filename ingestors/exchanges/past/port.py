@@ -1,4 +1,4 @@
-"""The port that every source of past rows stands behind: an exchange's API, or an archive of files."""
+"""The interface of every source of past rows: an exchange's API, or an archive of files."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ class Lack(NamedTuple):
 
 
 class PastPlan(NamedTuple):
-    """What a source would do.
+    """A source's plan for fetching some ranges.
 
     Attributes:
         ranges: the time that it expects to cover.
@@ -78,11 +78,11 @@ class PastSource(Protocol):
     """One way to get the past of one data kind. After a ``PeerError``, the next source is asked for the rest."""
 
     async def plan(self, task: PastTask, ranges: Sequence[Range]) -> PastPlan:
-        """Return how it would fetch ascending ranges."""
+        """Return the plan for fetching ascending ranges."""
 
 
 def rows_record(source: str, messages: Iterable[Message], proved: Iterable[Range]) -> PastRows:
-    """Return the record of a kind's numbered messages, and of the time of which all rows are now in the log."""
+    """Return a record of a kind's numbered messages, with the time ranges that are now complete in the log."""
     record = PastRows(source=source, messages=[message.SerializeToString() for message in messages])
     for span in proved:
         record.spans.add(start=span.start_ns, end=span.end_ns)
@@ -90,7 +90,7 @@ def rows_record(source: str, messages: Iterable[Message], proved: Iterable[Range
 
 
 def with_unit(record: PastRows, listing: Listing) -> PastRows:
-    """Return a record of trades after noting what their amounts count."""
+    """Set the unit of the amounts in a record of trades, and return the record."""
     unit = listing.unit
     if record.taker_buys and not unit.is_base:
         record.contract_size = plain_text(unit.size)

@@ -24,10 +24,10 @@ __all__ = ["PAGED_TRADES_MAX", "TRADES_MAX", "TradesFetch"]
 
 TRADES_MAX = 2_000_000_000
 PAGED_TRADES_MAX = 100_000_000
-"""Of one request: all its trades, and those that no file holds. The latter take more than a day on some exchanges."""
+"""Limits of one request: on all trades, and on those that no file holds, which can take over a day to page."""
 _PAGE_TRADES = 1_000
 _CALL_TRADES_MAX = 50 * _PAGE_TRADES
-"""The retry policy counts failures for each call, and a filler bounds the pages of one."""
+"""The most trades in one call. The retry policy counts failures per call, and a filler limits a call's pages."""
 _STEPS_BACK_SECONDS = tuple(60 * 16**n for n in range(7))
 """How far before a range an earlier trade is looked for: a minute, a quarter of an hour, … up to thirty years."""
 
@@ -47,7 +47,7 @@ class _Piece(NamedTuple):
 
     @property
     def paged(self) -> int:
-        """About how many of its trades no file holds."""
+        """An estimate of how many of the piece's trades no file holds."""
         traded = Range(min(max(self.within.start_ns, self.first_ns), self.within.end_ns - 1), self.within.end_ns)
         rest = subtract(traded, [file.span for file in self.files])
         return self.trades * sum(r.end_ns - r.start_ns for r in rest) // (traded.end_ns - traded.start_ns)
@@ -116,7 +116,7 @@ class TradesFetch:
             last = later - 1
             quiet_ns = within.end_ns
         else:
-            # Nothing follows yet. The newest trade is the evidence, for as long ago as the API may lag.
+            # No later trade exists yet, so the newest trade is the evidence, up to now minus the API's lag.
             newest = await self._ask(partial(self._past.trades.newest, self._listing))
             if newest is None:
                 return None
@@ -184,7 +184,7 @@ class TradesFetch:
         return any([trade.time_ns < before_ns async for page in pages for trade in page])
 
     def _check_same_series(self, piece: _Piece, page: Sequence[LiveTrade]) -> None:
-        """An exchange may find old ids by their time, and yet send a later listing's trades for them."""
+        """Check the first trade's time. An exchange may find old ids by time, yet send a later listing's trades."""
         if not (page and piece.first_ns) or page[0].number != piece.first:
             return
         if is_restart((piece.first, piece.first_ns), (piece.first, page[0].time_ns)):
@@ -210,7 +210,7 @@ class TradesFetch:
         return _Piece(within, first, last, first_ns, files, quiet_ns, is_proved)
 
     async def _check_ids(self, stored: market_pb2.TradeReference) -> None:
-        """Single and aggregated trades have ids of their own, and one ticker must not get both."""
+        """Check that the ids fit a stored trade. Single and aggregated trades have different ids and must not mix."""
         first_at = partial(self._past.trades.first_at, self._listing)
         second_ns = align_down_ns(stored.timestamp, 1)
         first = await self._ask(partial(first_at, second_ns - NANOSECONDS))
@@ -264,7 +264,7 @@ class TradesFetch:
                 await self._read(piece, walk, part)
 
     async def _page(self, piece: _Piece, walk: TradeWalk, last: int) -> None:
-        """Ask the API for the wanted ids up to one."""
+        """Fetch the wanted ids up to ``last`` from the API."""
 
         async def fill(until: int) -> None:
             if walk.next > until:
@@ -288,7 +288,7 @@ class TradesFetch:
 
 
 def _cost(exchange: str, pieces: Sequence[_Piece], advice: str) -> str:
-    """Describe what a fetch takes. A long one is given the advice.
+    """Describe the cost of a fetch, adding ``advice`` if it is long.
 
     Raises:
         PeerError: TOO_MANY_ROWS.

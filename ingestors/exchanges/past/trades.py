@@ -40,7 +40,7 @@ class PastSide(NamedTuple):
         return plan
 
     async def close(self) -> None:
-        """Close the connections that are its own."""
+        """Close the archive's and the API's own connections."""
         if self.archive is not None:
             await self.archive.close()
         if self.host is not None:

@@ -14,7 +14,7 @@ __all__ = ["STEP_NS", "ModelBook"]
 STEP_NS = 100_000_000
 _LEVELS = 200
 _LEVEL_STEPS = 40
-"""A level keeps its amount for so many steps. The best levels change at every step."""
+"""How many steps a level keeps its amount. The best levels change at every step."""
 _SPACING_PARTS = 20_000
 _SEQUENCE_STEP = 4
 
@@ -60,7 +60,7 @@ class ModelBook:
         return self.state(self.position_at(time_ns)).best(depth)
 
     def on_subscribed(self, position: int) -> None:
-        """It makes no difference."""
+        """Do nothing: the model does not depend on subscriptions."""
 
     def _step(self, position: int, bids: dict[int, int], asks: dict[int, int], *, is_snapshot: bool) -> BookStep:
         listing = self._market.listing

@@ -14,7 +14,7 @@ __all__ = ["RecordedBook"]
 
 
 class RecordedBook:
-    """Made from the rows of a book's journal, with at least one snapshot. That one holds before its time, too."""
+    """A book made from journal rows, with at least one snapshot. The first snapshot also applies to earlier times."""
 
     def __init__(self, rows: Iterable[BookUpdate]) -> None:
         kept = [row for row in rows if row.kind in (BookUpdate.SNAPSHOT, BookUpdate.DELTA)]

@@ -1,4 +1,4 @@
-"""One market's book as an exchange's sockets send it: how far it has gone out, and to whom."""
+"""One market's book as an exchange's sockets send it: its current position and its subscribers."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class BookSession(Protocol):
 
 
 class BookStream:
-    """The position moves only while somebody is subscribed.
+    """A book's stream. The position moves only while somebody is subscribed.
 
     Attributes:
         name: as the exchange writes it.
@@ -50,7 +50,7 @@ class BookStream:
         self.sessions.pop(session, None)
 
     def advance(self, now_ns: int) -> Iterator[BookStep]:
-        """Yield the steps that came to exist, moving past each."""
+        """Yield the steps up to ``now_ns``, advancing the position past each."""
         book = self.market.book
         for position in range(self.position + 1, min(book.position_at(now_ns), self.position + _TURN_STEPS_MAX) + 1):
             step = book.step(position)

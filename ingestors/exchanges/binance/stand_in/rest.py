@@ -56,7 +56,7 @@ class _TradeRow(Protocol):
 
 
 class BinanceRest:
-    """The shape.
+    """Simulates Binance's spot REST API.
 
     Args:
         markets: by unified symbol.

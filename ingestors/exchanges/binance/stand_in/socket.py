@@ -75,7 +75,7 @@ class BinanceSession(SocketSession):
         return self._too_many(moment) or [self._answer(text, moment)]
 
     def ponged(self, payload: bytes, moment: Moment) -> Sequence[ToSend]:
-        """Accept a pong when it repeats the last ping; unasked ones count as messages too."""
+        """Accept a pong that repeats the last ping. Unsolicited pongs count as messages too."""
         if payload == self._ping:
             self._waits_since_ns = None
         return self._too_many(moment)
@@ -85,7 +85,7 @@ class BinanceSession(SocketSession):
         return self._too_many(moment)
 
     def turned(self, moment: Moment) -> Sequence[ToSend]:
-        """Return the next ping, or the end of an old or unanswering connection."""
+        """Return the next ping, or close a connection that is too old or does not answer."""
         limits = self._limits
         wall_ns = moment.wall_ns
         if wall_ns - self._opened_ns >= limits.life_ms * _MILLISECOND_NS:
@@ -217,7 +217,7 @@ class BinanceSession(SocketSession):
 
 
 def _wrong_part(asked: object) -> tuple[int, str, int | None] | None:
-    """Return code and text for what is wrong with a control message."""
+    """Return the error code and text for an invalid control message, or None."""
     if not isinstance(asked, dict):
         return 2, "Invalid request: property name must be a string", None
     number = asked.get("id")

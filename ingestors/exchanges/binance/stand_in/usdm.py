@@ -82,7 +82,7 @@ class UsdmRest(BinanceRest):
         return _WEIGHTS.get(call.path.rpartition("/")[2], 1)
 
     def _depth_answer(self, book: BookStep) -> bytes:
-        """Unlike spot's, it has a time."""
+        """Return the snapshot, which has a time, unlike spot's."""
         return b'%s,"T":%d}' % (super()._depth_answer(book)[:-1], book.time_ns // _MILLISECOND_NS)
 
     def _exchange_info(self, call: RestRequest) -> RestResponse:
@@ -194,7 +194,7 @@ class UsdmSession(BinanceSession):
         return texts
 
     def booked(self, stream: BookStream, step: BookStep, moment: Moment) -> Sequence[bytes]:  # noqa: ARG002
-        """Return spot's events with the time of the match, and with the number of the delta before."""
+        """Return spot's events, with the matching time and the previous delta's number added."""
         texts = []
         for kind in _PUBLIC:
             name = f"{stream.name.lower()}@{kind}"

@@ -56,7 +56,7 @@ def _content(market: MarketSource, what: str, symbol: str, span: Range) -> bytes
 
 
 def _trades(market: MarketSource, span: Range) -> list[str]:
-    """Distant rows are interleaved, and some are doubled."""
+    """Return the CSV lines of trades. Distant rows are interleaved, and some are duplicated."""
     rows = []
     for one in trades_of(market, span):
         is_buyer_maker = "false" if one.taker_buy else "true"
@@ -66,7 +66,7 @@ def _trades(market: MarketSource, span: Range) -> list[str]:
 
 
 def _metrics(market: MarketSource, symbol: str, span: Range) -> list[str]:
-    """A day ends with the state of midnight. Newer files label each state five minutes early."""
+    """Return a day's CSV lines, which end with midnight's state. Newer files label each state five minutes early."""
     span_ms = span.start_ns // MS_NS + 1, span.end_ns // MS_NS
     early_ms = _SAMPLE_MS if span.start_ns >= _RELABELLED_NS else 0
     lines = [f"create_time,symbol,sum_open_interest,sum_open_interest_value,{_RATIOS},sum_taker_long_short_vol_ratio"]

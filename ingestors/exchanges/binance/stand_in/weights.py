@@ -1,4 +1,4 @@
-"""Binance's rate limit: weight per minute, with a ban. Time is handed in."""
+"""Binance's rate limit: weight per minute, with a ban. The caller passes the time."""
 
 from __future__ import annotations
 

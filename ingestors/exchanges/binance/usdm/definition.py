@@ -41,7 +41,7 @@ def _open_rest(context: _Context) -> RestSide:
 
 
 def _is_listed(config: ExchangeConfig[BinanceSettings]) -> bool:
-    """Another spot host may be another exchange, such as Binance.US, which has no contracts."""
+    """Return whether contracts are listed. Another spot host, such as Binance.US, may have none."""
     return config.own.is_main_market or "usdm_url" in config.own.model_fields_set
 
 

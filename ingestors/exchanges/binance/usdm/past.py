@@ -25,7 +25,7 @@ _MILLISECOND_NS = 10**6
 _PAGE_ROWS = 1_000
 _SAMPLE_ROWS = 500
 _SAMPLES_KEPT_SECONDS = 30 * 86_400 - 3_600
-"""An older start is refused, and the edge moves on while a job runs."""
+"""How long samples are kept, less a margin: an older start is refused, and the limit moves while a job runs."""
 
 
 async def _rows(rest: RestSide, path: str, query: dict[str, str | int], within: Range, *, weight: int) -> list[Any]:
@@ -37,7 +37,7 @@ async def _rows(rest: RestSide, path: str, query: dict[str, str | int], within: 
 # "Get Funding Rate History": [{"symbol": "BTCUSDT", "fundingTime": 1700006400000, "fundingRate": "0.0001"}]
 async def _funding(rest: RestSide, listing: Listing, within: Range) -> Sequence[Settlement]:
     query: dict[str, str | int] = {"symbol": listing.native_symbol, "limit": _PAGE_ROWS}
-    # The endpoint allows 100 requests a minute, which the weight stands for.
+    # The weight represents the endpoint's limit of 100 requests a minute.
     rows = [
         as_object(row, "a settlement") for row in await _rows(rest, "/fapi/v1/fundingRate", query, within, weight=24)
     ]

@@ -102,7 +102,10 @@ class UsdmFiller:
         return max((whole(row["a"]) for row in await self._rows(listing, limit=1)), default=None)
 
     async def first_at(self, listing: Listing, time_ns: int) -> TradeMark | None:
-        """An answer for an older time than the API keeps would prove that nothing was traded, so that is refused."""
+        """Return the first trade at or after a time.
+
+        A time older than the API keeps is refused, because the answer would wrongly prove that nothing was traded.
+        """
         now_ns = ticks_ns(whole(as_object((await self._host.get("/fapi/v1/time")).json, "the time").get("serverTime")))
         if time_ns < now_ns - _TRADES_KEPT_NS:
             raise PeerError(
@@ -120,7 +123,7 @@ class UsdmFiller:
 
 
 class UsdmPolls:
-    """What no stream has: open interest, and the funding interval."""
+    """Polls the fields that no stream has: open interest and the funding interval."""
 
     def __init__(self, host: HostClient, *, clock: Clock) -> None:
         self._host = host

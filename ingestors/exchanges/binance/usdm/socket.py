@@ -115,7 +115,7 @@ class _Stream(OtherStream):
 
 
 class UsdmBooks(_Stream):
-    """Each delta names the one before in ``pu``."""
+    """Book deltas. Each names its predecessor in ``pu``."""
 
     name = "depth@100ms"
     path = "/public/stream"
@@ -168,7 +168,7 @@ class UsdmMarks(_Stream):
 
 
 class UsdmLiquidations(_Stream):
-    """At most one a second. ``S`` is the side of the order that closed the position."""
+    """Liquidations, at most one a second. ``S`` is the side of the order that closed the position."""
 
     name = "forceOrder"
     decoder = msgspec.json.Decoder(_Wrapped[_ForceOrder])

@@ -15,7 +15,7 @@ __all__ = ["books_file", "trades_file"]
 
 _DEPTH = 200
 _LATE_NS = 10**9
-"""A file of books begins and ends so long after midnight."""
+"""How long after midnight a file of books begins and ends."""
 _CONTRACT_HEADER = "timestamp,symbol,side,size,price,tickDirection,trdMatchID,grossValue,homeNotional,foreignNotional"
 
 

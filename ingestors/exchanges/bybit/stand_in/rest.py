@@ -19,7 +19,7 @@ __all__ = ["BybitRest"]
 
 
 class BybitRest(PlainRest):
-    """The shape."""
+    """Simulates Bybit's REST API."""
 
     name = "bybit"
     allowance = (600, 5)
@@ -152,7 +152,7 @@ class BybitRest(PlainRest):
 
 
 def _turnover(source: MarketSource, row: CandleTexts) -> str:
-    """Of an inverse contract it is in coins."""
+    """Return the turnover, which is in coins for an inverse contract."""
     return f"{Decimal(row.volume) / (Decimal(row.close) or 1):.8f}" if is_inverse(source.listing) else row.value
 
 

@@ -1,4 +1,4 @@
-"""What Bybit's REST, sockets and files write alike."""
+"""The formats that Bybit's REST, sockets and files share."""
 
 from __future__ import annotations
 

@@ -32,7 +32,7 @@ _MESSAGES = msgspec.json.Decoder(_Message)
 
 
 class CoinbaseAdvancedBookProtocol(CoinbaseAdvancedProtocol):
-    """A hole in the sequence may have been any book's, so it ends the connection before the next update applies."""
+    """Reads books. A sequence gap could affect any book, so it ends the connection before the next update applies."""
 
     _channel = "level2"
 

@@ -77,7 +77,7 @@ class CoinbaseAdvancedFiller:
         return trades[-1].number if trades else None
 
     async def first_at(self, listing: Listing, time_ns: int) -> TradeMark | None:
-        """A window's newest trade is cheap, so the answer is the successor of the last trade before the time."""
+        """Return the successor of the last trade before the time, because a window's newest trade is cheap to get."""
         before = await self._trades(listing, {"start": 0, "end": time_ns // NANOSECONDS - 1, "limit": 1})
         first = before[-1].number + 1 if before else 0
         async with aclosing(self._pages(listing, first, time_ns - NANOSECONDS)) as pages:

@@ -35,7 +35,7 @@ _GRANULARITIES = {
     86_400: "ONE_DAY",
 }
 _WINDOW_ROWS_MAX = 300
-"""The documented most is 350; whether both bounds count is not documented, so a window stays well below."""
+"""The documented maximum is 350. Whether both bounds count is not documented, so windows stay well below it."""
 
 
 class CoinbaseAdvancedAdapter:
@@ -61,11 +61,11 @@ class CoinbaseAdvancedAdapter:
         return parse_iso_ns(str(as_object(answer.json, "the server time").get("iso")))
 
     async def markets(self) -> Listings:
-        """Spot products only."""
+        """Return the spot products."""
         return read_listings(await self._products(), self._listing, name_key="product_id")
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
-        """Both bounds of the endpoint are inclusive."""
+        """Fetch a page of candles. Both bounds of the endpoint are inclusive."""
         last_ns = wanted.window.end_ns - wanted.period_seconds * NANOSECONDS
         answer = await self._host.get(
             f"{_BASE}/market/products/{listing.native_symbol}/candles",
@@ -90,7 +90,7 @@ class CoinbaseAdvancedAdapter:
         )
 
     async def history_start_ns(self, listing: Listing, *, before_ns: int, period_seconds: int = 60) -> int | None:
-        """Searched for by days, hours, minutes."""
+        """Search for the market's first bar by days, then hours, then minutes."""
         del period_seconds
         return await self._search.find(
             listing.native_symbol,
@@ -102,7 +102,7 @@ class CoinbaseAdvancedAdapter:
     def statistics_calls(
         self, listings: Mapping[str, Listing], *, now_ns: Callable[[], int]
     ) -> Sequence[StatisticsCall]:
-        """The list of products holds the numbers."""
+        """Return one call, for the product list, which includes the statistics."""
         known = by_native_symbol(listings)
 
         async def fetch() -> StatisticsPage:

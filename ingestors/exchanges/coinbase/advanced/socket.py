@@ -114,7 +114,7 @@ class CoinbaseAdvancedProtocol:
         return ""
 
     def subscribe(self, listings: Sequence[Listing]) -> list[bytes]:
-        """With the heartbeats, without which a quiet connection is closed."""
+        """Subscribe to the products and to heartbeats, without which a quiet connection is closed."""
         for listing in listings:
             self._pending[listing.native_symbol] = listing
             for name in _names(listing):
@@ -133,7 +133,7 @@ class CoinbaseAdvancedProtocol:
         return [_request("unsubscribe", self._channel, unused)] if unused else []
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
-        """What comes out of turn backwards is ignored, a jump forwards ends the connection."""
+        """Return a message's events. An older sequence number is ignored, and a gap ends the connection."""
         bad: list[BadTrade] = []
         try:
             message = _MESSAGES.decode(data)
@@ -239,7 +239,7 @@ class CoinbaseAdvancedProtocol:
             self._scales.get(name, {}).pop(listing.native_symbol, None)
 
     def _loose(self, data: bytes, bad: list[BadTrade]) -> _Message | None:
-        """Read a message trade by trade, so that one bad trade costs no other and no turn of the sequence."""
+        """Read a message trade by trade, so that a bad trade loses neither the others nor the sequence number."""
         try:
             loose = _LOOSE.decode(data)
         except UNREADABLE:

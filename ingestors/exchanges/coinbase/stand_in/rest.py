@@ -26,7 +26,7 @@ _EARLIER_ROW_EVERY = 5
 
 
 class CoinbaseRest:
-    """The shape.
+    """Simulates Coinbase Exchange's REST API.
 
     Args:
         markets: by unified symbol.
@@ -56,7 +56,7 @@ class CoinbaseRest:
         return None if self._bucket.take(wall_ns=call.wall_ns) else self.failure(429)
 
     def headers(self) -> Mapping[str, str]:
-        """Return no header of its own."""
+        """Return no extra headers."""
         return {}
 
     def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:

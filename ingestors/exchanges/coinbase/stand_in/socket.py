@@ -36,7 +36,7 @@ class CoinbaseSession(PlainSession):
         self._has_subscribed = False
 
     def opened(self, moment: Moment) -> Sequence[ToSend]:
-        """Say nothing: the client has five seconds to subscribe."""
+        """Send nothing: the client has five seconds to subscribe."""
         self._opened_ns = moment.wall_ns
         return ()
 
@@ -64,7 +64,7 @@ class CoinbaseSession(PlainSession):
         return self._subscribe(wanted, moment)
 
     def turned(self, moment: Moment) -> Sequence[ToSend]:
-        """Return a heartbeat of each product every second, or the end when nothing was subscribed in time."""
+        """Return each product's heartbeat every second, or close the connection if it has not subscribed in time."""
         if not self._has_subscribed:
             late = moment.wall_ns - self._opened_ns >= self._limits.subscribe_within_ms * _MILLISECOND_NS
             return [CloseSession(1000, "subscribe timeout")] if late else ()

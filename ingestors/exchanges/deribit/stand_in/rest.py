@@ -27,7 +27,7 @@ def trade_row(name: str, trade: TradeTexts) -> dict[str, object]:
 
 
 class DeribitRest(PlainRest):
-    """The shape."""
+    """Simulates Deribit's REST API."""
 
     name = "deribit"
     allowance = (120, 5)
@@ -62,7 +62,7 @@ class DeribitRest(PlainRest):
         return json_answer({"jsonrpc": "2.0", "error": error}, status=status or 400)
 
     def _instruments(self, call: RestRequest) -> RestResponse:
-        """Recorded options are left out, as the adapter would leave them out."""
+        """Return the instruments. Recorded options are left out, because the adapter would ignore them."""
         rows = []
         for name, source in self._listed(call).items():
             own = source.listing
@@ -113,7 +113,7 @@ class DeribitRest(PlainRest):
         return _answer(rows[-744:])
 
     def _history(self, call: RestRequest) -> RestResponse:
-        """As at the exchange, a long answer is not sorted, has a trade from before its range, and lacks one."""
+        """Return past trades. As at the exchange, a long answer is unsorted, has a stray trade, and lacks one."""
         query = call.parameters
         if "end_seq" not in query:
             return self._last_trades(call)

@@ -27,7 +27,7 @@ def trade_row(name: str, trade: TradeTexts) -> dict[str, object]:
 
 
 class HyperliquidRest(PlainRest):
-    """The shape."""
+    """Simulates Hyperliquid's REST API."""
 
     name = "hyperliquid"
     allowance = (1_200, 60)

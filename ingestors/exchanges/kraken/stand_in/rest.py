@@ -27,7 +27,7 @@ _ABSENT_WHEN_EMPTY = frozenset({"DOGE/USD", "XRP/ETH"})
 
 
 class KrakenRest:
-    """The shape.
+    """Simulates Kraken's REST API.
 
     Args:
         markets: by unified symbol.
@@ -64,7 +64,7 @@ class KrakenRest:
         return None if bucket.take(wall_ns=call.wall_ns) else _error("EAPI:Rate limit exceeded")
 
     def headers(self) -> Mapping[str, str]:
-        """Return no header of its own."""
+        """Return no extra headers."""
         return {}
 
     def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:

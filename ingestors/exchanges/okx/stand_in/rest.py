@@ -27,7 +27,7 @@ def trade_row(name: str, trade: TradeTexts) -> dict[str, str]:
 
 
 class OkxRest(PlainRest):
-    """The shape. The model's amounts of a perpetual count contracts."""
+    """Simulates OKX's REST API. The model's amounts of a perpetual count contracts."""
 
     name = "okx"
     allowance = (20, 2)

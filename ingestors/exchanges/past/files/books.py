@@ -18,7 +18,7 @@ from relay.protocol.ranges import Range
 __all__ = ["BookFiles"]
 
 _LINES_AT_ONCE = 100
-"""About a millisecond, after which live ticks get their turn. A thread would hold the interpreter's lock for longer."""
+"""About a millisecond's work, after which live ticks get their turn. A thread would hold the GIL for longer."""
 
 
 class BookFiles:
@@ -28,7 +28,7 @@ class BookFiles:
         self._task = task
 
     async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> None:  # noqa: ARG002 - rows prove the time
-        """Follow the book from the file's start to the last wanted time. Of a file that is cut, the start is kept."""
+        """Follow the book from the file's start to the last wanted time. A truncated file's start is kept."""
         listing = self._task.listing
         records = BookRecords(str(listing.ticker), wanted)
         try:
@@ -47,7 +47,7 @@ class BookFiles:
             raise ArchiveError(damage)
 
     async def finish(self) -> None:
-        """Each file stands alone."""
+        """Do nothing: each file is independent."""
 
     async def _follow(self, content: FileContent, book: BookMessages, records: BookRecords, until_ns: int) -> str:
         with content.open() as text:

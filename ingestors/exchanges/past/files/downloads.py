@@ -1,4 +1,4 @@
-"""Downloads the files of one archive to disk. The last one is kept for a while, because holes share their day."""
+"""Downloads the files of one archive to disk. The last file is kept for a while, since holes often share a day."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ class Download:
 
 
 class Downloads:
-    """An archive's host.
+    """Downloads files from an archive's host.
 
     Args:
         transport: replaces the network in tests.
@@ -107,7 +107,7 @@ class Downloads:
         return download
 
     def forget(self, url: str) -> None:
-        """Download a file anew the next time."""
+        """Drop a file from the cache, so that it is downloaded again."""
         if self._kept is not None and self._kept.url == url:
             self._kept = None
 
@@ -163,7 +163,7 @@ class Downloads:
 
 
 async def _copy(http: httpx.AsyncClient, url: str, target: IO[bytes]) -> str:
-    """Return the file's version. A broken connection goes on where it stopped, if that is still the same."""
+    """Download a file and return its version. A broken download resumes if the version is unchanged."""
     version = ""
     for tries_left in reversed(range(_TRIES)):
         headers = {"Range": f"bytes={target.tell()}-", "If-Range": version} if version else {}

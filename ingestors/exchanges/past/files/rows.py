@@ -43,7 +43,7 @@ class _GridFiles:
             await self._task.emit(rows_record("", rows, proved))
 
     async def finish(self) -> None:
-        """Each file stands alone."""
+        """Do nothing: each file is independent."""
 
 
 class OpenInterestFiles(_GridFiles):
@@ -78,7 +78,7 @@ class FundingFiles:
         self._listed += [Settlement(one.timestamp, Decimal(one.rate), one.is_special) for one in messages]
 
     async def finish(self) -> None:
-        """Emit them as an API's."""
+        """Emit the settlements as if an API had returned them."""
         for within in self._ranges:
             found, proved = settlements_of(set(self._listed), within, settled_ns=0)
             while len(found) > _RECORD_ROWS_MAX:

@@ -1,4 +1,4 @@
-"""The source of past rows in an archive's files: which files to take, and what to say about those that fail."""
+"""The source of past rows from an archive: selects the files to read, and reports those that fail."""
 
 from __future__ import annotations
 
@@ -32,11 +32,11 @@ _LOG = structlog.get_logger(__name__)
 HOUR_NS = 3_600 * NANOSECONDS
 DAY_NS = 24 * HOUR_NS
 NEIGHBORS_NS = 600 * NANOSECONDS, 600 * NANOSECONDS
-"""The reach of files of numbered trades. The edge of a range is proved by the trade beyond it."""
+"""The reach of files of numbered trades. A range's edge is proved by the first trade outside it."""
 _PATIENCE_NS = 7 * DAY_NS
-"""A file that is so much overdue is no longer expected."""
+"""A file that is this long overdue is no longer expected."""
 _ABSENT_MAX = 45
-"""So many absent files before the oldest one that exists show that the market was not listed yet."""
+"""This many absent files before the oldest existing one show that the market was not listed yet."""
 
 
 class FileReader(Protocol):
@@ -87,7 +87,7 @@ class FileSource:
     locate: Callable[[PastTask, ArchiveFile], Awaitable[str]] | None = None
 
     async def plan(self, task: PastTask, ranges: Sequence[Range]) -> PastPlan:
-        """The number of rows is not known before the files are read."""
+        """Plan which files to read. The number of rows is not known until they are read."""
         enough_ns = 2**63 if self.api_ns else ranges[-1].end_ns + 32 * DAY_NS + _PATIENCE_NS
         now_ns = await task.ask(partial(task.exchange.server_time_ns, enough_ns=enough_ns))
         before_ns, after_ns = self.reach_ns
@@ -97,7 +97,7 @@ class FileSource:
         ended = [file for file in touched if file.span.end_ns <= now_ns]
         worthy = [file for file in ended if self._is_worth(file, ranges, now_ns)]
         served = union(part for file in worthy for part in intersect(file.span, ranges))
-        # Files that only hold the neighbors of wanted rows come along.
+        # Also take the files that only hold the neighbors of wanted rows.
         taken = [file for file in ended if not self.api_ns or self._wanted_of(file, served)]
         cost = f"{self.noun} from {task.exchange.name}, in {counted(len(taken), 'archive file')}"
         fetch = _Fetch(self, task, served if self.api_ns else ranges, now_ns)
@@ -122,7 +122,7 @@ class FileSource:
         return name
 
     async def url_of(self, task: PastTask, file: ArchiveFile) -> str:
-        """Return where a file is."""
+        """Return a file's URL."""
         return file.path if self.locate is None else await self.locate(task, file)
 
     def reach_of(self, file: ArchiveFile) -> Range:
@@ -139,7 +139,7 @@ class FileSource:
 
 
 class _Fetch:
-    """One attempt's way through the files."""
+    """One attempt at reading the planned files."""
 
     def __init__(self, source: FileSource, task: PastTask, ranges: Sequence[Range], now_ns: int) -> None:
         self._source = source
@@ -236,7 +236,7 @@ class _Fetch:
 
 @dataclass(frozen=True, slots=True)
 class SwitchedOff:
-    """Stands for an archive that is the only source of a kind, and says how to switch it on."""
+    """A placeholder for a disabled archive that is the only source of a kind. It says how to switch it on."""
 
     noun: str
     advice: str
@@ -248,7 +248,7 @@ class SwitchedOff:
 
 
 def days_of(within: Range, *, ahead_ns: int = 0) -> Iterator[tuple[date, Range]]:
-    """Yield the days that touch a range, in a zone that is so far ahead of UTC."""
+    """Yield the days that touch a range, in a time zone ``ahead_ns`` ahead of UTC."""
     first_ns = (within.start_ns + ahead_ns) // DAY_NS * DAY_NS
     for local_ns in range(first_ns, within.end_ns + ahead_ns, DAY_NS):
         day = datetime.fromtimestamp(local_ns // NANOSECONDS, UTC).date()
@@ -256,7 +256,7 @@ def days_of(within: Range, *, ahead_ns: int = 0) -> Iterator[tuple[date, Range]]
 
 
 def months_of(within: Range, *, ahead_ns: int = 0) -> Iterator[tuple[date, Range]]:
-    """Yield the same of months, each with its first day."""
+    """Yield the months that touch a range, each with its first day, like :func:`days_of`."""
     around = Range(within.start_ns - 31 * DAY_NS, within.end_ns + 31 * DAY_NS)
     firsts = [(day, span.start_ns) for day, span in days_of(around, ahead_ns=ahead_ns) if day.day == 1]
     for (day, start_ns), (_, end_ns) in pairwise(firsts):

@@ -38,14 +38,15 @@ _COLUMNS = ["time", "id", "price", "amount", "taker_buy", "order", "exchange_tra
 class UnnumberedTradeFiles:
     """A :class:`~ingestors.exchanges.past.files.source.FileReader` for trades without consecutive ids.
 
-    Nothing shows a hole in such a file. It vouches for its day if it is whole, has no bad row and keeps to that day.
+    Such a file cannot reveal a hole. It counts as covering its day if it is whole, has no bad row and stays in that
+    day.
     """
 
     def __init__(self, task: PastTask, _ranges: Sequence[Range]) -> None:
         self._task = task
 
     async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> None:
-        """Times are cut to the millisecond, as the exchange's socket sends them."""
+        """Emit a file's wanted trades, with times cut to the millisecond as on the exchange's socket."""
         from_ns = span.start_ns
         async for rows in _on_thread(_in_order(path, self._task.listing, span)):
             times = pc.multiply(pc.divide(rows["time"], _MILLISECOND_NS), _MILLISECOND_NS)
@@ -55,7 +56,7 @@ class UnnumberedTradeFiles:
         await self._emit(ROW_COLUMNS["trades"].empty_table(), intersect(Range(from_ns, span.end_ns), wanted))
 
     async def finish(self) -> None:
-        """Each file stands alone."""
+        """Do nothing: each file is independent."""
 
     async def _emit(self, rows: pa.Table, ranges: Sequence[Range]) -> None:
         times = rows["time"].to_numpy()
@@ -85,7 +86,7 @@ class NumberedTradeFiles:
         self._walks = [TradeWalk(within, 0, INT64_MAX, quiet_until_ns=0, is_start_proved=False) for within in ranges]
 
     async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> None:  # noqa: ARG002 - ids prove the time
-        """A repeated trade is taken once. An id that two different trades have is left out."""
+        """Emit a file's trades. A repeated trade is taken once, and an id that two trades share is left out."""
         async for rows in _on_thread(_in_order(path, self._task.listing)):
             for run in await asyncio.to_thread(self._runs, rows):
                 await self._take(run)
@@ -93,7 +94,7 @@ class NumberedTradeFiles:
                 break
 
     async def finish(self) -> None:
-        """Nothing proves the time after the last trade."""
+        """Do nothing: the time after the last trade stays unproved."""
 
     def _runs(self, rows: pa.Table) -> list[TradeColumns]:
         if rows["id"].null_count:
@@ -121,7 +122,7 @@ async def _on_thread(chunks: Iterator[pa.Table]) -> AsyncIterator[pa.Table]:
 
 
 def _in_order(path: Path, listing: Listing, span: Range | None = None) -> Iterator[pa.Table]:
-    """Yield a file's trades by time, once all are read and checked. They wait on disk. No second is split.
+    """Yield a file's trades by time, after all are checked and buffered on disk. No second is split between tables.
 
     Raises:
         ArchiveError, SettingsError: a row is bad, has no side, or lies outside the span.

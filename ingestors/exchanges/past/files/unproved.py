@@ -1,6 +1,6 @@
-"""Notes on disk which time a file was read for in vain.
+"""Records on disk which time ranges a file turned out not to cover.
 
-The manager forgets its lost holes at a restart. Without these notes each would cost the download of its day again.
+The manager forgets its lost holes at a restart. Without these notes, each hole's file would be downloaded again.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class _Note(msgspec.Struct):
 
 
 class UnprovedNotes:
-    """One small file for each such file of an archive. A note that is lost or damaged only costs a download."""
+    """Keeps one small note for each such archive file. A lost or damaged note only costs a download."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -51,5 +51,5 @@ class UnprovedNotes:
             return _Note("", [])
 
     def _path_of(self, name: str) -> Path:
-        """Another release may get more out of the same file."""
+        """Return a note's path. It depends on the release, since another may get more out of the same file."""
         return self._folder / f"{hashlib.sha256(f'{__version__} {name}'.encode()).hexdigest()[:32]}.json"

@@ -28,7 +28,7 @@ _EMPTY_TEXTS = (
 
 
 def product_entry(source: MarketSource, *, aliases: Sequence[str], now_ns: int) -> dict[str, object]:
-    """Return an entry of ``products``; the "24 h" figures are of the last 200 trades, which is enough for a shape.
+    """Return an entry of ``products``. The "24 h" figures cover the last 200 trades, which is enough to simulate.
 
     Args:
         aliases: products that share its book.

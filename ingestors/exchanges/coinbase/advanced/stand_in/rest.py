@@ -33,7 +33,7 @@ _TICKER_TRADES_MAX = 1_000
 
 
 class CoinbaseAdvancedRest:
-    """The shape.
+    """Simulates Coinbase Advanced Trade's REST API.
 
     Args:
         markets: by unified symbol.
@@ -62,7 +62,7 @@ class CoinbaseAdvancedRest:
         return None if self._bucket.take(wall_ns=call.wall_ns) else self.failure(429)
 
     def headers(self) -> Mapping[str, str]:
-        """Return no header of its own."""
+        """Return no extra headers."""
         return {}
 
     def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:

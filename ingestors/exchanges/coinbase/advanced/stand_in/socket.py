@@ -46,7 +46,7 @@ class CoinbaseAdvancedSession(PlainSession):
         self._sequence = 0
 
     def opened(self, moment: Moment) -> Sequence[ToSend]:
-        """Say nothing: the client has five seconds to subscribe."""
+        """Send nothing: the client has five seconds to subscribe."""
         self._opened_ns = self._sent_ns = moment.wall_ns
         return ()
 
@@ -74,7 +74,7 @@ class CoinbaseAdvancedSession(PlainSession):
         return self._subscribe(channel, products, moment)
 
     def turned(self, moment: Moment) -> Sequence[ToSend]:
-        """Return a heartbeat every second, or the end of a connection without a subscription or anything to send."""
+        """Return a heartbeat every second, or close a connection that is idle or has not subscribed in time."""
         wall_ns = moment.wall_ns
         if not self._has_subscribed:
             late = wall_ns - self._opened_ns >= self._limits.subscribe_within_ms * _MILLISECOND_NS
