@@ -24,7 +24,8 @@ _DECISIONS_HEAD = "Why the product is built as it is."
 _SETTINGS_HEAD = """\
 Each application reads, in this order of precedence: command-line options, environment variables, its table in the TOML
 file named by `--config` or `RELAY_CONFIG`, and the defaults below. A key ends in its unit. In the environment, lists
-and maps are JSON. `relay config APPLICATION` shows the values in effect."""
+and maps are JSON. `relay config APPLICATION` shows the values in effect. `relay up` reads only `[up]` of its file, so
+give its parts their settings as environment variables."""
 _TABLE_HEAD = "| key and variable | default | meaning |", "|---|---|---|"
 _MOST_NEEDED = (
     "RELAY_UP_LIVE",

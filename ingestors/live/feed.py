@@ -307,6 +307,7 @@ class Feed(ABC):
             "lagging": self._is_lagging,
             "open_gaps": open_gaps,
             "reason": self._reason(state),
+            **({"is_shadow": True} if self.is_shadow else {}),
         }
 
     def _heartbeat_of(

@@ -178,6 +178,7 @@ class LiveService:
             return
         feed = self._feeds[name]
         self._shared.counters.add("live.handovers.whole" if cut.is_whole else "live.handovers.broken")
+        _LOG.info("feed_taken_over", feed=name, is_whole=cut.is_whole, from_mark=cut.is_mark)
         for topic in self._subscribed.get(name, ()):
             feed.on_subscription(topic, is_on=True)
         # A subscriber drops its book at a heartbeat of a publisher whose snapshot it has not had.

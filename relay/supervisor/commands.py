@@ -39,7 +39,7 @@ from relay.supervisor.plan import RELAY
 from relay.supervisor.replan import NEEDS_A_STOP
 from relay.supervisor.restart_requests import ask_for_restart
 from relay.supervisor.service import unit_text
-from relay.supervisor.settings import UpSettings
+from relay.supervisor.settings import UpSettings, unread_tables_notice
 from relay.supervisor.status_page import (
     describe_part,
     is_working,
@@ -98,6 +98,8 @@ def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: 
     """
     overrides["replay_options"] = {name: text for name, text in asdict(ReadOptions.take(overrides)).items() if text}
     settings = load_settings(UpSettings, overrides=overrides, config_file=config)
+    if config is not None and (notice := unread_tables_notice(config)):
+        click.echo(notice, err=True)
     _check_replay(settings)
     if settings.replay_file is not None and is_capture(settings.replay_file):
         _check_capture(settings.replay_file, settings)

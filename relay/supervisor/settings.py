@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import tomllib
 from pathlib import Path
 from typing import ClassVar, Literal, Self
 
@@ -18,7 +19,7 @@ from relay.files.options import ReadOptions
 from relay.protocol.tickers import BUILT_IN_EXCHANGES
 from relay.tables.settings import TableSettings, folder_tables
 
-__all__ = ["Ports", "UpSettings"]
+__all__ = ["Ports", "UpSettings", "unread_tables_notice"]
 
 JobName = Literal["history", "ticks", "bars", "triggers"]
 
@@ -118,3 +119,18 @@ class UpSettings(ApplicationSettings):
                 f"{', '.join(unknown)}{nearest(unknown[0], served)}; others need --live"
             )
         return self
+
+
+def unread_tables_notice(config_file: Path) -> str:
+    """Return a warning if a settings file has tables for the parts, which get a file of their own from ``relay up``."""
+    try:
+        tables = [name for name in tomllib.loads(config_file.read_text(encoding="utf-8-sig")) if name != "up"]
+    except (OSError, ValueError):
+        return ""
+    if not tables:
+        return ""
+    names = ", ".join(f"[{name}]" for name in tables)
+    return (
+        f"warning: relay up reads only [up] of {config_file}, not {names}; "
+        f"set those as environment variables, such as RELAY_{tables[0].upper()}_…"
+    )

@@ -106,6 +106,8 @@ def tickers_table(parts: Iterable[Mapping[str, Any]]) -> Table | None:
     for part in parts:
         for ticker, feed in part.get("tickers", {}).items():
             state = feed["state"] + (" [red]lagging[/red]" if feed["lagging"] else "")
+            if feed.get("is_shadow"):
+                state += f", standby on {part['name']}"
             table.add_row(ticker, state, f"{feed['data_age_ms'] / 1_000:.2f} s", escape(feed.get("reason", "")))
     return table if table.row_count else None
 
