@@ -57,7 +57,7 @@ _FIRST_CHECK_SECONDS = 2
 _SILENCE_NS = 15_000_000_000
 _PROGRESS_NS = 5_000_000_000
 _SPILL_NS = 30_000_000_000
-"""How long it waits for the log after a handover. What is left stays on disk for the next start."""
+"""How long the worker waits for the log after a handover. What is left stays on disk for the next start."""
 
 
 class Worker:
@@ -104,7 +104,7 @@ class Worker:
         """Take no more jobs, end, then return from :meth:`run`; call from the loop's thread.
 
         Args:
-            within_ns: for the jobs that are no feeds.
+            within_ns: how long jobs other than feeds may take to finish.
             handover_ns: how long feeds wait for another ingestor, beyond the time for the snapshots of their books.
                 A second call ends that wait.
             may_stay: if feeds are left after that time, go on as if it had never been called.
@@ -176,7 +176,7 @@ class Worker:
         return f"{left} feeds left to hand over, for at most {wait_ns // 10**9} s more"
 
     async def _empty_spill(self) -> None:
-        """The successors go on from where its feeds have ended, so they do not fetch what is still in its spill."""
+        """After a handover, wait for the spill to reach the log, because the successors do not fetch those records."""
         if self._live is None or not self._engine.counts.handed_over:
             return
         until_ns = self._clock.monotonic_ns() + _SPILL_NS
@@ -338,7 +338,7 @@ class Worker:
                 if isinstance(message, work_pb2.IngestorControl) and message.action == message.REFETCH and self._live:
                     self._live.refetch(message.lost)
                 self._execute(self._engine.on_message(message, now_ns))
-                # A turn goes through all jobs, and each of them is answered by a ping.
+                # Pings do not wake the loop: there is one for each job, and a turn visits every job.
                 if not isinstance(message, work_pb2.BrokerPing):
                     self._changed.set()
                     # Hundreds of takeovers in a row take seconds, and unread connections would fall into doubt.
@@ -349,7 +349,7 @@ class Worker:
             message = await self._outbox.get()
             self._unsent_offers -= isinstance(message, work_pb2.WorkerReady)
             frames = encode(message)
-            # Every manager hears everything, and one that is down holds up nobody.
+            # Send to every manager, without waiting for one that is down.
             if len(sockets) == 1:
                 await sockets[0].send_multipart(frames)
             else:

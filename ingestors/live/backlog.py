@@ -62,7 +62,7 @@ class FrameBacklog:
             self._set_reading(False)
 
     def discount(self, data: list[bytes]) -> None:
-        """Charge little for frames that took less time than reading them, or reading would starve them."""
+        """Refund most of the slice's budget for frames that were cheap to process, or reading would outpace them."""
         self._credit += _size(data) * 63 // 64
 
     def clear(self) -> None:

@@ -27,7 +27,7 @@ class BookDriver:
 
     Args:
         resubscribe: makes the exchange start the ticker again.
-        on_fetched: called when a fetch has ended, however.
+        on_fetched: called when a fetch has ended, with or without success.
     """
 
     def __init__(

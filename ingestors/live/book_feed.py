@@ -78,7 +78,7 @@ class BookFeed(Feed):
         self._is_stopped = False
         self._held: HeldBook | None = None
         self._cut: FeedCut | None = None
-        """The predecessor's, until the held rows have followed it."""
+        """The predecessor's cut, kept until the held rows after it are stored."""
 
     @property
     def holds_from(self) -> int | None:
@@ -101,7 +101,7 @@ class BookFeed(Feed):
 
     def take_over(self, cut: FeedCut) -> None:
         if cut.is_mark:
-            # The other attempt's rows after the mark are not these, so these need numbers of their own.
+            # The predecessor may have stored other rows after the mark, so skip the numbers that it may have used.
             cut.number = max(cut.number + _ROWS_AFTER_MARK_MAX, self._shared.wall_ns() // 1000)
         self._cut = cut
         if self._held is not None and self._journal.is_settled:
@@ -146,7 +146,7 @@ class BookFeed(Feed):
             self._joiners_due_ns = now_ns + _JOINERS_NS
             self._answer_joiners()
         engine = self._driver.engine
-        # Thousands of books may wait for their snapshots, and the heartbeat looks after those.
+        # A book that waits for a fetch needs no timer: there may be thousands, and the heartbeat checks them.
         is_due = (engine.has_deadline and not engine.is_fetching) or self._depths or self._joiners
         self.rests_while = None if is_due else self.proof.doubt
         self._enter_lane()

@@ -73,10 +73,10 @@ class LiveConnections:
         headers: of each handshake.
         proxy_url: empty for the proxy of the environment.
         setting: the setting that holds ``base_url``, named when the host blocks us.
-        advice: what else helps then.
+        advice: further advice for that error.
         address: shared with the other kinds and segments on this host.
         lanes: get every message first.
-        batched: surrounds the work on several messages of one read, where there are no lanes.
+        batched: context manager around the messages of one read, used where there are no lanes.
         raw: keeps the traffic.
     """
 
@@ -174,7 +174,7 @@ class LiveConnections:
         return max(0, self._plan.alive_ns(ticker) - self._plan.delay_ns(ticker, self._clock.monotonic_ns()))
 
     def is_in_doubt(self, ticker: str) -> bool:
-        """Return whether the ticker's connection is silent or late. From the first call on, pings keep that known."""
+        """Return whether the ticker's connection is silent or late. The first call starts the pings that show this."""
         return self._plan.is_in_doubt(ticker, self._clock.monotonic_ns())
 
     def fault(self, ticker: str) -> str:

@@ -79,7 +79,7 @@ class Feed(ABC):
 
     Attributes:
         proof: of the connection that carries its state, if it has a state.
-        rests_while: :meth:`on_timer` has nothing to do while the proof's doubt is this; None if it may have.
+        rests_while: :meth:`on_timer` is skipped while ``proof.doubt`` equals this; None to always call it.
         is_shadow: it publishes and logs nothing, from :meth:`hold` to :meth:`take_over`, and after :meth:`cut`.
         refused: set when the exchange refuses the ticker for good.
         fault: why the ticker cannot be subscribed, for heartbeats and the status page.
@@ -146,12 +146,12 @@ class Feed(ABC):
     @property
     @abstractmethod
     def holds_from(self) -> int | None:
-        """Of a shadow that works, the exchange time that its predecessor must reach, or 0; else None."""
+        """The exchange time that a ready shadow's predecessor must reach, or 0 for any; None if it is not ready."""
 
     @property
     @abstractmethod
     def interruptions(self) -> int:
-        """A count that changes whenever it may have missed a message; of trades, only while it is a shadow."""
+        """A count that changes whenever the feed may have missed a message. A trade feed counts only as a shadow."""
 
     @property
     def is_in_doubt(self) -> bool:
@@ -160,7 +160,7 @@ class Feed(ABC):
 
     @property
     def is_interrupted(self) -> bool:
-        """Whether it receives nothing now, so that waiting would not let it pass its successor's start."""
+        """Whether the feed is connecting, so that a handover gains nothing by waiting for it."""
         return bool(self.status()["state"] == FeedPhase.CONNECTING.value)
 
     @abstractmethod
@@ -176,7 +176,7 @@ class Feed(ABC):
         return True
 
     def place(self) -> FeedCut | None:
-        """Hand all that waits to the log, and return where it stands; None if no shadow could continue its run."""
+        """Flush to the log and return the feed's position; None if no shadow could continue its run from there."""
         self._leave_lane()
         self.flush()
         place = self._position(is_proved=True)
@@ -251,7 +251,7 @@ class Feed(ABC):
         return self._shared.monotonic_ns() < self._lease_end_ns()
 
     def _enter_lane(self) -> None:
-        """Let the accelerator take the next messages, if they need nothing but their turn."""
+        """Let the accelerator take the next messages, if the engine's state allows it."""
         if self._lane is not None and self._open_lane is None and not self.is_shadow and self._open(self._lane):
             self._open_lane = self._lane
 
@@ -292,7 +292,7 @@ class Feed(ABC):
         return str(self._listing.unit.named(self._records.ticker)) if is_contract(self._records.ticker) else ""
 
     def _market_status(self) -> ListingStatus:
-        """The list may be an hour old, so recent trades overrule it."""
+        """Return the market's status. The market list may be an hour old, so recent trades overrule it."""
         is_trading = self._shared.wall_ns() - self.newest_ns < LISTING_CHECK_NS
         return ListingStatus.ACTIVE if is_trading else self._status
 

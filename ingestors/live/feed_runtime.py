@@ -123,7 +123,7 @@ class FeedRuntime(Feed):
             self.on_event(event)
 
     def is_awaited(self) -> bool:
-        """Bars and triggers wait for those that follow a change, and for those that end a bar."""
+        """Bars and triggers also wait for heartbeats that follow a change or end a bar."""
         if self._shared.monotonic_ns() < self._awaited_until_ns or super().is_awaited():
             return True
         due_ns = self._shared.wall_ns() - self._engine.silence_ns
@@ -190,7 +190,7 @@ class FeedRuntime(Feed):
         self._watermark.settle(entry.first, entry.last)
 
     def heartbeat(self) -> None:
-        """Publish and log the ticker's heartbeat; not into the log while trades of it are missing there undeclared."""
+        """Publish a heartbeat, and log it unless the log lacks trades for which no gap is declared yet."""
         self.flush()
         engine = self._engine
         self._told_ns = engine.exchange_time_reached_ns
@@ -232,7 +232,7 @@ class FeedRuntime(Feed):
         return self._open_after(lane, None)
 
     def _open_after(self, lane: Lane, seen_until_ns: int | None) -> bool:
-        """With a time, the lane numbers the trades after it, and does not look at their ids."""
+        """Open the lane. With ``seen_until_ns``, it numbers the trades after that time itself and ignores their ids."""
         if self._engine.state is not FeedPhase.UP or not (number := self._engine.expected):
             return False
         if self._contract is not None and self._contract[0] > INT64_MAX:
@@ -367,7 +367,7 @@ class FeedRuntime(Feed):
         return has_come
 
     async def _check_newest(self, filler: LiveFiller, poll: Fill, ours: int) -> None:
-        """The exchange has not sent our last trade, so its answer proves no quiet unless that trade is its newest.
+        """Check the exchange's newest trade after an empty poll. The poll proves no quiet if that id is below ours.
 
         Raises:
             ExchangeError: its newest trade has a lower id, and begins no new series.

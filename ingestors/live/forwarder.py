@@ -133,7 +133,7 @@ class LogForwarder:
         return True
 
     def _gives_up(self, refused: LogEntry, error: BaseException) -> bool:
-        """Count a refusal. A topic that refuses books must not hold up trades; their numbers show the hole."""
+        """Count a refusal; return whether the record is dropped. Only trades are retried, so nothing holds them up."""
         self._counters.add("live.log.refused")
         self._refusals[refused.topic, refused.key] = str(error)[:_REFUSAL_CHARACTERS_MAX]
         if refused.topic.endswith(TICK.log_topic):

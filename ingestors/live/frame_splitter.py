@@ -1,4 +1,4 @@
-"""Reads a WebSocket in place of its library while only whole messages come, without Python for each (decision 0070)."""
+"""Splits unfragmented WebSocket messages in the accelerator, bypassing the WebSocket library (decision 0070)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 __all__ = ["FrameSplitter"]
 
 _BUFFER_BYTES = 128 * 1024
-"""Holds twice the largest frame that it takes, whose length has two bytes."""
+"""Twice the largest frame that the splitter takes, which is one with a 16-bit length."""
 
 
 class FrameSplitter(asyncio.BufferedProtocol):
@@ -77,7 +77,7 @@ class FrameSplitter(asyncio.BufferedProtocol):
                 room[:count] = rest[:count]
                 room.release()
                 rest = rest[count:]
-                # A part may happen to end with a frame, but only after the last one is nothing left.
+                # A chunk may end at a frame boundary, but reading may be taken over again only after the last chunk.
                 self._is_giving_back = bool(rest)
                 self._library.buffer_updated(count)
         finally:

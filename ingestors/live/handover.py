@@ -35,14 +35,14 @@ class _Release:
 
 
 class Handover:
-    """Decides when a shadow works, when a released feed has gone far enough, and when a feed needs its standby.
+    """Decides when a shadow is ready, when a released feed can be cut, and when a feed needs its standby.
 
     Args:
         alive_ns: returns the wall time up to which the feed's connection has been processed.
 
     Attributes:
         ended: the attempt's result, once it is cut or its shadow is of no use any more.
-        holds_from: what a shadow tells the manager once it works.
+        holds_from: a ready shadow's :attr:`Feed.holds_from`, which is reported to the manager.
     """
 
     def __init__(self, feed: Feed, alive_ns: Callable[[], int], clock: Clock, forwarder: LogForwarder) -> None:
@@ -82,7 +82,7 @@ class Handover:
             self._switch_to(self._standby)
 
     def set_standby(self, attempt: int, from_ns: int) -> None:
-        """A standby works; 0 if it no longer does."""
+        """Set the attempt that is ready as a standby; 0 removes the standby."""
         if not attempt:
             self._standby = None
         elif self._standby is None or self._standby.attempt != attempt:
@@ -95,7 +95,7 @@ class Handover:
         self._feed.is_shadow = True
 
     def release(self, successor: int, from_ns: int) -> None:
-        """A successor works; 0 if it no longer does."""
+        """Set the attempt that is ready to take the feed over; 0 cancels the release."""
         if not successor:
             self._release = None
         elif self._release is None or self._release.successor != successor:

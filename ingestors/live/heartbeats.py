@@ -33,7 +33,7 @@ def ends_bar(due_ns: int, *, told_ns: int, traded_ns: int) -> bool:
     """
     step_ns = _REST_NS if due_ns - traded_ns <= _MINUTE_NS else _MINUTE_NS
     ends_ns = due_ns - due_ns % step_ns, traded_ns - traded_ns % NANOSECONDS + NANOSECONDS
-    # A feed whose time stands still goes back to rest.
+    # The last bound lets a feed whose time stands still return to the slower rate.
     return any(told_ns < end_ns <= due_ns < end_ns + _REST_NS for end_ns in ends_ns)
 
 
@@ -45,7 +45,7 @@ class _Entry(NamedTuple):
 
 
 class Heartbeats:
-    """Each feed has one a second. Among many feeds, those whose heartbeats nobody waits for have fewer."""
+    """Sends a heartbeat a second for each feed. With many feeds, those that nobody waits for are sent less often."""
 
     def __init__(self, shared: FeedDependencies) -> None:
         self._shared = shared
@@ -53,14 +53,14 @@ class Heartbeats:
         self._numbers = count()
 
     def add(self, name: str, send: Callable[[], None], is_awaited: Callable[[], bool], *, is_trades: bool) -> None:
-        """Take a feed on."""
+        """Register a feed."""
         if is_trades:
             self._entries[name] = _Entry(send, is_awaited, _TRADES_REST_S, 0)
         else:
             self._entries[name] = _Entry(send, is_awaited, _OTHERS_REST_S, next(self._numbers) % _OTHERS_REST_S)
 
     def remove(self, name: str) -> None:
-        """Give a feed up."""
+        """Unregister a feed."""
         self._entries.pop(name, None)
 
     def send(self, name: str) -> None:
@@ -74,7 +74,7 @@ class Heartbeats:
             _LOG.exception("live_turn_failed")
 
     async def send_due(self, since_s: int, now_s: int) -> None:
-        """Send those of the seconds after ``since_s``, by the wall clock. Messages are read in between."""
+        """Send the heartbeats due since the wall-clock second ``since_s``, yielding to the loop between batches."""
         may_rest = len(self._entries) > _FEEDS_WITHOUT_REST and now_s > since_s
         due = [
             name

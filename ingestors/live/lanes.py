@@ -21,7 +21,7 @@ _LOG = structlog.get_logger(__name__)
 
 
 class Terms(NamedTuple):
-    """Under which a lane takes messages.
+    """The conditions under which a lane takes messages.
 
     Attributes:
         is_read: its topic has a subscriber.
@@ -58,7 +58,7 @@ class Lane(NamedTuple):
     """One feed's lane. While it is open, it owns the feed's next number and its next stamp.
 
     Attributes:
-        decimals: the fewest of prices and of amounts.
+        decimals: the minimum decimals of prices and of amounts.
         newest: the last drained trade id of each ticker, until the connections' watchdog collects it.
     """
 
@@ -72,7 +72,7 @@ class ExchangeLanes:
     """The lanes of one exchange and kind.
 
     Attributes:
-        newest: as of :class:`Lane`.
+        newest: see :class:`Lane`.
 
     Raises:
         ImportError: the accelerator is not installed.

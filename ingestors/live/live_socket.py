@@ -50,7 +50,7 @@ class SocketOwner(Protocol):
     """Receives a socket's events; every call returns at once."""
 
     def socket_opened(self, number: int, socket: LiveSocket) -> None:
-        """It is up."""
+        """The connection has opened."""
 
     def socket_messages(self, number: int, messages: list[bytes], received_ns: int) -> None:
         """Whole messages came with one read."""
@@ -62,7 +62,7 @@ class SocketOwner(Protocol):
         """The answer to a ping came."""
 
     def socket_ended(self, number: int, text: str) -> None:
-        """It is gone."""
+        """The connection has ended."""
 
 
 class LiveSocket(WSListener):
@@ -127,7 +127,7 @@ class LiveSocket(WSListener):
             self._transport.disconnect(graceful=True)
 
     async def closed(self) -> None:
-        """Wait for the end; a peer that takes nothing in is cut off."""
+        """Wait until the connection has closed, and abort it if the peer does not read."""
         if self._transport is None or self._end is None:
             return
         await asyncio.wait([self._end], timeout=_CLOSE_SECONDS)
@@ -191,7 +191,7 @@ class LiveSocket(WSListener):
 
 
 async def _ended(transport: WSTransport) -> None:
-    """Wait for the end and take its error, which the frames have reported already."""
+    """Wait for the disconnect and suppress its error, which was reported already."""
     with contextlib.suppress(WSError):
         await transport.wait_disconnected()
 

@@ -104,7 +104,7 @@ def open_live(
         bounds = replace(bounds, message_bytes_max=_BOOK_FRAME_FACTOR * bounds.message_bytes_max)
     limits = parts.make_protocol().limits
     tickers_max = min(settings.socket_tickers_max, limits.books_max) if is_book else settings.socket_tickers_max
-    # By the default's host, because a simulation serves all hosts at one address.
+    # Budgets are keyed by the default URL's host, because a simulation serves all hosts at one address.
     host = urlsplit(type(config.own).model_fields[parts.url_setting].default or "").hostname or parts.url_setting
     stream = None
     if raw is not None:
@@ -141,7 +141,7 @@ def open_live(
 
 
 def _keeping_answers(ordering: Ordering, stream: RawStream) -> Ordering:
-    """Trades that are fetched for a gap are left out, because they can be fetched again."""
+    """Return the ordering with its snapshots and polls kept as raw messages. Gap fills can be fetched again."""
     if isinstance(ordering, BookSync) and ordering.fetch is not None:
         return BookSync(stream.keeping(ordering.fetch))
     if isinstance(ordering, SteadyState) and ordering.poll is not None:

@@ -176,7 +176,7 @@ class MessageFeed(Feed):
         return super()._reason(state) or (self._engine.reason if state is FeedPhase.MUTE else "")
 
     def _check(self, now_ns: int) -> None:
-        """Subscribers hear of a change at once, not with the next heartbeat."""
+        """Update the feed's doubt, and send a heartbeat at once if its phase has changed."""
         engine = self._engine
         if not self._kind.has_state or engine.state is FeedPhase.DOWN:
             return

@@ -127,7 +127,7 @@ class NumberedFeed(FeedRuntime):
         self._enter_lane()
 
     def _position(self, *, is_proved: bool) -> work_pb2.FeedCut:
-        """It never goes back: the successor would give the same trades other numbers."""
+        """Return the cut at the last published trade. From an earlier one, the successor would renumber trades."""
         self._cancel_fetch()
         engine = self._engine
         return work_pb2.FeedCut(
@@ -169,7 +169,7 @@ class NumberedFeed(FeedRuntime):
             self._publish_trades(numbering.interrupt())
         super().on_event(event)
         if isinstance(event, BadTrade) and self._engine.state is FeedPhase.UP:
-            # No id shows what the message held.
+            # Without consecutive ids, an unreadable message must count as an interruption.
             super().on_event(Disconnected(event.ticker, LostCause.SEQUENCE))
             super().on_event(Connected(event.ticker))
         self._failures = 0

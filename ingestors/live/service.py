@@ -298,7 +298,7 @@ class LiveService:
             feed.fault = connections.fault(ticker)
             feed.heartbeat()
             if isinstance(feed, FeedRuntime) and isinstance(connections, LiveConnections | AliasedConnections):
-                # Otherwise a half-open connection of trades lasts for longer than a shadow holds its messages.
+                # Without this check, a half-open trade connection goes unnoticed for longer than a shadow holds.
                 feed.is_connection_in_doubt = handover.is_under_way and connections.is_in_doubt(ticker)
             handover.check()
             progress(feed.emitted, feed.newest_ns, feed.logged)
@@ -488,7 +488,7 @@ class LiveService:
         self._shared.forwarder.turn()
 
     def _on_readers(self, topics: set[bytes]) -> None:
-        """Tell the feeds whose topics may begin with one of these."""
+        """Notify the feeds whose topics may start with one of these prefixes that their subscribers have changed."""
         names = {
             feed_name(topic.partition(b"|")[0].decode(errors="replace"), kind) for topic in topics for kind in KINDS
         }
@@ -498,7 +498,7 @@ class LiveService:
             self._feeds[name].on_readers()
 
     def _on_subscription(self, topic: bytes, *, is_on: bool) -> None:
-        """Tell a feed of its depth and snapshot topics. They are remembered, because they come before its job does."""
+        """Pass a depth or snapshot subscription to its feed, and remember it for a feed that starts later."""
         ticker, _, suffix = topic.partition(b"|")
         if feed_type_id(suffix) is None:
             return

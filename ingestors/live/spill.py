@@ -96,7 +96,7 @@ class Spill:
         return sum(self._sizes.values())
 
     def claim(self, epoch: int) -> int:
-        """Record the holder's epoch, and return the one before it, or 0. The lock proves that its process has ended."""
+        """Record this process's epoch and return the previous holder's, or 0. The lock proves that it has ended."""
         with contextlib.suppress(OSError):
             self._lock.seek(0)
             before = self._lock.read(8)
@@ -117,7 +117,7 @@ class Spill:
         """Keep an entry; return False when the bound is reached.
 
         Args:
-            is_kept: may exceed the bound by a tenth, for the few records that explain the others.
+            is_kept: the entry may exceed the bound by a tenth. It is for gap records.
 
         Raises:
             StorageError: the disk is full or broken.

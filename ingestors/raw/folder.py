@@ -17,7 +17,7 @@ from relay.files.raw.blocks import FILE_NS_MAX, RawFile, file_name, packed, raw_
 __all__ = ["RawBounds", "RawFolder"]
 
 _FILES_MIN = 32
-"""Space is freed a file at a time, so one file takes at most this part of the bound."""
+"""Space is freed a file at a time, so a file is closed once it exceeds the size limit divided by this."""
 _RESERVE_SHARE = 0.1
 _RESERVE_BYTES_MAX = 10 * 2**30
 
@@ -31,7 +31,7 @@ class RawBounds:
 
 
 class RawFolder:
-    """Used by one thread.
+    """Writes blocks to files and deletes old files. Not thread-safe.
 
     Args:
         hidden: secrets, which are masked if an exchange repeats one.
@@ -98,7 +98,7 @@ class RawFolder:
                 path.unlink(missing_ok=True)
                 room_bytes += found.st_size
                 self.size_bytes -= found.st_size
-        # Other ingestors use the same room, so the next look comes well before it is gone.
+        # Other ingestors share the space, so sweep again well before it is used up.
         self._room_bytes = min(room_bytes, wanted_bytes + self._bytes_max // _FILES_MIN)
         if self._file is not None and not os.fstat(self._file.fileno()).st_nlink:
             self.close()
@@ -122,7 +122,7 @@ class RawFolder:
         return self._file
 
     def _files(self, now_ns: int) -> dict[Path, os.stat_result]:
-        """Under load each system call waits for the interpreter, so a file that cannot grow is looked at once."""
+        """Return the files' stats, oldest first. Finished files are cached, as each system call waits for the GIL."""
         files: dict[Path, os.stat_result] = {}
         closed: dict[Path, os.stat_result] = {}
         for one in raw_files(self._path):
@@ -144,6 +144,6 @@ class RawFolder:
     def _text(self, parts: Sequence[bytes]) -> bytes:
         text = b"".join(parts)
         for secret in self._hidden:
-            # Sections state their lengths.
+            # The mask keeps the length, because each section states its length.
             text = text.replace(secret, b"*" * len(secret))
         return text

@@ -23,7 +23,7 @@ __all__ = ["RawKeeper"]
 
 _LOG = structlog.get_logger(__name__)
 _BLOCK_NS = 2 * 10**9
-"""A killed ingestor loses this much. Each wake of the thread takes the interpreter from the feeds a few times."""
+"""The flush interval, which a killed ingestor loses. Each flush takes the GIL from the feeds a few times."""
 _SWEEP_NS = 30 * 10**9
 _QUEUED_BYTES_MAX = 64 * 2**20
 _CLOSE_SECONDS = 3
@@ -72,7 +72,7 @@ class RawKeeper:
         is_sequenced: bool = False,
         is_cumulative: bool = False,
     ) -> RawStream:
-        """Return a new stream. Of the exchange's settings it notes the choices, but no address and no secret.
+        """Return a new stream. It records the exchange's settings, except for addresses and secrets.
 
         Args:
             is_sequenced: one market's messages cannot be read without the others.
@@ -97,7 +97,7 @@ class RawKeeper:
         return self._streams[-1]
 
     def flush(self) -> None:
-        """Queue what has come. If the thread is too far behind, it is dropped, and leaves a hole in the numbers."""
+        """Queue the new blocks. If the writer is too far behind, drop them, which leaves a hole in their numbers."""
         blocks = [block for stream in self._streams if (block := stream.take()) is not None]
         size_bytes = sum(block.size_bytes for block in blocks)
         if self._queued_bytes - self._done_bytes > _QUEUED_BYTES_MAX:

@@ -47,7 +47,7 @@ class RawParser:
         self._feed: _Feed | None = None
 
     def take(self, line: CaptureLine) -> bool:
-        """Return whether the line belongs to such a part."""
+        """Parse a line; return whether it is a note or belongs to a part of raw messages."""
         note = json.loads(line.text) if line.arrow == NOTE else {}
         if "stream" in note:
             self._begin(note, line.time_ns)
@@ -140,7 +140,7 @@ class _Feed:
 
 
 class _TradeFeed(_Feed):
-    """Ids prove their own time. Without consecutive ones, an unbroken subscription does."""
+    """Parses trades. Consecutive ids prove completeness; without them, an unbroken subscription does."""
 
     def __init__(self, listing: Listing, kind: str, side: RecordedSide, within: Range, sink: CaptureSink) -> None:
         super().__init__(listing, kind, side, within, sink)
@@ -174,7 +174,7 @@ class _TradeFeed(_Feed):
                 self._sink.on_tick(self._ticker, self._tick(trade))
 
     def _is_new(self, native_id: str) -> bool:
-        """The import drops the repeats of trades with numbers."""
+        """Return whether a native id is new. Trades without one always pass, as the import deduplicates them."""
         if native_id in self._seen:
             return False
         if native_id:

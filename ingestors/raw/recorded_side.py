@@ -27,7 +27,7 @@ _T = TypeVar("_T")
 
 
 class RecordedSide:
-    """Made from the note ``source``. It reaches no network.
+    """An adapter's live side, built from a capture's ``source`` note. It uses no network.
 
     Attributes:
         live: the protocol and the ordering, as a feed with the recorded settings would get them.
@@ -53,14 +53,14 @@ class RecordedSide:
 
     def polled(self, listing: Listing, answer: CaptureLine) -> Any:
         """Return the fields of a state that only REST has, or None. A poll may need several answers."""
-        # A new poll each time, because one remembers that an answer was not there yet.
+        # Use a new poll each time, because a poll remembers that an answer was missing.
         ordering = self._open().ordering
         if isinstance(ordering, SteadyState) and ordering.poll is not None:
             return self.fetched(ordering.poll, listing, answer)
         return None
 
     def fetched(self, fetch: Callable[[Listing], Awaitable[_T]], listing: Listing, answer: CaptureLine) -> _T | None:
-        """Return what one of the adapter's requests makes of an answer; None if that is an error, or not enough."""
+        """Run an adapter's request on a recorded answer; return its result, or None if it fails or needs more."""
         self._answers[urlsplit(answer.url).path] = answer.text
         self._now_ns = answer.time_ns
         try:

@@ -18,7 +18,7 @@ from relay.files.capture_lines import ANSWER, CONNECTED, NOTE, SENT, line_of, on
 __all__ = ["RawBlock", "RawConnection", "RawStream", "watch_answers"]
 
 _SILENCE_NS = 3 * 10**9
-"""A connection that was silent for longer gets a note: what it brings next may have waited."""
+"""A longer silence is noted in the capture, because the next messages may be delayed."""
 _LINE_BREAK = ord("\n")
 _BLOCK_BYTES = 4 * 2**20
 _SECRET_VALUE = re.compile(r"([?&][^=&]*(?:key|sign|token|secret|pass)[^=&]*=)[^&]*", re.IGNORECASE)
@@ -51,7 +51,7 @@ class RawStream:
         name: unique in the process.
         url: of the socket. Only its host is kept, because a provider's path may be a key.
         source: what a reader must know to make the same protocol; no secrets.
-        on_full: asks for :meth:`take`.
+        on_full: called when the block is full and :meth:`take` is due.
     """
 
     def __init__(
@@ -86,11 +86,11 @@ class RawStream:
         self._markets = ()
 
     def remove(self, ticker: str) -> None:
-        """It is not subscribed any more."""
+        """A market is unsubscribed."""
         self._removed.add(ticker)
 
     def opened(self, number: int, path: str) -> RawConnection:
-        """Return what takes the traffic of a new connection."""
+        """Return the recorder of a new connection."""
         connection = RawConnection(self, number, f"{self._origin}{_clean(path)}#{self._exchange}")
         connection.put(line_of(connection.url, CONNECTED, self.wall_ns()))
         self._connections.append(connection)
@@ -235,7 +235,7 @@ def _symbols(listing: Listing) -> list[str]:
 
 
 def _answer(body: bytes) -> bytes:
-    """A market list has megabytes, and decoding it would stop the feeds."""
+    """Return an answer as one line. JSON is not parsed, because a large market list would stall the feeds."""
     is_json = body[:1] in (b"{", b"[") and (body.isascii() or _is_text(body))
     return body.replace(b"\n", b" ") if is_json else one_line(body)
 

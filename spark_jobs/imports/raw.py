@@ -53,7 +53,7 @@ class RawRequest:
 
 
 def save_capture(request: RawRequest, tables: TableSettings | None, path: Path) -> Extract:
-    """Write a new file. With ``tables``, it has the stored book from which its updates go on.
+    """Write the capture to a new file. With ``tables``, it includes the stored books that its updates build on.
 
     Raises:
         SettingsError: there are no such messages, or the file cannot be made.
@@ -103,7 +103,7 @@ def import_raw(
 
 
 def _note_missing(outcome: FillOutcome, within: Range, tables: TableSettings) -> None:
-    """A fill reports only the time between its source's rows, which end where the adapter still fails."""
+    """Report what is still missing in the whole range. A fill itself looks only between its first and last row."""
     asked = [FeedRange(report.ticker, report.kind, within) for report in outcome.reports]
     with closing(open_tables(tables)) as lake:
         for report, proved, deleted in zip(outcome.reports, lake.proved_of(asked), lake.deleted_of(asked), strict=True):
@@ -111,7 +111,7 @@ def _note_missing(outcome: FillOutcome, within: Range, tables: TableSettings) ->
 
 
 def _selection(request: RawRequest, tables: TableSettings | None, *, is_trusted: bool) -> RawSelection:
-    """Stored books inside a range that is to be replaced are wrong, so only the one before it may be used."""
+    """Select the messages and the stored books to start from. A replacement trusts only the book before its range."""
     within = request.within
     if tables is None or not request.has_books:
         return RawSelection(request.ticker, within, request.kind)
@@ -137,7 +137,7 @@ def _book_before(stored: SeriesSnapshot, ticker: str, end_ns: int) -> StoredBook
 
 
 def _until_whole_book(request: RawRequest, tables: TableSettings) -> RawRequest:
-    """The stored updates after the range could not be read without those in it, so they are replaced too."""
+    """Extend the range to the next full stored book, because the updates up to it depend on the replaced rows."""
     end_ns = request.within.end_ns
     with closing(open_tables(tables)) as lake:
         later = lake.snapshot(BOOK).read(request.ticker, Range(end_ns, end_ns + CHECKPOINT_NS + 1), HEAD_COLUMNS)
@@ -150,7 +150,7 @@ def _until_whole_book(request: RawRequest, tables: TableSettings) -> RawRequest:
 
 
 def _check_no_loss(lake: LakeTables, ticker: str, kind: str, proved: Sequence[Range]) -> None:
-    """A replacement takes all time from its first row to its last."""
+    """Refuse a replacement that would delete stored rows in a hole between the proved ranges."""
     stored = lake.snapshot(KINDS[kind])
     for hole in subtract(Range(proved[0].start_ns, proved[-1].end_ns), proved):
         # The rows at a hole's edges are here, although others of their times may not be.

@@ -24,7 +24,7 @@ __all__ = ["RawOptions", "run_raw"]
 
 
 class RawOptions(NamedTuple):
-    """As they were typed."""
+    """The options of ``--raw``, not yet parsed."""
 
     raw: str | None
     start: str | None
@@ -116,7 +116,7 @@ def _tables(data: Path | None, config: Path | None) -> TableSettings:
 
 
 def _tables_if_any(data: Path | None, config: Path | None) -> TableSettings | None:
-    """The host of an ingestor may have no tables, and a capture can do without them."""
+    """Return the tables' settings, or None: an ingestor's host may have no tables, and a capture needs none."""
     try:
         return _tables(data, config)
     except SettingsError:

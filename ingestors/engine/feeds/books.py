@@ -27,7 +27,7 @@ __all__ = ["BookAction", "BookEngine"]
 _SECOND_NS = 10**9
 BUFFERED_MAX = 10_000
 BUFFERED_BYTES_MAX = 16 * 2**20
-"""Deltas that wait for a snapshot. Beyond that the oldest go, which only a newer snapshot can make up for."""
+"""Limits of the deltas buffered for a snapshot. Beyond them the oldest are dropped, so a newer snapshot is needed."""
 _STALE_NS = 2 * _SECOND_NS
 """How much older than its request a snapshot may be."""
 _RETRY_MAX_NS = 60 * _SECOND_NS
@@ -101,7 +101,7 @@ class BookEngine:
 
     @property
     def expected(self) -> RunState | None:
-        """What a lane may take from the proof's connection; None while the next delta has other effects."""
+        """The state from which a lane may apply the connection's deltas; None if the engine must take the next."""
         if self.has_deadline or self._is_fetching or self._fetched is not None or self._first_sequence is None:
             return None
         if self._proof is None or self._proof.connection != self._connection:
@@ -122,7 +122,7 @@ class BookEngine:
         self.journal.withhold(proof.doubt)
 
     def check(self, monotonic_ns: int, now_ns: int, ended: str = "") -> None:
-        """Withhold the book or give it back, as the evidence stands. Call it often, and before showing the book.
+        """Withhold the book while its connection is in doubt, else release it. Call it often, and before publishing.
 
         Args:
             ended: why the market no longer exists, if so.
@@ -200,7 +200,7 @@ class BookEngine:
         self._reject(reason, now_ns)
 
     def on_unrequested(self, now_ns: int) -> None:
-        """No request is under way, so the next snapshot will not need old deltas. The last one shows if it does."""
+        """Drop stale buffered deltas while no snapshot request runs. The last is kept to detect a stale snapshot."""
         buffered = self._buffered
         while len(buffered) > 1 and now_ns - buffered[0].received_ns > _STALE_NS:
             self._buffered_bytes -= _size(buffered.popleft())
@@ -217,7 +217,7 @@ class BookEngine:
         if not self._is_connected or self._is_fetching or (is_valid and not self._wants_refresh):
             return None
         if fetched is not None:
-            # A quiet stream proves the join by having nothing newer.
+            # The stream has sent nothing newer for a while, so the snapshot is current.
             if not is_valid and now_ns - fetched.received_ns >= _JOIN_NS:
                 self._fetched = None
                 self._start(fetched)

@@ -41,7 +41,7 @@ class GapFillRules:
         fill_trades_max: a larger gap is not filled but reported as UNFILLABLE.
         fill_deadline_ns: a gap is UNFILLABLE when its fetches have failed for this long without bringing a trade.
         retry_ns, retry_max_ns: wait after a failed fetch, doubled each time.
-        poll_ns: so long after a reconnect without a trade the exchange is asked for what was missed.
+        poll_ns: if no trade comes for this long after a reconnect, the exchange is asked for missed trades.
         check_ns: how long trades may wait after a long interruption, while the exchange is asked whether its ids have
             started again and passed the old ones; 0 for never asking.
         quiet_ns: how far behind the newest frame of its connection a silent ticker's time is reported as.
@@ -91,9 +91,9 @@ class Fill:
     Attributes:
         first, last: trade numbers, inclusive; ``last`` None for "as far as there are any".
         after_ns: exchange time of the trade before, for exchanges that page by time.
-        gap: what is to be filled; None for a poll at what was traded since.
+        gap: the gap to fill; None for a poll for the trades since the last one.
         is_overlapping: fetch the trade before ``first`` too. Its time shows whether the ids have started again.
-        is_check: only that time is wanted, of the one trade ``first``.
+        is_check: fetch only the trade ``first``, to check its time for such a restart.
     """
 
     first: int

@@ -20,7 +20,7 @@ class TradeGap:
         failures, failing_ns: failed fetches since a missing trade last came, and when the first of them failed.
         earliest_ns: an earlier trade with one of these ids is of an older series.
         previous_until_ns: after an interruption, the latest time that the trade before the gap can have.
-        is_severed: that id now names a later trade, so the first missing one does not follow the last emitted one.
+        is_severed: the ids have restarted, so the first missing trade does not follow the last emitted one.
     """
 
     first: int
@@ -53,7 +53,7 @@ class TradeGap:
         return self.is_severed and not was_severed
 
     def take(self, trade: LiveTrade) -> bool:
-        """Strike a trade off; return whether it was missing."""
+        """Remove a trade from the missing ids; return whether it was missing."""
         if trade.time_ns < self.earliest_ns or (self.is_severed and trade.number == self.first):
             return False
         if not self.missing.remove(trade.number):

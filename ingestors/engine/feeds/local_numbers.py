@@ -22,7 +22,7 @@ __all__ = ["Bridge", "LocalNumbering"]
 _REMEMBERED_MAX = 5_000
 """More than any exchange repeats or returns as recent trades."""
 _PASSED_ON_MAX = 200
-"""Ids for a successor, because REST may order the trades of the last moment differently than the stream."""
+"""How many recent ids a successor gets. REST may order the newest trades differently than the stream."""
 
 
 class Bridge(Enum):
@@ -59,7 +59,7 @@ class LocalNumbering:
 
     @property
     def next_number(self) -> int:
-        """The number that a new live trade would simply get; -1 if it would begin a run, or be held."""
+        """The number of the next live trade; -1 if that trade would begin a run or be held."""
         return -1 if self._last is None or self.is_interrupted or self._seam is not None else self._number + 1
 
     @property
@@ -126,7 +126,7 @@ class LocalNumbering:
         return released
 
     def bridge(self, recent: Sequence[LiveTrade]) -> Bridge:
-        """Judge the exchange's newest trades, which are in their order and have no hole."""
+        """Return whether the exchange's recent trades, which are ordered and complete, span the interruption."""
         ids = {trade.native_id for trade in recent}
         if self._last is None or self._last.native_id not in ids:
             is_behind = self._last is not None and (not recent or recent[-1].time_ns < self._last.time_ns)

@@ -25,11 +25,11 @@ _WAITING = "waiting for the exchange's first message since the subscription"
 
 
 class NextState(NamedTuple):
-    """Which message would simply be numbered, and stored.
+    """The conditions under which a lane may number and store the next message.
 
     Attributes:
         number: of the last message; 0 if its run has ended.
-        after_sequence, after_ns: the message must be above those that are given.
+        after_sequence, after_ns: the message's sequence and time must exceed these, unless they are None.
         leads: see :attr:`~relay.protocol.books.validity.TimestampCheck.leads`.
     """
 
@@ -52,7 +52,7 @@ class MessageEngine:
         breaks: how often a run was interrupted, also where no other has begun yet.
         doubt: why the last published message may not be the present state.
         last: the message of ``last_number``.
-        held: of a shadow, the ordered messages, which get no numbers before :meth:`succeed`.
+        held: a shadow's ordered messages, which are not numbered before :meth:`succeed`.
     """
 
     def __init__(
@@ -81,12 +81,12 @@ class MessageEngine:
 
     @property
     def state(self) -> FeedPhase:
-        """What heartbeats say."""
+        """The phase that heartbeats report."""
         return FeedPhase.MUTE if self.is_subscribed and self.reason else self._phase
 
     @property
     def health(self) -> FeedPhase:
-        """What the status page says. A feed that lacks only its market's next change has no state, but it works."""
+        """The phase on the status page. A feed that only waits for its market's next change counts as working."""
         return self._phase if self._sends_changes_only and not self.doubt else self.state
 
     @property
@@ -121,7 +121,7 @@ class MessageEngine:
 
     @property
     def expected(self) -> NextState | None:
-        """What a lane may take; None while the next message has other effects."""
+        """The conditions for a lane to take messages; None if the engine must handle the next one."""
         sequencer = self._sequencer
         if self._timestamps is None or not isinstance(sequencer, Latest | Rising) or self._seam is not None:
             return None
@@ -149,7 +149,7 @@ class MessageEngine:
             self._timestamps.follow(leads)
 
     def follow_state(self) -> None:
-        """Its kind has a state: each message replaces the one before, so their timestamps must be in order."""
+        """Treat messages as states: each replaces the one before, so their timestamps must be in order."""
         self._timestamps = TimestampCheck()
         self._is_waiting = True
 
@@ -171,7 +171,7 @@ class MessageEngine:
         return ready, ""
 
     def is_placed(self, message: Any) -> bool:
-        """Return whether another connection can tell which message it is. Times of receipt do not show that."""
+        """Return whether a message can be found on another connection, by its sequence or its exchange time."""
         return isinstance(self._sequencer, Rising) or _is_dated(message)
 
     def holds_all_after(self, last: Any, until_ns: int) -> bool:
@@ -184,7 +184,7 @@ class MessageEngine:
 
         Args:
             until_ns: the highest timestamp of that attempt.
-            is_whole: it has missed nothing since, up to a time when this one was subscribed. Its run then goes on.
+            is_whole: that attempt missed nothing until this one was subscribed, so its run may continue.
         """
         is_continued = is_whole and last is not None and self.holds_all_after(last, until_ns)
         held = self.held or Held()
@@ -222,7 +222,7 @@ class MessageEngine:
         self._phase = FeedPhase.UP
 
     def on_carried(self, proof: ConnectionProof) -> bool:
-        """The feed follows this connection from now on. Return whether its last state is lost by that."""
+        """Follow this connection from now on. Return whether that discards the last state, which was in doubt."""
         is_lost = bool(self.doubt) and proof is not self._proof
         if is_lost:
             self.on_interrupted(self._phase)
@@ -231,7 +231,7 @@ class MessageEngine:
         return is_lost
 
     def check(self, monotonic_ns: int, wall_ns: int, ended: str = "") -> list[Any]:
-        """Set :attr:`doubt` as the evidence stands; when it ends, return the newest state that was withheld.
+        """Update :attr:`doubt`. Once the doubt has ended, return the newest state that was withheld.
 
         Args:
             ended: why the market no longer exists, if so.
@@ -261,7 +261,7 @@ class MessageEngine:
         self._quiet.on_interrupted()
 
     def break_run(self) -> None:
-        """The time up to the next message is not known, although none is missed."""
+        """End the run, so that the time up to the next message counts as unknown even if no message is missed."""
         self._is_unbroken = False
         self.breaks += 1
 
@@ -293,7 +293,7 @@ class MessageEngine:
         return self._is_unbroken and not self._ended and self._proof is not None and self._proof.is_read_promptly
 
     def _hold(self, held: Held[Any], ordered: Sequence[Any]) -> None:
-        """A message whose time cannot be trusted counts as an interruption."""
+        """Hold a shadow's messages. A message with an untrusted time clears them, as an interruption does."""
         for one in ordered:
             self._is_waiting = False
             is_suspect = self._timestamps is not None and self._timestamps.is_suspect
@@ -310,7 +310,7 @@ class MessageEngine:
         return int(message.sequence if isinstance(self._sequencer, Rising) else message.timestamp)
 
     def _ordered(self, message: Any) -> Sequence[Any]:
-        """Pass a message through the sequencer, which must not take a timestamp ahead of time for the newest."""
+        """Pass a message through the sequencer. A suspect future timestamp is hidden, or later ones would be lost."""
         timestamps = self._timestamps
         if timestamps is None or not _is_dated(message):
             return self._sequencer.take(message)
@@ -358,11 +358,11 @@ class MessageEngine:
 
 
 def _identity(message: Any) -> list[tuple[str, Any]]:
-    """Return what is the same in a message on every connection."""
+    """Return the fields of a message that are the same on every connection."""
     own = ("number", "received_at", "amount_unit", "" if _is_dated(message) else "timestamp")
     return [(field.name, value) for field, value in message.ListFields() if field.name not in own]
 
 
 def _is_dated(message: Any) -> bool:
-    """A message without a time of the exchange has its time of receipt."""
+    """Return whether a message has an exchange time. Otherwise its timestamp equals its time of receipt."""
     return bool(message.timestamp != message.received_at)

@@ -61,14 +61,14 @@ class Latest:
 
 
 class Rising:
-    """For such messages with a ``sequence`` that rises, though not by one."""
+    """Like :class:`Latest`, for messages whose ``sequence`` rises, though not by one."""
 
     def __init__(self) -> None:
         self._sequence = self._received_ns = -1
 
     @property
     def after(self) -> tuple[int | None, int | None]:
-        """As of :class:`Latest`."""
+        """See :attr:`Latest.after`."""
         return self._sequence, None
 
     def take(self, message: Any) -> Sequence[Any]:
@@ -108,7 +108,7 @@ class Merged:
 
 
 class Distinct:
-    """For events without ids, such as liquidations. Equal ones count apart only if they came in the same frame."""
+    """For events without ids, such as liquidations. Equal events are repeats unless they came in the same frame."""
 
     def __init__(self) -> None:
         self._received_ns: dict[bytes, int] = {}

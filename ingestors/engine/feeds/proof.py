@@ -28,7 +28,7 @@ _PING_AFTER_NS = 1_200_000_000
 """Longer than the second between the heartbeats of Kraken and Coinbase, which make pings needless."""
 _UNWATCHED_NS = 2 * _SECOND_NS
 _PINGS_MAX = 3
-"""Without a frame between them. They arrive at once after a stall, and Binance allows five messages a second."""
+"""Pings in a row without a frame. After a stall they arrive together, and Binance allows five messages a second."""
 _DEAD_NS = 9 * _SECOND_NS
 _DRAINED_NS = 2 * _SECOND_NS
 _NEW_CLOCK_NS = 600 * _SECOND_NS
@@ -60,7 +60,7 @@ class _Transits:
 
     @property
     def recent_ns(self) -> int | None:
-        """The longer of the last two transits, so that one timestamp ahead of time moves nothing."""
+        """The longer of the last two transits, so that a single future timestamp has no effect."""
         return max(self._last_two, default=None)
 
     @property
@@ -95,7 +95,7 @@ class _Transits:
         self.measured_ns = now_ns
 
     def forget(self) -> None:
-        """Take the next transit for the usual one."""
+        """Reset the baseline: the next transit becomes the usual one."""
         self._usual_ns = None
         self.delay_ns = 0
 
@@ -146,7 +146,7 @@ class ConnectionProof:
         return None if transit_ns is None else now_ns - transit_ns - wall_ns
 
     def current_from_ns(self, now_ns: int) -> int:
-        """Return the earliest exchange time that a message may have now without a doubt; in doubt there is none."""
+        """Return the earliest exchange time that would not count as late now; ``INT64_MAX`` while in doubt."""
         if self.doubt:
             return INT64_MAX
         usual_ns = self._transits.usual_ns
@@ -156,7 +156,7 @@ class ConnectionProof:
         """The next frames were read at this time. The exchange sent them after the last ping that it has answered."""
         since_ns = min(self._read_ns, self._answered_ping_ns) if self._answered_ping_ns is not None else None
         is_prompt = since_ns is not None and read_ns - since_ns < _DOUBT_NS
-        # After late frames a pong may overtake others, so only the end of the doubt restores it.
+        # After late frames a pong may overtake data, so the flag is set again only once the doubt has ended.
         self.is_read_promptly = is_prompt and (self.is_read_promptly or not self.doubt)
         self._read_ns = read_ns
 
@@ -194,7 +194,7 @@ class ConnectionProof:
         return self.doubt
 
     def is_ping_due(self, now_ns: int) -> bool:
-        """Return whether only a ping can keep up the proof."""
+        """Return whether a ping is needed to show that the connection is current."""
         if self._pinged_ns is None:
             return True
         if now_ns - self._pinged_ns < _SECOND_NS or self._pings_in_silence >= _PINGS_MAX:

@@ -25,7 +25,7 @@ class QuietTime:
         return self._behind_ns if _OFFSET_MIN_NS < self._behind_ns <= _OFFSET_MAX_NS else 0
 
     def on_live(self, time_ns: int, received_ns: int = 0) -> None:
-        """Take the newest trade of the socket. Without a time of receipt, the next :meth:`on_alive` stands for it."""
+        """Take the socket's newest trade. Without ``received_ns``, the time of the next :meth:`on_alive` is used."""
         self.until_ns = 0
         self._live_ns = 0 if received_ns else time_ns
         if received_ns:

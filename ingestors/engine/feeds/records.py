@@ -22,7 +22,7 @@ _HEARTBEAT_ID = bytes([type_id_of(market_pb2.Heartbeat())])
 
 @dataclass(frozen=True, slots=True)
 class FeedRecords:
-    """Encodes what one attempt at a ticker says.
+    """Encodes the messages of one attempt at a feed.
 
     Attributes:
         epoch: of the ingestor's publisher.

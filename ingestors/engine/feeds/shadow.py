@@ -8,7 +8,7 @@ from typing import Generic, TypeVar
 __all__ = ["HOLD_NS", "Held", "Seam"]
 
 HOLD_NS = 30 * 10**9
-"""Longer than a lease, within which a cut arrives or never does."""
+"""How long a shadow keeps messages. It exceeds a lease, which is the longest wait for a cut."""
 _ITEMS_MAX = 50_000
 
 T = TypeVar("T")
@@ -19,7 +19,7 @@ class Held(Generic[T]):
 
     Attributes:
         interruptions: how often it was cleared.
-        dropped: the newest item that has gone for its age, or to make room.
+        dropped: the newest item that was evicted for its age or to make room.
     """
 
     def __init__(self) -> None:
@@ -35,7 +35,7 @@ class Held(Generic[T]):
             _, self.dropped = items.popleft()
 
     def clear(self) -> None:
-        """Messages may be missed here."""
+        """Drop all items and count an interruption."""
         self._items.clear()
         self.interruptions += 1
 
@@ -54,7 +54,7 @@ class Seam:
         last: identifies its last one.
 
     Attributes:
-        is_matched: that very message has come.
+        is_matched: the predecessor's last message was found.
     """
 
     def __init__(self, until: int, last: object) -> None:

@@ -51,7 +51,7 @@ class HeldBook:
             self._rows.popleft()
 
     def align(self, cut: FeedCut) -> int:
-        """Give the last row up to the cut the predecessor's number. Return by how much the numbers have moved."""
+        """Renumber the rows so that the last one up to the cut has the cut's number. Return the offset."""
         before = [row for row in self._rows if row.timestamp <= cut.time]
         offset = cut.number - before[-1].number if before and cut.is_whole else 0
         for row in self._rows:
@@ -78,7 +78,7 @@ class HeldBook:
         return [row.SerializeToString() for row in rows], offset
 
     def _whole_at(self, before: Sequence[BookUpdate], following: BookUpdate, time_ns: int) -> list[BookUpdate]:
-        """Return the book after some rows as the rows before the following one; none if the run is broken."""
+        """Return the book after ``before`` as snapshot rows that precede ``following``; empty if the run is broken."""
         first = max((index for index, row in enumerate(before) if _begins_whole(row)), default=None)
         if first is None:
             return []

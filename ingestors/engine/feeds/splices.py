@@ -64,7 +64,7 @@ class _Splice:
 
 
 class BookSplice(_Splice):
-    """Each connection's share begins with its own whole book, so the updates of two never mix."""
+    """Joins book rows. Each connection's rows begin with a full book, so updates of two connections never mix."""
 
     def __init__(self, within: Range, store: Callable[[bytes], None]) -> None:
         super().__init__(within, store)
@@ -102,7 +102,7 @@ class BookSplice(_Splice):
             self._write(self._run, row)
 
     def _reach(self, row: BookUpdate) -> None:
-        """Store what the row proves of the free time before it."""
+        """Store the book for the time before this row that no earlier connection has covered."""
         while self._free and row.timestamp >= self._free[0].start_ns:
             free = self._free[0]
             if self._run is None and self._levels is not None and self._before.timestamp < free.start_ns:

@@ -32,7 +32,7 @@ _DAY_NS = 86_400_000_000_000
 _CLOCK_STEP_NS = 1_000_000_000
 _RELISTING_MIN_NS = 10_000_000_000
 _PASSABLE_ID_MAX = 10_000_000
-"""New ids do not pass a higher one during a downtime, so the busiest markets need no check and never wait for one."""
+"""Restarted ids cannot overtake a higher id during a downtime, so the busiest markets skip the restart check."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +89,7 @@ class FeedEngine:
 
     @property
     def last_number(self) -> int | None:
-        """Highest id of which everything below is emitted or declared missing; None before the first trade."""
+        """The id up to which all trades are emitted or declared missing; None before the first trade."""
         return self._next - 1 if self._has_started else None
 
     @property
@@ -109,7 +109,7 @@ class FeedEngine:
 
     @property
     def expected(self) -> int | None:
-        """The id of the trade that would simply be emitted; None while the next trade has other effects."""
+        """The id of the next trade if it can be emitted directly; None if it needs more handling."""
         is_calm = self._has_started and not self._buffered and self._interrupted is None
         return self._next if is_calm else None
 
@@ -243,7 +243,7 @@ class FeedEngine:
         return self._open(gap)
 
     def on_lost(self, first: TradeMark, last: TradeMark) -> list[FeedCommand]:
-        """A job has not found trades in the log. Several jobs report the same, and each repeats its report."""
+        """Fetch trades again that a job found missing in the log. Repeated reports of an open gap are ignored."""
         is_open = any(gap.first <= first[0] and last[0] <= gap.last for gap in self._gaps)
         is_emitted = self._has_started and first[0] <= last[0] < self._next
         return self.on_dropped(first, last) if is_emitted and not is_open and self.state is not FeedPhase.DOWN else []
@@ -383,7 +383,7 @@ class FeedEngine:
         return all(one.time_ns < trade.time_ns for one in ready)
 
     def _is_of_ended_series(self, trade: LiveTrade) -> bool:
-        """A snapshot or a second connection may still deliver old trades, whose ids are above those of the new ones."""
+        """Return whether a trade predates the restart of the ids. A snapshot or second connection may still send it."""
         if not self._base or trade.number <= self._next:
             return False
         return is_restart((trade.number, trade.time_ns), (self._next - 1, self._newest_ns))
@@ -428,7 +428,7 @@ class FeedEngine:
         return is_long and 1 < self._next - self._base <= _PASSABLE_ID_MAX
 
     def _on_checked(self, trades: Sequence[LiveTrade]) -> list[FeedCommand]:
-        """Take what the exchange has under the last emitted id. Once the gap is declared, its own fetch decides."""
+        """Check the fetched trade with the last emitted id for a restart. Once a gap is declared, its fetch checks."""
         if not trades or self._checked != self._next or not self._is_restart(self._numbered(trades[0]), ()):
             return []
         commands = self._restart(trades[0], 0)
@@ -437,7 +437,7 @@ class FeedEngine:
         return [*commands, *self._emit(ready[:1], is_backfill=True), *self._emit(ready[1:])]
 
     def _doubt(self, latest: LatestTrade, now_ns: int) -> list[FeedCommand]:
-        """The exchange's newest id is below ours. That proves no quiet, and if it is no stale news, REST is asked."""
+        """Handle a reported newest id below ours: if its time suggests that the ids have restarted, poll by REST."""
         ours = self._next - 1, max(self._newest_ns, self._until_ns)
         if not is_restart(ours, (latest.last_number, latest.time_ns)) or self._doubted == self._next:
             return []
@@ -450,7 +450,7 @@ class FeedEngine:
         return [EmitGap(GapPhase.OPEN, cause, self._next, None, self._newest_ns, 0)]
 
     def _resume(self, last: int, to_ns: int) -> list[FeedCommand]:
-        """Close the gap without an end: everything up to ``last`` has come, or is declared missing by itself."""
+        """Close the open-ended gap: every trade up to ``last`` has come, or has a gap of its own."""
         broken = self._interrupted
         self._interrupted = None
         self._poll_due_ns = None

@@ -46,7 +46,7 @@ class LiveTrade(msgspec.Struct, frozen=True, gc=False):
         time_ns: exchange time.
         price: units of 10^-price_decimals.
         amount: units of 10^-amount_decimals.
-        taker_buy: which side took.
+        taker_buy: whether the buyer was the taker.
         received_ns: wall clock before parsing.
         sequence: the exchange's own sequence, when it sends one.
         native_id: the exchange's id, if its ids do not count up. Until the feed numbers such a trade, ``number`` is
@@ -104,7 +104,7 @@ class BookChange(msgspec.Struct, gc=False):
         sequence: the exchange's number of the book after it, if there is one.
         previous: the number of the book that a delta follows. It also applies to any book between the two numbers.
         depth: of a feed that has only the best levels. Levels beyond it are cut, and are not known.
-        limit: of a snapshot that may lack levels which deltas cover: a side with this many is cut short.
+        limit: the most levels that a snapshot has on a side. A side with this many is truncated.
         verify: is given the levels after the change and ``checksum``, and returns whether they agree.
         connection: set by the connection plan; a later connection has a higher number.
     """
@@ -229,7 +229,7 @@ class LiveLimits:
         tickers_max: subscriptions on one connection.
         messages_per_second_max: that we may send on one connection.
         connects_max, connects_window_ns: new connections per address.
-        lifetime_ns: after it the exchange closes; replaced with overlap before. None for no bound.
+        lifetime_ns: age at which the exchange closes a connection, which is replaced earlier. None for no bound.
         silence_ns: no frame of any kind for so long means that the connection is dead.
         subscribe_within_ns: of the connection's start. None for no bound.
         is_rate_shared: ``messages_per_second_max`` holds for an address, of all kinds and segments together.

@@ -39,7 +39,7 @@ class JobKey:
 
 @dataclass(frozen=True, slots=True)
 class JobResult:
-    """How an attempt ended; with a ``cut``, for a successor."""
+    """How an attempt ended. ``cut`` tells a successor where to continue."""
 
     success: bool
     rows: int = 0
@@ -100,8 +100,8 @@ class RunningJob:
         is_confirmed: the broker has answered a heartbeat of it. The request alone may have been late.
         feed: of a realtime job, its feed's name.
         is_leaving: it goes on until another ingestor has the feed.
-        is_shadow, holds_from: it waits to take the feed over, and works once it has this time.
-        standby, mark: the shadow that it relies on, and from where that can go on.
+        is_shadow, holds_from: it waits to take the feed over; ``holds_from`` is set once it receives messages.
+        standby, mark: the attempt number of its standby, and the place from which the standby can continue.
     """
 
     slot_id: int
@@ -152,7 +152,7 @@ class CancelJob:
 
 @dataclass(frozen=True, slots=True)
 class Release:
-    """Let a feed end at a cut once it has passed what its successor holds; without a successor, let it go on."""
+    """End a feed at a cut once it overlaps its successor's messages. Successor 0 cancels the release."""
 
     key: JobKey
     successor: int = 0
@@ -161,7 +161,7 @@ class Release:
 
 @dataclass(frozen=True, slots=True)
 class SetStandby:
-    """Let a feed rely on a shadow; with 0, on none."""
+    """Set the attempt that is a feed's standby; 0 for none."""
 
     key: JobKey
     attempt: int = 0

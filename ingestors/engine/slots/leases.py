@@ -50,7 +50,7 @@ _LEASE_DEFAULT_MS = 15_000
 _MILLISECOND_NS = 1_000_000
 _ENDED_JOBS_MAX = 1_000
 _PAUSE_NS = 2 * NANOSECONDS
-"""The timer comes several times a second, so a longer break is a pause of the process."""
+"""The timer fires several times a second, so a longer interval means that the process was paused."""
 _ANSWER_NS = 5 * NANOSECONDS
 """Without a manager that answers within this time, a handover cannot begin."""
 _KEPT_LEASE_NS = 8 * NANOSECONDS
@@ -87,7 +87,7 @@ class _Leaving:
     Attributes:
         within_ns: what the drain gets afterwards.
         may_stay: at the deadline the shutdown is given up instead.
-        unanswered_ns: when it began, until the manager is heard.
+        unanswered_ns: when this stage began; None once the manager has answered.
     """
 
     until_ns: int
@@ -186,7 +186,7 @@ class SlotEngine:
         return []
 
     def on_notice(self, key: JobKey, text: str, *, log_error: str = "") -> None:
-        """Take what a job's next heartbeat tells those who wait for it."""
+        """Set the notice and the log error that a job's next heartbeat reports."""
         if (job := self._jobs.get(key)) is None:
             return
         # The manager counts a feed as starting until it hears that it works.
@@ -195,13 +195,13 @@ class SlotEngine:
         job.log_error = log_error
 
     def on_holding(self, key: JobKey, from_ns: int | None) -> None:
-        """Take whether a shadow works."""
+        """Record from when a shadow holds messages; None if it is not ready."""
         if (job := self._jobs.get(key)) is not None and job.is_shadow and job.holds_from != from_ns:
             job.holds_from = from_ns
             job.has_news = True
 
     def on_standby(self, key: JobKey, attempt: int, mark: work_pb2.FeedCut | None) -> None:
-        """Take which standby a feed relies on."""
+        """Record a feed's standby and mark for the next heartbeat."""
         if (job := self._jobs.get(key)) is not None:
             job.has_news |= job.standby != attempt or (job.mark is None and mark is not None)
             job.standby = attempt
@@ -267,7 +267,7 @@ class SlotEngine:
         return [CancelJob(key, ErrorCode.CANCELLED) for key, job in self._jobs.items() if job.is_shadow]
 
     def drain(self, now_ns: int, *, within_ns: int | None) -> list[SlotCommand]:
-        """Take no more jobs; live ones stop, others may end, what is left after ``within_ns`` is given back."""
+        """Take no more jobs. Stop live jobs now, and give back any other that still runs after ``within_ns``."""
         self._end_leaving()
         self._drain = _Drain(None if within_ns is None else now_ns + within_ns)
         live = [CancelJob(key, ErrorCode.CANCELLED) for key, job in self._jobs.items() if job.is_realtime]
@@ -308,7 +308,7 @@ class SlotEngine:
         key = JobKey(control.request_id, control.attempt)
         job = self._jobs.get(key)
         if job is None:
-            # Its cut did not arrive.
+            # The attempt has ended. If the manager still addresses it, its cut was lost and is sent again.
             is_repeated = control.action in (_Control.RELEASE, _Control.STANDBY) and key in self._ended
             return [SendToBroker(self._ended[key])] if is_repeated else []
         if control.action == _Control.STANDBY:
@@ -330,7 +330,7 @@ class SlotEngine:
             self.counts.repeated_requests += 1
             return self._heartbeats(now_ns, every_ns=0, only=key)
         if key in self._ended:
-            # Its end did not arrive, or crossed with this repeat.
+            # The broker has missed the job's result, or repeated the request before the result arrived.
             self.counts.repeated_requests += 1
             return [SendToBroker(self._ended[key])]
         slot = self._slots.takeable(request.slot_id, request.offer_sequence)

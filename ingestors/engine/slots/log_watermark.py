@@ -18,7 +18,7 @@ class Logged(NamedTuple):
     Attributes:
         trade_id: everything up to it is in the log or given up; empty while nothing is known.
         time_ns: exchange time of that trade, or of one before it; 0 where it is not known.
-        until_ns: no trade up to it is later, so a later one with such an id is no repeat; 0 where it is not known.
+        until_ns: upper bound on the times of those trades; a later trade with such an id is new. 0 if unknown.
     """
 
     trade_id: str = ""
@@ -66,7 +66,7 @@ class LogWatermark:
         return Logged(str(self._base), self._time_ns, until_ns)
 
     def saw(self, number: int, time_ns: int) -> None:
-        """Remember the time of a trade; ascending."""
+        """Remember the time of a trade. Call it in ascending order of ids."""
         self._times.append((number, time_ns))
 
     def begin(self, base: int) -> None:

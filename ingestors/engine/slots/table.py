@@ -1,4 +1,4 @@
-"""The slots of one ingestor: which are free, on offer, parked or to go."""
+"""The slots of one ingestor: which are free, on offer, parked or retired."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class SlotTable:
 
     @property
     def free(self) -> int:
-        """How many carry no job."""
+        """The number of slots without a job."""
         return sum(alike.wanted - len(alike.busy) for alike in self._kinds.values())
 
     def count_like(self, slot: WorkerSlot) -> int:

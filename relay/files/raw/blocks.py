@@ -42,7 +42,7 @@ _CODEC = pa.Codec("zstd", compression_level=1)
 
 
 class RawFile(NamedTuple):
-    """A file, its writing process, and its place among that one's files."""
+    """A file of raw messages. ``place`` is its index among the files of the process ``writer``."""
 
     path: Path
     start_ns: int
@@ -90,7 +90,7 @@ def raw_files(folder: Path) -> list[RawFile]:
 
 
 def packed(text: bytes, stream: str, number: int, first_ns: int, last_ns: int, *, has_markets: bool = False) -> bytes:
-    """Return a block. Other threads run meanwhile."""
+    """Return a compressed block with its head. Compression releases the GIL."""
     body = _CODEC.compress(text, asbytes=True)
     head = _HEAD.pack(first_ns, last_ns, number, len(text), len(body), zlib.crc32(body), has_markets) + stream.encode()
     return b"".join((_FRAME.pack(_MAGIC, len(head)), head, body))

@@ -57,7 +57,7 @@ class RawSelection:
 
     Attributes:
         kind: empty for all.
-        books: from which the book can go on where no snapshot of the exchange is kept.
+        books: stored books to start from where no snapshot of the exchange was kept.
         book_from_ns: no earlier message is needed for the book; 0 to read from the start of each connection.
     """
 
@@ -70,11 +70,11 @@ class RawSelection:
 
 @dataclass(slots=True)
 class Extract:
-    """What a capture has got.
+    """A summary of a written capture.
 
     Attributes:
         messages: by kind.
-        origins: for each part, whether it is of a simulation.
+        origins: the values of ``is_simulated`` among its parts.
     """
 
     messages: dict[str, int] = field(default_factory=dict)
@@ -137,7 +137,7 @@ class _Market:
         return lines
 
     def answers(self, text: bytes, start: int, end: int) -> list[CaptureLine]:
-        """Return the REST answers for it. One without a query, such as all funding intervals, is for every market."""
+        """Return the market's REST answers. Except for books, an answer to a URL without a query is for all markets."""
         lines = filter(None, map(parse_line, text[start:end].split(b"\n")))
         may_share = self.source["kind"] != BOOK.name
         return [one for one in lines if one.url.endswith(f"#{self._ticker}") or (may_share and "?" not in one.url)]
@@ -212,7 +212,7 @@ def _pieces_of(files: Sequence[RawFile], selection: RawSelection, kind: str, spo
 
 
 def _merged(lines: list[CaptureLine], answers: list[CaptureLine]) -> list[CaptureLine]:
-    """Keep the order of the lines, which sorting would not if the clock was set back."""
+    """Insert the answers by time. Sorting would reorder the lines if the clock was set back."""
     merged = list(lines)
     for answer in answers:
         later = (at for at, one in enumerate(merged) if one.arrow != ANSWER and one.time_ns > answer.time_ns)
@@ -221,7 +221,7 @@ def _merged(lines: list[CaptureLine], answers: list[CaptureLine]) -> list[Captur
 
 
 def _needed_from_ns(files: Sequence[RawFile], selection: RawSelection, kind: str) -> int:
-    """A book or another state may build on the first message of its connection."""
+    """Return the time to read from. A book or another state may need every message since its connection opened."""
     start_ns = selection.within.start_ns
     if kind != BOOK.name and not KINDS[kind].has_state:
         return start_ns
@@ -236,7 +236,7 @@ def _needed_from_ns(files: Sequence[RawFile], selection: RawSelection, kind: str
 def _blocks(
     files: Sequence[RawFile], ticker: str, kind: str, wanted: Range
 ) -> Iterator[tuple[str, BinaryIO, BlockHead, _Market]]:
-    """Yield the blocks of messages in a time whose stream has the ticker."""
+    """Yield the message blocks that overlap ``wanted`` and whose stream has the ticker."""
     prefix = f"{ticker.rpartition('.')[2]}|{kind}|" if kind else f"{ticker.rpartition('.')[2]}|"
     for one in files:
         if not wanted.start_ns - FILE_NS_MAX <= one.start_ns < wanted.end_ns + _MARGIN_NS:

@@ -31,11 +31,11 @@ class BrokerLimits:
         lease_ns: an attempt that was silent for so long is lost (three heartbeats of 5 s).
         repeat_ns: a consumed offer that is repeated later than this means that the DataRequest was lost.
         offer_ttl_ns: a free slot that was not offered again for so long is forgotten.
-        spent_ttl_ns: a spent slot likewise; long, so that a late offer of an old sequence is known as such.
+        spent_ttl_ns: the same for a spent slot. It is long, so that a late offer of an old sequence is recognized.
         slots_max: slots that are known at once; offers of more are refused and counted.
-        resends_max: a DataRequest is sent again so often; a slot that still repeats its offer then loses the attempt.
+        resends_max: how often a DataRequest is resent. A slot that still repeats its offer then loses the attempt.
         mute_park_ns: such a slot is not used for so long.
-        park_max_ns: longest time for which a worker's word parks a slot (the longest ban that exchanges impose).
+        park_max_ns: the longest that a worker can have a slot parked (the longest ban that exchanges impose).
     """
 
     lease_ns: int = 15_000_000_000
@@ -93,7 +93,7 @@ class Broker:
 
     @property
     def slots(self) -> SlotBoard:
-        """The slots, to look at."""
+        """The board of all known slots."""
         return self._slots
 
     @property
@@ -179,7 +179,7 @@ class Broker:
         if fresh.last_seen_ns - slot.dispatched_ns < self._limits.repeat_ns:
             return OfferResult()
         if slot.resends >= self._limits.resends_max:
-            # It hears none of them, or is mute: without a bound it would keep the job until its deadline.
+            # The worker misses the requests or cannot answer. Without a limit it would block the job.
             self._lapse(self._leases[slot.job_id], now_ns=fresh.last_seen_ns)
             self._slots.park_slot(slot.key, until_ns=fresh.last_seen_ns + self._limits.mute_park_ns)
             return OfferResult(lost=((slot.job_id, slot.attempt),))
@@ -192,7 +192,7 @@ class Broker:
         return OfferResult(resend=lease)
 
     def _supersede(self, offer: Assignment) -> tuple[Attempt, ...]:
-        """A new process of that ingestor: the one before it, its slots and its attempts are gone.
+        """Register an ingestor's new process, drop the old one's slots, and return the attempts that are lost.
 
         Epochs are random and cannot be compared: the last new one to appear is the running process. Offers from a
         superseded epoch are refused.
@@ -265,7 +265,7 @@ class Broker:
         return lease
 
     def park(self, slot_key: SlotKey, exchange: str, *, until_ns: int, now_ns: int, is_ban: bool) -> None:
-        """Use one slot, or with a ban all slots of the exchange on its ingestor, no earlier than then."""
+        """Leave a slot unused until ``until_ns``; for a ban, all of its ingestor's slots for the exchange."""
         until_ns = min(until_ns, now_ns + self._limits.park_max_ns)
         if is_ban:
             self._slots.park(slot_key[0], exchange, until_ns=until_ns)
@@ -305,7 +305,7 @@ class Broker:
     def lease_elsewhere(
         self, name: str, attempt: int, exchange: str, ingestor_id: str, *, now_ns: int
     ) -> tuple[Lease, Assignment] | None:
-        """Lease a live slot for a shadow attempt, past the queue, on any ingestor but this one."""
+        """Lease a live slot for a shadow, bypassing the queue, on any ingestor but ``ingestor_id``."""
 
         def fits(slot: Slot) -> bool:
             return slot.takes_over and slot.assignment.ingestor_id != ingestor_id
@@ -314,7 +314,7 @@ class Broker:
         return None if slot is None else (self._lease(name, attempt, slot, now_ns=now_ns), slot.assignment)
 
     def rename(self, name: str, job_id: str) -> Lease:
-        """Make a running lease that of a job which has none."""
+        """Move the lease held under ``name`` to a job that has no lease, and return it."""
         lease = self._leases[job_id] = replace(self._leases.pop(name), job_id=job_id)
         if (slot := self._slots.get(lease.slot_key)) is not None:
             self._slots.put(replace(slot, job_id=job_id))

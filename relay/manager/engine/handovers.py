@@ -27,7 +27,7 @@ __all__ = ["Handovers"]
 
 _Control = work_pb2.IngestorControl
 _SHADOW = "/shadow"
-"""The broker keeps one lease for each name, so a shadow's is that of its job with this ending."""
+"""Appended to the job id to name a shadow's lease, because the broker keeps one lease for each name."""
 _NEXT_OFFER_NS = 5 * NANOSECONDS
 """An ingestor offers only a few of its free slots at a time. After one was taken, more may follow within this time."""
 _RETRY_MAX_NS = 8 * NANOSECONDS
@@ -48,7 +48,7 @@ class _Shadow:
 
 @dataclass(slots=True)
 class _Handover:
-    """Of the attempt that is leaving, or is to have a standby."""
+    """The handover state of an attempt that is leaving or needs a standby."""
 
     attempt: int
     is_leaving: bool = False
@@ -67,7 +67,7 @@ class Handovers:
         self._lease_ms = lease_ms
         self._handovers: dict[str, _Handover] = {}
         self._waiting: dict[str, dict[str, _Handover]] = {}
-        """Those without a shadow, by exchange and job."""
+        """The handovers without a shadow, by exchange and job."""
         self._taken_ns: dict[str, int] = {}
         self._promotions: dict[str, work_pb2.IngestorControl] = {}
         self._swept_ns = 0
@@ -82,7 +82,7 @@ class Handovers:
         return lease_name.endswith(_SHADOW)
 
     def on_shadow(self, message: work_pb2.WorkHeartbeat, route: Route, *, now_ns: int) -> list[Command]:
-        """Take the heartbeat of an attempt that publishes nothing yet. Each one repeats what may have been lost."""
+        """Handle a shadow's heartbeat. Control messages that may have been lost are sent again."""
         job_id = message.job_id
         promotion = self._promotions.get(job_id)
         if promotion is not None and promotion.attempt == message.attempt:
@@ -118,7 +118,7 @@ class Handovers:
         return commands
 
     def on_lost(self, job_id: str, *, now_ns: int) -> list[Command] | None:
-        """An attempt's lease has ended without its word. Return None if no standby can go on."""
+        """Promote the standby of an attempt that has lost its lease. Return None if no standby can continue."""
         handover = self._handovers.get(job_id)
         if handover is None or handover.shadow is None or handover.shadow.mark is None:
             return None
@@ -210,7 +210,7 @@ class Handovers:
         return self._offer(job.job_id, shadow) if has_begun_to_leave else []
 
     def _offer(self, job_id: str, shadow: _Shadow) -> list[Command]:
-        """Tell the old attempt of a shadow that works."""
+        """Tell the old attempt that its shadow is ready."""
         handover = self._handovers[job_id]
         if not handover.is_leaving and job_id in self._realtime.with_standby:
             return []
@@ -224,7 +224,7 @@ class Handovers:
         return self._to_attempt(control)
 
     def _replace_silent(self, now_ns: int) -> list[Command]:
-        """Let the standbys take over from ingestors that are gone. One that only seems so stores the same rows."""
+        """Promote the standbys of silent ingestors. If such an ingestor still runs, both store the same rows."""
         if not (gone := self._silences.advance(now_ns)):
             return []
         commands: list[Command] = []

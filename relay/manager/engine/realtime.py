@@ -33,9 +33,9 @@ class RealtimeRules:
     """Bounds of live jobs; times in nanoseconds.
 
     Attributes:
-        stop_ns: so long after its last holder left a feed is stopped.
+        stop_ns: the grace period between the end of a feed's demand and its stop.
         backoff_ns, backoff_max_ns: wait after a failed attempt, doubled each time.
-        keep_ns: an idle job, with the id behind which it resumes, is forgotten after so long.
+        keep_ns: how long an idle job, and the trade id after which it resumes, is kept.
         jobs_max: feeds at once; more demand is refused and counted.
     """
 
@@ -140,7 +140,7 @@ class RealtimeTable:
         return 0 if report is None else report.last_event_at
 
     def restore(self, jobs: Iterable[RealtimeJob], *, now_ns: int) -> None:
-        """Take over what was stored: demand is not known yet, so everything has one grace to be wanted again."""
+        """Restore stored jobs. Demand is not known yet, so each active job gets one grace period to be wanted again."""
         for job in jobs:
             self._jobs[job.job_id] = job
             self._by_feed[job.feed] = job.job_id
@@ -182,7 +182,7 @@ class RealtimeTable:
         return [SendWork(lease.route, control)] if lease is not None and lease.route else []
 
     def on_timer(self, now_ns: int) -> list[Command]:
-        """Stop what nobody has wanted for the grace, restart what does not work, start what can be by now."""
+        """Stop feeds whose grace has ended, restart those that do not work, and admit refused ones that now fit."""
         commands: list[Command] = []
         for job_id in self._watchdog.overdue(now_ns):
             commands += self._restart(self._jobs[job_id], now_ns=now_ns)
@@ -220,7 +220,7 @@ class RealtimeTable:
         return self._save(replace(self._jobs[job_id], shadow_attempt=attempt))
 
     def succeeded(self, job_id: str, attempt: int, slot: Assignment, *, now_ns: int) -> SaveRealtime:
-        """A shadow becomes the job's attempt. The last report stands for it, so the feed shows no problem."""
+        """Make a shadow the job's attempt. It inherits the last report, so the feed shows no problem."""
         if (report := self._reports.get(job_id)) is not None:
             report.attempt = attempt
         return self._run(job_id, attempt, slot, now_ns=now_ns)
@@ -293,7 +293,7 @@ class RealtimeTable:
         return again if changed is job else [self._save(changed), *again]
 
     def completed(self, message: work_pb2.WorkComplete, *, now_ns: int) -> list[Command]:
-        """An attempt ended by its worker's word: it was stopped, or the exchange refused the ticker."""
+        """A worker reported an attempt's end: it was stopped, or the exchange refused the ticker."""
         job = self._jobs[message.job_id]
         if self._broker.complete(job.job_id, message.attempt, now_ns=now_ns) is None:
             return []
@@ -311,7 +311,7 @@ class RealtimeTable:
         return self._failed(job, code=code, text="an ingestor rejected it", now_ns=now_ns)
 
     def lost(self, job_id: str, why: str = "", *, now_ns: int) -> list[Command]:
-        """An attempt's lease has ended without its worker's word: the next slot takes over.
+        """An attempt has lost its lease without a result from its worker: queue the job again if it is wanted.
 
         Args:
             why: empty if the attempt never reached an ingestor.
@@ -341,7 +341,7 @@ class RealtimeTable:
             return []
         self.restart_count += 1
         self._watchdog.restarted(job.job_id)
-        # The failure stands for the feed until the next attempt reports, so the reason stays on view.
+        # Keep the problem as the job's failure, so that it is shown until the next attempt reports.
         text = self.problem_of(job.feed).removeprefix(f"{job.error_code}: ")
         failed = replace(job, failures=job.failures + 1, error_code=ErrorCode.UNAVAILABLE, error_message=text[:500])
         return self._stop(failed, now_ns=now_ns)
@@ -440,7 +440,7 @@ def _exchange_of(feed: str) -> str:
 
 
 def _later_id(known: str, reported: str) -> str:
-    """Return the higher of two ids; one that is no number is not taken over."""
+    """Return the higher of two ids, ignoring a reported id that is not a number."""
     if not (reported.isascii() and reported.isdigit() and len(reported) <= 20):
         return known
     return reported if not known or int(reported) > int(known) else known

@@ -7,7 +7,7 @@ from relay.protocol.periods import NANOSECONDS
 __all__ = ["Silences"]
 
 _GONE_NS = 2 * NANOSECONDS
-"""Four of the heartbeats that such an ingestor sends."""
+"""An ingestor that has or is a standby sends about four heartbeats in this time."""
 _PRESENT_NS = NANOSECONDS
 _STEP_MAX_NS = NANOSECONDS // 2
 _FORGOTTEN_NS = 60 * NANOSECONDS
@@ -21,16 +21,16 @@ class Silences:
         self._advanced_ns = 0
 
     def heard(self, ingestor_id: str) -> None:
-        """A heartbeat of it has come."""
+        """Record a heartbeat of an ingestor."""
         self._silent_ns[ingestor_id] = 0
 
     def advance(self, now_ns: int) -> set[str]:
-        """Return the ingestors that are taken for gone."""
+        """Advance the time, and return the ingestors that are presumed dead."""
         step_ns = min(max(0, now_ns - self._advanced_ns), _STEP_MAX_NS)
         self._advanced_ns = now_ns
         self._silent_ns = {name: one + step_ns for name, one in self._silent_ns.items() if one < _FORGOTTEN_NS}
         return {name for name, silent_ns in self._silent_ns.items() if silent_ns >= _GONE_NS}
 
     def is_present(self, ingestor_id: str) -> bool:
-        """Return whether it has just been heard."""
+        """Return whether an ingestor was heard within the last second."""
         return self._silent_ns.get(ingestor_id, _GONE_NS) <= _PRESENT_NS

@@ -40,7 +40,7 @@ _REFUSED_SLOT_NS = 5 * NANOSECONDS
 
 
 class WorkEngine:
-    """Speaks for the broker with ingestors.
+    """Handles the messages between the broker and the ingestors.
 
     Args:
         epoch: of this broker, random for each start; reported in every BrokerPing.
@@ -86,7 +86,7 @@ class WorkEngine:
         return []
 
     def unreachable(self, job_id: str, attempt: int, *, now_ns: int) -> list[Command]:
-        """A DataRequest could not be sent: the attempt never was, another slot takes the job."""
+        """A DataRequest could not be sent: the attempt does not count, and another slot takes the job."""
         name = self._handovers.lease_name(job_id, attempt)
         lease = self._broker.unreachable(name, attempt, now_ns=now_ns)
         if self._handovers.is_shadow(name):
@@ -237,7 +237,7 @@ class WorkEngine:
         )
 
     def _park(self, message: work_pb2.WorkReject, lease: Lease, exchange: str, *, now_ns: int) -> None:
-        """Use no slot that would reject the same again."""
+        """Park or drop the slots that would reject the job again for the same reason."""
         ingestor_id, _ = lease.slot_key
         until_ns = now_ns + message.retry_after_ms * 1_000_000
         if message.reason == _Reject.SHUTTING_DOWN:
@@ -299,7 +299,7 @@ def is_sound(message: Message) -> bool:
 
 
 def _describe(job: Job, message: work_pb2.DataRequest) -> None:
-    """Say what is to be fetched. With a limit only the covered beginning can be skipped: its bars are counted."""
+    """Fill in what to fetch. A job with a limit counts its bars, so it skips only the covered start of its range."""
     params = message.historical
     params.start_time = job.fetch.start_ns
     params.end_time = job.fetch.end_ns
