@@ -209,7 +209,7 @@ class Broker:
         old = [s for s in self._slots if s.assignment.ingestor_id == offer.ingestor_id]
         lost = tuple((s.job_id, s.attempt) for s in old if s.state is SlotState.BUSY)
         for job_id, _ in lost:
-            self._revoked[job_id] = 0 if job_id in self._revoked else before or 0, self._leases.pop(job_id).expires_ns
+            self._note_revoked(self._leases.pop(job_id), before or 0)
         for slot in old:
             self._slots.drop(slot.key)
         return lost
@@ -218,7 +218,7 @@ class Broker:
         """Take a lease from a process that may still run the job, and return it."""
         lease = self._leases.get(job_id)
         if lease is not None:
-            self._revoked[job_id] = 0 if job_id in self._revoked else epoch, lease.expires_ns
+            self._note_revoked(lease, epoch)
             self._lapse(lease, now_ns=now_ns)
         return lease
 
@@ -340,6 +340,10 @@ class Broker:
             )
         )
         return lease
+
+    def _note_revoked(self, lease: Lease, epoch: int) -> None:
+        has_several = lease.job_id in self._revoked
+        self._revoked[lease.job_id] = (0 if has_several else epoch, lease.expires_ns)
 
     def _keep(self, lease: Lease) -> None:
         self._leases[lease.job_id] = lease

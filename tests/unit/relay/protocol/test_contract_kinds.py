@@ -108,7 +108,7 @@ def test_fetched_trades_of_an_inverse_contract_have_their_quote_amount():
 def test_ccxt_gets_the_first_settlements_since_a_time_or_else_the_newest():
     hour_ns = 3_600 * 10**9
 
-    def funding(ticker, *, start, end, unit):
+    def funding(ticker, *, start, end, unit, timeout):
         times = range(NOW - 99 * hour_ns, NOW, hour_ns)
         return [SimpleNamespace(time_ns=one, rate=Decimal("0.5")) for one in times if start <= one < end]
 
