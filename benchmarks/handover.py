@@ -149,9 +149,11 @@ def _bytes_a_message(path: RecorderPath) -> float:
 def _wait_for_standbys(path: RecorderPath, client: Client) -> None:
     """A fetched snapshot has no time, and so is of no use, before its connection has had a message."""
 
+    untraded = len(path.exchange.symbols) - len(client.inventory("*.BINANCE", kind="tick"))
+
     def has_all() -> bool:
         time.sleep(1)
-        return not any(entry.feeds_without_standby for entry in client.recordings.list())
+        return sum(entry.feeds_without_standby for entry in client.recordings.list()) <= untraded
 
     path.exchange.set_rate(_RATE_A_MARKET * len(path.exchange.symbols))
     wait_for(has_all, what="the standbys", within_s=600)

@@ -42,6 +42,9 @@ class AliasedConnections:
     def is_in_doubt(self, ticker: str) -> bool:
         return self._of(ticker).is_in_doubt(ticker)
 
+    def passed_ns(self, ticker: str) -> int:
+        return self._of(ticker).passed_ns(ticker)
+
     def fault(self, ticker: str) -> str:
         return self._of(ticker).fault(ticker)
 

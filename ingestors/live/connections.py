@@ -177,6 +177,10 @@ class LiveConnections:
         """Return whether the ticker's connection is silent or late. The first call starts the pings that show this."""
         return self._plan.is_in_doubt(ticker, self._clock.monotonic_ns())
 
+    def passed_ns(self, ticker: str) -> int:
+        """Return the wall time before which all that the exchange has sent has come. It starts the pings, too."""
+        return self.alive_ns(ticker) - self._plan.lateness_ns(ticker, self._clock.monotonic_ns())
+
     def fault(self, ticker: str) -> str:
         """Return why a ticker cannot be subscribed, or an empty text."""
         return self._plan.fault(ticker)

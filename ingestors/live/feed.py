@@ -116,6 +116,8 @@ class Feed(ABC):
         self._exchange_ns = 0
         self.fault = ""
         self.is_shadow = False
+        self.is_connection_in_doubt = False
+        """For a kind without a state. It is known only while a handover or a standby depends on it."""
         self.age_ms = self.emitted = self.newest_ns = 0
 
     @property
@@ -156,7 +158,7 @@ class Feed(ABC):
     @property
     def is_in_doubt(self) -> bool:
         """Whether its connection is known to be silent or late."""
-        return False
+        return self.is_connection_in_doubt
 
     @property
     def is_interrupted(self) -> bool:

@@ -80,8 +80,6 @@ class FeedRuntime(Feed):
         self._told_ns = 0
         self._fills: set[asyncio.Task[None]] = set()
         self._held: Held[Trades] | None = None
-        self.is_connection_in_doubt = False
-        """Known only while a handover or a standby depends on it."""
 
     @property
     def logged(self) -> Logged:
@@ -95,10 +93,6 @@ class FeedRuntime(Feed):
     @property
     def interruptions(self) -> int:
         return 0 if self._held is None else self._held.interruptions
-
-    @property
-    def is_in_doubt(self) -> bool:
-        return self.is_connection_in_doubt
 
     @property
     def is_logged(self) -> bool:

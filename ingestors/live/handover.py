@@ -130,7 +130,11 @@ class Handover:
 
     def _switch_to(self, standby: Standby) -> None:
         self._standby = None
-        if not self.ended.done() and (cut := standby.cut()) is not None:
+        if self.ended.done():
+            return
+        if (cut := standby.cut()) is None:
+            self.abandon()
+        else:
             self.ended.set_result(JobResult(True, self._feed.emitted, cut=cut))
 
     def _end_shadow(self, reason: str) -> None:

@@ -75,7 +75,7 @@ class MessageFeed(Feed):
 
     @property
     def is_in_doubt(self) -> bool:
-        return bool(self._engine.doubt)
+        return bool(self._engine.doubt) or super().is_in_doubt
 
     def has_reached(self, from_ns: int) -> bool:  # noqa: ARG002 - the successor finds its place by the last message
         return not self._engine.is_undecided and not self._engine.doubt

@@ -290,16 +290,19 @@ class LiveService:
     ) -> JobResult:
         ticker = str(listing.ticker)
         connections = market.connections
-        handover = Handover(feed, partial(connections.alive_ns, ticker), self._clock, self._shared.forwarder)
+        proved = connections if isinstance(connections, LiveConnections | AliasedConnections) else None
+        has_state = KINDS[split_feed(name)[1]].has_state
+        passed_ns = connections.alive_ns if proved is None else proved.passed_ns
+        handover = Handover(feed, partial(passed_ns, ticker), self._clock, self._shared.forwarder)
         self._handovers[key] = handover
 
         def heartbeat() -> None:
             feed.on_alive(connections.alive_ns(ticker), lag_ns=connections.lag_ns(ticker))
             feed.fault = connections.fault(ticker)
             feed.heartbeat()
-            if isinstance(feed, FeedRuntime) and isinstance(connections, LiveConnections | AliasedConnections):
-                # Without this check, a half-open trade connection goes unnoticed for longer than a shadow holds.
-                feed.is_connection_in_doubt = handover.is_under_way and connections.is_in_doubt(ticker)
+            if proved is not None and not has_state:
+                # Otherwise a half-open connection would last for longer than a shadow holds its messages.
+                feed.is_connection_in_doubt = handover.is_under_way and proved.is_in_doubt(ticker)
             handover.check()
             progress(feed.emitted, feed.newest_ns, feed.logged)
 

@@ -147,8 +147,8 @@ def proved(runs: Sequence[Run], spans: Iterable[Span], *, may_overlap: bool = Fa
         may_overlap: reads take one run at a time, as of books. Otherwise an overlap is a contradiction, and unknown.
     """
     whole, starts, ends = _claims(spans)
-    known = IntervalSet((one.start_ns, one.end_ns - 1) for one in whole)
     is_local = all(run.first in LOCAL_NUMBERS for run in runs)
+    known = IntervalSet(() if is_local else ((one.start_ns, one.end_ns - 1) for one in whole))
     if is_local:
         # They come from clocks, so a run that fills a hole need not have numbers between those of its neighbors.
         runs = sorted(runs, key=lambda run: (run.first_ns, run.first))

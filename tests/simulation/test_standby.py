@@ -93,16 +93,18 @@ def test_the_standby_takes_over_and_no_stored_time_is_lost(event, delays):
         assert [one for one in subscriber.events if isinstance(one, Gap)] == []
 
 
-def test_an_ingestor_that_only_seemed_dead_doubles_nothing_and_becomes_the_standby():
+@pytest.mark.parametrize("pause_s", [6, 20])
+def test_an_ingestor_that_only_seemed_dead_doubles_nothing_and_becomes_the_standby(pause_s):
     with _with_standbys() as world:
         subscriber = subscribed(world)
         first, second = world.ingestors
         first.process.pause()
-        world.scheduler.run(6 * SECOND)
+        world.scheduler.run(pause_s * SECOND)
         first.process.resume()
         _wait_for_standbys(world)
         assert not any(feed.is_shadow for feed in second.live._feeds.values())
         _assert_whole(world, subscriber)
+        assert [one for one in subscriber.events if isinstance(one, Gap)] == []
 
 
 def test_a_standby_stores_nothing_while_it_is_not_needed():

@@ -100,12 +100,13 @@ class ConnectionPlan:
         return max((connection.delay_ns(now_ns) for connection in self._serving(ticker)), default=0)
 
     def is_in_doubt(self, ticker: str, now_ns: int) -> bool:
-        """Return whether all of a ticker's connections are silent or late. Starts the proof of a trade connection."""
-        doubts = []
-        for connection in self._serving(ticker):
-            connection.proof = connection.proof or ConnectionProof(now_ns, connection.number)
-            doubts.append(connection.proof.check(now_ns))
+        """Return whether all of a ticker's connections are silent or late."""
+        doubts = [proof.check(now_ns) for proof in self._proofs(ticker, now_ns)]
         return bool(doubts) and all(doubts)
+
+    def lateness_ns(self, ticker: str, now_ns: int) -> int:
+        """Return how late a ticker's frames may be. Unlike :meth:`delay_ns`, it needs no timestamps."""
+        return max((proof.lateness_ns(now_ns) for proof in self._proofs(ticker, now_ns)), default=0)
 
     def fault(self, ticker: str) -> str:
         """Return why a ticker cannot be subscribed; empty while it is, and during a reconnect that has not failed."""
@@ -272,6 +273,14 @@ class ConnectionPlan:
     def _serving(self, ticker: str) -> list[ConnectionState]:
         watch = self._watches.get(ticker)
         return [] if watch is None else [self._connections[number] for number in watch.serving]
+
+    def _proofs(self, ticker: str, now_ns: int) -> list[ConnectionProof]:
+        """A connection without a state gets its proof, and the pings for it, only when that is first asked for."""
+        proofs = []
+        for connection in self._serving(ticker):
+            connection.proof = connection.proof or ConnectionProof(now_ns, connection.number)
+            proofs.append(connection.proof)
+        return proofs
 
     def _connect(self, connection: ConnectionState, now_ns: int) -> list[PlanCommand]:
         """Begin an attempt that is due, or give up one that has had no result by its deadline."""

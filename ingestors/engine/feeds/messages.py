@@ -10,6 +10,8 @@ has dated it; one that has only its time of receipt ends the run, unless it was 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from itertools import groupby
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from ingestors.engine.feeds.commands import FeedPhase
@@ -158,17 +160,20 @@ class MessageEngine:
         if self._proof is not None:
             self.doubt = self.doubt or self._proof.doubt
         ready: list[Any] = []
+        at_seam: list[Any] = []
         for message in messages:
             try:
                 ordered = self._ordered(message)
             except OutOfSequence as error:
                 self.on_interrupted()
                 return ready, str(error) or "a message was out of sequence"
-            if self.held is None:
-                ready += self._accepted(ordered, wall_ns)
-            else:
+            if self.held is not None:
                 self._hold(self.held, ordered)
-        return ready, ""
+            elif self._seam is not None and self._timestamps is None:
+                at_seam += ordered
+            else:
+                ready += self._accepted(ordered, wall_ns)
+        return self._events_after_seam(at_seam, wall_ns) if at_seam else ready, ""
 
     def is_placed(self, message: Any) -> bool:
         """Return whether a message can be found on another connection, by its sequence or its exchange time."""
@@ -201,11 +206,14 @@ class MessageEngine:
             self._is_waiting = False
             newest = messages[-1] if messages else last
             self._quiet.on_live(newest.timestamp, newest.received_at)
+        if self._timestamps is None:
+            frames = groupby(messages, key=attrgetter("received_at"))
+            return [one for _, frame in frames for one in self._events_after_seam(list(frame), wall_ns)]
         # Most of what is held lies well before the seam, and comparing it with the last message would take long.
         position = self._position(last)
         ready = self._accepted([one for one in messages if self._position(one) >= position], wall_ns)
         self._is_waiting &= not messages
-        if self._timestamps is not None and messages and self.last is last and not self._is_unbroken:
+        if messages and self.last is last and not self._is_unbroken:
             # A new run begins with the present state, as that of any new attempt does.
             self._seam = None
             return self._accepted(messages[-1:], wall_ns)
@@ -287,6 +295,18 @@ class MessageEngine:
             else:
                 ready.append(one)
         return ready
+
+    def _events_after_seam(self, frame: Sequence[Any], wall_ns: int) -> list[Any]:
+        """Accept those of a frame's events that the predecessor has not had."""
+        if (seam := self._seam) is not None:
+            indexes = seam.events_after([(self._position(one), _identity(one)) for one in frame])
+            frame = [frame[index] for index in indexes]
+            if not seam.is_passed:
+                return []
+            self._seam = None
+            if seam.may_have_lost:
+                self.break_run()
+        return self._accepted(frame, wall_ns)
 
     def _is_only_backlog(self) -> bool:
         """Return whether the run can go on in spite of the doubt, because times of receipt are right."""

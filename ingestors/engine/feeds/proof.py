@@ -29,6 +29,8 @@ _PING_AFTER_NS = 1_200_000_000
 _UNWATCHED_NS = 2 * _SECOND_NS
 _PINGS_MAX = 3
 """Pings in a row without a frame. After a stall they arrive together, and Binance allows five messages a second."""
+_FIRST_PONG_NS = 5 * _SECOND_NS
+"""After this, the server is taken for one that answers no pings."""
 _DEAD_NS = 9 * _SECOND_NS
 _DRAINED_NS = 2 * _SECOND_NS
 _NEW_CLOCK_NS = 600 * _SECOND_NS
@@ -113,6 +115,7 @@ class ConnectionProof:
         self.connection = connection
         self.doubt = ""
         self._transits = _Transits()
+        self._began_ns = now_ns
         self._frame_ns = now_ns
         self._delay_ns = 0
         self._prompt_since_ns: int | None = None
@@ -192,6 +195,11 @@ class ConnectionProof:
         elif self.doubt and self._prompt_since_ns is not None and now_ns - self._prompt_since_ns >= _SETTLE_NS:
             self.doubt = ""
         return self.doubt
+
+    def lateness_ns(self, now_ns: int) -> int:
+        """Return how late its frames may be. Before the first pong, that is not known to be short."""
+        is_measuring = self._round_trip_ns is None and now_ns - self._began_ns < _FIRST_PONG_NS
+        return max(self._delay_ns, _FIRST_PONG_NS) if is_measuring else self._delay_ns
 
     def is_ping_due(self, now_ns: int) -> bool:
         """Return whether a ping is needed to show that the connection is current."""

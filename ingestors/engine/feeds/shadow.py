@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Sequence
 from typing import Generic, TypeVar
 
 __all__ = ["HOLD_NS", "Held", "Seam"]
@@ -61,6 +62,7 @@ class Seam:
         self._until = until
         self._last = last
         self._is_passed = False
+        self._has_skipped = False
         self.is_matched = False
 
     def is_behind(self, position: int, identity: object) -> bool:
@@ -70,6 +72,25 @@ class Seam:
             return True
         self._is_passed |= position > self._until
         return not self._is_passed
+
+    def events_after(self, events: Sequence[tuple[int, object]]) -> list[int]:
+        """Take the positions and identities of one frame's events, and return the indexes of the new ones.
+
+        Events such as liquidations may be equal, or out of the order of their times. A cut lies at a frame's end.
+        """
+        matches = [index for index, (_, identity) in enumerate(events) if identity == self._last]
+        if matches:
+            self.is_matched = self._is_passed = True
+            return list(range(matches[-1] + 1, len(events)))
+        later = [index for index, (position, _) in enumerate(events) if position > self._until]
+        self._has_skipped |= len(later) < len(events)
+        self._is_passed = bool(later)
+        return later
+
+    @property
+    def may_have_lost(self) -> bool:
+        """Whether it has skipped events although the last one never came, so that they may have been new."""
+        return self._has_skipped and not self.is_matched
 
     @property
     def is_passed(self) -> bool:

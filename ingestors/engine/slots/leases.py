@@ -444,10 +444,12 @@ class SlotEngine:
     def _lose_leases(self, now_ns: int) -> list[SlotCommand]:
         """Stop jobs whose lease could not be renewed: by now another worker may have them."""
         lost = [key for key, job in self._jobs.items() if now_ns >= job.lease_until_ns]
+        # A standby has taken over by now, and a gap message would be false.
+        silenced: list[SlotCommand] = [Abandon(key) for key in lost if self._jobs[key].mark is not None]
         for key in lost:
             self.counts.leases_lost += 1
             self._slots.release(self._jobs.pop(key).slot_id)
-        return [CancelJob(key, ErrorCode.LEASE_LOST) for key in lost]
+        return [*silenced, *(CancelJob(key, ErrorCode.LEASE_LOST) for key in lost)]
 
     def _heartbeats(self, now_ns: int, *, every_ns: int, only: JobKey | None = None) -> list[SlotCommand]:
         commands: list[SlotCommand] = []

@@ -39,6 +39,7 @@ class _Shadow:
     attempt: int
     slot: Assignment
     holds_from: int | None = None
+    is_relied_on: bool = False
     mark: work_pb2.FeedCut | None = None
 
     @property
@@ -112,7 +113,7 @@ class Handovers:
             commands += self._abandon(job.job_id, now_ns=now_ns)
         if is_wanted:
             commands += self._on_waiting(job, job.assignment, message, now_ns=now_ns)
-        if message.standby and job.job_id not in self._realtime.with_standby:
+        if message.standby and self._shadow_of(job.job_id, message.standby) is None:
             keep = _Control(action=_Control.KEEP, request_id=job.job_id, attempt=job.attempt)
             commands += self._to_attempt(keep)
         return commands
@@ -200,19 +201,21 @@ class Handovers:
             if message.is_leaving and message.notice:
                 return self._give_up(job, "it receives nothing, so there is nothing to keep", now_ns=now_ns)
             return []
-        if message.standby == shadow.attempt:
-            self._realtime.with_standby.add(job.job_id)
-            shadow.mark = message.mark if message.HasField("mark") else None
+        shadow.is_relied_on = message.standby == shadow.attempt
+        shadow.mark = message.mark if shadow.is_relied_on and message.HasField("mark") else None
+        if shadow.is_relied_on:
             handover.failures = 0
-        else:
+        # Without a mark, as before a feed's first message, the standby could not take over after a crash.
+        if shadow.mark is None:
             self._realtime.with_standby.discard(job.job_id)
-            shadow.mark = None
+        else:
+            self._realtime.with_standby.add(job.job_id)
         return self._offer(job.job_id, shadow) if has_begun_to_leave else []
 
     def _offer(self, job_id: str, shadow: _Shadow) -> list[Command]:
         """Tell the old attempt that its shadow is ready."""
         handover = self._handovers[job_id]
-        if not handover.is_leaving and job_id in self._realtime.with_standby:
+        if not handover.is_leaving and shadow.is_relied_on:
             return []
         control = _Control(
             action=_Control.RELEASE if handover.is_leaving else _Control.STANDBY,

@@ -132,7 +132,7 @@ class Recording:
         if not (count := self.feeds_without_standby):
             return ""
         feeds = "1 feed has" if count == 1 else f"{count:,} feeds have"
-        return f"{feeds} no standby; that needs a second ingestor with a connection (relay up --ingestors 2)"
+        return f"{feeds} no standby; that needs a second ingestor (relay up --ingestors 2), and a first message"
 
     @classmethod
     def of(cls, state: RecordingState) -> Recording:
