@@ -15,7 +15,7 @@ from ingestors.statistics_fetch import Retrying
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.feeds import market_fault
-from relay.protocol.kinds.registry import TICK
+from relay.protocol.kinds.registry import KINDS, TICK
 from relay.protocol.past_rows import covered_by, row_count
 from relay.protocol.ranges import Range, from_wire, subtract, union
 from relay.protocol.v1.market_pb2 import PastRows
@@ -67,6 +67,8 @@ class PastFetch:
             return sources
         what = "trades" if self._kind == TICK.name else f"data of the kind {self._kind}"
         text = f"{self._exchange.name} serves no past {what} here; load its files with `relay import`"
+        if self._kind in KINDS and not KINDS[self._kind].no_feed:
+            text += ", or recent raw messages with `relay import --raw … --fill`"
         raise PeerError(market_fault(self._request.ticker, self._kind) or text, code=ErrorCode.NOT_IMPLEMENTED)
 
     async def _task(self, *, is_estimate: bool) -> PastTask:

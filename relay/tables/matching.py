@@ -10,12 +10,13 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from relay.protocol.books.withdrawals import is_update
 from relay.protocol.evidence import LOCAL_NUMBERS
 from relay.protocol.kinds.form import identity_of, own_columns
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import TICK
+from relay.protocol.kinds.registry import BOOK, TICK
 
-__all__ = ["Matches", "has_exchange_ids", "is_local", "match_rows"]
+__all__ = ["Matches", "count_differences", "has_exchange_ids", "is_local", "match_rows"]
 
 _MILLISECOND_NS = 10**6
 _TRADE_VALUES = ("price", "amount", "taker_buy")
@@ -51,6 +52,30 @@ def match_rows(kind: Kind, offered: pa.Table, stored: pa.Table) -> Matches:
     twins = stored.select(values).take(at)
     differs = reduce(pc.or_kleene, (pc.not_equal(twins[name], offered[name]) for name in values)).fill_null(False)
     return Matches(np.array(at.is_valid()), np.array(differs), np.array(pc.is_in(ours, theirs)))
+
+
+def count_differences(kind: Kind, offered: pa.Table, stored: pa.Table) -> tuple[int, int]:
+    """Return how many of a feed's offered rows, and of its stored ones, have no equal on the other side.
+
+    Times of receipt are ignored, because they differ between connections. Of books only the deltas count, because
+    two sources repeat the whole book at different times.
+    """
+    theirs = _contents(kind, offered)
+    ours = _contents(kind, stored)
+    return pc.is_in(theirs, ours).false_count, pc.is_in(ours, theirs).false_count
+
+
+def _contents(kind: Kind, rows: pa.Table) -> pa.Array:
+    if kind is BOOK and len(rows):
+        rows = rows.filter(is_update(rows) & pc.equal(rows["kind"], "DELTA").to_numpy())
+    is_receipt = pc.equal(rows["time_ns"], rows["received_ns"])
+    texts = [pc.if_else(is_receipt, 0, rows["time_ns"]).cast(pa.string())]
+    for column in own_columns(kind):
+        if pa.types.is_list(column.type):
+            texts.append(pc.binary_join(rows[column.name].cast(pa.list_(pa.string())), ","))
+        else:
+            texts.append(rows[column.name].cast(pa.string()))
+    return pc.binary_join_element_wise(*texts, " ", null_handling="replace").combine_chunks()
 
 
 def _value_columns(kind: Kind) -> list[str]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -12,29 +12,35 @@ import pyarrow as pa
 
 from relay.errors import SettingsError
 from relay.files.raw.extract import Extract, RawSelection, StoredBook, write_capture
+from relay.files.reader import DUPLICATES
 from relay.protocol.books.journal import CHECKPOINT_NS
 from relay.protocol.books.stored import HEAD_COLUMNS, sampled, stretches_of
 from relay.protocol.books.withdrawals import is_update
 from relay.protocol.kinds.registry import BOOK, KINDS, TICK
-from relay.protocol.ranges import Range, describe, subtract, union
+from relay.protocol.ranges import Range, describe, intersect, subtract, union
 from relay.protocol.times import format_ns
 from relay.tables import TableSettings
 from relay.tables.bulk import BulkWriter
 from relay.tables.folder_source import FolderSource
 from relay.tables.hole_fills import book_holes
+from relay.tables.matching import count_differences
 from relay.tables.port import FeedRange
 from relay.tables.reader import LakeTables, open_tables
 from relay.tables.series_snapshot import SeriesSnapshot
 from spark_jobs.imports.fill.job import fill_from_files
 from spark_jobs.imports.fill.report import FillOutcome
-from spark_jobs.imports.intake import Intake
+from spark_jobs.imports.fill.task import without
+from spark_jobs.imports.intake import Intake, StagedSeries
 from spark_jobs.imports.job import store_staged
 from spark_jobs.imports.report import ImportOutcome
 from spark_jobs.imports.request import ImportRequest
+from spark_jobs.imports.resolve import REPLACED
 
 __all__ = ["RawRequest", "import_raw", "save_capture"]
 
 _PAGE_ROWS = 16_384
+_EDGE_NS = 5 * 10**9
+"""Another connection may have received the row next to a replacement this much earlier or later."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,27 +85,114 @@ def import_raw(
     Raises:
         SettingsError: there are no such messages, or a replacement would lose stored rows.
     """
-    if not is_fill and request.has_books:
-        request = _until_whole_book(request, tables)
-    selection = _selection(request, tables, is_trusted=is_fill)
     with tempfile.TemporaryDirectory(prefix="relay-raw-") as folder:
         # Stored rows name it as their source, and --undo takes it.
         path = Path(folder, "raw-" + format_ns(request.within.start_ns).replace(":", "").replace("-", ""))
-        with path.open("wb") as file:
-            _check_origin(write_capture(request.folder, selection, file), request.ticker, tables)
-        files = ImportRequest([path], None, replace=not is_fill, is_own=True)
-        if is_fill:
-            outcome = fill_from_files(files, tables, is_dry_run=is_dry_run)
-            _note_missing(outcome, request.within, tables)
-            return outcome
-        with closing(Intake(BulkWriter(tables))) as intake, closing(open_tables(tables)) as lake:
-            intake.read(files)
-            for series in intake.series:
-                kind = TICK.name if series.kind == "trades" else series.kind
-                if proved := series.files[0].proved or intake.proved.get((series.ticker, kind)):
-                    _check_no_loss(lake, series.ticker, kind, union(proved))
-            reports = store_staged(intake.series, files, tables, is_dry_run=is_dry_run)
-        return ImportOutcome(reports, {ticker: counts for ticker, counts in intake.counts.items() if counts}, [])
+        if not is_fill:
+            return _replace(request, path, tables, is_dry_run=is_dry_run)
+        files = _extracted(request.folder, _selection(request, tables, is_trusted=True), path, tables)
+        outcome = fill_from_files(files, tables, is_dry_run=is_dry_run)
+    _note_missing(outcome, request.within, tables)
+    return outcome
+
+
+def _extracted(folder: Path, selection: RawSelection, path: Path, tables: TableSettings) -> ImportRequest:
+    """Write the capture, and return the request to import it."""
+    with path.open("wb") as file:
+        _check_origin(write_capture(folder, selection, file), selection.ticker, tables)
+    return ImportRequest([path], None, is_own=True)
+
+
+def _replace(request: RawRequest, path: Path, tables: TableSettings, *, is_dry_run: bool) -> ImportOutcome:
+    """Replace the stored rows, then fill the moments between the kept rows and the new ones."""
+    ticker = request.ticker
+    selection = _selection(request, tables, is_trusted=False)
+    if request.has_books:
+        selection = replace(selection, book_end_ns=_next_whole_book_ns(request, tables))
+    files = replace(_extracted(request.folder, selection, path, tables), replace=True)
+    with closing(Intake(BulkWriter(tables))) as intake, closing(open_tables(tables)) as lake:
+        intake.read(files)
+        known: dict[str, list[Range]] = {}
+        for series in intake.series:
+            kind = TICK.name if series.kind == "trades" else series.kind
+            if proved := series.files[0].proved or intake.proved.get((ticker, kind)):
+                _check_no_loss(lake, ticker, kind, union(proved))
+            if kind == TICK.name:
+                # A file's time is widened to whole seconds, in which trades with local numbers would be deleted.
+                series.staging.spans = [Range(series.files[0].first_ns, series.files[0].last_ns + 1)]
+            if not is_dry_run:
+                known[kind] = _known(lake, ticker, kind, _with_neighbors(lake, ticker, kind, selection.of(kind).within))
+        reports = store_staged(intake.series, files, tables, is_dry_run=is_dry_run)
+        for series, report in zip(intake.series, reports, strict=True):
+            # Connections that overlap bring the same trades.
+            report.files[0].rows -= report.skipped.pop(DUPLICATES, 0)
+            if is_dry_run and series.kind in KINDS and report.counts[REPLACED]:
+                report.differences = _differences(lake, series)
+        warnings = _close_edges(request, path, tables, lake, known)
+    return ImportOutcome(reports, {name: counts for name, counts in intake.counts.items() if counts}, warnings)
+
+
+def _close_edges(
+    request: RawRequest, path: Path, tables: TableSettings, lake: LakeTables, known: Mapping[str, Sequence[Range]]
+) -> list[str]:
+    """Fill the time that was known before a replacement and is not now. Return warnings about what stays missing.
+
+    New rows do not continue the numbers of the kept ones, so nothing proves the time between them.
+    """
+    ticker = request.ticker
+    holes = _lost(lake, ticker, known)
+    edges = [_with_neighbors(lake, ticker, kind, hole) for kind, lost in holes.items() for hole in lost]
+    kind = next(iter(holes)) if len(holes) == 1 else request.kind
+    warnings = []
+    for within in union(Range(edge.start_ns - _EDGE_NS, edge.end_ns + _EDGE_NS) for edge in edges):
+        selection = _selection(replace(request, within=within, kind=kind), tables, is_trusted=True)
+        try:
+            fill_from_files(_extracted(request.folder, selection, path, tables), tables, holes=holes)
+        except SettingsError as error:
+            warnings.append(f"the rows were replaced, but the time next to them was not filled: {error}")
+    for name, lost in _lost(lake, ticker, holes).items():
+        warnings.append(f"{ticker} {name} is now missing in {describe(lost)}, which the raw messages do not prove")
+    return warnings
+
+
+def _lost(lake: LakeTables, ticker: str, known: Mapping[str, Sequence[Range]]) -> dict[str, list[Range]]:
+    """Return by kind the parts of ascending ranges that are not known now."""
+    found = {}
+    for kind, ranges in known.items():
+        hull = Range(ranges[0].start_ns, ranges[-1].end_ns) if ranges else None
+        if hull and (lost := without(ranges, _known(lake, ticker, kind, hull))):
+            found[kind] = lost
+    return found
+
+
+def _known(lake: LakeTables, ticker: str, kind: str, within: Range) -> list[Range]:
+    """Return the proved time. That of a book must also be readable, which a span does not ensure."""
+    [proved] = lake.proved_of([FeedRange(ticker, kind, within)])
+    return without(proved, book_holes(lake.snapshot(BOOK), ticker, [within]) if kind == BOOK.name else [])
+
+
+def _with_neighbors(lake: LakeTables, ticker: str, kind: str, within: Range) -> Range:
+    """Widen a range to the last stored row before it and the first after it."""
+    times = lake.snapshot(KINDS[kind]).neighbors(ticker, within)["time_ns"].to_pylist()
+    start_ns = max((one for one in times if one < within.start_ns), default=within.start_ns)
+    last_ns = min((one for one in times if one >= within.end_ns), default=within.end_ns - 1)
+    return Range(start_ns, last_ns + 1)
+
+
+def _differences(lake: LakeTables, series: StagedSeries) -> tuple[int, int]:
+    """Return how many of the new rows, and of those that they would replace, have no equal."""
+    kind = KINDS[series.kind]
+    snapshot = lake.snapshot(kind)
+    replaced = Range(series.files[0].first_ns, series.files[0].last_ns + 1)
+    new_count = 0
+    stored_count = 0
+    for chunk in series.staging.chunks():
+        for span in intersect(chunk.span, [replaced]):
+            rows = pa.concat_tables(chunk.read().values()).cast(kind.storage.columns)
+            new, stored = count_differences(kind, rows, snapshot.read(series.ticker, span))
+            new_count += new
+            stored_count += stored
+    return new_count, stored_count
 
 
 def _note_missing(outcome: FillOutcome, within: Range, tables: TableSettings) -> None:
@@ -136,8 +229,8 @@ def _book_before(stored: SeriesSnapshot, ticker: str, end_ns: int) -> StoredBook
     return StoredBook(time_ns, cursor.value("received_ns"), cursor.value("sequence"), cursor.levels, *cursor.limits)
 
 
-def _until_whole_book(request: RawRequest, tables: TableSettings) -> RawRequest:
-    """Extend the range to the next full stored book, because the updates up to it depend on the replaced rows."""
+def _next_whole_book_ns(request: RawRequest, tables: TableSettings) -> int:
+    """Return the time of the next full stored book, because the updates up to it depend on the replaced rows."""
     end_ns = request.within.end_ns
     with closing(open_tables(tables)) as lake:
         later = lake.snapshot(BOOK).read(request.ticker, Range(end_ns, end_ns + CHECKPOINT_NS + 1), HEAD_COLUMNS)
@@ -146,7 +239,7 @@ def _until_whole_book(request: RawRequest, tables: TableSettings) -> RawRequest:
             end_ns = row["time_ns"]
             break
         end_ns = row["time_ns"] + 1
-    return replace(request, within=Range(request.within.start_ns, end_ns))
+    return end_ns
 
 
 def _check_no_loss(lake: LakeTables, ticker: str, kind: str, proved: Sequence[Range]) -> None:

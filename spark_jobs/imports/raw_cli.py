@@ -66,9 +66,9 @@ def run_raw(
         raw = RawRequest(folder, typed_ticker(options.raw or ""), _range_of(options), _kind_of(request))
         if options.output is not None:
             messages = save_capture(raw, _tables_if_any(data, config), options.output).messages
-            counts = ", ".join(f"{count:,} of {kind}" for kind, count in messages.items())
+            counts = ", ".join(f"{count:,} {kind} messages" for kind, count in messages.items())
             summary = {"path": str(options.output), "messages": messages}
-            click.echo(json.dumps(summary) if as_json else f"{options.output}: messages, {counts}")
+            click.echo(json.dumps(summary) if as_json else f"wrote {options.output} (gzip): {counts}")
             return
         tables = _tables(data, config)
         if not is_dry_run:

@@ -12,7 +12,7 @@ import pyarrow.compute as pc
 
 from relay.files.bad_rows import BadRows
 from relay.protocol.kinds.form import forms_of
-from relay.protocol.kinds.registry import KINDS, TICK
+from relay.protocol.kinds.registry import BOOK, KINDS, TICK
 from relay.protocol.periods import format_period
 from relay.protocol.ranges import Range
 from relay.protocol.recordings import BARS
@@ -138,6 +138,7 @@ class ImportReport:
         gap_count: the ranges inside the files that did not become covered.
         outcomes: of a feed's rows, for each file or group of overlapping files: "new", "equal" or "replaced".
         is_compared: a dry run has compared the rows with the stored ones.
+        differences: in such a run of a feed's rows, how many new and how many stored ones have no equal.
     """
 
     ticker: str
@@ -151,6 +152,7 @@ class ImportReport:
     gap_count: int = 0
     is_unproved: bool = False
     is_compared: bool = False
+    differences: tuple[int, int] | None = None
     simulated: SimulatedCounts | None = None
     outcomes: dict[Extent, str] = field(default_factory=dict)
 
@@ -160,7 +162,7 @@ class ImportReport:
         groups = [([self.files[at] for at in extent.sources], outcome) for extent, outcome in self.outcomes.items()]
         kind = self.files[0].kind
         if self.is_compared:
-            groups = [(self.files, f"would be: {counts}")]
+            groups = [(self.files, f"would be: {counts}{self._difference()}")]
         is_checked = self.is_dry_run and self.outcomes and not self.is_compared
         return [
             {
@@ -187,6 +189,9 @@ class ImportReport:
             "skipped": self.skipped,
             "bad_rows": self.bad_rows,
             "gaps": self.gap_count,
+            **(
+                {"differences": dict(zip(("new", "stored"), self.differences, strict=True))} if self.differences else {}
+            ),
             **({"simulated": asdict(self.simulated)} if self.simulated else {}),
             "files": [file.as_json() for file in self.files],
         }
@@ -230,6 +235,13 @@ class ImportReport:
                 "if they had no trades, pass --complete"
             )
         return lines
+
+    def _difference(self) -> str:
+        if self.differences is None:
+            return ""
+        new, stored = self.differences
+        noun = "deltas" if self.files[0].kind == BOOK.name else "rows"
+        return f"; {new:,} new and {stored:,} stored {noun} differ" if new or stored else f"; no {noun} differ"
 
 
 @dataclass(slots=True)

@@ -14,7 +14,8 @@ import shutil
 import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from difflib import get_close_matches
 from pathlib import Path
 from typing import Any, BinaryIO, NamedTuple
 
@@ -31,6 +32,8 @@ __all__ = ["Extract", "RawSelection", "StoredBook", "write_capture"]
 _MARGIN_NS = 30 * 10**9
 """Messages around the range prove its edges, and the exchange's clock is not ours."""
 _ENCODED = b': "base64:'
+_MARKET = re.compile(rb'\{"market":("(?:[^"\\]|\\.)*"),')
+_MARKETS_SHOWN = 5
 
 
 class StoredBook(NamedTuple):
@@ -59,6 +62,7 @@ class RawSelection:
         kind: empty for all.
         books: stored books to start from where no snapshot of the exchange was kept.
         book_from_ns: no earlier message is needed for the book; 0 to read from the start of each connection.
+        book_end_ns: the end for books, if it is later than that of ``within``.
     """
 
     ticker: str
@@ -66,6 +70,13 @@ class RawSelection:
     kind: str = ""
     books: Sequence[StoredBook] = ()
     book_from_ns: int = 0
+    book_end_ns: int = 0
+
+    def of(self, kind: str) -> RawSelection:
+        """Return the selection with the range that applies to a kind."""
+        if kind != BOOK.name:
+            return self
+        return replace(self, within=Range(self.within.start_ns, max(self.within.end_ns, self.book_end_ns)))
 
 
 @dataclass(slots=True)
@@ -92,7 +103,7 @@ def write_capture(folder: Path, selection: RawSelection, target: BinaryIO) -> Ex
     with tempfile.TemporaryDirectory(prefix="relay-raw-") as spool:
         pieces: list[_Piece] = []
         for kind in [selection.kind] if selection.kind else [name for name, one in KINDS.items() if not one.no_feed]:
-            pieces += _pieces_of(files, selection, kind, Path(spool))
+            pieces += _pieces_of(files, selection.of(kind), kind, Path(spool))
         if not any(piece.first_ns < selection.within.end_ns and piece.reaches(selection.within) for piece in pieces):
             raise SettingsError(_absence(folder, files, selection))
         with gzip.GzipFile(filename="", fileobj=target, mode="wb", compresslevel=1) as capture:
@@ -100,7 +111,7 @@ def write_capture(folder: Path, selection: RawSelection, target: BinaryIO) -> Ex
                 source = piece.market.source
                 extract.messages[source["kind"]] = extract.messages.get(source["kind"], 0) + piece.messages
                 extract.origins.add(source["is_simulated"])
-                capture.write(piece.head(selection.within) + b"\n")
+                capture.write(piece.head(selection.of(source["kind"]).within) + b"\n")
                 with piece.path.open("rb") as lines:
                     shutil.copyfileobj(lines, capture)
     return extract
@@ -282,6 +293,24 @@ def _absence(folder: Path, files: Sequence[RawFile], selection: RawSelection) ->
     heads = (head for _, _, head, _ in _blocks(files, selection.ticker, selection.kind, Range(0, TIME_NS_MAX)))
     wide = union(Range(head.first_ns, head.last_ns + _MARGIN_NS) for head in heads)
     if not wide:
-        return f"{expected}, but {folder} has only other markets or kinds; check the spelling"
+        return f"{expected}, but {folder} has only {_others(files, selection)}"
     kept = [Range(one.start_ns, one.end_ns - _MARGIN_NS + 1) for one in wide]
     return f"{expected}, found none; {folder} has them for {describe(kept)}"
+
+
+def _others(files: Sequence[RawFile], selection: RawSelection) -> str:
+    """Name the most similar markets in the files of the range's start, or else in the newest files."""
+    start_ns = selection.within.start_ns
+    newest_ns = max(one.start_ns for one in files)
+    near = [one for one in files if abs(one.start_ns - start_ns) <= FILE_NS_MAX]
+    tickers: set[str] = set()
+    for one in near or [one for one in files if one.start_ns >= newest_ns - FILE_NS_MAX]:
+        with suppress(FileNotFoundError), one.path.open("rb", buffering=0) as file:
+            for head in heads_of(file):
+                if head.has_markets:
+                    tickers.update(map(json.loads, _MARKET.findall(text_of(file, head) or b"")))
+    if selection.ticker in tickers:
+        return "other kinds of that market; check --kind"
+    similar = get_close_matches(selection.ticker, tickers, n=_MARKETS_SHOWN, cutoff=0)
+    examples = f", such as {', '.join(similar)}" if similar else ""
+    return f"other markets{examples}; check the spelling"

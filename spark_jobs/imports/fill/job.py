@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -15,6 +15,7 @@ from pathlib import Path
 import pyarrow as pa
 
 from relay.errors import RetryableError, SettingsError
+from relay.files.reader import DUPLICATES
 from relay.protocol.evidence import Span, SpanSource
 from relay.protocol.kinds.registry import BOOK, KINDS
 from relay.protocol.periods import NANOSECONDS
@@ -46,8 +47,17 @@ _WATCHED_MAX = 100
 _WRITTEN_BYTES = 64 * 2**20
 
 
-def fill_from_files(request: ImportRequest, tables: TableSettings, *, is_dry_run: bool = False) -> FillOutcome:
+def fill_from_files(
+    request: ImportRequest,
+    tables: TableSettings,
+    *,
+    is_dry_run: bool = False,
+    holes: Mapping[str, Sequence[Range]] | None = None,
+) -> FillOutcome:
     """Fill from files or captures.
+
+    Args:
+        holes: by kind, the only time to fill, if the caller knows what is missing.
 
     Raises:
         SettingsError: a file cannot be read, or its ticker is simulated. Nothing is stored then.
@@ -61,13 +71,16 @@ def fill_from_files(request: ImportRequest, tables: TableSettings, *, is_dry_run
         if request.is_own:
             warnings += [f"{name}: {count:,}" for counts in outcome.counts.values() for name, count in counts.items()]
         for report in outcome.reports:
+            if request.is_own:
+                # Connections that overlap bring the same trades.
+                del report.skipped[DUPLICATES]
             warnings += [f"skipped {count} {reason}" for reason, count in report.skipped.items()]
             if report.is_unproved and not request.is_own:
                 warnings.append(
                     f"nothing proves that the files lack no {report.files[0].noun}, so that time stays missing; "
                     "if each has all from its first to its last, pass --complete"
                 )
-        with closing(_Filler(tables, is_dry_run=is_dry_run)) as filler:
+        with closing(_Filler(tables, is_dry_run=is_dry_run, holes=holes)) as filler:
             return FillOutcome(filler.fill(scratch, "*"), warnings, is_dry_run)
 
 
@@ -98,11 +111,14 @@ def fill_from_backups(
 class _Filler:
     """Fills series and commits each separately, so an interrupted fill can be repeated."""
 
-    def __init__(self, tables: TableSettings, *, is_dry_run: bool) -> None:
+    def __init__(
+        self, tables: TableSettings, *, is_dry_run: bool, holes: Mapping[str, Sequence[Range]] | None = None
+    ) -> None:
         self._settings = tables
         self._writer = BulkWriter(tables)
         self._tables = open_tables(tables)
         self._is_dry_run = is_dry_run
+        self._holes = holes
 
     def close(self) -> None:
         self._tables.close()
@@ -143,7 +159,9 @@ class _Filler:
         missing = subtract(within, [*proved, *deleted])
         report = FillReport(name or _file_at(offered, within), ticker, offered.kind, period)
         report.left = intersect(offered.inner, missing)
-        if not period and not KINDS[offered.kind].no_feed:
+        if self._holes is not None:
+            missing = without(intersect(within, self._holes.get(offered.kind, ())), deleted)
+        elif not period and not KINDS[offered.kind].no_feed:
             newest_ns = max([time.time_ns() - _ARRIVING_NS, *(one.end_ns for one in proved)])
             missing = intersect(Range(0, newest_ns), missing)
         return FillTask(source, offered, view, within, proved, missing, report)

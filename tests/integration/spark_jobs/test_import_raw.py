@@ -6,6 +6,7 @@ import json
 import time
 from contextlib import asynccontextmanager, closing
 from itertools import pairwise
+from operator import itemgetter
 from types import SimpleNamespace
 
 import pytest
@@ -24,19 +25,23 @@ from relay.errors import SettingsError
 from relay.files.captures import CaptureOptions
 from relay.files.messages import MessageRows
 from relay.observability import Counters
+from relay.protocol.books.levels import PriceLevels
 from relay.protocol.books.stored import missing_of, sampled, stretches_of
+from relay.protocol.books.updates import update_pages
 from relay.protocol.kinds.registry import BOOK, KINDS, QUOTE, TICK
-from relay.protocol.ranges import Range
+from relay.protocol.ranges import Range, describe, subtract
+from relay.protocol.scaled import from_scaled
 from relay.protocol.times import format_ns
 from relay.protocol.v1 import work_pb2
 from relay.tables.reader import open_tables
 from relay.transport import new_context
+from relay_client.history.tick_flows import read_measured
 from spark_jobs.imports.cli import command
 from spark_jobs.imports.raw import RawRequest, save_capture
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.ticks.checks import messages_of
 from tests.integration.ingestors.live.test_service import new_log
-from tests.integration.spark_jobs.test_fill import Installation
+from tests.integration.spark_jobs.test_fill import Installation, table
 from tests.integration.spark_jobs.test_import import BTC
 from tests.support.ingestors import no_jitter
 from tests.support.live import lift_budget
@@ -195,38 +200,161 @@ async def test_books_that_a_new_format_made_unreadable_are_recovered_with_the_me
     assert all(one == two for one, two in pairs)
 
 
+def missing(lake, within, kind):
+    """Return the missing time according to the inventory, which a read must confirm."""
+    [series] = lake.reader.inventory("*", kind=kind.name)
+    holes = subtract(within, series.covered)
+    if kind is BOOK:
+        assert stored_book(lake, within)[0] == holes
+    else:
+        report, _ = read_measured(lake.reader, kind, series.ticker, within, now_ns=time.time_ns() + 10**12)
+        assert bool(report.missing_ranges) == bool(holes)
+    return holes
+
+
+def delta_sequences(lake, within):
+    """Return the sequence numbers of the deltas that a reader gets."""
+    snapshot = lake.reader.snapshot(BOOK)
+    pages = update_pages(lambda span, columns: snapshot.page(BTC, span, 10_000, columns), within)
+    return [row["sequence"] for rows, _, _ in pages for row in rows.to_pylist() if row["kind"] == "DELTA"]
+
+
 @in_loop
-async def test_wrong_rows_are_replaced_and_errors_say_what_is_there(tmp_path, ours):
+async def test_wrong_rows_are_replaced_without_holes_and_errors_say_what_is_there(tmp_path, ours, monkeypatch):
     async with SimulatedExchange() as server:
         server.drive("binance", "BTC/USDT", 50)
         async with ingestor(server, tmp_path, BTC, ["book", "quote"]) as feed:
-            await feed.flow(10)
+            await feed.flow(15)
     books, quotes = feed.rows(BOOK), feed.rows(QUOTE)
-    within = Range(books[3].timestamp, books[6].timestamp)
-    whole = Range(books[0].timestamp, books[-2].timestamp)
+    within = Range(books[4].timestamp - 1_000, books[7].timestamp)
+    whole = Range(books[0].timestamp + 1, books[-2].timestamp)
+    quoted = Range(quotes[0].timestamp + 1, quotes[-1].timestamp)
+    # A checkpoint after the range, so that stored rows are kept on both sides.
+    levels = PriceLevels(books[0].price_decimals, books[0].amount_decimals)
+    for book in books[:11]:
+        levels.apply_message(book.SerializeToString())
+    [body] = levels.encode(0)
+    checkpoint = BOOK.message.FromString(body)
+    for name in ("ticker", "timestamp", "received_at", "sequence"):
+        setattr(checkpoint, name, getattr(books[10], name))
+    checkpoint.kind = checkpoint.CHECKPOINT
+    books.insert(11, checkpoint)
+    for number, book in enumerate(books, books[0].number):
+        book.number = number
     right = Installation(tmp_path / "right")
     store(right, BOOK, books)
-    for book in books[3:6]:
-        book.bid_amounts[:] = [amount * 2 for amount in book.bid_amounts]
+    for book in books[4:7]:
+        book.bid_amounts[:] = [amount * 2 + 1 for amount in book.bid_amounts]
+    wrong = sum(bool(book.bid_amounts) for book in books[4:7])
     store(ours, BOOK, books)
     store(ours, QUOTE, quotes)
     before = stored_book(ours, whole)
     assert before != stored_book(right, whole)
 
-    planned = again(ours, tmp_path, within, "--replace", "--dry-run", "--kind", "book")
+    planned = again(ours, tmp_path, within, "--replace", "--dry-run")
     assert planned["dry_run"]
-    assert planned["replaced"] >= 3
+    assert [one["differences"] for one in planned["reports"]] == [
+        {"new": wrong, "stored": wrong},
+        {"new": 0, "stored": 0},
+    ]
+    assert planned["series"][0]["outcome"].endswith(f"replaced; {wrong} new and {wrong} stored deltas differ")
+    assert planned["series"][1]["outcome"].endswith("replaced; no rows differ")
     assert stored_book(ours, whole) == before
-    again(ours, tmp_path, within, "--replace")
-    assert stored_book(ours, whole)[1] == stored_book(right, whole)[1]
-    assert sorted(row["sequence"] for row in ours.rows(QUOTE, BTC)) == [one.sequence for one in quotes]
+
+    assert again(ours, tmp_path, within, "--replace")["warnings"] == []
+    assert stored_book(ours, whole) == stored_book(right, whole)
+    assert missing(ours, whole, BOOK) == missing(ours, quoted, QUOTE) == []
+    # The empty delta that ends the new rows repeats a sequence number, but only in the table.
+    sequences = delta_sequences(ours, whole)
+    assert sequences == sorted(set(sequences))
+    assert [row["sequence"] for row in ours.rows(QUOTE, BTC)] == [one.sequence for one in quotes]
+    replaced = [row["time_ns"] for row in ours.rows(QUOTE, BTC) if row["imported_from"]]
+    assert replaced == [one.timestamp for one in quotes if within.start_ns <= one.timestamp < within.end_ns]
+
+    # An edge inside the rows of an earlier import, whose span says nothing of what can be read.
+    inner = Range(books[6].timestamp - 1_000, within.end_ns)
+    assert again(ours, tmp_path, inner, "--replace", "--kind", "book")["warnings"] == []
+    assert stored_book(ours, whole) == stored_book(right, whole)
+    assert missing(ours, whole, BOOK) == []
 
     with pytest.raises(SettingsError, match=r"found none; .* has them for 20"):
         again(ours, tmp_path, Range(within.start_ns - 10**12, within.start_ns - 10**11), "--fill")
-    with pytest.raises(SettingsError, match="only other markets"):
-        again(ours, tmp_path, within, "--fill", ticker="ETH/USDT.BINANCE")
+    with pytest.raises(SettingsError, match=f"only other markets, such as {BTC};"):
+        again(ours, tmp_path, within, "--fill", ticker="BTC/USD.BINANCE")
+    with pytest.raises(SettingsError, match="only other kinds"):
+        again(ours, tmp_path, within, "--fill", "--kind", "tick")
     with pytest.raises(SettingsError, match="none at all"):
         again(ours, tmp_path / "elsewhere", within, "--fill")
+
+    # An adapter that cannot read an update loses the book from there on.
+    def failing(data):
+        return decoder.decode(data.replace(b'"b":[', b'"bids":[') if unreadable in data else data)
+
+    decoder = binance_books._DEPTHS
+    unreadable = b'"u":%d,' % books[5].sequence
+    monkeypatch.setattr(binance_books, "_DEPTHS", SimpleNamespace(decode=failing))
+    wider = Range(books[3].timestamp - 1_000, within.end_ns)
+    [warning] = again(ours, tmp_path, wider, "--replace", "--kind", "book")["warnings"]
+    assert f"book is now missing in {describe(stored_book(ours, whole)[0])}," in warning
+
+
+@in_loop
+async def test_a_replacement_is_refused_where_raw_messages_lack_stored_rows(tmp_path, ours):
+    async with SimulatedExchange() as server:
+        server.drive("binance", "BTC/USDT", 50)
+        quotes = []
+        for name, folder in ("a", tmp_path), ("b", tmp_path / "elsewhere"), ("c", tmp_path):
+            async with ingestor(server, folder, BTC, ["quote"], name=name) as feed:
+                await feed.flow()
+            quotes += feed.rows(QUOTE)
+    store(ours, QUOTE, quotes)
+    before = ours.rows(QUOTE, BTC)
+    with pytest.raises(SettingsError, match=r"give no quote rows .* where rows are stored; .* Nothing was stored"):
+        again(ours, tmp_path, Range(quotes[0].timestamp, quotes[-1].timestamp + 1), "--replace")
+    assert ours.rows(QUOTE, BTC) == before
+
+
+def trade_row(tick, number):
+    return {
+        "time_ns": tick.timestamp,
+        "trade_number": number,
+        "exchange_trade_id": tick.exchange_trade_id or None,
+        "price": from_scaled(tick.price, tick.price_decimals),
+        "amount": from_scaled(tick.amount, tick.amount_decimals),
+        "taker_buy": tick.taker_buy,
+        "backfill": False,
+    }
+
+
+@pytest.mark.parametrize("ticker", [BTC, "BTC/USDT:USDT.BYBIT"], ids=["consecutive ids", "local numbers"])
+@in_loop
+async def test_trades_of_two_ingestors_are_filled_and_replaced_once(tmp_path, ours, ticker):
+    symbol, _, exchange = ticker.rpartition(".")
+    async with SimulatedExchange() as server:
+        server.drive(exchange.lower(), symbol, 50)
+        async with ingestor(server, tmp_path, ticker, ["tick"]) as feed:
+            await feed.flow(1)
+            async with ingestor(server, tmp_path, ticker, ["tick"], name="b") as second:
+                await second.flow(1)
+                await feed.flow(60)
+    right = [trade_row(one, int(one.trade_id)) for one in feed.rows(TICK)[-60:]]
+    times = [row["time_ns"] for row in right]
+    whole = Range(times[0] + 1, times[-1])
+    wrong = [row | {"price": row["price"] * 2} for row in right[35:40]]
+    ours.store(TICK, table(TICK, ticker, [*right[:10], *right[20:35], *wrong, *right[40:]]))
+    assert missing(ours, whole, TICK)
+
+    filled = again(ours, tmp_path, Range(times[2], times[28]), "--fill", ticker=ticker)
+    assert (filled["series"][0]["added"], filled["warnings"]) == (10, [])
+    assert missing(ours, whole, TICK) == []
+
+    within = Range(times[32], times[50])
+    replaced = again(ours, tmp_path, within, "--replace", ticker=ticker)
+    assert replaced["warnings"] == []
+    assert replaced["series"][0]["rows"] == sum(within.start_ns <= one < within.end_ns for one in times)
+    assert missing(ours, whole, TICK) == []
+    values = itemgetter("time_ns", "price", "amount", "taker_buy")
+    assert sorted(map(values, ours.rows(TICK, ticker))) == sorted(map(values, right))
 
 
 def content(row):
