@@ -193,7 +193,7 @@ async def test_a_blocked_socket_refuses_its_tickers_with_the_setting(name, api, 
         (refused,) = await clock.advance_until(lambda: used.events, step_s=step_s, what="the refusal")
         assert refused.code == "BLOCKED"
         assert f"ingestor.exchange.{(shape + '-').replace('-', '.', 1).replace('-', '_')}socket_url" in refused.text
-        assert len(server.asked) == 1 if refusal[1] else len(server.asked) >= 6
+        assert len(server.asked) == (1 if refusal[1] else 6)
         await used.close()
 
 
