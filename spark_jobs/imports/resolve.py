@@ -173,12 +173,21 @@ def _is_numbered_otherwise(new: pa.Table, stored: pa.Table, *, has_twin: pa.Chun
     is_above = pc.and_(pc.greater(number, ids["max"]), pc.less(at, times["max"]))
     is_below = pc.and_(pc.less(number, ids["min"]), pc.greater(at, times["min"]))
     # Made-up numbers follow from times, which another file may round differently.
-    is_amid = pc.and_(pc.greater_equal(at, times["min"]), pc.less_equal(at, times["max"]))
+    step_ns = max(_time_step_ns(new), _time_step_ns(stored))
+    start_ns = times["min"] // step_ns * step_ns
+    end_ns = times["max"] // step_ns * step_ns + step_ns
+    is_amid = pc.and_(pc.greater_equal(at, start_ns), pc.less(at, end_ns))
     is_made_up = pc.and_(is_amid, pc.or_(pc.less(number, 0), ids["min"] < 0))
     is_foreign = pc.and_not(any_of([is_above, is_below, is_made_up]), has_twin)
     if pc.any(has_twin).as_py():
         return pc.and_not(is_made_up, has_twin)
-    return pc.or_(is_foreign, pc.and_(is_amid, pc.any(is_foreign, min_count=0)))
+    return pc.and_(is_amid, pc.any(is_foreign, min_count=0))
+
+
+def _time_step_ns(trades: pa.Table) -> int:
+    """Return the unit to which the trades' times are rounded: a second, a millisecond, a microsecond or none."""
+    times_ns = trades["time_ns"].to_numpy()
+    return next(step_ns for step_ns in (NANOSECONDS, 1_000_000, 1_000, 1) if not (times_ns % step_ns).any())
 
 
 def _resolved(

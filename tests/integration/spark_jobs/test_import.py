@@ -150,6 +150,19 @@ def test_the_same_trades_under_other_ids_are_refused_or_replace_the_stored_ones(
     assert lake.ticks("imported_from") == ["0.csv"] * 10
 
 
+@pytest.mark.parametrize(("stored", "imported"), [("", "id=none"), ("id=none", ""), ("id=none", "id=none")])
+def test_a_replacement_keeps_the_other_trades_of_its_first_and_last_second(lake, stored, imported):
+    lake.load(trade_file(range(10)), options=ReadOptions(columns=stored))
+    lake.load(trade_file(range(3, 7), amount="7"), options=ReadOptions(columns=imported), replace=True)
+    assert lake.ticks("amount") == [7 if 3 <= n < 7 else Decimal("0.1") for n in range(10)]
+
+
+def test_a_file_with_times_in_seconds_replaces_all_trades_of_its_last_second(lake):
+    lake.load(trade_file(range(1, 12), step_ms=300))
+    lake.load(without_ids([1, 1, 1, 2, 2, 2]), replace=True)
+    assert lake.ticks("price") == [2, 3, 4, 1, 1, 1, 1, 1, 1, 11, 12]
+
+
 def test_trades_without_ids_and_sides_keep_their_order_and_are_stored_once(lake):
     content = f"{T0},3,1\n{T0},3,1\n{T0},2,1\n{T0 + 1},5,1\n"
     assert [lake.load(content)["added"] for _ in range(2)] == [4, 0]
