@@ -65,7 +65,7 @@ async def ingestor(server, folder, ticker, kinds, *, name="a", **more):
     own = {"context": context, "log": log, "source_id": name, "epoch": 1, "jitter": no_jitter, "raw": raw}
     live = open_live_service(settings, {exchange_name: exchange}, **own, **shared)
     live.start()
-    requests = [work_pb2.DataRequest(ticker=ticker, attempt=1, realtime={"kind": kind}) for kind in kinds]
+    requests = [work_pb2.DataRequest(job_id=kind, ticker=ticker, attempt=1, realtime={"kind": kind}) for kind in kinds]
     jobs = [asyncio.create_task(live.run(request, lambda *_: None)) for request in requests]
 
     def rows(kind):
@@ -357,9 +357,13 @@ async def test_trades_of_two_ingestors_are_filled_and_replaced_once(tmp_path, ou
     assert sorted(map(values, ours.rows(TICK, ticker))) == sorted(map(values, right))
 
 
-def content(row):
+def content(row, without=()):
     own = ("number", "stamp", "amount_unit", "received_at", "timestamp" if row.timestamp == row.received_at else "")
-    return [(field.name, value) for field, value in row.ListFields() if field.name not in own]
+    return [(field.name, value) for field, value in row.ListFields() if field.name not in (*own, *without)]
+
+
+# A feed has these once its whole poll has returned. The raw messages have each answer from the moment it came.
+POLLED = {("binance-usdm", "derivative"): ("open_interest", "funding_interval_seconds")}
 
 
 FEEDS = {
@@ -417,7 +421,12 @@ async def test_two_ingestors_that_overlap_give_each_row_of_the_feeds_once(tmp_pa
             deltas = [str(content(one)) for one in rows if one.kind == one.DELTA]
             assert len(deltas) == len(set(deltas))
         else:
-            found = list(map(content, rows))
-            assert all(content(one) in found for one in first.rows(kind) if one.timestamp >= start_ns)
+            polled = POLLED.get((api, kind.name), ())
+            found = [content(one, polled) for one in rows]
+            received = [one for one in first.rows(kind) if one.timestamp >= start_ns]
+            assert [one for one in received if content(one, polled) not in found] == []
+            for name in polled:
+                values = {getattr(one, name) for one in received if one.HasField(name)}
+                assert values <= {getattr(one, name) for one in rows}
             assert rows[-1].timestamp > first.rows(kind)[-1].timestamp
             assert len(found) == len(set(map(str, found)))
