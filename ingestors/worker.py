@@ -52,6 +52,11 @@ _OFFERS_UNSENT_MAX = 200
 """Offers are dropped above this many unsent ones: the broker is unreachable, and they are repeated anyway."""
 _UNSENT_MAX = 50_000
 """Every message is dropped above this; the broker recovers a job whose result is lost when its lease ends."""
+_ORDERS_AT_ONCE = 64
+"""After this many of the broker's orders, such as takeovers, the exchanges' connections are read.
+
+Without a break they would fall into doubt. With one after each order, the lease renewals behind them come too late.
+"""
 _FAREWELL_MS = 1_000
 _FIRST_CHECK_SECONDS = 2
 _SILENCE_NS = 15_000_000_000
@@ -321,6 +326,7 @@ class Worker:
                     _LOG.error("broker_refused", error=self._refusal)
 
     async def _receive(self, sockets: list[AsyncSocket], manager: int) -> None:
+        orders = 0
         while True:
             frames = await sockets[manager].recv_multipart()
             self._reconnect.worked()
@@ -341,8 +347,9 @@ class Worker:
                 # Pings do not wake the loop: there is one for each job, and a turn visits every job.
                 if not isinstance(message, work_pb2.BrokerPing):
                     self._changed.set()
-                    # Hundreds of takeovers in a row take seconds, and unread connections would fall into doubt.
-                    await asyncio.sleep(0)
+                    orders += 1
+                    if orders % _ORDERS_AT_ONCE == 0:
+                        await asyncio.sleep(0)
 
     async def _send(self, sockets: list[AsyncSocket]) -> None:
         while True:

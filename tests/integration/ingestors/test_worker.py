@@ -7,6 +7,7 @@ import contextlib
 import time
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import Future
+from types import SimpleNamespace
 from typing import Any
 
 from google.protobuf.message import Message
@@ -22,6 +23,7 @@ from ingestors.worker import Worker
 from relay.errors import RetryableError, SettingsError
 from relay.eventlog import LogPosition, platform_topics
 from relay.eventlog.memory import MemoryEventLog
+from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import decode, encode
 from relay.protocol.periods import NANOSECONDS
@@ -459,3 +461,23 @@ def test_a_job_tells_the_market_list_what_its_ticker_means() -> None:
             assert (complete.success, complete.rows) == (True, 360)
 
     asyncio.run(scene())
+
+
+def test_a_flood_of_orders_is_taken_in_slices() -> None:
+    """Without breaks no exchange is read meanwhile; with one after each order, leases end before their renewals."""
+
+    async def flood() -> list[int]:
+        engine = SlotEngine(ingestor_id="i", ingestor_epoch=5, slots=[])
+        worker = Worker(engine, None, exchanges={}, clock=system_clock(), counters=Counters())
+        waiting = asyncio.Queue()
+        for number in range(640):
+            waiting.put_nowait(encode(request(work_pb2.WorkerReady(), job_id=f"job-{number}")))
+        receiving = asyncio.create_task(worker._receive([SimpleNamespace(recv_multipart=waiting.get)], 0))
+        taken = []
+        while not waiting.empty():
+            await asyncio.sleep(0)
+            taken.append(engine.counts.refused_requests)
+        receiving.cancel()
+        return taken
+
+    assert asyncio.run(flood()) == list(range(64, 641, 64))
