@@ -166,13 +166,14 @@ class Handovers:
         """Start shadows on the free slots. A leaving feed for which there is none is told to stop."""
         commands = self._sweep(now_ns) + self._replace_silent(now_ns)
         for exchange, waiting in self._waiting.items():
+            alone: set[str] = set()
             for job_id, handover in list(waiting.items()):
                 job = self._running(job_id, handover.attempt)
                 if job is None or job.assignment is None:
                     commands += self._abandon(job_id, now_ns=now_ns)
                 elif now_ns < handover.due_ns <= now_ns + _RETRY_MAX_NS:
                     continue
-                elif started := self._start(job, handover, job.assignment.ingestor_id, now_ns=now_ns):
+                elif started := self._start(job, handover, job.assignment.ingestor_id, alone, now_ns=now_ns):
                     commands += started
                 elif 0 <= now_ns - self._taken_ns.get(exchange, -_NEXT_OFFER_NS) < _NEXT_OFFER_NS:
                     break
@@ -253,11 +254,17 @@ class Handovers:
                 self._broker.drop_free(ingestor_id)
         return commands
 
-    def _start(self, job: RealtimeJob, handover: _Handover, leaving_id: str, *, now_ns: int) -> list[Command]:
+    def _start(
+        self, job: RealtimeJob, handover: _Handover, leaving_id: str, alone: set[str], *, now_ns: int
+    ) -> list[Command]:
+        """Start a shadow. ``alone`` collects the ingestors beside which no slot is free, to search only once."""
+        if leaving_id in alone:
+            return []
         found = self._broker.lease_elsewhere(
             job.job_id + _SHADOW, job.next_attempt, job.exchange, leaving_id, now_ns=now_ns
         )
         if found is None:
+            alone.add(leaving_id)
             return []
         lease, slot = found
         handover.shadow = _Shadow(lease.attempt, slot)

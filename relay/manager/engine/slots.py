@@ -104,6 +104,7 @@ class SlotBoard:
         self._slots: dict[SlotKey, Slot] = {}
         # Ingestors offer hundreds of live slots, which a turn of the loop must not go through.
         self._free: dict[tuple[str, int], dict[SlotKey, Slot]] = {}
+        """By kind, the longest free first."""
         self._counts: dict[tuple[str, str, int], int] = {}
         self._quiet_since_ns = 0
         self._parked: dict[tuple[str, str], int] = {}
@@ -134,7 +135,9 @@ class SlotBoard:
 
     def put(self, slot: Slot) -> None:
         """Set a slot."""
-        self._unlist(slot.key)
+        listed = self._free.get(slot.kind, {}).get(slot.key)
+        if listed is None or slot.state is not SlotState.FREE or slot.since_ns != listed.since_ns:
+            self._unlist(slot.key)
         self._slots[slot.key] = slot
         self._quiet_since_ns = min(self._quiet_since_ns, slot.active_ns)
         if slot.state is SlotState.FREE:
@@ -181,8 +184,9 @@ class SlotBoard:
         """Return the slot to use: its exact type before ANY, then the longest free."""
         for wanted in (slot_type, work_pb2.WorkerReady.ANY):
             free = self._free.get((exchange, wanted), {}).values()
-            if found := [slot for slot in free if fits(slot) and not self.is_parked(slot, now_ns=now_ns)]:
-                return min(found, key=lambda slot: (slot.since_ns, slot.key))
+            for slot in free:
+                if fits(slot) and not self.is_parked(slot, now_ns=now_ns):
+                    return slot
         return None
 
     def is_parked(self, slot: Slot, *, now_ns: int) -> bool:
@@ -193,7 +197,8 @@ class SlotBoard:
     def prune(self, *, now_ns: int, free_ttl_ns: int, spent_ttl_ns: int) -> list[Slot]:
         """Drop slots that were not offered for long and parkings that are over; return the dropped slots."""
         self._parked = {key: until for key, until in self._parked.items() if until > now_ns}
-        if now_ns - self._quiet_since_ns <= min(free_ttl_ns, spent_ttl_ns):
+        shortest_ns = min(free_ttl_ns, spent_ttl_ns)
+        if now_ns - self._quiet_since_ns <= shortest_ns:
             return []
         ttl = {SlotState.FREE: free_ttl_ns, SlotState.SPENT: spent_ttl_ns, SlotState.LAPSED: spent_ttl_ns}
         silent = [s for s in self if s.state in ttl and now_ns - s.active_ns > ttl[s.state]]
@@ -202,5 +207,6 @@ class SlotBoard:
         if silent:
             known = {(slot.assignment.ingestor_id, *slot.kind) for slot in self}
             self._counts = {key: count for key, count in self._counts.items() if key in known}
-        self._quiet_since_ns = min((s.active_ns for s in self if s.state in ttl), default=now_ns)
+        due_ns = min((s.active_ns + ttl[s.state] for s in self if s.state in ttl), default=now_ns + shortest_ns)
+        self._quiet_since_ns = due_ns - shortest_ns
         return silent

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from relay.manager.engine.broker import Broker, BrokerLimits, Lease
 from relay.manager.engine.model import Assignment
-from relay.manager.engine.slots import SlotState
+from relay.manager.engine.slots import SlotBoard, SlotState
 from relay.protocol.v1 import work_pb2
 
 SECOND = 1_000_000_000
@@ -282,3 +282,26 @@ def test_no_worker_parks_a_slot_or_an_exchange_for_longer_than_the_longest_ban()
         for second in (6, 3 * 86_400, 3 * 86_400 + 2):
             broker.offered(offer(), ROUTE, now_ns=second * SECOND)
             assert assigned(broker, second * SECOND) == (["a"] if second > 3 * 86_400 + 1 else [])
+
+
+def test_the_longest_free_slot_is_found_without_looking_at_the_others() -> None:
+    broker = Broker(BrokerLimits())
+    for slot_id in reversed(range(600)):
+        broker.offered(offer(slot_id), ROUTE, now_ns=1_000 - slot_id)
+    broker.offered(offer(599), ROUTE, now_ns=SECOND)
+    seen = []
+    found = broker.slots.find_free("BINANCE", HISTORICAL, now_ns=SECOND, fits=lambda slot: not seen.append(slot))
+    assert seen == [found]
+    assert found.assignment.slot_id == 599
+
+
+def test_a_lapsed_slot_does_not_make_every_turn_go_through_all_slots(monkeypatch) -> None:
+    broker, _ = dispatched()
+    assert broker.expire(20 * SECOND)
+    broker.expire(40 * SECOND)
+    with monkeypatch.context() as patch:
+        patch.delattr(SlotBoard, "__iter__")
+        broker.expire(3_620 * SECOND)
+    assert len(broker.slots) == 1
+    broker.expire(3_621 * SECOND)
+    assert len(broker.slots) == 0
