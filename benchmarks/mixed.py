@@ -28,15 +28,17 @@ from benchmarks.report import Report
 __all__ = ["run"]
 
 _RELEASE = "ef2aff09"
-_WORKS = {"quotes": ("quote",), "books": ("book",), "trades": ("tick",), "mix": tuple(STREAMS)}
-"""Trades come late, because a new recording looks for its markets' first trades for a few minutes."""
+_WORKS = {"mix": tuple(STREAMS), "trades": ("tick",), "quotes": ("quote",), "books": ("book",)}
 _FIRST_RATES = {
-    "current": {"mix": 80_000, "quotes": 120_000, "trades": 120_000, "books": 25_000},
-    "without raw messages": {"mix": 90_000},
-    "release": {"mix": 10_000, "quotes": 9_000, "trades": 80_000, "books": 5_000},
+    "current": {"mix": 60_000, "trades": 90_000, "quotes": 105_000, "books": 19_000},
+    "without raw messages": {"mix": 69_000},
+    "release": {"mix": 7_500, "trades": 70_000, "quotes": 7_000, "books": 4_000},
 }
+"""Near the limits of a slow machine. The search goes up from there, because a trial that loses rows costs a restart."""
 _STEP = 1.15
-_WARM_UP_RATE = 40_000
+_WARM_UP_SHARE = 0.6
+_WARM_UP_S = 30
+_QUICK_MARKETS = 20
 _BURST_S = 10
 _EXCHANGE_MARKETS = 2_000
 _EXCHANGE_RATE = 2_000
@@ -50,6 +52,7 @@ class _Recorder:
         self._name = name
         self._markets = markets
         self._release = release
+        self._warm_up_s = 3 if markets <= _QUICK_MARKETS else _WARM_UP_S
         self._path: RecorderPath | None = None
 
     def close(self) -> None:
@@ -61,8 +64,9 @@ class _Recorder:
         if self._path is None:
             self._path = RecorderPath(self._markets)
             self._path.start(self._release, keeps_raw=self._name == "current")
-            # The first batches on executors start workers, import libraries and compile code.
-            self._path.trial(min(rate, _WARM_UP_RATE), min(seconds, 8), may_lag=True)
+            # The first batches on executors start workers, and Java compiles for about a minute.
+            mix_rate = _FIRST_RATES[self._name]["mix"]
+            self._path.trial(min(rate, int(mix_rate * _WARM_UP_SHARE)), self._warm_up_s, may_lag=True)
         self._path.play(_WORKS[work])
         trial = self._path.trial(rate, seconds, is_checked=is_checked, may_lag=may_lag)
         case = f"{self._name}, {work}, {rate:,} a second, {seconds} s"
@@ -97,7 +101,7 @@ def _has_room(trial: Trial) -> bool:
 
 def run(*, quick: bool) -> Report:
     """Measure this checkout, the last release and the peers, one after another on the same messages."""
-    markets = 20 if quick else 500
+    markets = _QUICK_MARKETS if quick else 500
     report = Report(
         "mixed",
         str(__doc__).splitlines()[0],
