@@ -120,7 +120,8 @@ class _Reader:
 
     def _connect(self, url: str) -> None:
         self.end_connection()
-        package = registered_exchanges().get(name := exchange_of(url, registered_exchanges()))
+        name = exchange_of(url, registered_exchanges())
+        package = registered_exchanges().get(name)
         module = f"{package}.capture"
         kind = import_module(module).CONNECTION if package and find_spec(module) else None
         if kind is not None and kind.reads(url):

@@ -84,7 +84,8 @@ def with_released_settings(values: dict[str, Any]) -> dict[str, Any]:
     values = dict(values)
     for released, (exchange, key) in EXCHANGE_SETTINGS.items():
         tables = values.get("exchange", {})
-        if not isinstance(tables, dict) or not isinstance(table := tables.get(exchange, {}), dict):
+        table = tables.get(exchange, {}) if isinstance(tables, dict) else None
+        if not isinstance(table, dict):
             continue
         if key in table:
             values[released] = table[key]

@@ -283,7 +283,8 @@ class Examination:
         await self._found.check(f"{kind} stream", listen())
         if isinstance(side.ordering, BookSync) and side.ordering.fetch is not None:
             await self._found.check(f"{kind} snapshot", fetch_book(side.ordering.fetch, listing))
-        if isinstance(ids := side.ordering, ConsecutiveIds):
+        ids = side.ordering
+        if isinstance(ids, ConsecutiveIds):
             await self._found.check(f"{kind} refetch", refetch(heard.trades(), ids.filler, listing, self._clock))
             if side.native_parser[0]:
                 await self._found.check(f"{kind} parsers", parsers())

@@ -53,7 +53,8 @@ class ChannelProtocol(ABC):
             match = self.symbol_pattern.search(data, 0, 1_024)
             scale = self._scales.get(match[1].decode(errors="replace")) if match else None
             return (BadTrade(scale.ticker if scale else "", f"unreadable message: {error}; {excerpt(data)}"),)
-        if self._silent and events and type(first := events[0]) is Messages and first.ticker in self._silent:
+        first = events[0] if self._silent and events else None
+        if type(first) is Messages and first.ticker in self._silent:
             # The state may come before the acknowledgement, and is not repeated.
             self._silent.discard(first.ticker)
             return [Subscribed(first.ticker), *events]

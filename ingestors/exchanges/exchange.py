@@ -139,7 +139,8 @@ def open_exchange(
             one.sources[kind] = [*open_sources(context, rest), *one.sources.get(kind, ())]
         return one
 
-    exchange = opened(definition, rest := definition.open_rest(context))
+    rest = definition.open_rest(context)
+    exchange = opened(definition, rest)
     for segment, part in definition.segments.items():
         is_shared = part.open_rest is definition.open_rest
         exchange.segments[segment] = opened(part, rest if is_shared else part.open_rest(context))

@@ -58,7 +58,8 @@ def load_captures(path: Path) -> list[ReplayedMarket]:
             rows, repeats_ns = _rows_of(readers, chain([first], lines))
     except (OSError, EOFError, zlib.error, msgspec.DecodeError, PeerError, LookupError, ValueError) as error:
         raise SettingsError(f"{expected}; {path} cannot be read: {error}") from error
-    read_captures([path], CaptureOptions(), found := _Read(ignored=readers))
+    found = _Read(ignored=readers)
+    read_captures([path], CaptureOptions(), found)
     rows |= {ticker: _trade_rows(ticks) for ticker, ticks in found.ticks.items()}
     first_ns = min((row.time_ns for own in rows.values() for row in own), default=1)
     live_ns = max(repeats_ns, default=first_ns - 1)

@@ -93,7 +93,8 @@ class BookReader:
             rows = batch.append_column("clock", clock)
             rows = rows if waiting is None else pa.concat_tables([waiting, rows])
             times = rows["clock"].to_numpy()
-            if len(back := np.flatnonzero(np.diff(times) < -_CLOCK_STEP_MAX_NS)):
+            back = np.flatnonzero(np.diff(times) < -_CLOCK_STEP_MAX_NS)
+            if len(back):
                 before, after = map(format_ns, times[back[0] : back[0] + 2].tolist())
                 raise ValueError(f"expected rows in the order of {name}, found {after} after {before}")
             end = int(np.flatnonzero(np.diff(times, prepend=-1))[-1])

@@ -117,5 +117,6 @@ class _Tickers(set[str]):
 
 def captured_tickers(path: Path) -> list[str]:
     """Return the markets of which a capture holds anything."""
-    read_captures([path], CaptureOptions(), found := _Tickers())
+    found = _Tickers()
+    read_captures([path], CaptureOptions(), found)
     return sorted(found)

@@ -77,7 +77,8 @@ class TriggerNotifier:
         ):
             if record.key in starts and record.timestamp_ns >= starts[record.key]:
                 with suppress(EnvelopeError):
-                    if isinstance(firing := decode_record(record.value)[1], CEPTriggerEvent):
+                    firing = decode_record(record.value)[1]
+                    if isinstance(firing, CEPTriggerEvent):
                         found.append(firing)
         return found
 

@@ -52,7 +52,8 @@ class StoredNames:
     def add_to(self, commands: Iterable[Command]) -> None:
         """Put the names into the jobs that are about to be sent."""
         for command in commands:
-            if isinstance(command, SendWork) and isinstance(request := command.message, DataRequest):
+            request = command.message if isinstance(command, SendWork) else None
+            if isinstance(request, DataRequest):
                 names = self._names.get(request.ticker.rpartition(".")[2], {})
                 if request.type in (DataRequest.SYMBOLS, DataRequest.STATISTICS):
                     request.names.extend(names.values())

@@ -61,8 +61,10 @@ def decimals_needed(numbers: Iterable[Decimal]) -> int:
         # Several times as fast as `as_tuple`, and every fetched number comes through here.
         if "E" not in (text := _EXACT.to_sci_string(number)):
             needed = max(needed, len(text.partition(".")[2].rstrip("0")))
-        elif isinstance(exponent := number.normalize(_EXACT).as_tuple().exponent, int) and -exponent > needed:
-            needed = -exponent
+        else:
+            exponent = number.normalize(_EXACT).as_tuple().exponent
+            if isinstance(exponent, int):
+                needed = max(needed, -exponent)
     return needed
 
 
@@ -77,7 +79,8 @@ def stored_number(text: str) -> Decimal:
     Raises:
         ValueError: it is no number, or has more than 20 digits before the point.
     """
-    if _NUMBER.fullmatch(text) is None or not abs(number := Decimal(text)) < _STORED_BELOW:
+    number = Decimal(text) if _NUMBER.fullmatch(text) else None
+    if number is None or not abs(number) < _STORED_BELOW:
         raise ValueError(f"expected a decimal number below 10^20, got {text[:80]!r}")
     return number.quantize(_STORED_STEP, context=_ROUNDING)
 

@@ -47,6 +47,7 @@ class ReaderSettings(PartSettings):
 
     def tables(self) -> TableSettings:
         """Return where the tables are."""
-        check_address(uri := self.catalog_uri.get_secret_value())
+        uri = self.catalog_uri.get_secret_value()
+        check_address(uri)
         properties = {name: value.get_secret_value() for name, value in self.catalog_properties.items()}
         return TableSettings(uri, self.warehouse, self.catalog_name, properties)

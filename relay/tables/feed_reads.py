@@ -89,7 +89,10 @@ class FeedReads:
         Its spans, gaps and rows must be read in this order, and each of them takes several round trips.
         """
         catalog = self._catalog.current()
-        if catalog is None or is_local(warehouse := catalog.properties.get("warehouse", "")):
+        if catalog is None:
+            return
+        warehouse = catalog.properties.get("warehouse", "")
+        if is_local(warehouse):
             return
         reads: list[Callable[[], object]] = [
             lambda: self.snapshot(kind).prepare(ticker, within),

@@ -263,7 +263,8 @@ class SeriesSnapshot:
         def key_at(rows: pa.Table, index: int) -> tuple[int, ...]:
             return tuple(rows[name][index].as_py() for name in key)
 
-        if len(parts := list(filter(len, self._each(read, groups)))) <= 1:
+        parts = list(filter(len, self._each(read, groups)))
+        if len(parts) <= 1:
             return parts[0] if parts else columns.empty_table()
         clusters: list[list[pa.Table]] = []
         reach: tuple[int, ...] = ()

@@ -230,7 +230,8 @@ class _Link:
         """Write about ``count_max`` waiting records. Writing all at once would overflow a subscriber's buffer."""
         goal = self._waiting_count - count_max
         while self._waiting and self._waiting_count > goal:
-            left = self._write(records := self._waiting.popleft())
+            records = self._waiting.popleft()
+            left = self._write(records)
             self._waiting_count -= len(records) - len(left)
             if len(left):
                 self._waiting.appendleft(left)

@@ -51,14 +51,16 @@ class SolePublisher(NamedTuple):
         """Wait until every published bar is stored. Return False after ``patience_s`` without progress."""
         reached = None
         deadline = 0.0
-        while next(self.topic.read_back(offsets := self.stored_offsets()), None) is not None:
+        while True:
+            offsets = self.stored_offsets()
+            if next(self.topic.read_back(offsets), None) is None:
+                return True
             if offsets != reached:
                 reached = offsets
                 deadline = time.monotonic() + patience_s
             if time.monotonic() >= deadline:
                 return False
             time.sleep(_POLL_S)
-        return True
 
 
 def rebuild_bars(

@@ -75,7 +75,8 @@ class PastJob(StreamJob[PastParameters, PastResult]):
             if name == TICKS_TABLE:
                 TICK_WRITERS.note(files)
             counters.add(f"{PAST}.rows", self._tables.commit_series(name, files))
-        if len(spans := table(SPANS_TABLE, "spans")):
+        spans = table(SPANS_TABLE, "spans")
+        if len(spans):
             self._tables.merge_spans(spans)
         self._sink.append(COVERAGE_TABLE, table(COVERAGE_TABLE, "receipts"), end)
         for job_id, attempt in {(row["job_id"], row["attempt"]) for result in results for row in result.receipts}:

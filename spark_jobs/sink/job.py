@@ -92,7 +92,8 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
         quarantined = sink.append(QUARANTINE_TABLE, pa.concat_tables([result.quarantine for result in results]), end)
         counters.add(f"{self.spec.name}.records.quarantined", quarantined)
         # Spans first: a span has no effect until its row is stored, and a crash after the rows could lose it.
-        if len(spans := pa.concat_tables([result.spans for result in results])):
+        spans = pa.concat_tables([result.spans for result in results])
+        if len(spans):
             self._tables.merge_spans(spans)
         for name in self._series:
             written = [result.written[name][0] for result in results]

@@ -175,7 +175,8 @@ class TriggerEvaluator:
         self._follow_sources()
         fired: list[OwnedMatch] = []
         for record in records:
-            feeds = self._series.get(ticker := (record.key or b"").decode(errors="replace"), ())
+            ticker = (record.key or b"").decode(errors="replace")
+            feeds = self._series.get(ticker, ())
             with suppress(ValueError, PeerError):
                 if feeds:
                     for message in messages_of(record):

@@ -65,7 +65,8 @@ def triggers_step(
             shard.register(request, since_ns=since_ns)
     keys = [ticker.encode() for ticker in shard.tickers]
     matches: list[OwnedMatch] = []
-    if keys and len(records := with_keys(records, keys)):
+    records = with_keys(records, keys) if keys else records[:0]
+    if len(records):
         is_series = pc.match_substring_regex(records["topic"], f"({'|'.join(SERIES_TOPICS)})$")
         if pc.any(is_series).as_py():
             matches = shard.take_series(records_of(in_log_order(records.filter(is_series))))

@@ -69,13 +69,19 @@ def assigns_several(node):
     return not is_unpacking and targets != sorted(map(ast.unparse, node.value.elts))
 
 
+def assigns_in_a_call(node):
+    if not isinstance(node, ast.Call):
+        return False
+    return any(isinstance(one, ast.NamedExpr) for one in (*node.args, *(named.value for named in node.keywords)))
+
+
 def test_the_platform_and_the_sdk_assign_one_thing_a_line():
     several = [
         f"{name_of(p)}:{node.lineno}"
         for p in product()
         if not name_of(p).startswith("accelerator/")
         for node in ast.walk(ast.parse(p.read_text()))
-        if assigns_several(node)
+        if assigns_several(node) or assigns_in_a_call(node)
     ]
     assert not several
 

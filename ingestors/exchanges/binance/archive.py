@@ -193,7 +193,8 @@ class _Bars:
 
 
 def _rows_by_start(text: IO[bytes]) -> dict[int, bytes]:
-    if len(content := text.read(_BARS_BYTES_MAX)) == _BARS_BYTES_MAX:
+    content = text.read(_BARS_BYTES_MAX)
+    if len(content) == _BARS_BYTES_MAX:
         raise ValueError("it is too large")
     lines = [line for line in content.splitlines() if line[:1].isdigit()]
     rows = {ticks_ns(int(line.partition(b",")[0])): line for line in lines}

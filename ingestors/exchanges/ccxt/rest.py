@@ -199,7 +199,8 @@ class CcxtAdapter:
 
     async def history_start_ns(self, listing: Listing, *, before_ns: int, period_seconds: int = 60) -> int | None:
         """Return the start of some bar before ``before_ns``, or else of the first bar after it."""
-        rows = RowSearch(period_seconds, self._capabilities, now_ns=(now_ns := await self.server_time_ns()))
+        now_ns = await self.server_time_ns()
+        rows = RowSearch(period_seconds, self._capabilities, now_ns=now_ns)
         run = partial(self._run, listing, period_seconds=period_seconds)
         key = (listing.native_symbol, period_seconds)
         from_ns = before_ns

@@ -35,7 +35,8 @@ def spot_timeframes(client: Any) -> dict[int, str]:
     names = list(client.timeframes or ())
     options = getattr(client, "options", {})
     for holder in (options, options.get("fetchOHLCV")):
-        if isinstance(holder, dict) and isinstance(spot := (holder.get("timeframes") or {}).get("spot"), dict):
+        spot = (holder.get("timeframes") or {}).get("spot") if isinstance(holder, dict) else None
+        if isinstance(spot, dict):
             names = [name for name in names if name in spot]
     known = {}
     for name in names:

@@ -61,7 +61,8 @@ class DeribitSettings(CcxtSettings):
 
 
 def _error_code(body: Mapping[str, Any]) -> object:
-    return error.get("code") if isinstance(error := body.get("error"), dict) else None
+    error = body.get("error")
+    return error.get("code") if isinstance(error, dict) else None
 
 
 _DIALECT = coded_errors(_error_code, _ERRORS)

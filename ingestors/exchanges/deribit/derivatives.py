@@ -49,6 +49,7 @@ class DeribitDerivatives(DeribitProtocol):
 
     def _events(self, scale: Scale, data: msgspec.Raw, received_ns: int) -> Sequence[FeedEvent]:
         row = _TICKERS.decode(data)
+        rate = _text(row.current_funding)
         change = make_derivative(
             scale.ticker,
             time_ns=ticks_ns(row.timestamp),
@@ -56,7 +57,7 @@ class DeribitDerivatives(DeribitProtocol):
             mark_price=_text(row.mark_price),
             index_price=_text(row.index_price),
             open_interest=_text(row.open_interest),
-            funding_rate=(rate := _text(row.current_funding)),
+            funding_rate=rate,
             funding_interval_seconds=_RATE_SECONDS if rate else 0,
         )
         return (Messages(scale.ticker, (change,)),)

@@ -138,7 +138,10 @@ class HyperliquidTrades(HyperliquidProtocol):
         if not rows and self._just_subscribed:
             # An empty snapshot names no market, so it belongs to the last one acknowledged.
             self._just_subscribed.popitem()
-        if not rows or (scale := self._scales.get(coin := rows[0].coin)) is None:
+        if not rows:
+            return ()
+        coin = rows[0].coin
+        if (scale := self._scales.get(coin)) is None:
             return ()
         if any(row.coin != coin for row in rows):
             raise ValueError("expected the trades of one market in a message")

@@ -140,7 +140,8 @@ class KrakenProtocol:
         if any(entry.system == "maintenance" for entry in systems):
             text = "the exchange is in maintenance"
             return (Leave(LostCause.DISCONNECT, text, wait_ns=self._maintenance_wait_ns),)
-        if is_rate_error(text := message.bare_error or message.error):
+        text = message.bare_error or message.error
+        if is_rate_error(text):
             return (RequestRejected(text),)
         return self._acknowledged(message) if message.method == "subscribe" else ()
 

@@ -81,8 +81,10 @@ def file_name(start_ns: int, writer: str, place: int) -> str:
 
 def raw_files(folder: Path) -> list[RawFile]:
     """Return the files of a folder, oldest first."""
+    if not folder.is_dir():
+        return []
     files = []
-    for path in folder.iterdir() if folder.is_dir() else ():
+    for path in folder.iterdir():
         if found := _NAME.fullmatch(path.name):
             start_ns = int(datetime.fromisoformat(found[1]).timestamp()) * 10**9
             files.append(RawFile(path, start_ns, found[2], int(found[3])))

@@ -214,9 +214,10 @@ def _pieces_of(files: Sequence[RawFile], selection: RawSelection, kind: str, spo
                 if lines and lines[-1].text.startswith(b'{"ended"'):
                     del going[section.connection]
         # A connection without a section has been silent.
-        heard = {section.connection for section in sections(text)}
-        for connection in going.keys() - heard if answers else ():
-            going[connection].add(answers, books)
+        if answers:
+            heard = {section.connection for section in sections(text)}
+            for connection in going.keys() - heard:
+                going[connection].add(answers, books)
     useful = [piece for piece in pieces if piece.last_ns >= selection.within.start_ns - _MARGIN_NS]
     begun = {piece.stream: piece.first_ns for piece in reversed(useful)}
     return sorted(useful, key=lambda piece: (begun[piece.stream], piece.stream, piece.first_ns))

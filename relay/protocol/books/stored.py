@@ -195,7 +195,10 @@ class _Crossings:
                 self._since_ns = self._since_ns or int(page.times[start])
                 continue
             self._since_ns = None
-            if self._is_cut and len(wholes := page.starts[(page.starts >= start) & (page.starts < end)]):
+            if not self._is_cut:
+                continue
+            wholes = page.starts[(page.starts >= start) & (page.starts < end)]
+            if len(wholes):
                 self._is_cut = False
                 kept = replace(stretch, start=int(wholes[-1]), is_continued=False)
         if not self._is_cut:
@@ -230,7 +233,8 @@ def _whole_book_before(read: ReadPage, time_ns: int) -> int:
     wholes: list[tuple[int, int]] = []
     while heads:
         rows, end_ns = read(heads, HEAD_COLUMNS)
-        if len(found := _starts(rows)):
+        found = _starts(rows)
+        if len(found):
             wholes += zip(*(rows[name].to_numpy()[found].tolist() for name in ("number", "time_ns")), strict=True)
         heads = Range(end_ns, heads.end_ns)
     # Not the last one: where runs overlap, that may be of the older run, which ends first.
@@ -314,7 +318,9 @@ def sampled(stretches: Iterable[Stretch], times: Iterable[int]) -> Iterator[Book
         played = stretch.start
         first_ns = stretch.first_ns
         while time_ns is not None and time_ns <= stretch.until_ns:
-            cursor.play(stretch.page, played, played := stretch.index_at(time_ns + 1))
+            reached = stretch.index_at(time_ns + 1)
+            cursor.play(stretch.page, played, reached)
+            played = reached
             yield cursor if stretch.is_continued or time_ns >= first_ns else None
             time_ns = next(wanted, None)
         if time_ns is None:

@@ -192,7 +192,8 @@ class PriceLevels:
             amounts[:] = map(merged.__getitem__, ranks)
             return
         for price, amount in changes.items():
-            at = bisect_left(ranks, rank := sign * price)
+            rank = sign * price
+            at = bisect_left(ranks, rank)
             if at == len(ranks) or ranks[at] != rank:
                 if amount:
                     ranks.insert(at, rank)

@@ -206,7 +206,8 @@ def _write(
         return
     for topic, source in sources.items():
         if topic.kind in FUTURES_KINDS:
-            if len(hourly := futures_rows(client, topic, source.span, timeout)):
+            hourly = futures_rows(client, topic, source.span, timeout)
+            if len(hourly):
                 counts[topic] = write_batches(hourly.to_batches(), freqtrade_path(output, topic), "feather")
             continue
         if (unit := client.amount_unit(str(topic.ticker))) is None:

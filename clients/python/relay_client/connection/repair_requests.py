@@ -75,7 +75,8 @@ class RepairRequests:
     def _take(self, feed: Feed, question: RepairQuestion, answer: Future[Message]) -> None:
         self._in_flight -= 1
         self._awaited -= question.size
-        self._on_answered(now_ns := time.monotonic_ns())
+        now_ns = time.monotonic_ns()
+        self._on_answered(now_ns)
         try:
             response = answer.result()
             if not isinstance(response, request_pb2.ReplayResponse):

@@ -316,7 +316,8 @@ class Session:
         live = self._live
         now_ns = time.monotonic_ns()
         route = self._engine.route
-        live_count = len(records := self._sub.take_batch())
+        records = self._sub.take_batch()
+        live_count = len(records)
         for frames in map(split_record, live.declined(records, is_on_socket=lambda: route.transport == "tcp")):
             if not (route.is_muted(frames[0]) or live.take(frames, now_ns)):
                 live_count -= 1

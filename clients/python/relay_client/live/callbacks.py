@@ -58,7 +58,8 @@ def pass_on(
 def contained(note: Callable[[FeedEvent], None], function: Callable[[Any], object], item: Any) -> None:
     """Call a callback, and turn its error into an event."""
     try:
-        if isinstance(result := function(item), CoroutineType):
+        result = function(item)
+        if isinstance(result, CoroutineType):
             result.close()
             raise SettingsError("the callback returned a coroutine, which nothing awaits; use AsyncClient instead")
     except Exception as error:  # noqa: BLE001 - a callback's error must not end the subscription
@@ -77,7 +78,8 @@ async def call_back_async(
 
     async def failure_of(function: Callable[[Any], object], item: Any) -> FeedEvent | None:
         try:
-            if isawaitable(result := function(item)):
+            result = function(item)
+            if isawaitable(result):
                 await result
         except Exception as error:  # noqa: BLE001 - a callback's error must not end the subscription
             _LOG.exception("a subscription's callback failed")

@@ -25,7 +25,8 @@ def check_item_type(wanted: object, topics: Iterable[MarketTopic | StatisticsTop
     if not isinstance(wanted, type):
         raise SettingsError(f"of: expected a class such as Tick, Bar or Quote, got {wanted!a:.80}")
     for topic in topics:
-        if not issubclass(carried := _item_type(topic), wanted):
+        carried = _item_type(topic)
+        if not issubclass(carried, wanted):
             advice = "client.books() yields each Book" if wanted is Book else "change the topic, or of"
             raise SettingsError(
                 f"expected topics of {wanted.__name__}, got {topic}, which yields {carried.__name__}; {advice}",

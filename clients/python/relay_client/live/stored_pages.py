@@ -99,7 +99,8 @@ def batch_of(window: Window, kind: Kind, *, is_scaled: bool) -> pa.RecordBatch |
             batcher = Batcher(kind, is_scaled=is_scaled)
             batcher.add(items[index] for index in window.order.tolist())
             return batcher.flush()
-    if len(parts := [part for part in window.parts if part.page.kind is kind]) < len(window.parts):
+    parts = [part for part in window.parts if part.page.kind is kind]
+    if len(parts) < len(window.parts):
         window = Window.of(parts)
     if not parts:
         return None

@@ -145,8 +145,11 @@ def _parsed(connection: Any, query: str) -> _Node:
 def _nodes(value: Any, parent: _Node) -> Iterator[tuple[_Node, _Node]]:
     if isinstance(value, dict):
         yield value, parent
-    for child in value.values() if isinstance(value, dict) else value if isinstance(value, list) else ():
-        yield from _nodes(child, value if isinstance(value, dict) else parent)
+        for child in value.values():
+            yield from _nodes(child, value)
+    elif isinstance(value, list):
+        for child in value:
+            yield from _nodes(child, parent)
 
 
 def _table_name(node: _Node) -> str:

@@ -45,7 +45,8 @@ class _Answer:
             self.status = message["status"]
             self.headers = [pair for pair in message["headers"] if pair[0] != b"content-length"]
         else:
-            self._hash.update(body := message.get("body", b""))
+            body = message.get("body", b"")
+            self._hash.update(body)
             self.size += self._file.write(body)
 
     def parts(self, span: range) -> Iterator[bytes]:

@@ -101,7 +101,8 @@ class UsdmRest(BinanceRest):
 
     def _open_interest(self, call: RestRequest) -> RestResponse:
         check_known(call, "symbol")
-        amount = open_interest(self._market(name := symbol_of(call), call), call.now_ns)
+        name = symbol_of(call)
+        amount = open_interest(self._market(name, call), call.now_ns)
         return json_answer({"symbol": name, "openInterest": amount, "time": call.now_ns // _MILLISECOND_NS})
 
     def _funding_info(self, call: RestRequest) -> RestResponse:

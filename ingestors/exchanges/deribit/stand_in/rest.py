@@ -117,7 +117,8 @@ class DeribitRest(PlainRest):
         query = call.parameters
         if "end_seq" not in query:
             return self._last_trades(call)
-        source = self._market(name := query.get("instrument_name", ""), call)
+        name = query.get("instrument_name", "")
+        source = self._market(name, call)
         start = source.position_of(int(query["start_seq"]))
         end = min(source.position_of(int(query["end_seq"]) + 1), start + min(int(query.get("count", 10)), 10_000))
         trades = self._trades(source, call, max(0, end - start), end)
@@ -128,7 +129,8 @@ class DeribitRest(PlainRest):
 
     def _last_trades(self, call: RestRequest) -> RestResponse:
         query = call.parameters
-        source = self._market(name := query.get("instrument_name", ""), call)
+        name = query.get("instrument_name", "")
+        source = self._market(name, call)
         count = min(int(query.get("count", 10)), 1_000)
         visible = source.position_at(call.visible.until_ns)
         start = source.position_of(int(query["start_seq"])) if "start_seq" in query else max(0, visible - count)

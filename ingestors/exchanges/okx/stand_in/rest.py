@@ -94,7 +94,8 @@ class OkxRest(PlainRest):
     def _tickers(self, call: RestRequest) -> RestResponse:
         rows = []
         for name in self._of_type(call):
-            day = self._day(source := self._markets[name], call)
+            source = self._markets[name]
+            day = self._day(source, call)
             row = {"instId": name, "instType": call.parameters["instType"], "ts": str(day.start_ms), "last": day.close}
             row |= {"open24h": day.open, "high24h": day.high, "low24h": day.low, "vol24h": day.volume}
             rows.append(row | {"volCcy24h": _volumes(source.listing, day)[0]})
@@ -141,7 +142,8 @@ class OkxRest(PlainRest):
     def _past_trades(self, call: RestRequest) -> RestResponse:
         query = call.parameters
         end = None
-        source = self._market(name := query.get("instId", ""), call)
+        name = query.get("instId", "")
+        source = self._market(name, call)
         if "after" in query:
             after = int(query["after"])
             end = source.position_at(after * MS_NS) if query.get("type") == "2" else source.position_of(after)

@@ -45,7 +45,8 @@ class BarJoin:
         self._held = sorted((bar for bar in self._held if start_ns_of(bar) >= self.cursor_ns), key=start_ns_of)
         ready = []
         while self._held and not self._is_asking and (self.is_joined or self._needed_ns == self.cursor_ns):
-            ready.append(bar := self._held.pop(0))
+            bar = self._held.pop(0)
+            ready.append(bar)
             self._first_ns = self._first_ns or start_ns_of(bar)
             # The final bar of the first bucket is made from the tables, and may come after later ones.
             self.is_joined |= not bar.incomplete and (bar.is_final or start_ns_of(bar) > self._first_ns)

@@ -179,7 +179,8 @@ class FeedGroup:
     def use_lane(self, topic: bytes, lane: TopicLane | None) -> None:
         """Set or remove the lane of a topic of ticks or quotes."""
         text = topic.decode()
-        if isinstance(feed := self._lines[text.removesuffix("|tick")].feeds.get(text), TickFeed | QuoteFeed):
+        feed = self._lines[text.removesuffix("|tick")].feeds.get(text)
+        if isinstance(feed, TickFeed | QuoteFeed):
             feed.use_lane(lane)
 
     def take_run(self, bodies: Batch, *, is_quotes: bool = False) -> None:
