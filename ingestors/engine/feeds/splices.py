@@ -7,7 +7,7 @@ their numbers where it proves that nothing lies between.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from relay.protocol.books.levels import PriceLevels
@@ -23,13 +23,21 @@ _SAME_MESSAGE_NS = 5 * 10**9
 
 @dataclass(slots=True)
 class _Run:
-    """Rows with consecutive numbers, up to ``number``. ``last`` is the last one, if others may follow it."""
+    """Rows with consecutive numbers, up to ``number``.
+
+    Attributes:
+        last: the last one, if others may follow it.
+        at_last_time: the messages that have its timestamp.
+        repeats_due: how often another connection will still show an equal of ``last`` before that row itself.
+    """
 
     first_ns: int
     last_ns: int
     number: int
     first_sequence: int = 0
     last: Any = None
+    at_last_time: list[Any] = field(default_factory=list)
+    repeats_due: int = 0
 
 
 class _Splice:
@@ -158,6 +166,8 @@ class MessageSplice(_Splice):
     def begin(self) -> None:
         """The rows of another connection follow."""
         self._earlier = [(run, self._places(run), run.last) for run in self._runs]
+        for run in self._runs:
+            run.repeats_due = sum(self._is_same(one, run.last) for one in run.at_last_time) - 1
         self._run = None
         self._taken = 0
 
@@ -169,7 +179,8 @@ class MessageSplice(_Splice):
         for run, places, last in self._earlier:
             if places.start_ns <= place < places.end_ns or self._is_same(row, last):
                 if run.last is last and self._is_same(row, last):
-                    self._run = run
+                    self._run = None if run.repeats_due > 0 else run
+                    run.repeats_due -= 1
                     return
                 if self._run is not run:
                     self._run = None
@@ -183,6 +194,9 @@ class MessageSplice(_Splice):
         if row.timestamp == row.received_at < self._run.last_ns:
             # This connection was the faster one.
             row.timestamp = row.received_at = self._run.last_ns
+        if row.timestamp != self._run.last_ns or row.timestamp == row.received_at:
+            self._run.at_last_time.clear()
+        self._run.at_last_time.append(row)
         self._write(self._run, row)
 
     def _places(self, run: _Run) -> Range:
