@@ -29,6 +29,7 @@ _QUEUED_BYTES_MAX = 64 * 2**20
 _CLOSE_SECONDS = 3
 _SECRET_LENGTH_MIN = 8
 _DAY_NS = 86_400 * 10**9
+_TOO_SLOW = "the disk is slower than the feeds"
 
 
 class RawKeeper:
@@ -46,6 +47,7 @@ class RawKeeper:
         self._queued_bytes = 0
         self._done_bytes = 0
         self._fault = ""
+        self._is_dropping = False
         # Made here, so that the thread never makes a counter while the loop does.
         counters.add("raw.written.bytes", 0)
         counters.add("raw.failed.bytes", 0)
@@ -102,7 +104,11 @@ class RawKeeper:
         size_bytes = sum(block.size_bytes for block in blocks)
         if self._queued_bytes - self._done_bytes > _QUEUED_BYTES_MAX:
             self._counters.add("raw.dropped.bytes", size_bytes)
+            if not self._is_dropping:
+                _LOG.warning("raw_messages_not_kept", folder=str(self._settings.raw_folder), reason=_TOO_SLOW)
+            self._is_dropping = True
         elif blocks:
+            self._is_dropping = False
             self._queued_bytes += size_bytes
             self._queue.put(blocks)
 

@@ -112,9 +112,12 @@ async def test_a_disk_that_hangs_costs_messages_and_never_a_wait(tmp_path, monke
     stream = keeper.stream("BINANCE", "", "tick", "wss://example.invalid")
     stream.add(BTC)
     connection = stream.opened(1, "")
-    for number in (1, 2):
+    warnings = []
+    monkeypatch.setattr("ingestors.raw.keeper._LOG", SimpleNamespace(warning=lambda _, **said: warnings.append(said)))
+    for number in (1, 2, 2):
         connection.received([b'["BTCUSDT",%d]' % number], time.time_ns())
         keeper.flush()
+    assert [one["reason"] for one in warnings] == ["the disk is slower than the feeds"]
     assert counters.get("raw.dropped.bytes") > 0
     monkeypatch.setattr("ingestors.raw.keeper._QUEUED_BYTES_MAX", 10**6)
     works.set()
