@@ -20,7 +20,8 @@ __all__ = ["check_spark", "open_session", "projections"]
 _SPARK = "4.1"
 _PROJECTIONS = "spark.sql.codegen.factoryMode"
 _COMPILERS = {
-    "c1": ("-XX:TieredStopAtLevel=1",),
+    # With C1 alone, Java keeps only 48 MiB of code. Spark needs more, so its methods would be compiled over and over.
+    "c1": ("-XX:TieredStopAtLevel=1", "-XX:ReservedCodeCacheSize=160m"),
     # Ten times Java's own thresholds, at which compiling occupies a third of a core for minutes.
     "c2": (
         "-XX:Tier4InvocationThreshold=50000",
