@@ -28,11 +28,11 @@ from benchmarks.report import Report
 __all__ = ["run"]
 
 _RELEASE = "ef2aff09"
-_WORKS = {"mix": tuple(STREAMS), "trades": ("tick",), "quotes": ("quote",), "books": ("book",)}
+_WORKS = {"trades": ("tick",), "mix": tuple(STREAMS), "quotes": ("quote",), "books": ("book",)}
 _FIRST_RATES = {
-    "current": {"mix": 60_000, "trades": 90_000, "quotes": 105_000, "books": 19_000},
-    "without raw messages": {"mix": 69_000},
-    "release": {"mix": 7_500, "trades": 70_000, "quotes": 7_000, "books": 4_000},
+    "current": {"mix": 52_000, "trades": 104_000, "quotes": 138_000, "books": 22_000},
+    "without raw messages": {"mix": 52_000},
+    "release": {"mix": 8_000, "trades": 80_000, "quotes": 7_500, "books": 4_500},
 }
 """Near the limits of a slow machine. The search goes up from there, because a trial that loses rows costs a restart."""
 _STEP = 1.15
