@@ -27,6 +27,7 @@ _KEEP_FEEDS = signal.SIGUSR1
 """Tells an ingestor that its only manager is being replaced, so that no other can be given its feeds."""
 _HAND_OVER_OR_STAY = signal.SIGUSR2
 _PROGRESS_S = 5.0
+_STARTING_S = 15.0
 
 
 def new_layout(
@@ -158,12 +159,17 @@ class Replacement:
     def _start(self, child: Child, part: Part) -> Iterator[None]:
         self._report(f"starting {part.name}")
         child.renew(part)
-        deadline_s = time.monotonic() + self._settings.ready_seconds
+        seconds = self._settings.ready_seconds
+        began_s = time.monotonic()
+        report_at_s = _STARTING_S
         while not child.ready:
             check_can_start(child)
-            if time.monotonic() > deadline_s:
-                seconds = self._settings.ready_seconds
+            waited_s = time.monotonic() - began_s
+            if waited_s > seconds:
                 raise RelayError(f"{part.name} is not ready after {seconds} s: {child.failure_reason()}")
+            if waited_s >= report_at_s:
+                report_at_s = waited_s + _STARTING_S
+                self._report(f"{part.name} is not ready yet, after {waited_s:.0f} of at most {seconds} s")
             yield
 
     def _stop(self, child: Child) -> Iterator[None]:

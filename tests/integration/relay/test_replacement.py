@@ -51,10 +51,10 @@ def _pids(supervisor):
     return {child.part.name: child.pid for child in supervisor._children}
 
 
-def _restart(supervisor, *, failing=""):
+def _restart(supervisor, *, failing="", report=lambda _: None):
     *parts, spare = (_part(name, _REFUSING if name == failing else _SERVING) for name in ("manager", "ingestor", SPARE))
     replacement = Replacement(
-        supervisor._children, supervisor._settings, config_file=supervisor.config_file, token="", report=lambda _: None
+        supervisor._children, supervisor._settings, config_file=supervisor.config_file, token="", report=report
     )
     steps = replacement.run(Layout(parts, spare, "new"))
     wait_until(lambda: supervisor.poll() or next(steps, True), what="the restart to end")
@@ -67,6 +67,13 @@ def test_each_part_is_replaced_and_the_spare_is_gone(supervisor):
     assert after.keys() == before.keys()
     assert not {None, *before.values()} & set(after.values())
     assert supervisor.config_file.read_text() == "new"
+
+
+def test_a_part_that_takes_long_to_start_is_reported_meanwhile(supervisor, monkeypatch):
+    monkeypatch.setattr("relay.supervisor.replacement._STARTING_S", 0)
+    lines = []
+    _restart(supervisor, report=lines.append)
+    assert lines[lines.index("starting manager") + 1].startswith("manager is not ready yet, after ")
 
 
 @pytest.mark.parametrize("failing", ["manager", SPARE])
