@@ -27,6 +27,8 @@ BUSY = "BUSY/USDT.BINANCE"
 
 
 def _leases_end_during_a_refused_handshake(world):
+    # The feeds have to return to the same ingestor: another one would hide that it no longer connects.
+    min(world.ingestors, key=lambda ingestor: len(ingestor.live.tickers())).kill()
     exchange = world.exchanges["BINANCE"]
     maintenance = CallOutcome(OutcomeKind.MAINTENANCE, "HTTP 503")
     world.faults.begin("refused_handshakes", 2 * SECOND, exchange=exchange, refusal=maintenance)

@@ -84,6 +84,8 @@ def test_what_nobody_demands_is_not_written_and_the_last_one_who_leaves_ends_it(
     fast.send_multipart([BTC, b"\x01", BODY])
     assert taken(reader, 1) == [(BTC, b"\x01", BODY)]
     assert plain.recv_multipart() == [BTC, b"\x01", BODY]
+    # The counter is updated periodically, so a zero may date from before the subscription.
+    until_written(gateway, "broadcast.topics", lambda count: count == 1)
     demanding.close(0)
     until_written(gateway, "broadcast.topics", lambda count: count == 0)
     fast.send_multipart([BTC, b"\x01", BODY])
