@@ -1,7 +1,7 @@
 """How many messages a second of a real feed's mix does the platform record, and what does a whole exchange cost?
 
-``MIXED_PARTS`` selects among ``current``, ``raw``, ``release``, ``peers``, ``bytes`` and ``exchange``, and
-``MIXED_WORKS`` among ``quotes``, ``books``, ``trades`` and ``mix``.
+``MIXED_PARTS`` selects among ``current``, ``raw``, ``release``, ``peers``, ``bytes``, ``exchange`` and ``latency``,
+and ``MIXED_WORKS`` among ``quotes``, ``books``, ``trades`` and ``mix``.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ import pyarrow.parquet as pq
 
 from benchmarks.book_exchange import RECORDING
 from benchmarks.book_peers import install_peers
+from benchmarks.mixed_latency import measure_latency
 from benchmarks.mixed_peers import compressing_us, cryptofeed_us
 from benchmarks.processes import RELAY
 from benchmarks.real_mix import STREAMS, real_mix
@@ -109,7 +110,7 @@ def run(*, quick: bool) -> Report:
         durability="every message goes to Kafka and Iceberg, and trades into bars; the peers write one file",
     )
     report.notes["messages"] = RECORDING.name if RECORDING.exists() else "invented"
-    parts = os.environ.get("MIXED_PARTS", "current raw release peers bytes exchange").split()
+    parts = os.environ.get("MIXED_PARTS", "current raw release peers bytes exchange latency").split()
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         rates = _current(report, markets, quick=quick) if "current" in parts else {}
@@ -123,6 +124,8 @@ def run(*, quick: bool) -> Report:
             _bytes(report, folder)
     if "exchange" in parts:
         _whole_exchange(report, markets if quick else _EXCHANGE_MARKETS, 3 if quick else 60)
+    if "latency" in parts:
+        measure_latency(report, seconds=3 if quick else 20)
     return report
 
 
