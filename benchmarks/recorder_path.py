@@ -115,6 +115,7 @@ class RecorderPath(TickPath):
     def _watch(self, rate: int, seconds: int, stored: int, *, may_lag: bool) -> str:
         began = time.monotonic()
         archive_lags: list[float] = []
+        age_s = self._data_age_s()
         while time.monotonic() - began < seconds:
             time.sleep(1)
             lags = {
@@ -123,7 +124,10 @@ class RecorderPath(TickPath):
             }
             # Its status page lists every feed, which takes its time.
             if len(archive_lags) % 5 == 4:
-                lags["ingestor"] = self.ingestor_counters().get("live.data_age_ms.max", 0) / 1000
+                earlier_s = age_s
+                age_s = self._data_age_s()
+                # A quiet feed keeps the age that it had in an earlier overload, so only a growing age counts.
+                lags["ingestor"] = age_s if age_s > earlier_s else 0
             archive_lags.append(lags["archive"])
             lagging = [part for part, lag in lags.items() if lag > _LAG_MAX_S[part]]
             if lagging and not may_lag:
@@ -132,6 +136,9 @@ class RecorderPath(TickPath):
         if len(archive_lags) >= 30 and min(archive_lags[-10:]) > min(archive_lags[10:20]) + _GROWTH_MAX_S:
             return "the archive's lag grows"
         return ""
+
+    def _data_age_s(self) -> float:
+        return self.ingestor_counters().get("live.data_age_ms.max", 0) / 1000
 
     def _catch_up(self, sent: int, stored: int) -> int:
         """Return how many rows the tables lack once they make no progress."""
