@@ -188,9 +188,15 @@ async def test_a_blocked_socket_refuses_its_tickers_with_the_setting(name, api, 
             name, base_urls={shape: server.url}, socket_urls=sockets, coinbase_api=api, clock=clock.clock()
         )
         used.market.connections.add(listing(f"{symbol}.{name}"))
-        # Long steps pass the back-offs, but on a busy machine also the deadline of a handshake, which is then repeated.
-        step_s = 0.1 if refusal[1] else 30
-        (refused,) = await clock.advance_until(lambda: used.events, step_s=step_s, what="the refusal")
+        connections = used.market.connections
+
+        def passing_back_offs():
+            # Time stands during a handshake, which would otherwise miss its deadline and be repeated.
+            if not connections._opening:
+                clock.advance(30)
+            return used.events
+
+        (refused,) = await eventually(passing_back_offs, what="the refusal")
         assert refused.code == "BLOCKED"
         assert f"ingestor.exchange.{(shape + '-').replace('-', '.', 1).replace('-', '_')}socket_url" in refused.text
         assert len(server.asked) == (1 if refusal[1] else 6)
