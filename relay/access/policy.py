@@ -152,7 +152,8 @@ def _authorize_trigger(caller: Caller, message: trigger_pb2.CEPTriggerRequest) -
     if message.action == message.LIST or (message.action == message.CANCEL and manages_all):
         return
     caller.require_own(message.trigger_id)
-    if message.notify_user not in ("", caller.name) and not caller.may_notify(message.notify_user):
+    may_notify = Role.PROXY in caller.user.roles or caller.may_notify(message.notify_user)
+    if message.notify_user not in ("", caller.name) and not may_notify:
         raise AccessError(f"a trigger of {caller.name} may not notify {message.notify_user[:128]!r}")
     if message.client_id:
         caller.require_own(message.client_id)

@@ -11,7 +11,7 @@ from playwright.sync_api import expect
 from websockets.exceptions import ConnectionClosedError, InvalidStatus
 
 from relay.config.descriptors import allow_descriptors
-from relay.protocol.v1 import recording_pb2
+from relay.protocol.v1 import recording_pb2, trigger_pb2
 from tests.support.keyed_relay import BTC, ETH
 from tests.support.keys import ROOT_PASSWORD
 from tests.support.web import chromium, stream, web_server
@@ -192,6 +192,15 @@ def test_the_page_names_its_user_and_asks_for_nothing_that_is_denied(web, new_us
             with page.expect_response(asked):
                 page.goto(f"{web.base_url}/{view}")
     assert denied == []
+
+
+def test_an_alert_of_the_page_notifies_the_user_who_made_it(web, relay, new_user):
+    alerted = new_user("alerted")
+    trigger_id = web.post("/api/triggers", json={"ticker": BTC, "price": "1"}, headers=alerted).json()["trigger_id"]
+    admin = relay.client(relay.user(roles=["admin", "triggers"]))
+    [trigger] = [one for one in admin.triggers.list() if one.trigger_id == trigger_id]
+    assert trigger_pb2.CEPTriggerRequest.FromString(trigger.definition).notify_user == "alerted"
+    web.delete(f"/api/triggers/{trigger_id}", headers=alerted).raise_for_status()
 
 
 def test_the_page_shows_an_administrator_every_recording_and_tells_them_of_stalls(web, root, relay):

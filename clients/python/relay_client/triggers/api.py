@@ -24,6 +24,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
 from relay.protocol.times import TimeUnit
+from relay_client.common.acting import ACTING_USER
 from relay_client.common.arguments import flag
 from relay_client.common.flow import run, run_async
 from relay_client.common.times import TimeLike
@@ -259,7 +260,7 @@ class AsyncTriggers:
         request = new_registration(
             pattern, cooldown=cooldown, one_shot=one_shot, expires=expires, unit=unit, trigger_id=trigger_id
         )
-        request.notify_user = user_of(self._context) if flag("notify", notify) else ""
+        request.notify_user = user_of(self._context, ACTING_USER.get() or None) if flag("notify", notify) else ""
         return await run_async(register(self._context, request, listen=flag("listen", listen), timeout_s=timeout))
 
     async def cancel(self, trigger: str | Trigger, *, timeout: float | None = None) -> bool:  # noqa: ASYNC109

@@ -14,7 +14,7 @@ from relay.access.policy import RequestRate
 from relay.access.table import LOCAL
 from relay.errors import RetryableError
 from relay.observability.hosts import host_name, is_loopback
-from relay_client.common.acting import ACTING_MARK
+from relay_client.common.acting import ACTING_MARK, ACTING_USER
 from relay_client.web.logins import Logins, bearer_of
 from relay_client.web.problems import ApiError
 from relay_client.web.rights import CALLER
@@ -107,6 +107,7 @@ class Guard:
         if caller is LOCAL:
             return
         ACTING_MARK.set(caller.user.mark)
+        ACTING_USER.set(caller.name)
         if caller.name not in self._rates or self._rates[caller.name].limits != caller.user.limits:
             self._rates[caller.name] = RequestRate(caller.user.limits)
         try:

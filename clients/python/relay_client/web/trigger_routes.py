@@ -83,7 +83,9 @@ def trigger_routes(client: AsyncClient) -> APIRouter:
             pattern = crosses[alert.direction](alert.price).build()
         cooldown = timedelta(seconds=alert.cooldown_seconds) or None
         with parameter("ticker"):
-            trigger = await client.triggers.register(pattern, cooldown=cooldown, one_shot=alert.one_shot, listen=False)
+            trigger = await client.triggers.register(
+                pattern, cooldown=cooldown, one_shot=alert.one_shot, listen=False, notify=True
+            )
         recent.follow(trigger.trigger_id)
         return _summary(trigger)
 
