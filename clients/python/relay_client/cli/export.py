@@ -13,6 +13,7 @@ import click
 from relay.errors import PeerError, SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.ranges import Range, describe, intersect
+from relay.protocol.times import format_ns
 from relay.protocol.topics import MarketTopic
 from relay_client.cli.options import connection_options, note_simulation, open_client
 from relay_client.client import Client
@@ -103,7 +104,8 @@ def command(
         lack = f"; missing {describe(missing)}" if missing else ""
         click.echo(f"{topic}: {count} rows{lack}", err=True)
         if missing and topic in added:
-            advice = f"relay data fetch {topic.ticker} --kind {topic.kind}"
+            bounds = f"--start {format_ns(missing[0].start_ns)} --end {format_ns(missing[-1].end_ns)}"
+            advice = f"relay data fetch {topic.ticker} --kind {topic.kind} {bounds}"
             click.echo(f"  a futures backtest needs them for its funding fees; `{advice}` fetches them", err=True)
     if strict and (len(sources) < len(topics) or any(source.missing for source in sources.values())):
         raise SystemExit(EXIT_PARTIAL)
