@@ -28,6 +28,7 @@ from tests.compose.engine import BASE_IMAGE, engine_answers, make_base_image, ow
 from tests.compose.shell import Shell
 from tests.compose.stack import Stack
 from tests.compose.standins import fill_standins
+from tests.compose.upgrade import check_upgrade
 from tests.support.processes import wait_until
 
 _REPOSITORY = Path(__file__).resolve().parents[2]
@@ -132,6 +133,8 @@ def _default(shell: Shell, files: tuple[str, ...], _folder: Path, figures: dict[
     with _project(shell, files) as platform:
         _first_life(platform, figures)
         _second_life(platform, figures)
+        with _timed(figures, "upgrade_seconds"):
+            check_upgrade(platform, _say)
     figures.pop("first")
 
 
