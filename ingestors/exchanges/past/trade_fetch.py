@@ -30,6 +30,8 @@ _CALL_TRADES_MAX = 50 * _PAGE_TRADES
 """The most trades in one call. The retry policy counts failures per call, and a filler limits a call's pages."""
 _STEPS_BACK_SECONDS = tuple(60 * 16**n for n in range(7))
 """How far before a range an earlier trade is looked for: a minute, a quarter of an hour, … up to thirty years."""
+_OUT_OF_REACH = (ErrorCode.UNSUPPORTED_PERIOD, ErrorCode.NOT_IMPLEMENTED)
+"""How the exchanges refuse a time whose trades they have dropped."""
 
 
 class _Piece(NamedTuple):
@@ -172,7 +174,7 @@ class TradesFetch:
             try:
                 found = await self._first_at(since_ns)
             except PeerError as error:
-                if error.code != ErrorCode.UNSUPPORTED_PERIOD:
+                if error.code not in _OUT_OF_REACH:
                     raise
                 return None
             if found is not None and found[1] < time_ns:
@@ -213,7 +215,13 @@ class TradesFetch:
         """Check that the ids fit a stored trade. Single and aggregated trades have different ids and must not mix."""
         first_at = partial(self._past.trades.first_at, self._listing)
         second_ns = align_down_ns(stored.timestamp, 1)
-        first = await self._ask(partial(first_at, second_ns - NANOSECONDS))
+        try:
+            first = await self._ask(partial(first_at, second_ns - NANOSECONDS))
+        except PeerError as error:
+            if error.code not in _OUT_OF_REACH:
+                raise
+            # The stored trade is too old to compare with, but the wanted ones may still be served.
+            return
         after = await self._ask(partial(first_at, second_ns + 2 * NANOSECONDS))
         if first is None:
             return

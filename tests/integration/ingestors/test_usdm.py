@@ -16,6 +16,7 @@ from ingestors.engine.feeds.values import BadTrade, Connected, Messages
 from ingestors.exchanges.binance.usdm.socket import UsdmBooks, UsdmLiquidations, UsdmMarks, UsdmQuotes, UsdmTrades
 from ingestors.exchanges.definition import SteadyState
 from ingestors.exchanges.derivatives import make_derivative
+from ingestors.exchanges.past import trade_fetch
 from ingestors.live.feed import FeedDependencies
 from ingestors.live.state_feed import StateFeed
 from ingestors.settings import IngestorSettings
@@ -202,3 +203,19 @@ def test_funding_is_paged_without_a_hole_and_stored_once(tmp_path, ticker, hours
     report, rows = read_measured(open_tables(lake.settings.tables()), FUNDING, ticker, span, now_ns=time.time_ns())
     assert rows["time_ns"].to_pylist() == list(range(span.start_ns, end_ns, hours * 3_600 * SECOND_NS))
     assert (set(rows["interval_seconds"].to_pylist()), report.is_complete) == ({hours * 3_600}, True)
+
+
+def test_trades_are_fetched_although_the_stored_ones_are_older_than_the_api_keeps(tmp_path):
+    start_ns = (time.time_ns() // SECOND_NS - 3_600) * SECOND_NS
+    span = Range(start_ns, start_ns + 10 * SECOND_NS)
+    old_trade = (1, start_ns - 3 * 86_400 * SECOND_NS)
+    [cost], _ = run_on_simulation([], Lake(tmp_path).request(TICKER, span, DataRequest.PAST_COST, trade=old_trade))
+    assert cost.success, cost.message
+
+
+def test_trades_are_fetched_although_the_look_for_an_earlier_one_is_refused(tmp_path, monkeypatch):
+    monkeypatch.setattr(trade_fetch, "_STEPS_BACK_SECONDS", (3 * 86_400,))
+    start_ns = (time.time_ns() // SECOND_NS - 3_600) * SECOND_NS
+    span = Range(start_ns, start_ns + 1_800 * SECOND_NS)
+    [fetched], _ = run_on_simulation([], Lake(tmp_path).request(TICKER, span))
+    assert fetched.rows, fetched.message
