@@ -2,6 +2,7 @@
 
 import json
 import signal
+import socket
 import threading
 from contextlib import closing, contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -53,9 +54,9 @@ def hook(monkeypatch):
 
 
 @contextmanager
-def notifying(client, hook, **options):
+def notifying(client, hook, *before, **options):
     options = {"address": "the relay", "user": None, "data_folder": None} | options
-    notifier = service.Notifier(client, destinations_of([hook.url]), **options)
+    notifier = service.Notifier(client, destinations_of([*before, hook.url]), **options)
     thread = threading.Thread(target=notifier.run)
     thread.start()
     try:
@@ -110,6 +111,17 @@ def test_a_flood_is_summarized(world, hook):
     counts = [1 if one["title"] == "filled" else int(one["title"].split()[0]) for one in hook.taken]
     assert sum(counts) == 300
     assert len(counts) <= 6
+
+
+def test_a_service_that_hangs_delays_no_other_and_its_event_stays_in_the_inbox(world, hook):
+    with world.producer("hang") as events:
+        events.send("filled", 1, priority=Priority.CRITICAL)
+        events.flush()
+    silent = socket.create_server(("127.0.0.1", 0))
+    url = f"json://127.0.0.1:{silent.getsockname()[1]}/?rto=3600"
+    with world.client() as client, notifying(client, hook, url, user="hang"), silent:
+        wait_until(lambda: hook.taken, what="the other service's message")
+    assert pending(world, "hang") == [1]
 
 
 def test_it_says_that_the_relay_is_gone_and_the_disk_full(hook, tmp_path, monkeypatch):

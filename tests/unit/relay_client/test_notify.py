@@ -124,3 +124,17 @@ def test_a_wrong_url_is_named_without_its_secret(url):
     with pytest.raises(SettingsError, match="URL 2") as caught:
         destinations_of(["json://127.0.0.1:1/", url])
     assert "hunter2" not in str(caught.value)
+
+
+def test_what_comes_while_a_message_is_on_its_way_is_not_acknowledged_with_it():
+    pacer = Pacer(2)
+    acknowledged = []
+    pacer.add(Notice("Alert", "1"), lambda: acknowledged.append(1))
+    assert len(list(pacer.due(0))) == 2
+    pacer.add(Notice("Alert", "2"), lambda: acknowledged.append(2))
+    assert not list(pacer.due(S))
+    pacer.on_sent(0, S)
+    pacer.on_failed(1, S)
+    assert dict(pacer.due(600 * S)) == {0: Notice("Alert", "2"), 1: Notice("2 notifications", "Alert: 1\nAlert: 2")}
+    pacer.on_sent(1, 600 * S)
+    assert acknowledged == [1]

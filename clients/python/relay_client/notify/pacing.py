@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field
 
 from relay.protocol.backoff import backoff_ns
@@ -22,6 +22,8 @@ _UNACKNOWLEDGED_MAX = 10_000
 @dataclass(slots=True)
 class _Destination:
     waiting: Digest = field(default_factory=Digest)
+    later: Digest | None = None
+    """While a message is on its way, what was added since. ``waiting`` has that too, in case the message fails."""
     sent: int = 0
     failures: int = 0
     retry_ns: int = 0
@@ -30,7 +32,7 @@ class _Destination:
 
 
 class Pacer:
-    """Destinations are independent: one that fails holds up no other, and gets a summary when it works again."""
+    """Destinations are independent: one that fails or hangs holds up no other, and gets a summary when it works."""
 
     def __init__(self, destinations: int) -> None:
         self._destinations = [_Destination() for _ in range(destinations)]
@@ -54,18 +56,26 @@ class Pacer:
             self._unacknowledged.append((self._added, acknowledge))
         for destination in self._destinations:
             destination.waiting.add(notice)
+            if destination.later is not None:
+                destination.later.add(notice)
 
-    def due(self, now_ns: int, *, is_last: bool = False) -> Iterator[tuple[int, Notice]]:
-        """Yield each destination that gets a message now. Its outcome must be given before anything is added."""
+    def due(self, now_ns: int, *, last_for: Collection[int] = ()) -> Iterator[tuple[int, Notice]]:
+        """Yield each destination that gets a message now. It gets no other until the outcome is given.
+
+        Args:
+            last_for: the destinations that get their last message, which waits for no pause.
+        """
         for index, one in enumerate(self._destinations):
             allowed_ns = max(one.retry_ns, one.rested_ns - (_BURST - 1) * _EVERY_NS)
-            if one.waiting.count and (is_last or now_ns >= allowed_ns):
+            if one.waiting.count and one.later is None and (index in last_for or now_ns >= allowed_ns):
+                one.later = Digest()
                 yield index, one.waiting.message()
 
     def on_sent(self, index: int, now_ns: int) -> None:
         """A destination has taken its message."""
         rested_ns = max(now_ns, self._destinations[index].rested_ns) + _EVERY_NS
-        self._destinations[index] = _Destination(sent=self._added, rested_ns=rested_ns)
+        later = self._destinations[index].later or Digest()
+        self._destinations[index] = _Destination(waiting=later, sent=self._added - later.count, rested_ns=rested_ns)
         # With no room left, one working destination is enough, or a dead one would silence all.
         pick = min if self.has_room else max
         sent = pick(one.sent for one in self._destinations)
@@ -77,3 +87,4 @@ class Pacer:
         destination = self._destinations[index]
         destination.retry_ns = now_ns + backoff_ns(_RETRY_NS, destination.failures, max_ns=_RETRY_MAX_NS)
         destination.failures += 1
+        destination.later = None

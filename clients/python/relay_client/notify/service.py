@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
+from concurrent.futures import FIRST_COMPLETED, Future, wait
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 import structlog
 
@@ -30,10 +32,18 @@ _TURN_S = 0.25
 _EVENTS_A_TURN = 1_000
 _PROBE_S = 5
 _LOOK_EVERY_NS = 5 * 10**9
+_SEND_NS = 120 * 10**9
+"""Apprise limits each read, so an answer that trickles in would last for ever."""
+_LAST_SEND_S = 15
+
+
+class _Attempt(NamedTuple):
+    is_taken: Future[bool]
+    deadline_ns: int
 
 
 class Notifier:
-    """Runs in one thread; only :meth:`stop` and :meth:`warnings` may be called from others."""
+    """Only :meth:`stop` and :meth:`warnings` may be called from other threads."""
 
     def __init__(
         self,
@@ -53,6 +63,7 @@ class Notifier:
         self._stopping = threading.Event()
         self._farewell: Notice | None = None
         self._look_ns = 0
+        self._attempts: dict[int, _Attempt] = {}
         self.counters = Counters()
 
     def run(self) -> None:
@@ -87,16 +98,28 @@ class Notifier:
         ):
             while not self._stopping.is_set():
                 self._look()
-                self._send()
+                self._collect()
+                self._start()
                 self._take(events)
             # Closing the session may wait for a relay that is gone.
             self._say_farewell()
 
     def _say_farewell(self) -> None:
-        if self._farewell is not None:
-            self._pacer.add(self._farewell)
-            self._farewell = None
-            self._send(is_last=True)
+        """Also wait for the messages on their way, whose events would otherwise be sent again at the next start."""
+        farewell = self._farewell
+        self._farewell = None
+        unsent = set()
+        if farewell is not None:
+            self._pacer.add(farewell)
+            unsent = set(range(len(self._destinations)))
+        deadline_s = time.monotonic() + _LAST_SEND_S
+        while True:
+            self._collect()
+            unsent -= self._start(last_for=unsent)
+            running = [one.is_taken for one in self._attempts.values()]
+            if not wait(running, timeout=deadline_s - time.monotonic(), return_when=FIRST_COMPLETED).done:
+                self._attempts.clear()
+                return
 
     def _take(self, events: EventStream) -> None:
         if not self._pacer.has_room:
@@ -132,16 +155,40 @@ class Notifier:
         except OSError as error:
             return f"the disk of {self._data_folder} cannot be read: {error.strerror}"
 
-    def _send(self, *, is_last: bool = False) -> None:
-        for index, notice in self._pacer.due(time.monotonic_ns(), is_last=is_last):
-            destination = self._destinations[index]
-            if destination.send(notice):
+    def _start(self, last_for: Collection[int] = ()) -> set[int]:
+        """Send what is due, and return to whom. Each message has a thread, so that one that hangs delays no other."""
+        now_ns = time.monotonic_ns()
+        started = set()
+        for index, notice in self._pacer.due(now_ns, last_for=last_for):
+            is_taken: Future[bool] = Future()
+            self._attempts[index] = _Attempt(is_taken, now_ns + _SEND_NS)
+            arguments = (self._destinations[index], notice, is_taken)
+            threading.Thread(target=_send, args=arguments, name="relay-notify-send", daemon=True).start()
+            started.add(index)
+        return started
+
+    def _collect(self) -> None:
+        now_ns = time.monotonic_ns()
+        for index, attempt in list(self._attempts.items()):
+            has_ended = attempt.is_taken.done()
+            if not has_ended and now_ns < attempt.deadline_ns:
+                continue
+            del self._attempts[index]
+            if has_ended and attempt.is_taken.result():
                 self.counters.add("notify.sent")
-                self._pacer.on_sent(index, time.monotonic_ns())
+                self._pacer.on_sent(index, now_ns)
             else:
                 self.counters.add("notify.failed")
-                _LOG.warning("notification_failed", destination=destination.name)
-                self._pacer.on_failed(index, time.monotonic_ns())
+                _LOG.warning("notification_failed", destination=self._destinations[index].name)
+                self._pacer.on_failed(index, now_ns)
+
+
+def _send(destination: Destination, notice: Notice, is_taken: Future[bool]) -> None:
+    outcome = False
+    try:
+        outcome = destination.send(notice)
+    finally:
+        is_taken.set_result(outcome)
 
 
 def _acknowledge(event: UserEvent) -> None:
