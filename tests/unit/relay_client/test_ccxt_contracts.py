@@ -32,7 +32,7 @@ class StoredContract:
         return []
 
     def funding(self, _ticker, *, start, end, **_):
-        return [SimpleNamespace(time_ns=ms * 10**6, rate=1) for ms in SETTLEMENTS if start <= ms * 10**6 < end]
+        return Rows(SimpleNamespace(time_ns=ms * 10**6, rate=1) for ms in SETTLEMENTS if start <= ms * 10**6 < end)
 
     def history(self, _ticker, *, start, **_):
         first = datetime.fromtimestamp(max(start // 10**9, LISTED_MS // 1_000), UTC)
@@ -43,11 +43,11 @@ class StoredContract:
         return Rows(SimpleNamespace(time_ns=one, **PRICES) for one in starts)
 
 
-def attached(client):
+def attached(client, *, is_simulated=True):
     exchange = ccxt.binance()
     market = {"id": "BTCUSDT", "symbol": SYMBOL, "base": "BTC", "quote": "USDT", "type": "swap", "swap": True}
     exchange.set_markets([exchange.safe_market_structure(market)])
-    Attachment(exchange, Source(client, accepts_simulated=True).answer, is_simulated=True).install()
+    Attachment(exchange, Source(client, accepts_simulated=True).answer, is_simulated=is_simulated).install()
     return exchange
 
 
@@ -91,3 +91,47 @@ def test_mark_candles_that_could_not_be_fetched_raise():
 
     with pytest.raises(ccxt.NetworkError, match="HTTP 503"):
         attached(Failing()).fetch_mark_ohlcv(SYMBOL, "1h", LISTED_MS, 3)
+
+
+class Paused(StoredContract):
+    """The exchange has nothing of sixteen hours of the last day."""
+
+    warning = "NO_DATA: the exchange returned only part of the range"
+    pause = range(NOW_MS - 24 * HOUR_MS, NOW_MS - 8 * HOUR_MS)
+
+    def funding(self, ticker, **bounds):
+        found = Rows(one for one in super().funding(ticker, **bounds) if one.time_ns // 10**6 not in self.pause)
+        found.missing = [self.pause]
+        found.warning = self.warning
+        return found
+
+    def history(self, _ticker, *, start, end, limit, **_):
+        starts = range(start, NOW_MS * 10**6 + 1 if end is None else end, HOUR_MS * 10**6)
+        kept = [datetime.fromtimestamp(ns // 10**9, UTC) for ns in starts if ns // 10**6 not in self.pause]
+        return Rows(SimpleNamespace(start=one, volume=1, **PRICES) for one in kept[:limit])
+
+
+def test_the_newest_rates_and_candles_are_as_many_as_asked_for_despite_a_pause():
+    exchange = attached(Paused())
+    settlements = [ms for ms in SETTLEMENTS if ms not in Paused.pause]
+    assert times(exchange.fetch_funding_rate_history(SYMBOL, limit=10)) == settlements[-10:]
+    hours = [ms for ms in range(LISTED_MS, NOW_MS + 1, HOUR_MS) if ms not in Paused.pause]
+    assert [candle[0] for candle in exchange.fetch_ohlcv(SYMBOL, "1h", limit=30)] == hours[-30:]
+
+
+@pytest.mark.parametrize("since", [None, LISTED_MS])
+def test_stored_rates_do_not_pass_for_all_when_the_rest_could_not_be_fetched(since):
+    failing = Paused()
+    failing.warning = "ATTEMPTS_EXHAUSTED: HTTP 503"
+    with pytest.raises(ccxt.NetworkError, match="HTTP 503"):
+        attached(failing).fetch_funding_rate_history(SYMBOL, since, 500)
+
+
+def test_a_range_of_binances_candles_without_a_limit_has_up_to_a_thousand():
+    assert len(attached(Paused()).fetch_ohlcv(SYMBOL, "1h", LISTED_MS, params={"until": NOW_MS})) == 1_000
+
+
+def test_the_rates_of_all_markets_come_from_the_exchange():
+    exchange = attached(StoredContract(), is_simulated=False)
+    exchange.fetch = lambda *_: [{"symbol": "BTCUSDT", "fundingTime": NOW_MS, "fundingRate": "0.0001"}]
+    assert times(exchange.fetch_funding_rate_history()) == [NOW_MS]

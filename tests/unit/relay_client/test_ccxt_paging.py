@@ -127,3 +127,31 @@ def test_pages_from_the_last_trades_time_lose_no_trade_of_its_millisecond():
         seen |= new
         since = max(at for _, at in new)
     assert sorted(int(number) for number, _ in seen) == list(range(FIRST_TRADE, FIRST_TRADE + COUNT))
+
+
+def test_the_id_after_a_page_of_the_relay_continues_it_also_when_nothing_is_new():
+    exchange = attached(Binance)
+    ids = [int(trade["id"]) for trade in exchange.fetch_trades(SYMBOL, limit=4, params={"until": START_MS + 4})]
+    while page := exchange.fetch_trades(SYMBOL, limit=8, params={"fromId": ids[-1] + 1}):
+        ids += [int(trade["id"]) for trade in page]
+    assert ids == list(range(FIRST_TRADE + 11, FIRST_TRADE + COUNT))
+    assert exchange.fetch_trades(SYMBOL, limit=8, params={"fromId": ids[-1]})
+
+
+@pytest.mark.parametrize(("since", "first"), [(START_MS + 4, FIRST_TRADE + 12), (START_MS + 5, FIRST_TRADE + 15)])
+def test_the_last_time_of_a_page_of_the_relay_continues_it_without_aggregates(since, first):
+    exchange = attached(Binance)
+    exchange.fetch_trades(SYMBOL, limit=4, params={"until": START_MS + 4})
+    assert int(exchange.fetch_trades(SYMBOL, since, 8)[0]["id"]) == first
+
+
+def test_ccxts_pagination_of_trades_is_not_cut_to_one_page():
+    options = {"paginate": True, "paginationDirection": "forward", "maxEntriesPerRequest": 9}
+    assert len(attached(Binance, is_simulated=True).fetch_trades(SYMBOL, START_MS, params=options)) == COUNT
+
+
+def test_okxs_pagination_of_trades_needs_no_cursor():
+    options = {"paginate": True}
+    exchange = attached(ccxt.okx)
+    exchange.options["maxEntriesPerRequest"] = 9
+    assert len(exchange.fetch_trades(SYMBOL, START_MS, COUNT, options)) == COUNT

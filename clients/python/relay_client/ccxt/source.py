@@ -115,8 +115,17 @@ class Source:
         return min(same, key=lambda one: one.alias_of is not None).ticker
 
     def _candles(
-        self, now_ns: int, ticker: str, period: int, since: int | None, until: int | None, limit: int
+        self,
+        now_ns: int,
+        ticker: str,
+        period: int,
+        since: int | None,
+        until: int | None,
+        limit: int,
+        *,
+        skips_pauses: bool = False,
     ) -> list[Any]:
+        """With ``skips_pauses``, ``limit`` counts candles, not periods, so the newest ones may reach further back."""
         running_ns = align_down_ns(now_ns, period)
         period_ns = period * NANOSECONDS
         last_ns = running_ns if until is None else min(running_ns, align_down_ns(until * MS, period))
@@ -143,7 +152,14 @@ class Source:
         if _is_failure(bars.warning) and (has_hole or "provisional" in bars.warning):
             raise RetryableError(f"candles of {ticker} are missing: {bars.warning}")
         rows = [*map(candle_row, bars), *([live] if live else [])]
+        if skips_pauses and since is None and 0 < len(rows) < limit and not bars.warning:
+            rows[:0] = self._candles_before(now_ns, ticker, period, start_ns, limit)
         return rows[-limit:] if since is None else rows[:limit]
+
+    def _candles_before(self, now_ns: int, ticker: str, period: int, end_ns: int, count: int) -> list[Any]:
+        """Return the candles of as many periods before a time."""
+        since = (end_ns - count * period * NANOSECONDS) // MS
+        return self._candles(now_ns, ticker, period, since, end_ns // MS - 1, count)
 
     def _live_candle(self, ticker: str, period: int, start_ns: int) -> list[Any] | None:
         """A program that keeps asking gets its running candles from the live trades, where they prove them."""
@@ -227,14 +243,28 @@ class Source:
         end_ns = now_ns if until is None else min(now_ns, (until + 1) * MS)
         length_ns = (limit + 1) * _DAY_NS // 3
         start_ns = max(TIME_NS_MIN, end_ns - length_ns if since is None else since * MS)
+        if since is None:
+            newest = self._rates(ticker, start_ns, end_ns)
+            if 0 < len(newest) < limit and newest[0][0] * MS < start_ns + _DAY_NS:
+                # The market is older than the range, so it has paused within it.
+                newest[:0] = self._rates(ticker, max(TIME_NS_MIN, start_ns - length_ns), start_ns)
+            return newest[-limit:]
         rows: list[Any] = []
         while start_ns < end_ns and len(rows) < limit:
             stop_ns = min(end_ns, start_ns + length_ns)
-            found = self._client.funding(ticker, start=start_ns, end=stop_ns, unit="ns", timeout=_FETCH_S)
-            rows += [[one.time_ns // MS, float(one.rate)] for one in found]
+            rows += self._rates(ticker, start_ns, stop_ns)
             start_ns = stop_ns
             length_ns *= 4
-        return rows[-limit:] if since is None else rows[:limit]
+        return rows[:limit]
+
+    def _rates(self, ticker: str, start_ns: int, end_ns: int) -> list[Any]:
+        if start_ns >= end_ns:
+            return []
+        found = self._client.funding(ticker, start=start_ns, end=end_ns, unit="ns", timeout=_FETCH_S)
+        # The time before the first settlement, and a pause between two, are reported as NO_DATA.
+        if found.missing and _is_failure(found.warning, ErrorCode.NO_DATA):
+            raise RetryableError(f"funding rates of {ticker} are missing: {found.warning}")
+        return [[one.time_ns // MS, float(one.rate)] for one in found]
 
     def _price_candles(
         self,
@@ -345,10 +375,10 @@ class Source:
         return feed
 
 
-def _is_failure(warning: str) -> bool:
+def _is_failure(warning: str, *harmless: str) -> bool:
     """Before a listing and in the future an exchange has nothing, and ccxt returns what there is."""
     codes = set(re.findall(r"(?:^|; )([A-Z_]+):", warning))
-    return bool(warning) and not (codes and codes <= {ErrorCode.BEFORE_LISTING, ErrorCode.NOT_CLOSED_YET})
+    return bool(warning) and not (codes and codes <= {ErrorCode.BEFORE_LISTING, ErrorCode.NOT_CLOSED_YET, *harmless})
 
 
 def _next_step(step_ns: int, count: int, limit: int) -> int:

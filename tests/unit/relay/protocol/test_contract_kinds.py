@@ -108,13 +108,15 @@ def test_fetched_trades_of_an_inverse_contract_have_their_quote_amount():
 def test_ccxt_gets_the_first_settlements_since_a_time_or_else_the_newest():
     hour_ns = 3_600 * 10**9
 
+    class Rates(list):
+        missing = ()
+
     def funding(ticker, *, start, end, unit, timeout):
         times = range(NOW - 99 * hour_ns, NOW, hour_ns)
-        return [SimpleNamespace(time_ns=one, rate=Decimal("0.5")) for one in times if start <= one < end]
+        return Rates(SimpleNamespace(time_ns=one, rate=Decimal("0.5")) for one in times if start <= one < end)
 
-    read = partial(
-        Source._funding, SimpleNamespace(_client=SimpleNamespace(funding=funding)), NOW, T, until=None, limit=2
-    )
+    source = Source(SimpleNamespace(funding=funding), accepts_simulated=True)
+    read = partial(source._funding, NOW, T, until=None, limit=2)
     assert read(since=None) == [[(NOW - hours * hour_ns) // 10**6, 0.5] for hours in (2, 1)]
     assert [at for at, _ in read(since=(NOW - 9 * hour_ns) // 10**6)] == [(NOW - n * hour_ns) // 10**6 for n in (9, 8)]
 

@@ -19,6 +19,7 @@ __all__ = ["Attachment"]
 _DEFAULT_CANDLES = {"kraken": 720, "coinbase": 300, "coinbaseexchange": 300, "okx": 100, "bybit": 200}
 _DEFAULT_ROWS = 500
 _DEFAULT_RATES = 100
+_BINANCE_RANGE_CANDLES = 1_000
 _PAGINATED_ROWS = 10_000
 _UNDERSTOOD = {"until", "endTime", "paginate"}
 _OWN_CURSORS = {"BINANCE", "KRAKEN"}
@@ -52,7 +53,7 @@ class Attachment(StateCalls, LiveCalls):
         self._tally = tally
         self._watches = Watches(self._ask)
         self._pages: dict[str, dict[str, int]] = {}
-        """By symbol, the time of each trade id of the last page, if it came from the relay."""
+        """By symbol, the time of each trade id of the last page with trades, if it came from the relay."""
 
     def check(self) -> None:
         """Raise ccxt's error unless the relay can serve this object."""
@@ -86,31 +87,39 @@ class Attachment(StateCalls, LiveCalls):
         # Months, premiums and the base volume of inverse contracts are not in the relay.
         if params.keys() - _UNDERSTOOD - {"price"} or timeframe[-1:] in ("M", "y"):
             return (yield self._own(*arguments))
-        default = _PAGINATED_ROWS if params.get("paginate") else _DEFAULT_CANDLES.get(self._exchange.id, _DEFAULT_ROWS)
-        span = span_of(since, limit or default, params)
+        span = span_of(since, limit or self._default_candles(since, params), params)
         if price in ("mark", "index"):
             return (yield from self._or_own(self._price_candles(symbol, timeframe, price, span), *arguments))
         market = yield from self._market(symbol)
         if price is not None or market.get("inverse"):
             return (yield self._own(*arguments))
         question = {"call": "candles", "ticker": self._ticker(market), "period": self._period(timeframe)}
-        return self._in_base((yield question | span), market)
+        rows = yield question | span | {"skips_pauses": self._name == "BINANCE"}
+        return self._in_base(rows, market)
 
     def fetch_trades(self, symbol: str, since: Any = None, limit: Any = None, params: Any = None) -> Steps:
         """One sequence of pages comes from one source, also when a later run of the program continues it."""
         params = params or {}
+        if params.get("paginate") and self._name == "BINANCE":
+            # ccxt's loop decides the direction and the number of pages, and asks this method for each. Its loop for
+            # OKX would end after the first, for want of a cursor in ``info``.
+            return (yield self._own("fetch_trades", symbol, since, limit, params))
         market = yield from self._market(symbol)
         question: dict[str, Any] = {"call": "trades", "ticker": self._ticker(market)}
         page = self._pages.get(market["symbol"], {})
         unknown = params.keys() - _UNDERSTOOD - {"fetchTradesMethod"}
-        if self._name == "BINANCE" and unknown == {"fromId"} and str(params["fromId"]) in page:
-            since = page[str(params["fromId"])]
+        is_by_id = self._name == "BINANCE" and unknown == {"fromId"}
+        first_ms = _time_of(str(params["fromId"]), page) if is_by_id else None
+        if first_ms is not None:
+            since = first_ms
             question["first_id"] = int(params["fromId"])
-        elif unknown or (since is not None and self._is_paged_by_exchange(market)):
+        elif unknown or (since is not None and self._is_paged_by_exchange(market, int(since))):
             self._pages.pop(market["symbol"], None)
             return (yield self._own("fetch_trades", symbol, since, limit, params))
         rows = yield question | span_of(since, limit or _DEFAULT_ROWS, params)
-        self._pages[market["symbol"]] = {str(number): at for at, number, *_ in rows}
+        # A program that gets no new trade repeats its call.
+        if rows:
+            self._pages[market["symbol"]] = {str(number): at for at, number, *_ in rows}
         return [self._trade(row, market) for row in rows]
 
     def fetch_order_book(self, symbol: str, limit: Any = None, params: Any = None) -> Steps:
@@ -123,11 +132,11 @@ class Attachment(StateCalls, LiveCalls):
     def fetch_funding_rate_history(
         self, symbol: Any = None, since: Any = None, limit: Any = None, params: Any = None
     ) -> Steps:
-        if symbol is None:
+        if symbol is None and self._is_simulated:
             raise error_of("ArgumentsRequired", "fetch_funding_rate_history() requires a symbol")
         params = params or {}
         # ccxt gives Deribit's rates for eight hours, and the relay stores those for one.
-        if params.keys() - _UNDERSTOOD or self._name == "DERIBIT":
+        if symbol is None or params.keys() - _UNDERSTOOD or self._name == "DERIBIT":
             return (yield self._own("fetch_funding_rate_history", symbol, since, limit, params))
         market = yield from self._market(symbol)
         span = span_of(since, limit or (_PAGINATED_ROWS if params.get("paginate") else _DEFAULT_RATES), params)
@@ -158,7 +167,18 @@ class Attachment(StateCalls, LiveCalls):
         volume = 0.0 if self._name == "BINANCE" else None
         return [[*row, volume] for row in rows]
 
-    def _is_paged_by_exchange(self, market: dict[str, Any]) -> bool:
+    def _default_candles(self, since: Any, params: dict[str, Any]) -> int:
+        if params.get("paginate"):
+            return _PAGINATED_ROWS
+        if self._name == "BINANCE" and since is not None and params.get("until") is not None:
+            return _BINANCE_RANGE_CANDLES
+        return _DEFAULT_CANDLES.get(self._exchange.id, _DEFAULT_ROWS)
+
+    def _is_paged_by_exchange(self, market: dict[str, Any], since: int) -> bool:
+        times = self._pages.get(market["symbol"], {}).values()
+        if self._name == "BINANCE" and times and min(times) <= since <= max(times) + 1:
+            # Aggregates would repeat the trades of the relay's page under other ids.
+            return False
         return self._name in _OWN_CURSORS and not market.get("contract") and not self._is_simulated
 
     def _ask(self, question: dict[str, Any]) -> Any:
@@ -212,3 +232,10 @@ class Attachment(StateCalls, LiveCalls):
             f"with simulated prices {self._exchange.id} is never contacted, and the relay does not serve {method}() "
             "with these arguments",
         )
+
+
+def _time_of(trade_id: str, page: dict[str, int]) -> int | None:
+    """Return from when to look for a trade, if it is in a page or follows it."""
+    if trade_id in page or not trade_id.isdecimal():
+        return page.get(trade_id)
+    return page.get(str(int(trade_id) - 1))
