@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from decimal import Decimal
 
 import pytest
@@ -19,8 +18,8 @@ from tests.support.stand_in import in_loop, stand_in
 pytest.importorskip("ccxt")
 
 HOUR, DAY = 3_600, 86_400
-TODAY = int(time.time()) // DAY * DAY - DAY
-"""The exchanges' day. It is over, because ccxt clips requests to the local clock."""
+TODAY = 1_767_225_600
+"""The exchanges' day, 2026-01-01. It is fixed, because the date decides where a quiet market's trades fall."""
 NOW = TODAY + 5 * HOUR
 PERIODS = {"1m": 60, "5m": 300, "15m": 900, "30m": 1_800, "60m": HOUR, "4h": 4 * HOUR, "1d": DAY}
 LONG_AGO = 1_600_041_600
