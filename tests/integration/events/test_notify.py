@@ -143,3 +143,11 @@ def test_a_test_message_needs_no_relay(hook):
     assert [one["title"] for one in hook.taken] == ["Market Relay"]
     hook.status = 403
     assert isinstance(CliRunner().invoke(command, ["--test", hook.url]).exception, RetryableError)
+
+
+def test_a_test_message_is_reported_in_sentences(hook):
+    assert CliRunner().invoke(command, ["--test", hook.url]).output == "sent to URL 1 (json)\n"
+    hook.status = 403
+    refusal = CliRunner().invoke(command, ["--test", hook.url]).output
+    assert "403" in refusal
+    assert "{" not in refusal

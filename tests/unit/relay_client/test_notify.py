@@ -2,17 +2,20 @@
 
 import json
 from datetime import UTC, datetime
+from unittest.mock import Mock
 
 import pytest
 
-from relay.errors import SettingsError
-from relay_client import EventType, Priority
+from relay.errors import AccessError, RetryableError, SettingsError
+from relay.protocol.v1.trigger_pb2 import CEPTriggerRequest
+from relay_client import EventType, Priority, Trigger, when
 from relay_client.events.values import UserEvent
 from relay_client.notify import pacing
 from relay_client.notify.conditions import Conditions
 from relay_client.notify.destinations import destinations_of
 from relay_client.notify.notices import Digest, Notice, notice_of
 from relay_client.notify.pacing import Pacer
+from relay_client.notify.patterns import Patterns
 
 S = 10**9
 
@@ -138,3 +141,34 @@ def test_what_comes_while_a_message_is_on_its_way_is_not_acknowledged_with_it():
     assert dict(pacer.due(600 * S)) == {0: Notice("Alert", "2"), 1: Notice("2 notifications", "Alert: 1\nAlert: 2")}
     pacer.on_sent(1, 600 * S)
     assert acknowledged == [1]
+
+
+def test_an_underscore_does_not_hide_a_mention():
+    assert notice_of(event("own", "_@here_")).body.endswith("_@\u200bhere_")
+
+
+def test_a_title_has_no_markup_and_no_encoded_word_of_mail():
+    assert Notice.of_text("<b> =?utf-8?b?DQo=?=", "").title == r"\x3cb\x3e \x3d?utf-8?b?DQo\x3d?="
+
+
+def test_an_alert_names_its_pattern_and_simulated_prices():
+    firing = event(EventType.ALERT_TRIGGERED, {"trigger_id": "t", "ticker": "A/B.OKX", "fired_at": "12:00Z"})
+    notice = notice_of(firing, pattern_of={"t": "A/B.OKX crosses 5"}.get, simulates="A/B.OKX".__eq__)
+    assert notice == Notice("Alert on A/B.OKX (simulated prices)", "A/B.OKX crosses 5. Fired at 12:00Z (trigger t).")
+
+
+def trigger(name):
+    return Trigger.of(CEPTriggerRequest(trigger_id=name, pattern=when("A/B.OKX").crosses("5").build()))
+
+
+def test_the_pattern_of_a_one_shot_outlasts_its_listing_and_a_new_one_is_looked_up():
+    patterns = Patterns(Mock(side_effect=[[trigger("once")], [], [trigger("new")]]))
+    patterns.refresh(0)
+    patterns.refresh(30 * S)
+    texts = [patterns.text(name, now_ns=31 * S) for name in ("once", "new", "unknown")]
+    assert texts == ["A/B.OKX crosses 5", "A/B.OKX crosses 5", ""]
+
+
+def test_an_alert_needs_no_list_of_triggers_and_a_refusal_is_final():
+    patterns = Patterns(Mock(side_effect=[RetryableError("away"), AccessError("no role")]))
+    assert [patterns.text("t", now_ns=second * S) for second in (0, 10, 20)] == ["", "", ""]

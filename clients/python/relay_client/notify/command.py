@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import logging
 import signal
-from collections.abc import Sequence
-from contextlib import ExitStack, closing
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 import click
 
+from relay.access.redaction import printable, redact
 from relay.config import load_settings
 from relay.errors import RetryableError
 from relay.observability import StatusServer, configure_logging
@@ -55,10 +57,11 @@ def command(
         NotifySettings, overrides={"urls": " ".join(urls) or None, "user": user}, config_file=config
     )
     configure_logging(process="notify", level="INFO")
-    destinations = destinations_of(settings.urls.get_secret_value().split())
-    if is_test:
-        _test(destinations)
-        return
+    with _plain_reasons():
+        destinations = destinations_of(settings.urls.get_secret_value().split())
+        if is_test:
+            _test(destinations)
+            return
     with ExitStack() as opened:
         relay = load_settings(ClientSettings, overrides={"host": host}, config_file=config)
         client = opened.enter_context(Client(settings=relay, key=settings.key, transport="tcp"))
@@ -72,6 +75,25 @@ def command(
             opened.enter_context(closing(_status_page(settings, notifier)))
         click.echo(f"sending to {', '.join(one.name for one in destinations)}; Ctrl-C stops", err=True)
         notifier.run()
+
+
+class _Reasons(logging.Handler):
+    def emit(self, record: logging.LogRecord) -> None:
+        click.echo(printable(redact(record.getMessage())), err=True)
+
+
+@contextmanager
+def _plain_reasons() -> Iterator[None]:
+    """Print why Apprise refuses or fails as sentences for the person who waits, in place of log lines."""
+    logger = logging.getLogger("apprise")
+    handler = _Reasons(logging.WARNING)
+    logger.addHandler(handler)
+    logger.propagate = False
+    try:
+        yield
+    finally:
+        logger.propagate = True
+        logger.removeHandler(handler)
 
 
 def _test(destinations: Sequence[Destination]) -> None:

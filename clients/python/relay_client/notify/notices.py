@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from relay_client.events.values import EventType, UserEvent
@@ -12,10 +13,13 @@ __all__ = ["Digest", "Notice", "notice_of"]
 
 _TITLE_MAX = 100
 _BODY_MAX = 1_000
+_PATTERN_MAX = 500
 _LINE_MAX = 160
 _LINES_MAX = 10
 """With the length of a line, a summary fits the 2,000 characters of the chats with the shortest messages."""
-_MENTION = re.compile(r"(?<!\w)@(?=[\w&!])")
+_MENTION = re.compile(r"(?<![^\W_])@(?=[\w&!])")
+_TITLE_MARKUP = re.compile(r"[<>\[\]`]|=(?=\?)")
+"""Apprise does not escape every service's title, and a mail reader decodes ``=?…?=`` in a subject, even to lines."""
 _NO_WIDTH = "\N{ZERO WIDTH SPACE}"
 
 
@@ -30,7 +34,8 @@ class Notice:
     @classmethod
     def of_text(cls, title: str, body: str, *, is_problem: bool = False) -> Notice:
         """Return a notice whose text can forge no line and call nobody in a chat."""
-        return cls(_inert(title, _TITLE_MAX), _inert(body, _BODY_MAX), is_problem)
+        spelled = _TITLE_MARKUP.sub(lambda found: f"\\x{ord(found[0]):02x}", title)
+        return cls(_inert(spelled, _TITLE_MAX), _inert(body, _BODY_MAX), is_problem)
 
 
 @dataclass(slots=True)
@@ -71,8 +76,18 @@ class Digest:
         return Notice(f"{self.count:,} notifications", "\n".join(lines), is_problem)
 
 
-def notice_of(event: UserEvent) -> Notice:
-    """Describe an event. The platform's own have sentences, and any other shows its payload."""
+def notice_of(
+    event: UserEvent,
+    *,
+    pattern_of: Callable[[str], str] = lambda _: "",
+    simulates: Callable[[str], bool] = lambda _: False,
+) -> Notice:
+    """Describe an event. The platform's own have sentences, and any other shows its payload.
+
+    Args:
+        pattern_of: returns a trigger's pattern in words, or an empty text.
+        simulates: returns whether a ticker's prices are simulated.
+    """
     shown = event.to_dict()
     payload = event.payload
     fields = payload if isinstance(payload, dict) else {}
@@ -80,7 +95,10 @@ def notice_of(event: UserEvent) -> Notice:
         price = f" at the price {fields['price']}" if fields.get("price") else ""
         late = " It fired late, after missing trades had been fetched." if fields.get("is_late") else ""
         body = f"Fired at {fields['fired_at']}{price} (trigger {fields['trigger_id']}).{late}"
-        return Notice.of_text(f"Alert on {fields['ticker']}", body)
+        if pattern := pattern_of(str(fields["trigger_id"])):
+            body = f"{_cut(pattern, _PATTERN_MAX)}. {body}"
+        simulated = " (simulated prices)" if simulates(str(fields["ticker"])) else ""
+        return Notice.of_text(f"Alert on {fields['ticker']}{simulated}", body)
     if event.type is EventType.EVENT_ERROR and {"stalled_recording", "since", "reason"} <= fields.keys():
         place = " ".join(str(fields[name]) for name in ("ticker", "kind") if fields.get(name))
         body = f"Since {fields['since']}{place and ', '}{place}: {fields['reason']}. See `relay record list`."

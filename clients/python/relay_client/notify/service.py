@@ -24,6 +24,8 @@ from relay_client.notify.conditions import Conditions
 from relay_client.notify.destinations import Destination
 from relay_client.notify.notices import Notice, notice_of
 from relay_client.notify.pacing import Pacer
+from relay_client.notify.patterns import Patterns
+from relay_client.values.relay_info import RelayInfo
 
 __all__ = ["Notifier"]
 
@@ -60,6 +62,8 @@ class Notifier:
         self._data_folder = data_folder
         self._pacer = Pacer(len(destinations))
         self._conditions = Conditions(address)
+        self._patterns = Patterns(partial(client.triggers.list, timeout=_PROBE_S))
+        self._relay: RelayInfo | None = None
         self._stopping = threading.Event()
         self._farewell: Notice | None = None
         self._look_ns = 0
@@ -129,7 +133,14 @@ class Notifier:
                 return
             if event.priority is not Priority.INFORMATIONAL:
                 self.counters.add("notify.events")
-                self._pacer.add(notice_of(event), partial(_acknowledge, replace(event, data=b"")))
+                self._pacer.add(self._notice(event), partial(_acknowledge, replace(event, data=b"")))
+
+    def _notice(self, event: UserEvent) -> Notice:
+        return notice_of(
+            event,
+            pattern_of=partial(self._patterns.text, now_ns=time.monotonic_ns()),
+            simulates=lambda ticker: self._relay is not None and self._relay.simulates(ticker),
+        )
 
     def _look(self) -> None:
         if time.monotonic_ns() < self._look_ns:
@@ -140,12 +151,15 @@ class Notifier:
         news = (self._conditions.on_relay(trouble, now_ns), self._conditions.on_disk(self._disk_warning(), now_ns))
         for notice in filter(None, news):
             self._pacer.add(notice)
+        if not trouble:
+            self._patterns.refresh(now_ns)
 
     def _trouble(self) -> str:
         try:
-            return "" if self._client.probe(timeout=_PROBE_S).manager_available else "its manager is unavailable"
+            self._relay = self._client.probe(timeout=_PROBE_S)
         except RetryableError:
             return "no answer"
+        return "" if self._relay.manager_available else "its manager is unavailable"
 
     def _disk_warning(self) -> str:
         if self._data_folder is None:
