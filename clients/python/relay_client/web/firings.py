@@ -8,7 +8,9 @@ from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 
 from relay_client.async_client import AsyncClient
+from relay_client.cli.pattern_text import pattern_text
 from relay_client.engine.feeds.trigger_feed import TriggerEvent
+from relay_client.triggers.flows import Trigger
 
 __all__ = ["RecentFirings"]
 
@@ -25,22 +27,31 @@ class RecentFirings:
         self._client = client
         self._followers: dict[str, asyncio.Task[None]] = {}
         self._listed_at: dict[str, float] = {}
+        self._patterns: dict[str, str] = {}
         self._firings: dict[tuple[str, str], TriggerEvent] = {}
 
-    def follow(self, trigger_id: str) -> None:
+    def follow(self, trigger: Trigger) -> None:
+        trigger_id = trigger.trigger_id
         if trigger_id not in self._followers:
             if len(self._followers) >= _TRIGGERS_MAX:
                 return
             self._followers[trigger_id] = asyncio.create_task(self._collect(trigger_id))
         self._listed_at[trigger_id] = time.monotonic()
+        self._patterns[trigger_id] = pattern_text(trigger.pattern())
 
-    def follow_only(self, trigger_ids: Iterable[str]) -> None:
+    def follow_only(self, triggers: Iterable[Trigger]) -> None:
         """Follow these triggers, and stop following those that ended a while ago."""
-        for trigger_id in trigger_ids:
-            self.follow(trigger_id)
+        for trigger in triggers:
+            self.follow(trigger)
         for ended in [one for one, listed in self._listed_at.items() if time.monotonic() - listed > _LINGER_S]:
             self._followers.pop(ended).cancel()
             del self._listed_at[ended]
+        needed = self._listed_at.keys() | {trigger_id for trigger_id, _ in self._firings}
+        self._patterns = {one: text for one, text in self._patterns.items() if one in needed}
+
+    def pattern(self, trigger_id: str) -> str:
+        """Return the pattern of a firing's trigger in words, also after the trigger has ended."""
+        return self._patterns.get(trigger_id, "")
 
     def newest(self) -> list[TriggerEvent]:
         return sorted(self._firings.values(), key=lambda event: -event.fired_at_ns)[:_FIRINGS_MAX]

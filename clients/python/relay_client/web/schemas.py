@@ -109,4 +109,4 @@ BOOK = _responses(
 RANGES = _responses([Range])
 SYMBOLS = _responses({"rows": [Symbol], "notices": [str]})
 STATISTICS = _responses(ExchangeStatistics)
-FIRINGS = _responses([TriggerEvent])
+FIRINGS = _responses([get_type_hints(TriggerEvent) | {"pattern": str, "is_simulated": bool}])

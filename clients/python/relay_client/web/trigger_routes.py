@@ -86,7 +86,7 @@ def trigger_routes(client: AsyncClient) -> APIRouter:
             trigger = await client.triggers.register(
                 pattern, cooldown=cooldown, one_shot=alert.one_shot, listen=False, notify=True
             )
-        recent.follow(trigger.trigger_id)
+        recent.follow(trigger)
         return _summary(trigger)
 
     @router.delete("/triggers/{trigger_id}", status_code=204)
@@ -102,9 +102,15 @@ def trigger_routes(client: AsyncClient) -> APIRouter:
         require(Role.TRIGGERS)
         with parameter("ticker"):
             wanted = ticker and checked_ticker(ticker)
-        recent.follow_only(trigger.trigger_id for trigger in await client.triggers.list())
+        recent.follow_only(await client.triggers.list())
+        relay = await client.probe()
         visible = [event for event in recent.newest() if is_visible(event.trigger_id)]
-        return JSONResponse(plain([event for event in visible if wanted in ("", event.ticker)]))
+        described = [
+            plain(event) | {"pattern": recent.pattern(event.trigger_id), "is_simulated": relay.simulates(event.ticker)}
+            for event in visible
+            if wanted in ("", event.ticker)
+        ]
+        return JSONResponse(described)
 
     @router.get("/events")
     async def user_events() -> list[EventSummary]:

@@ -126,6 +126,7 @@ def test_a_firing_is_shown_in_every_view_and_announced_once(page, desk, http):
     page.goto("/data")
     desk.fire(http.get("/api/triggers").json()[0]["trigger_id"], 1)
     expect(page.locator("#fired")).to_contain_text(f"{BTC} at 50,000.1")
+    expect(page.locator("#fired")).to_contain_text(f"{BTC} crosses")
     page.goto("/reference")
     expect(page).to_have_title("(1) Reference · Market Relay")
     page.get_by_role("button", name="Dismiss").click()
@@ -134,6 +135,7 @@ def test_a_firing_is_shown_in_every_view_and_announced_once(page, desk, http):
     expect(page.locator("#fired")).to_be_hidden()
     [said] = page.evaluate("sessionStorage.said").splitlines()
     assert said.startswith(f"{BTC} fired at 50,000.1")
+    assert f"{BTC} crosses" in said
 
 
 def test_the_logic_of_numbers_ladder_panes_heat_map_and_firings(page):

@@ -37,7 +37,7 @@ def test_every_format_has_the_header_until_an_import_has_removed_the_simulated_r
     assert header("/api/history", "csv") == "false"
 
 
-def test_a_late_firing_is_marked(world, http):
+def test_a_firing_has_its_pattern_and_is_marked_as_late_and_simulated(world, http):
     desk = Desk(world)
     with world.client() as client:
         trigger = client.triggers.register(when(BTC).crosses("1"))
@@ -45,3 +45,5 @@ def test_a_late_firing_is_marked(world, http):
     desk.fire(trigger.trigger_id, 2, is_late=True)
     wait_until(lambda: len(http.get("/api/firings").json()) == 2, what="both firings")
     assert [one["is_late"] for one in http.get("/api/firings").json()] == [True, False]
+    described = {(one["pattern"], one["is_simulated"]) for one in http.get("/api/firings").json()}
+    assert described == {(f"{BTC} crosses 1", True)}

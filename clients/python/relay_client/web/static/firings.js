@@ -19,14 +19,16 @@ export const timeOf = ({ fired_at, is_late }) => `${local(seconds(fired_at))}${i
 export const marketOf = ({ ticker }) => link(ticker, urlWith({ ticker, end: "" }, "/markets"));
 
 /** @param {Firing} firing */
-function priceOf({ matched }) {
+function priceOf({ matched, is_simulated }) {
   const price = matched.at(-1)?.price;
-  return price ? ` at ${grouped(price)}` : "";
+  return (price ? ` at ${grouped(price)}` : "") + (is_simulated ? " (simulated prices)" : "");
 }
 
 /** @param {Firing} firing */
-const lineOf = (firing) =>
-  element("p", { class: "row" }, element("span", {}, marketOf(firing), priceOf(firing)), element("span", { class: "muted" }, timeOf(firing)));
+function lineOf(firing) {
+  const what = element("span", {}, marketOf(firing), priceOf(firing), element("br", {}), firing.pattern ?? "");
+  return element("p", { class: "row" }, what, element("span", { class: "muted" }, timeOf(firing)));
+}
 
 /** @param {string} user */
 export function watchFirings(user) {
@@ -69,7 +71,8 @@ const wantsNotifications = () =>
 function announce(fresh) {
   const [newest] = fresh;
   const more = fresh.length > 1 ? `, and ${whole(fresh.length - 1)} more` : "";
-  const notification = new Notification(`${newest.ticker} fired${priceOf(newest)}`, { body: timeOf(newest) + more, tag: keyOf(newest) });
+  const body = `${newest.pattern}, ${timeOf(newest)}${more}`;
+  const notification = new Notification(`${newest.ticker} fired${priceOf(newest)}`, { body, tag: keyOf(newest) });
   notification.onclick = () => focus();
 }
 

@@ -35,6 +35,7 @@ interface Trigger {
 }
 interface Firing {
   trigger_id: string; match_id: string; ticker: string; fired_at: string; is_late: boolean; is_replayed: boolean; matched: { price: string | null }[];
+  pattern: string; is_simulated: boolean;
 }
 interface UserEvent { time: string; type: string; acknowledged: boolean; payload: string }
 interface Session {
