@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Literal, get_args
 
 from relay.errors import SettingsError
 from relay_client.common.extras import extra
-from relay_client.common.preview import Preview, prices_first
+from relay_client.common.preview import Preview, frame_order
 
 if TYPE_CHECKING:
     import duckdb
@@ -60,7 +60,7 @@ class Tabular:
     def to_df(self) -> pd.DataFrame:
         """Return a plain DataFrame of 64-bit floats, prices first. :meth:`to_pandas` keeps exact decimals."""
         rows = self.to_arrow()
-        floats = _with_decimals(rows.select(prices_first(rows.schema)), _as_float)
+        floats = _with_decimals(rows.select(frame_order(rows.schema)), _as_float)
         extra("pandas")
         return floats.to_pandas().set_index(self._index())
 

@@ -15,12 +15,13 @@ from relay.protocol.scaled import plain_text
 if TYPE_CHECKING:
     import pyarrow as pa
 
-__all__ = ["Preview", "prices_first"]
+__all__ = ["Preview", "frame_order", "prices_first"]
 
 _EDGE_ROWS = 5
 _COLUMNS_MAX = 12
 _CELL_MAX = 40
 _GAP = "  "
+_LEFT_OUT_LAST = frozenset({"close", "bid_price", "ask_price", "asks[0].price", "bids[0].price"})
 _BOOKKEEPING = frozenset(
     {"ticker", "period_seconds", "number", "trade_number", "sequence", "log_partition", "log_offset", "revision"}
     | {"imported_from", "fetched_from", "exchange_trade_id", "first_trade_id", "last_trade_id", "backfill", "is_block"}
@@ -37,6 +38,13 @@ def prices_first(columns: pa.Schema) -> list[str]:
         return 2 if _is_bookkeeping(field.name) else 1
 
     return [field.name for field in sorted(columns, key=rank)]
+
+
+def frame_order(columns: pa.Schema) -> list[str]:
+    """Return all names, prices first. Of a wide frame pandas prints both ends, so bars have close and volume there."""
+    names = prices_first(columns)
+    places = {"close": -1, "quote_volume": 1, "volume": 2} if "close" in names else {}
+    return sorted(names, key=lambda name: places.get(name, 0))
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,11 +69,12 @@ class Preview:
         return cls(caption, [names, *rows] if rows else [])
 
     def text(self, width: int) -> str:
-        """Return lines of at most about this width; the last columns are left out to fit."""
-        widths = [max(map(len, column)) for column in zip(*self.rows, strict=True)]
-        while len(widths) > 2 and sum(widths) + len(_GAP) * (len(widths) - 1) > width:
-            widths.pop()
-        lines = [_GAP.join(cell.rjust(own) for cell, own in zip(row, widths, strict=False)) for row in self.rows]
+        """Return lines of at most about this width; the last columns, but for the main prices, are left out to fit."""
+        widths = {at: max(map(len, column)) for at, column in enumerate(zip(*self.rows, strict=True))}
+        spare = [at for at in widths if at > 1 and self.rows[0][at] not in _LEFT_OUT_LAST]
+        while spare and sum(widths.values()) + len(_GAP) * (len(widths) - 1) > width:
+            del widths[spare.pop()]
+        lines = [_GAP.join(row[at].rjust(own) for at, own in widths.items()) for row in self.rows]
         return "\n".join([self.caption, *lines])
 
     def html(self) -> str:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.periods import NANOSECONDS, align_up_ns
-from relay.protocol.ranges import Range, intersect, subtract
+from relay.protocol.ranges import Range, describe, intersect, subtract
 from relay.protocol.times import TimeUnit
 from relay.protocol.topics import MarketTopic
 from relay.protocol.v1 import request_pb2
@@ -36,7 +36,7 @@ __all__ = ["StoredBatches", "read_batches"]
 _Page = tuple["pa.Table", int]
 
 
-@dataclass(frozen=True, slots=True, eq=False)
+@dataclass(frozen=True, slots=True, repr=False, eq=False)
 class StoredBatches:
     """The rows of one topic and range, ascending by time. Iterate it with ``for`` or ``async for``, as often as needed.
 
@@ -65,6 +65,10 @@ class StoredBatches:
             batches, start_ns = await run_async(call(partial(self._batches, start_ns)))
             for batch in batches:
                 yield batch
+
+    def __repr__(self) -> str:
+        state = f"missing {describe(self.missing)}" if self.missing else "nothing missing"
+        return f"StoredBatches({self.topic}, {self.span}: {state})"
 
     def to_reader(self) -> pa.RecordBatchReader:
         """Return the batches as a stream, which DuckDB, polars and pyarrow's writers accept."""

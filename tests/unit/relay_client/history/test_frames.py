@@ -17,7 +17,7 @@ from relay.files.reader import MarketFile
 from relay.protocol.market_names import matches_search, suggestion
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1.market_pb2 import Market
-from relay_client import Histories, History, RequestStatus, StoredTicks, Symbol, SymbolList
+from relay_client import Histories, History, RequestStatus, StoredBatches, StoredTicks, Symbol, SymbolList
 from relay_client.cli.output import write_file
 from relay_client.cli.tick_file import TickFile
 from relay_client.engine.stored.plan import HistoryQuery
@@ -165,7 +165,7 @@ def test_a_printed_result_is_a_table_with_its_prices_first(monkeypatch):
     monkeypatch.setenv("COLUMNS", "80")
     caption, head, *rows = str(BARS).splitlines()
     assert caption == repr(BARS)
-    assert head.split()[:4] == ["start", "open", "high", "low"]
+    assert head.split()[:4] == ["start", "open", "high", "close"]
     assert str(PRICE) in rows[0]
     assert (len(rows), set(rows[5].split()), max(map(len, rows)) <= 80) == (11, {"…"}, True)
 
@@ -189,9 +189,30 @@ def test_several_results_and_lists_print_as_one_table():
         assert len(str(empty).splitlines()) == 1
 
 
-@pytest.mark.parametrize(("result", "first"), [(BARS, ["open", "high", "low", "close"]), (TICKS, ["price", "amount"])])
+@pytest.mark.parametrize(("result", "first"), [(BARS, ["close", "open", "high", "low"]), (TICKS, ["price", "amount"])])
 def test_a_plain_frame_begins_with_prices_and_keeps_every_column(result, first):
     frame = result.to_df()
     assert list(frame.columns[: len(first)]) == first
     pd.testing.assert_frame_equal(frame, result.to_pandas(numbers="float"), check_like=True)
     assert first[0] in str(frame).splitlines()[0]
+
+
+@pytest.mark.parametrize("result", [BARS, Histories({BTC: BARS})])
+def test_bars_show_their_close_in_a_narrow_terminal(result, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "80")
+    monkeypatch.setenv("LINES", "24")
+    assert "close" in str(result).splitlines()[1].split()
+    with pd.option_context("display.max_columns", 0):
+        assert {"close", "volume"} <= set(str(result.to_df()).splitlines()[0].split())
+
+
+def test_a_bar_is_one_short_line_with_every_digit():
+    bar = replace(BARS[0], open=Decimal(2), high=Decimal("3.5"), low=Decimal("1E-9"), close=Decimal(3), volume=None)
+    assert repr(bar).startswith(f"Bar({BTC} 1m {bar.start:%Y-%m-%dT%H:%M:%SZ}: ")
+    assert repr(bar).endswith(": O 2 H 3.5 L 0.000000001 C 3)")
+    assert repr(replace(bar, is_provisional=True)).endswith(" C 3, provisional)")
+
+
+def test_batches_are_one_line():
+    batches = StoredBatches(BTC, SPAN, BARS.to_arrow().schema, (), None, print)
+    assert repr(batches) == f"StoredBatches({BTC}, {SPAN}: nothing missing)"
