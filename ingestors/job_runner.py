@@ -144,7 +144,8 @@ class JobRunner:
         if request.type == work_pb2.DataRequest.STATISTICS:
             return await self._statistics(exchange, attempt)
         if request.type in (_Type.PAST, _Type.PAST_COST):
-            return await PastFetch(exchange, request, attempt, ask=self._call, clock=self._clock).run()
+            call = partial(self._call, attempt=attempt)
+            return await PastFetch(exchange, request, attempt, ask=call, clock=self._clock).run()
         if request.type == _Type.RUNNING_BAR:
             return await self._shared_running_bar(exchange, request)
         return await self._history(exchange, request, attempt)
@@ -217,11 +218,12 @@ class JobRunner:
     async def _history(self, exchange: Exchange, request: work_pb2.DataRequest, attempt: AttemptLog) -> JobResult:
         market = market_pb2.Market(market_id=request.ticker, exchange_id=exchange.name)
         engine = self._engine(exchange, request, market)
+        call = partial(self._call, attempt=attempt)
         listing: Listing | None = None
         try:
             check_period(request.historical.period_seconds)
             parse_ticker(request.ticker)
-            listing = await self._call(lambda: exchange.markets.find(request.ticker, kind=BARS))
+            listing = await call(lambda: exchange.markets.find(request.ticker, kind=BARS))
         except BannedError:
             raise
         except RelayError as error:
@@ -285,20 +287,21 @@ class JobRunner:
         assert listing is not None  # noqa: S101 - the engine asks only after it was started with one
         adapter = exchange.adapter
         known = listing
+        call = partial(self._call, attempt=attempt)
         try:
             if isinstance(command, FetchClock):
                 enough_ns = command.enough_ns
-                server_ns = await self._call(lambda: exchange.server_time_ns(enough_ns=enough_ns))
+                server_ns = await call(lambda: exchange.server_time_ns(enough_ns=enough_ns))
                 return engine.on_clock(server_ns, self._clock.wall_ns())
             if isinstance(command, FetchBars):
                 bars_wanted = command.wanted
-                bars = await self._call(lambda: pages.page(bars_wanted))
+                bars = await call(lambda: pages.page(bars_wanted))
                 return engine.on_bars(bars, bars_wanted, self._clock.wall_ns())
             if isinstance(command, FetchTrades):
                 trades_wanted = command.wanted
-                trades = await self._call(lambda: adapter.fetch_trades_page(known, trades_wanted))
+                trades = await call(lambda: adapter.fetch_trades_page(known, trades_wanted))
                 return engine.on_trades(trades, self._clock.wall_ns())
-            listed_ns = await self._call(
+            listed_ns = await call(
                 partial(
                     adapter.history_start_ns, known, before_ns=command.before_ns, period_seconds=command.period_seconds
                 )
@@ -320,23 +323,31 @@ class JobRunner:
             return engine.on_listing(None, self._clock.wall_ns())
         return engine.on_failure(error.code, str(error), self._clock.wall_ns())
 
-    async def _call(self, ask: Callable[[], Awaitable[T]]) -> T:
-        """Ask until there is an answer or the policy gives up.
+    async def _call(self, ask: Callable[[], Awaitable[T]], *, attempt: AttemptLog | None = None) -> T:
+        """Ask until there is an answer or the policy gives up. Those who wait for ``attempt`` hear of each failure.
 
         Raises:
             BannedError: the exchange has banned this address.
             PeerError: given up, or the answer was invalid.
         """
         policy = RetryPolicy(jitter=self._jitter)
+        has_failed = False
         while True:
             try:
-                return await ask()
+                answer = await ask()
             except ExchangeError as error:
                 decision = policy.judge(error.outcome)
                 if isinstance(decision, Park):
                     raise BannedError(decision.duration_ns) from error
                 if isinstance(decision, GiveUp):
                     raise PeerError(decision.message, code=decision.code) from error
+                has_failed = True
+                if attempt is not None:
+                    attempt.notify_retry(error.code, str(error))
+            else:
+                if attempt is not None and has_failed:
+                    attempt.notify_recovery()
+                return answer
             self._counters.add("calls.retried")
             await self._clock.sleep_ns(decision.wait_ns)
 

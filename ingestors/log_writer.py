@@ -47,7 +47,8 @@ class AttemptLog:
         progress: Progress,
         notify: Callable[[str], None] | None = None,
     ) -> None:
-        self.notify = notify or (lambda _: None)
+        self._notify = notify or (lambda _: None)
+        self._notice = ""
         self._log = log
         self._topic = topic
         self._clock = clock
@@ -57,6 +58,19 @@ class AttemptLog:
         self._rows = 0
         self._covered: list[Range] = []
         self._newest_ns = 0
+
+    def notify(self, text: str) -> None:
+        """Tell those who wait for the job what it is doing."""
+        self._notice = text
+        self._notify(text)
+
+    def notify_retry(self, code: str, text: str) -> None:
+        """Tell them why a call to the exchange is repeated. Clients read the code."""
+        self._notify(f"{code}: {text}; the relay keeps trying")
+
+    def notify_recovery(self) -> None:
+        """Withdraw that, because the exchange has answered."""
+        self._notify(self._notice)
 
     async def emit(self, batch: market_pb2.OHLCBatch) -> None:
         """Append a batch. Several may be in flight at once, but the last one is written alone.

@@ -12,7 +12,7 @@ from ingestors.engine.outcomes import OutcomeKind
 from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.ccxt.with_sockets import coded_errors, rest_through_ccxt
 from ingestors.exchanges.definition import BookSync, ConsecutiveIds, ExchangeDefinition, LiveSide, Ordering
-from ingestors.exchanges.okx.archive import ARCHIVED
+from ingestors.exchanges.okx.archive import ARCHIVED, trades_advice
 from ingestors.exchanges.okx.derivatives import OkxDerivatives, OkxLiquidations
 from ingestors.exchanges.okx.fills import OkxFiller
 from ingestors.exchanges.okx.past import PAST
@@ -57,7 +57,10 @@ _SPOT = ExchangeDefinition(
     rest_through_ccxt(OkxAdapter, coded_errors(lambda body: body.get("code"), _ERRORS)),
     live={
         "tick": lambda context, host: _side(
-            "trades_socket_url", OkxTrades, ConsecutiveIds(OkxFiller(host, clock=context.clock)), "json trade"
+            "trades_socket_url",
+            OkxTrades,
+            ConsecutiveIds(OkxFiller(host, clock=context.clock, advice=trades_advice(context))),
+            "json trade",
         ),
         "book": lambda _context, _host: _side("socket_url", OkxBooks, BookSync(), "json books"),
         "quote": lambda _context, _host: _side("socket_url", OkxQuotes, Latest, "json bbo-tbt"),

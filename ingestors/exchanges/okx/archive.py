@@ -30,7 +30,7 @@ from relay.protocol.ranges import Range
 from relay.protocol.sources import archive_source
 from relay.protocol.times import parse_iso_ns
 
-__all__ = ["ARCHIVED", "open_funding_files"]
+__all__ = ["ARCHIVED", "open_funding_files", "trades_advice"]
 
 _SWITCH = "okx-archive"
 _SOURCE = archive_source("okx")
@@ -103,6 +103,13 @@ def _source(context: AdapterContext[Any], rest: RestSide, module: int) -> partia
     downloads = Downloads(context.config, context.counters, context.transport)
     locate = partial(_locate, context, rest, module)
     return partial(FileSource, _SOURCE, downloads=downloads, first_ns=_FIRST_NS, locate=locate)
+
+
+def trades_advice(context: AdapterContext[Any]) -> str:
+    """Return how to switch on the archive of old trades; empty if it is on."""
+    if _SWITCH in context.config.public_data:
+        return ""
+    return switch_advice(_SWITCH, "Its public archive has older ones as daily files")
 
 
 def _open_trades(context: AdapterContext[Any], rest: RestSide) -> list[PastSource]:

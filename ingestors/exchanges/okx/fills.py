@@ -24,9 +24,14 @@ _BY_TIME = 2
 
 
 class OkxFiller:
-    """Implements :class:`~ingestors.exchanges.trade_paging.PastTradeSource`."""
+    """Implements :class:`~ingestors.exchanges.trade_paging.PastTradeSource`.
 
-    def __init__(self, host: HostClient, *, clock: Clock) -> None:
+    Args:
+        advice: how to get the trades that the API has dropped.
+    """
+
+    def __init__(self, host: HostClient, *, clock: Clock, advice: str = "") -> None:
+        self._advice = advice
         self._host = host
         self._clock = clock
 
@@ -45,6 +50,8 @@ class OkxFiller:
         earlier = await self._before(listing, type=_BY_TIME, after=time_ns // 1_000_000)
         if not earlier:
             text = f"OKX has no trade of {listing.ticker} before {format_ns(time_ns)}; it keeps three months of trades"
+            if self._advice:
+                text += f". {self._advice}"
             raise ExchangeError(CallOutcome(OutcomeKind.BAD_INTERVAL, text))
         page = await self._page(listing, earlier[-1].number + 1)
         return next(((trade.number, trade.time_ns) for trade in page.trades if trade.time_ns >= time_ns), None)

@@ -36,6 +36,7 @@ from relay.transport import (
     unsubscribe,
 )
 from relay.transport.handshake import RefusalCheck
+from relay_client.common.patience import IS_IMPATIENT
 from relay_client.common.settings import ClientSettings
 from relay_client.connection.dispatcher import LiveFeed, LiveFeeds, Topic
 from relay_client.connection.receiver import Received, Receiver
@@ -100,6 +101,7 @@ class Session:
             count=self.counters.add,
             transport=settings.transport,
             is_sbe=settings.encoding == "sbe",
+            address=settings.requests_at,
         )
         self._live = LiveFeeds(self._ask_live, self.counters.add)
         self._receiver = Receiver(settings, self._live, self.counters.add)
@@ -140,8 +142,11 @@ class Session:
         self, request_id: str, *, submitted: request_pb2.SubmitHistoricalRequest | None = None, timeout_s: float
     ) -> Pending[request_pb2.HistoryReadyNotification]:
         """Await the end of a request; call it before the submission of ``submitted``."""
+        is_impatient = IS_IMPATIENT.get()
         return self._post(
-            lambda key, now, end: self._engine.watch(key, request_id, submitted=submitted, deadline_ns=end, now_ns=now),
+            lambda key, now, end: self._engine.watch(
+                key, request_id, submitted=submitted, deadline_ns=end, now_ns=now, is_impatient=is_impatient
+            ),
             timeout_s,
         )
 

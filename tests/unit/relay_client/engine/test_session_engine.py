@@ -18,6 +18,7 @@ from relay_client.engine.control.session import SessionEngine
 
 SECOND = 10**9
 FAR = 10_000 * SECOND
+ADDRESS = "tcp://relay.example:5559"
 CLIENT = str(uuid.uuid4())
 _Submit, _Response = request_pb2.SubmitHistoricalRequest, request_pb2.SubmitResponse
 _Ready, _Query = request_pb2.HistoryReadyNotification, request_pb2.RequestStatusQuery
@@ -30,7 +31,7 @@ class Script:
         nonces = (f"00000000-0000-4000-8000-{i:012d}" for i in itertools.count(1))
         self.counted: list[str] = []
         self.engine = SessionEngine(
-            CLIENT, times=SessionTimes(), new_nonce=lambda: next(nonces), count=self.counted.append
+            CLIENT, times=SessionTimes(), new_nonce=lambda: next(nonces), count=self.counted.append, address=ADDRESS
         )
         self.now, self.epoch = 0, epoch
         self.commands = self.engine.start(self.now)
@@ -485,3 +486,37 @@ def test_a_large_request_waits_for_the_size_limit_although_the_echo_has_overtake
     script.reply(probe, request_pb2.ProbeReply(nonce=probe.message.nonce, relay_epoch=1, request_bytes_max=limit))
     script.tick(1)
     assert (len(script.take(Send)), len(script.take(Fail))) == (is_sent, not is_sent)
+
+
+def test_a_timeout_names_the_address_of_a_relay_that_is_away():
+    script = Script()
+    script.engine.ask(1, request_pb2.SymbolQuery(), deadline_ns=SECOND, now_ns=0)
+    script.engine.locate(2, deadline_ns=SECOND, now_ns=0)
+    script.tick(1)
+    assert [ADDRESS in str(failed.error) for failed in script.take(Fail)] == [True, True]
+
+
+def test_a_timeout_names_the_address_of_a_relay_that_does_not_answer(ready):
+    ready.engine.ask(1, request_pb2.SymbolQuery(), deadline_ns=SECOND, now_ns=0)
+    ready.tick(1)
+    [failed] = ready.take(Fail)
+    assert ADDRESS in str(failed.error)
+
+
+def test_an_impatient_watch_fails_at_the_second_failure_of_the_exchange_in_a_row(ready):
+    request_id = str(uuid.UUID(int=1))
+    ready.commands += ready.engine.watch(1, request_id, deadline_ns=FAR, now_ns=0, is_impatient=True)
+    ready.commands += ready.engine.watch(2, request_id, deadline_ns=FAR, now_ns=0)
+
+    def failures_after(notice):
+        ready.wait(SessionTimes().status_ns // SECOND)
+        query = [send for send in ready.take(Send) if isinstance(send.message, _Query)][-1]
+        ready.reply(query, _Ready(request_id=request_id, status=_Ready.PENDING, error_message=notice))
+        return ready.take(Fail)
+
+    failure = "MAINTENANCE: the exchange answered HTTP 503"
+    for notice in (failure, "about 200 requests: see the archive", failure):
+        assert failures_after(notice) == []
+    [failed] = failures_after(failure)
+    assert (failed.key, failed.error.code) == (1, "MAINTENANCE")
+    assert "HTTP 503" in str(failed.error)

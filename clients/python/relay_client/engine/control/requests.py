@@ -26,7 +26,7 @@ from relay_client.engine.control.answers import (
 )
 from relay_client.engine.control.commands import Command, Fail, Resolve, Send, SessionTimes
 
-__all__ = ["NOBODY", "RequestTracker"]
+__all__ = ["NOBODY", "RequestTracker", "unreached"]
 
 NOBODY = 0
 """Key of questions that the engine asks for itself."""
@@ -34,6 +34,8 @@ _CORRELATIONS = 2**32
 _WINDOW_NS = 1_000_000_000
 """A refusal comes at once, so a request that is unanswered for this long need not hold up others."""
 _HELD_NS = 10_000_000
+_EXCHANGE_FAILURES = (ErrorCode.EXCHANGE_ERROR, ErrorCode.MAINTENANCE, ErrorCode.RATE_LIMITED)
+"""A notice begins with one of these while the ingestor repeats a call."""
 _Submit = request_pb2.SubmitHistoricalRequest
 _Query = request_pb2.RequestStatusQuery
 
@@ -70,14 +72,16 @@ class _Watch:
     deadline_ns: int
     query_due_ns: int
     submitted: request_pb2.SubmitHistoricalRequest | None
+    is_impatient: bool
     notice: str = ""
 
 
 class RequestTracker:
-    """All questions and watches of one client."""
+    """All questions and watches of one client. ``address`` is the relay's, for the texts of errors."""
 
-    def __init__(self, times: SessionTimes) -> None:
+    def __init__(self, times: SessionTimes, *, address: str = "") -> None:
         self._times = times
+        self._address = address
         self._manager_term = 0
         self._asks: dict[int, _Ask] = {}
         self._watches: dict[int, _Watch] = {}
@@ -109,10 +113,14 @@ class RequestTracker:
         submitted: request_pb2.SubmitHistoricalRequest | None,
         deadline_ns: int,
         now_ns: int,
+        is_impatient: bool = False,
     ) -> None:
-        """Await the end of a request; with ``submitted``, one that is being submitted right now."""
+        """Await the end of a request; with ``submitted``, one that is being submitted right now.
+
+        An impatient watch fails once two status answers in a row report a failure of the exchange.
+        """
         query_due_ns = now_ns if submitted is None else now_ns + self._times.status_ns
-        self._watches[key] = _Watch(key, request_id, deadline_ns, query_due_ns, submitted)
+        self._watches[key] = _Watch(key, request_id, deadline_ns, query_due_ns, submitted, is_impatient)
 
     def forget(self, key: int) -> None:
         """Stop waiting under this key."""
@@ -158,7 +166,7 @@ class RequestTracker:
         for correlation, ask in list(self._asks.items()):
             if now_ns >= ask.deadline_ns:
                 del self._asks[correlation]
-                commands += _failed(ask.key, _unanswered(ask, is_connected=in_force))
+                commands += _failed(ask.key, _unanswered(ask, self._address, is_connected=in_force))
             elif now_ns >= ask.due_ns and (in_force or isinstance(ask.message, request_pb2.Probe)):
                 ask.is_held = room <= 0 and not isinstance(ask.message, request_pb2.Probe)
                 if ask.is_held or ask.key in unchecked:
@@ -202,7 +210,8 @@ class RequestTracker:
         if now_ns >= watch.deadline_ns:
             del self._watches[watch.key]
             held = [ask for ask in self._asks.values() if ask.limit_code and ask.request_id == watch.request_id]
-            return [Fail(watch.key, _unanswered(held[0], is_connected=True) if held else _still_running(watch))]
+            error = _unanswered(held[0], self._address, is_connected=True) if held else _still_running(watch)
+            return [Fail(watch.key, error)]
         if now_ns >= watch.query_due_ns:
             watch.query_due_ns = now_ns + self._times.status_ns
             if not any(ask.request_id == watch.request_id for ask in self._asks.values()):
@@ -251,10 +260,7 @@ class RequestTracker:
         if verdict is StatusVerdict.ENDED:
             return self.on_ended(answer)
         if verdict is not StatusVerdict.UNKNOWN:
-            for watch in self._watches.values():
-                if watch.request_id == request_id and answer.status == answer.PENDING:
-                    watch.notice = answer.error_message
-            return []
+            return self._on_notice(request_id, answer.error_message) if answer.status == answer.PENDING else []
         commands: list[Command] = []
         for watch in [w for w in self._watches.values() if w.request_id == request_id]:
             if watch.submitted is None:
@@ -263,6 +269,17 @@ class RequestTracker:
             elif not any(ask.request_id == request_id for ask in self._asks.values()):
                 # The manager lost its job table: the same request_id makes it the same request.
                 self.ask(NOBODY, watch.submitted, deadline_ns=watch.deadline_ns, now_ns=now_ns)
+        return commands
+
+    def _on_notice(self, request_id: str, notice: str) -> list[Command]:
+        code, _, text = notice.partition(": ")
+        commands: list[Command] = []
+        for watch in [w for w in self._watches.values() if w.request_id == request_id]:
+            was_failing = watch.notice.partition(": ")[0] in _EXCHANGE_FAILURES
+            watch.notice = notice
+            if watch.is_impatient and was_failing and code in _EXCHANGE_FAILURES:
+                del self._watches[watch.key]
+                commands.append(Fail(watch.key, RetryableError(text, code=code)))
         return commands
 
     def _refused(self, ask: _Ask, error: RelayError) -> list[Command]:
@@ -290,7 +307,7 @@ def _as_accepted(message: request_pb2.SubmitHistoricalRequest) -> request_pb2.Su
     )
 
 
-def _unanswered(ask: _Ask, *, is_connected: bool) -> RetryableError:
+def _unanswered(ask: _Ask, address: str, *, is_connected: bool) -> RetryableError:
     if ask.limit_code:
         return RetryableError(ask.last_text, code=ask.limit_code)
     if ask.failures:
@@ -300,14 +317,23 @@ def _unanswered(ask: _Ask, *, is_connected: bool) -> RetryableError:
         )
     if is_connected:
         return RetryableError(
-            f"the relay is reachable, but did not answer by the deadline; allow more time, or, {IF_STARTING}",
+            f"the relay is reachable, but did not answer by the deadline; allow more time, or, {IF_STARTING}"
+            + _where(address),
             code=ErrorCode.TIMEOUT,
         )
-    fate = "did not answer by the deadline" if ask.sent else "could not be reached by the deadline"
+    return unreached("did not answer" if ask.sent else "could not be reached", address)
+
+
+def unreached(fate: str, address: str) -> RetryableError:
+    """Return the error for a relay from which nothing has come."""
     return RetryableError(
-        f"the relay {fate}; check its address and that it runs; {IF_STARTING}",
+        f"the relay {fate} by the deadline; check its address and that it runs; {IF_STARTING}{_where(address)}",
         code=ErrorCode.TIMEOUT,
     )
+
+
+def _where(address: str) -> str:
+    return f". The address is {address}" if address else ""
 
 
 def _still_running(watch: _Watch) -> RetryableError:

@@ -6,16 +6,16 @@ from collections.abc import Callable, Sequence
 
 from google.protobuf.message import Message
 
-from relay.errors import PeerError, RetryableError
+from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import EnvelopeError, decode
 from relay.protocol.registry import Channel
 from relay.protocol.topics import HEARTBEAT, METADATA_UPDATE, response_topic, wanted_topic
 from relay.protocol.v1 import market_pb2, request_pb2
-from relay_client.engine.control.answers import IF_STARTING, error_for
+from relay_client.engine.control.answers import error_for
 from relay_client.engine.control.commands import Command, EndFeeds, Fail, Reconnect, Resolve, SessionTimes
 from relay_client.engine.control.connection import PROBE_CORRELATION, Connection
-from relay_client.engine.control.requests import RequestTracker
+from relay_client.engine.control.requests import RequestTracker, unreached
 from relay_client.engine.control.route import Route
 
 __all__ = ["CORRELATION_BYTES", "SessionEngine"]
@@ -35,6 +35,7 @@ class SessionEngine:
         count: called with a counter's name for each event.
         transport: ``auto``, ``tcp``, ``shm`` or ``udp``, see :class:`~relay_client.engine.control.route.Route`.
         is_sbe: request SBE in shared memory, if the relay offers it.
+        address: the relay's, for the texts of errors.
     """
 
     def __init__(
@@ -46,11 +47,13 @@ class SessionEngine:
         count: Callable[[str], None],
         transport: str = "auto",
         is_sbe: bool = False,
+        address: str = "",
     ) -> None:
         topics = [HEARTBEAT, METADATA_UPDATE, response_topic(client_id).encode()]
         self.route = Route(transport, is_sbe=is_sbe)
         self._connection = Connection(topics, times, new_nonce, self.route)
-        self._requests = RequestTracker(times)
+        self._requests = RequestTracker(times, address=address)
+        self._address = address
         self._count = count
         self._located: dict[int, int] = {}
         self._large: dict[int, int] = {}
@@ -81,9 +84,12 @@ class SessionEngine:
         submitted: request_pb2.SubmitHistoricalRequest | None = None,
         deadline_ns: int,
         now_ns: int,
+        is_impatient: bool = False,
     ) -> list[Command]:
         """Await a request's end; resolved with its notification."""
-        self._requests.watch(key, request_id, submitted=submitted, deadline_ns=deadline_ns, now_ns=now_ns)
+        self._requests.watch(
+            key, request_id, submitted=submitted, deadline_ns=deadline_ns, now_ns=now_ns, is_impatient=is_impatient
+        )
         return self.on_timer(now_ns)
 
     def hold(self, topics: Sequence[bytes], now_ns: int) -> list[Command]:
@@ -210,7 +216,7 @@ class SessionEngine:
         for waiting in (self._located, self._updates):
             for key in [key for key, deadline_ns in waiting.items() if now_ns >= deadline_ns]:
                 del waiting[key]
-                commands.append(Fail(key, _silent()))
+                commands.append(Fail(key, unreached("did not answer", self._address)))
         return commands
 
     def _refuse_oversized(self, now_ns: int) -> list[Command]:
@@ -235,10 +241,3 @@ class SessionEngine:
         self._requests.on_connected_anew(now_ns)
         refused = self._refuse_oversized(now_ns)
         return [*passed, *refused, *self._requests.on_timer(now_ns, in_force=True, unchecked=self._large)]
-
-
-def _silent() -> RetryableError:
-    return RetryableError(
-        f"the relay did not answer by the deadline; check its address and that it runs; {IF_STARTING}",
-        code=ErrorCode.TIMEOUT,
-    )
