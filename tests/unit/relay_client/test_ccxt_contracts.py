@@ -135,3 +135,16 @@ def test_the_rates_of_all_markets_come_from_the_exchange():
     exchange = attached(StoredContract(), is_simulated=False)
     exchange.fetch = lambda *_: [{"symbol": "BTCUSDT", "fundingTime": NOW_MS, "fundingRate": "0.0001"}]
     assert times(exchange.fetch_funding_rate_history()) == [NOW_MS]
+
+
+def test_the_newest_simulated_mark_candles_are_as_many_as_asked_for():
+    candles = attached(StoredContract()).fetch_mark_ohlcv(SYMBOL, "1h", limit=3)
+    assert [candle[0] for candle in candles] == [NOW_MS - hours * HOUR_MS for hours in (4, 3, 2)]
+
+
+def test_a_refusal_blames_the_arguments_only_if_others_would_be_served():
+    exchange = attached(StoredContract())
+    with pytest.raises(ccxt.NotSupported, match=r"fetch_balance\(\); that call needs the exchange"):
+        exchange.fetch_balance()
+    with pytest.raises(ccxt.NotSupported, match=r"fetch_ohlcv\(\) with these arguments"):
+        exchange.fetch_ohlcv(SYMBOL, "1M")

@@ -92,7 +92,15 @@ class Feed:
 
     def newest(self) -> list[list[Any]]:
         """Return the trades, oldest first."""
-        return sorted(self.trades.values(), key=lambda row: (row[0], len(row[1]), row[1]))
+        return sorted(self.trades.values(), key=_trade_order)
+
+    def is_passed(self, trade: list[Any]) -> bool:
+        """Return whether a later trade is among the news already."""
+        return bool(self.news) and _trade_order(trade) < _trade_order(self.news[-1][1])
+
+
+def _trade_order(row: list[Any]) -> tuple[int, int, str]:
+    return row[0], len(row[1]), row[1]
 
 
 class Feeds:
@@ -144,8 +152,11 @@ class Feeds:
         elif isinstance(item, Tick):
             feed.running.add(item.time_ns, Decimal(item.price), Decimal(item.amount))
         if isinstance(item, Tick):
-            feed.keep([row := trade_row(item)])
-            if not item.backfill:
+            row = trade_row(item)
+            feed.keep([row])
+            # ccxt's programs take the last trade for the newest.
+            is_late = item.backfill or (item.repaired and feed.is_passed(row))
+            if not is_late:
                 feed.news.append((next(self._numbers), row))
         elif isinstance(item, Bar):
             row = candle_row(item)

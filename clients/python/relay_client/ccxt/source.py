@@ -17,6 +17,7 @@ from relay.protocol.times import TIME_NS_MIN
 from relay_client.ccxt.feeds import KEPT_ROWS, Feed, Feeds
 from relay_client.ccxt.rows import MS, candle_row, market_row, price_candle_row, statistics_row, trade_row
 from relay_client.client import Client
+from relay_client.common.patience import impatient
 
 __all__ = ["Source"]
 
@@ -38,8 +39,8 @@ _TURN_S = 1.0
 _POLL_S = 0.1
 _MINUTE_NS = 60 * NANOSECONDS
 _DAY_NS = 86_400 * NANOSECONDS
-_STATE_S = 10
-"""Some exchanges send a first quote only when it changes."""
+_STATE_S = 3
+"""Some exchanges send a first quote only when it changes. After this time the exchange is asked instead."""
 _CANDLE_SETTLES_NS = 2 * _MINUTE_NS
 _STATISTICS_AGE_NS = 5 * _MINUTE_NS
 _MARKETS_MAX = 100_000
@@ -52,6 +53,8 @@ class Source:
     def __init__(self, client: Client, *, accepts_simulated: bool) -> None:
         self._client = client
         self._accepts_simulated = accepts_simulated
+        # With simulated prices there is no exchange to ask instead.
+        self._state_s = _START_S if accepts_simulated else _STATE_S
         self._feeds = Feeds(client)
         self._served: set[str] = set()
         self._polls: Counter[str] = Counter()
@@ -85,7 +88,8 @@ class Source:
                 "derivative": self._derivative,
                 "watch": self._watch,
             }
-            return {"result": calls[call](now_ns, **asked)}
+            with impatient():
+                return {"result": calls[call](now_ns, **asked)}
         except RelayError as error:
             return {"error": _error_name(error), "text": str(error)}
 
@@ -154,6 +158,9 @@ class Source:
         rows = [*map(candle_row, bars), *([live] if live else [])]
         if skips_pauses and since is None and 0 < len(rows) < limit and not bars.warning:
             rows[:0] = self._candles_before(now_ns, ticker, period, start_ns, limit)
+        if live:
+            # It has moved while the closed ones were fetched.
+            rows[-1] = self._live_candle(ticker, period, running_ns) or live
         return rows[-limit:] if since is None else rows[:limit]
 
     def _candles_before(self, now_ns: int, ticker: str, period: int, end_ns: int, count: int) -> list[Any]:
@@ -281,6 +288,8 @@ class Source:
         period_ns = period * NANOSECONDS
         settled_ns = align_down_ns(now_ns - _CANDLE_SETTLES_NS, period)
         end_ns = align_down_ns(now_ns if until is None else min(now_ns, until * MS), period) + period_ns
+        if not needs_newest:
+            end_ns = min(end_ns, settled_ns)
         start_ns = end_ns - limit * period_ns if since is None else align_up_ns(since * MS, period)
         start_ns = max(align_up_ns(TIME_NS_MIN, period), start_ns)
         read = self._client.mark_candles if kind == "mark" else self._client.index_candles
@@ -289,11 +298,7 @@ class Source:
             stop_ns = min(end_ns, start_ns + (limit - len(rows)) * period_ns)
             if needs_newest and stop_ns > settled_ns:
                 raise PeerError("the newest candles are not stored yet", code=ErrorCode.NOT_IMPLEMENTED)
-            if start_ns >= settled_ns:
-                break
-            found = read(
-                ticker, period=period, start=start_ns, end=min(stop_ns, settled_ns), unit="ns", timeout=_FETCH_S
-            )
+            found = read(ticker, period=period, start=start_ns, end=stop_ns, unit="ns", timeout=_FETCH_S)
             if found.missing and needs_newest:
                 raise PeerError(f"{kind} candles are missing: {found.warning}", code=ErrorCode.NOT_IMPLEMENTED)
             if found.missing and _is_failure(found.warning):
@@ -320,28 +325,31 @@ class Source:
         day = self._statistics(now_ns, exchange).get(symbol)
         if day is None:
             raise PeerError(f"the statistics lack {ticker}", code=ErrorCode.NOT_IMPLEMENTED)
-        quote = self._quote(now_ns, ticker)
+        # A market without a quote is left to the exchange before its trades are fetched.
+        self._quote(now_ns, ticker)
         for _, _, _, price, _ in self._newest_trades(ticker, 1):
             day["last"] = day["close"] = price
             for name, pick in (("high", max), ("low", min)):
                 day[name] = day[name] and pick(day[name], price, key=Decimal)
             day["percentage"] = None if day["open"] else day["percentage"]
-        return {**day, **quote, "timestamp": now_ns // MS}
+        # The first fetch of the trades takes seconds, so the time and the quote are read after it.
+        now_ns = self._client.probe().server_time_ns
+        return {**day, **self._quote(now_ns, ticker), "timestamp": now_ns // MS}
 
     def _quote(self, _: int, ticker: str) -> Any:
-        return self._newest(f"{ticker}|quote", _STATE_S)
+        return self._newest(f"{ticker}|quote", self._state_s)
 
     def _derivative(self, _: int, ticker: str, needs: str) -> Any:
-        return self._newest(f"{ticker}|derivative", _START_S, needs)
+        return self._newest(f"{ticker}|derivative", self._state_s, needs)
 
     def _book(self, _: int, ticker: str, depth: int) -> Any:
         return self._newest(f"{ticker}|book:{depth}", _START_S)
 
     def _newest(self, topic: str, wait_s: float, needs: str = "timestamp") -> Any:
-        feed = self._current(topic)
+        feed = self._current(topic, wait_s)
         deadline_s = time.monotonic() + wait_s
         with self._feeds.changed:
-            while not (feed.is_current(_START_S) and feed.news and feed.news[-1][1][needs] is not None):
+            while not (feed.is_current(wait_s) and feed.news and feed.news[-1][1][needs] is not None):
                 if time.monotonic() > deadline_s:
                     raise RetryableError(f"nothing of {topic} has come", code=ErrorCode.TIMEOUT)
                 self._feeds.changed.wait(_POLL_S)
@@ -367,10 +375,10 @@ class Source:
             rows = self._candles(now_ns, ticker, int(period), min(starts), None, len(starts))
         return {"cursor": reached, "rows": rows}
 
-    def _current(self, topic: str) -> Feed:
+    def _current(self, topic: str, patience_s: float = _START_S) -> Feed:
         feed = self._feeds.get(topic, timeout_s=_START_S)
         with self._feeds.changed:
-            while not feed.is_current(_START_S):
+            while not feed.is_current(patience_s):
                 self._feeds.changed.wait(_POLL_S)
         return feed
 

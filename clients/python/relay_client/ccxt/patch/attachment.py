@@ -27,6 +27,8 @@ _OWN_CURSORS = {"BINANCE", "KRAKEN"}
 _FETCHES = ("fetch_ohlcv", "fetch_trades", "fetch_order_book", "fetch_funding_rate_history")
 _STATES = ("fetch_ticker", "fetch_tickers", "fetch_bids_asks", "fetch_funding_rate", "fetch_open_interest")
 _WATCHES = tuple(f"watch_{what}{many}" for what in ("ohlcv", "trades", "order_book") for many in ("", "_for_symbols"))
+_PRICE_CANDLES = ("fetch_mark_ohlcv", "fetch_index_ohlcv")
+"""ccxt's own methods, which call ``fetch_ohlcv``."""
 _ORDERS = ("create_order", "edit_order", "cancel_order")
 
 
@@ -227,11 +229,12 @@ class Attachment(StateCalls, LiveCalls):
         method = outermost_method(self._exchange, name)
         if self._tally is not None:
             self._tally.add("refused", method)
-        raise error_of(
-            "NotSupported",
-            f"with simulated prices {self._exchange.id} is never contacted, and the relay does not serve {method}() "
-            "with these arguments",
-        )
+        text = f"with simulated prices {self._exchange.id} is never contacted, and the relay does not serve {method}()"
+        if method in (*_FETCHES, *_STATES, *_PRICE_CANDLES):
+            text += " with these arguments"
+        else:
+            text += "; that call needs the exchange, and so a relay with real prices (relay up --live)"
+        raise error_of("NotSupported", text)
 
 
 def _time_of(trade_id: str, page: dict[str, int]) -> int | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from decimal import Decimal
+from time import monotonic
 from typing import Any
 
 from .markets import Markets
@@ -12,6 +13,7 @@ __all__ = ["StateCalls"]
 
 _LIVE_SYMBOLS_MAX = 20
 """A longer list starts no feeds, which would take the slots of recordings."""
+_AGE_S_MAX = 1
 _UNKNOWN_OF_FUNDING = (
     "interestRate",
     "estimatedSettlePrice",
@@ -51,10 +53,11 @@ class StateCalls(Markets):
     def _each(self, symbols: Any, live: Any, params: Any) -> Steps:
         """Statistics may be a minute old, so with real prices only the exchange answers for many markets."""
         if symbols and len(symbols) <= _LIVE_SYMBOLS_MAX and not params:
-            found = {}
-            for symbol in symbols:
-                ticker = yield from live(symbol)
-                found[ticker["symbol"]] = ticker
+            began_s = monotonic()
+            found = yield from _by_symbol(symbols, live)
+            if len(symbols) > 1 and monotonic() - began_s > _AGE_S_MAX:
+                # The first prices have aged while the feeds of the others started.
+                found = yield from _by_symbol(symbols, live)
             return found
         if not self._is_simulated:
             raise error_of("NotSupported", "only a few markets are served")
@@ -118,6 +121,14 @@ class StateCalls(Markets):
             "baseVolume": _number(base),
             "quoteVolume": _number(value),
         }
+
+
+def _by_symbol(symbols: Any, live: Any) -> Steps:
+    found = {}
+    for symbol in symbols:
+        ticker = yield from live(symbol)
+        found[ticker["symbol"]] = ticker
+    return found
 
 
 def _number(exact: str | Decimal | None) -> float | None:
