@@ -5,8 +5,9 @@ from __future__ import annotations
 import zlib
 from collections.abc import Iterator
 
+from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.number_text import fixed_text
-from ingestors.simulation.records import MarketSource
+from ingestors.simulation.records import MarketSource, Visible
 
 __all__ = [
     "funding_hours",
@@ -75,19 +76,32 @@ def price_candles(
 ) -> list[tuple[int, str, str, str, str]]:
     """Return start, open, high, low and close of the candles that start between two times, inclusive.
 
-    The prices are unlike those of the market's bars, so that a test notices a mix-up.
+    They follow the last trade, the mark one price step above it and the index two, so that a test notices a mix-up.
+    Each opens at the close before it, so a long candle equals the minutes that it is made of.
     """
+    starts_ms = _steps(source, span_ms, period_ms, now_ns)
+    if not starts_ms:
+        return []
+    start_ns = starts_ms[0] * 10**6
+    end_ns = starts_ms[-1] * 10**6 + 1
+    bars = source.candles(FixedGrid(period_ms // 1_000), start_ns=start_ns, end_ns=end_ns, visible=Visible(now_ns))
+    # Before its first trade, a market has the price of that trade.
+    position = max(1, source.position_at(start_ns))
+    known = [trade.price_units for trade in source.trades(position - 1, position)]
+    known += [bar.open_units for bar in bars[:1]]
+    if not known:
+        return []
+    close = known[0]
+    traded = {bar.start_ns // 10**6: (bar.high_units, bar.low_units, bar.close_units) for bar in bars}
 
-    def units(time_ms: int) -> int:
-        return (2_000_000 if is_index else 1_000_000) + zlib.crc32(f"{source.listing.symbol} {time_ms}".encode()) % 999
+    def text(units: int) -> str:
+        return fixed_text(units + (2 if is_index else 1), source.listing.price_decimals)
 
     rows = []
-    for start_ms in _steps(source, span_ms, period_ms, now_ns):
-        end_ms = min(start_ms + period_ms, now_ns // 10**6 + _MINUTE_MS)
-        prices = [units(at) for at in range(start_ms, end_ms + 1, _MINUTE_MS)]
-        high = fixed_text(max(prices) + 1, 2)
-        low = fixed_text(min(prices) - 1, 2)
-        rows.append((start_ms, fixed_text(prices[0], 2), high, low, fixed_text(prices[-1], 2)))
+    for start_ms in starts_ms:
+        first = close
+        high, low, close = traded.get(start_ms, (first, first, first))
+        rows.append((start_ms, text(first), text(max(first, high)), text(min(first, low)), text(close)))
     return rows
 
 
