@@ -1,19 +1,93 @@
-"""The console for tables. It fits a terminal's width, and otherwise truncates nothing."""
+"""The console for tables. It fits a terminal's width, and truncates nothing."""
 
 from __future__ import annotations
 
 import os
 import sys
+from copy import copy
+from dataclasses import replace
+from typing import Any, NamedTuple
 
 from rich.console import Console
+from rich.measure import measure_renderables
+from rich.table import Column, Table
 
 __all__ = ["table_console"]
 
 _WIDTH_MAX = 10_000
+_WRAPPED_WIDTH_MIN = 20
+"""Shorter texts, such as a date with its time, stay on one line."""
+
+
+class _Measured(NamedTuple):
+    """A column, the width at which none of its words is broken, and the width at which nothing is wrapped."""
+
+    column: Column
+    needed: int
+    wanted: int
+
+
+class _TerminalConsole(Console):
+    """Continues a table that is too wide in another one below. Rich would cut tickers, paths and numbers."""
+
+    def print(self, *objects: Any, **options: Any) -> None:
+        parts: list[Any] = []
+        for one in objects:
+            parts += self._fitted(one) if isinstance(one, Table) else [one]
+        super().print(*parts, **options)
+
+    def _fitted(self, table: Table) -> list[Table]:
+        columns = [self._measured(column) for column in table.columns]
+        if sum(one.wanted for one in columns) <= self._room(table, len(columns)):
+            return [table]
+        keys = columns[: _key_count(table)]
+        groups = [list(keys)]
+        for one in columns[len(keys) :]:
+            group = [*groups[-1], one]
+            is_full = sum(member.needed for member in group) > self._room(table, len(group))
+            if is_full and len(groups[-1]) > len(keys):
+                groups.append(list(keys))
+            groups[-1].append(one)
+        parts = [self._part(table, group) for group in groups]
+        for part in parts[1:]:
+            part.title = None
+        return parts
+
+    def _measured(self, column: Column) -> _Measured:
+        unlimited = self.options.update_width(_WIDTH_MAX)
+        word, line = measure_renderables(self, unlimited, [column.header, *column.cells])
+        needed = line if column.no_wrap else min(line, max(word, _WRAPPED_WIDTH_MIN))
+        return _Measured(column, needed, line)
+
+    def _room(self, table: Table, column_count: int) -> int:
+        """Return the width that padding and borders leave for text."""
+        _, right, _, left = table.padding
+        return self.width - column_count * (left + right + 1) - 1
+
+    def _part(self, table: Table, group: list[_Measured]) -> Table:
+        widths = [one.wanted for one in group]
+        needs = [one.needed for one in group]
+        places = range(len(group))
+        for _ in range(sum(widths) - self._room(table, len(group))):
+            # A word is broken over lines only when no other text can be wrapped any more.
+            wrappable = [place for place in places if widths[place] > needs[place]]
+            widths[max(wrappable or places, key=widths.__getitem__)] -= 1
+        part = copy(table)
+        part.columns = [
+            replace(one.column, width=max(1, width), overflow="fold", no_wrap=False)
+            for one, width in zip(group, widths, strict=True)
+        ]
+        return part
+
+
+def _key_count(table: Table) -> int:
+    """Return how many columns each part repeats: the first, and the second too if the first repeats a name."""
+    names = [str(cell) for column in table.columns[:1] for cell in column.cells]
+    return 1 if len(set(names)) == len(names) else 2
 
 
 def table_console() -> Console:
-    """Return a console for standard output; without a terminal (and without ``COLUMNS``) no cell is cut or wrapped."""
+    """Return a console for standard output; without a terminal (and without ``COLUMNS``) no cell is wrapped."""
     if sys.stdout.isatty() or os.environ.get("COLUMNS"):
-        return Console()
+        return _TerminalConsole()
     return Console(width=_WIDTH_MAX)
