@@ -9,7 +9,7 @@ from typing import Any
 import click
 
 from relay.protocol.ranges import describe
-from relay_client.cli.options import connection_options, json_option, note_simulation, open_client
+from relay_client.cli.options import check_range, connection_options, json_option, note_simulation, open_client
 from relay_client.cli.output import ranges_json
 from relay_client.common.times import parse_range
 
@@ -45,6 +45,7 @@ def command(
 
     If it is interrupted, the same command continues. relay export writes the rows to files.
     """
+    check_range(options["start"], options["last"])
     given = {name: options.pop(name) for name in ("start", "end", "last")}
     start_ns, end_ns = parse_range(**given, unit=None, now_ns=time.time_ns())
     asked: dict[str, Any] = {"kind": kind, "start": start_ns, "end": end_ns, "unit": "ns", "timeout": timeout}

@@ -15,7 +15,7 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.ranges import Range, describe, intersect
 from relay.protocol.times import format_ns
 from relay.protocol.topics import MarketTopic
-from relay_client.cli.options import connection_options, note_simulation, open_client
+from relay_client.cli.options import check_range, connection_options, note_simulation, open_client
 from relay_client.client import Client
 from relay_client.common.flow import run
 from relay_client.common.times import parse_time_ns
@@ -82,6 +82,8 @@ def command(
         raise SettingsError(f"expected either --period or --kind {kind}, got both")
     if kind == "ohlc" and not period:
         raise SettingsError("expected --period for bars, such as --period 1m")
+    if options["last"] is not None:
+        check_range(options["start"], options["last"])
     span = {name: options.pop(name) for name in ("start", "end", "last")}
     with open_client(**options) as client:
         topics = _topics(client, tickers, f"ohlc:{period}" if period else kind or "tick", timeout)

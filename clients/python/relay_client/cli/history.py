@@ -10,7 +10,7 @@ import click
 
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
-from relay_client.cli.options import connection_options, json_option, open_client, range_options
+from relay_client.cli.options import check_range, connection_options, json_option, open_client, range_options
 
 if TYPE_CHECKING:
     from relay_client.history.result import Histories, History
@@ -61,6 +61,7 @@ def command(
 
     if output is not None:
         check_format(output)
+    check_range(options["start"], options["last"])
     asked = {name: options.pop(name) for name in ("start", "end", "last", "period", "limit", "refresh", "fetch")}
     with open_client(**options) as client:
         bars: History | Histories = client.history(ticker if ticker[1:] else ticker[0], **asked, timeout=timeout)

@@ -11,9 +11,11 @@ from typing import Any, TypeVar
 
 import click
 
+from relay.errors import SettingsError
+from relay.protocol.codes import ErrorCode
 from relay_client.client import Client
 
-__all__ = ["connection_options", "json_option", "note_simulation", "open_client", "range_options"]
+__all__ = ["check_range", "connection_options", "json_option", "note_simulation", "open_client", "range_options"]
 
 _PATIENCE_S = 2.0
 _DEADLINES = "Timeout. [default: 30 for the relay to answer, 900 for bars; see the client's settings]"
@@ -48,6 +50,19 @@ def range_options(command: F) -> F:
     for option in reversed(options):
         command = option(command)
     return command
+
+
+def check_range(start: str | None, last: str | None) -> None:
+    """Check the flags of a range, which the SDK's error would call by their names in Python.
+
+    Raises:
+        SettingsError: INVALID_RANGE, unless exactly one of them is given.
+    """
+    if (start is None) == (last is None):
+        given = "neither" if start is None else "both; leave one out"
+        raise SettingsError(
+            f"expected either --start or --last (such as --last 1h), got {given}", code=ErrorCode.INVALID_RANGE
+        )
 
 
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON, with exact numbers as strings.")

@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from relay.protocol.times import format_ns
-from relay_client.cli.options import connection_options, json_option, open_client, range_options
+from relay_client.cli.options import check_range, connection_options, json_option, open_client, range_options
 from relay_client.cli.output import ranges_json
 from relay_client.history.outcome import Outcome, Request
 
@@ -34,6 +34,7 @@ def submit(
     \b
     Exit codes: 0 done, 2 wrong arguments, 3 refused, 4 try again.
     """
+    check_range(options["start"], options["last"])
     asked = {name: options.pop(name) for name in ("start", "end", "last", "period", "limit")}
     with open_client(**options) as client:
         names = client.tickers(ticker, timeout=timeout)

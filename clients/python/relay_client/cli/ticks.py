@@ -12,7 +12,7 @@ import click
 from relay.errors import SettingsError
 from relay.observability.progress import progress_bar
 from relay.protocol.ranges import describe
-from relay_client.cli.options import connection_options, json_option, note_simulation, open_client
+from relay_client.cli.options import check_range, connection_options, json_option, note_simulation, open_client
 from relay_client.common.times import parse_range
 
 if TYPE_CHECKING:
@@ -57,6 +57,7 @@ def command(
     """
     if output is not None and output.suffix not in (".parquet", ".csv"):
         raise SettingsError(f"expected a file name that ends in .parquet or .csv, got {output.name!r}")
+    check_range(options["start"], options["last"])
     given = {name: options.pop(name) for name in ("start", "end", "last")}
     start_ns, end_ns = parse_range(**given, unit=None, now_ns=time.time_ns())
     span: dict[str, Any] = {"start": start_ns, "end": end_ns, "unit": "ns", "timeout": timeout}
