@@ -299,7 +299,11 @@ def test_the_commands_list_and_cancel(desk: Desk, client: Client, world: Gateway
     assert (listed.exit_code, trigger.trigger_id in listed.output) == (0, True)
     shown = CliRunner().invoke(triggers, ["list", *ports])
     assert f"{trigger.trigger_id}  {BTC} crosses" in shown.output
-    assert "cooldown 60000 ms" in shown.output
+    assert "cooldown 60000 ms  notifies nobody" in shown.output
+    alert = client.triggers.register(CROSSES, notify=True, listen=False)
+    assert "notifies local" in CliRunner().invoke(triggers, ["list", *ports]).output
+    assert '"notify_user": "local"' in CliRunner().invoke(triggers, ["list", *ports, "--json"]).output
+    assert client.triggers.cancel(alert)
     assert CliRunner().invoke(triggers, ["cancel", trigger.trigger_id, *ports]).exit_code == 0
     gone = CliRunner().invoke(triggers, ["cancel", str(uuid.uuid4()), *ports])
     assert isinstance(gone.exception, PeerError)

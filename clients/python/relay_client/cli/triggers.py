@@ -33,7 +33,7 @@ def command() -> None:
 @json_option
 @connection_options
 def list_triggers(client_id: str, timeout: int | None, *, as_json: bool, **options: Any) -> None:
-    """Show the active triggers, ascending by id: their patterns and options.
+    """Show the active triggers, ascending by id: their patterns, their options, and whom they notify.
 
     \b
     Exit codes: 0 done, 2 wrong arguments, 3 refused, 4 try again.
@@ -74,6 +74,7 @@ def _as_json(trigger: Trigger) -> dict[str, object]:
         "cooldown_ms": trigger.cooldown_ms,
         "one_shot": trigger.one_shot,
         "expires_at": None if trigger.expires_at_ns is None else format_ns(trigger.expires_at_ns),
+        "notify_user": trigger.notify_user or None,
         "pattern": MessageToDict(trigger.pattern(), preserving_proto_field_name=True),
     }
 
@@ -86,4 +87,5 @@ def _as_text(trigger: Trigger) -> str:
         reported.append("one-shot")
     if trigger.expires_at_ns is not None:
         reported.append(f"until {format_ns(trigger.expires_at_ns)}")
+    reported.append(f"notifies {trigger.notify_user or 'nobody'}")
     return "  ".join(reported)

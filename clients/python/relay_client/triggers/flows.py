@@ -86,6 +86,11 @@ class Trigger:
         """When it ends, at microsecond resolution; None for never."""
         return None if self.expires_at_ns is None else from_ns(self.expires_at_ns)
 
+    @property
+    def notify_user(self) -> str:
+        """The user who gets each firing as a user event; empty for nobody."""
+        return _Request.FromString(self.definition).notify_user
+
     def pattern(self) -> trigger_pb2.Pattern:
         """Return its pattern."""
         return _Request.FromString(self.definition).pattern
