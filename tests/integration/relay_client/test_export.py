@@ -154,6 +154,21 @@ def test_freqtrades_files_have_its_names_and_columns(world, tmp_path):
     assert trades.iloc[1].dropna().tolist() == [(T + 60) * 1000, "8", "sell", 42100, 250, 10_525_000]
 
 
+def test_a_perpetuals_export_for_freqtrade_says_how_to_fetch_what_a_backtest_lacks(tmp_path):
+    ticker = "ETH/USDT:USDT.BINANCE"
+    market = market_pb2.Market(market_id=ticker, contract_size="1", settle_asset="USDT")
+    (tmp_path / "bars.csv").write_text(BARS)
+    with ready_world(tmp_path) as own:
+        own.manager.symbols = lambda _: request_pb2.SymbolReply(markets=[market])
+        run_import(ImportRequest([tmp_path / "bars.csv"], parse_ticker(ticker)), own.tables)
+        done = relay(own, "export", ticker, "--period", "1m", "--format", "freqtrade", "--output", str(tmp_path))
+    assert done.returncode == 0, done.stderr
+    for kind in ("funding", "mark"):
+        assert (
+            f"`relay data fetch {ticker} --kind {kind} --start 2023-11-14T22:00:00Z --end {SPAN['end']}`" in done.stderr
+        )
+
+
 FREQTRADE = """
 import pathlib, sys
 from freqtrade.data.history import get_datahandler, load_pair_history
