@@ -96,7 +96,7 @@ def test_what_is_missing_is_said_and_strict_makes_it_an_exit_code(world):
 @pytest.mark.parametrize(
     ("arguments", "exit_code", "says"),
     [
-        (["history", BTC], 2, "start or last"),
+        (["history", BTC], 2, "--start or --last"),
         (["history", BTC, "--start", "2023-11-14T22:14"], 2, "no zone"),
         (["history", "bitcoin", "--last", "1h"], 2, "BASE/QUOTE.EXCHANGE"),
         (["history", BTC, "--last", "1h", "--period", "1M"], 2, "calendar months"),
