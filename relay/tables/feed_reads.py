@@ -104,9 +104,7 @@ class FeedReads:
 
     def read_records(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> pa.Table:
         """Return the rows of a series with an exchange time in a range, ascending by ticker, time and number."""
-        snapshot = self.snapshot(kind)
-        parts = [snapshot.read(ticker, within) for ticker in sorted(set(tickers))]
-        return pa.concat_tables(parts) if parts else kind.storage.columns.empty_table()
+        return self.snapshot(kind).read_many(tickers, within)
 
     def read_page(
         self, kind: Kind, ticker: str, *, within: Range, rows: int, columns: pa.Schema | None = None

@@ -74,6 +74,25 @@ class SeriesSnapshot:
         with storage_errors(self._what):
             return self._sorted(list(self.groups(ticker, within)), ticker, within, columns or self._storage.columns)
 
+    def read_many(self, tickers: Sequence[str], within: Range) -> pa.Table:
+        """Return the rows of some tickers by ticker, time and number. A row group that they share is read once."""
+        names = sorted(set(tickers))
+        columns = self._storage.columns
+        if len(names) <= 1:
+            return self.read(names[0], within) if names else columns.empty_table()
+        wanted = pa.array(names, pa.string())
+
+        def read(group: RowGroup) -> pa.Table:
+            rows = self.rows_of(group, None, within, columns)
+            return rows if group.ticker else rows.filter(pc.is_in(rows["ticker"], wanted))
+
+        with storage_errors(self._what):
+            groups = {(one.path, one.index): one for name in names for one in self.groups(name, within)}
+            parts = self._each(read, list(groups.values()))
+        rows = pa.concat_tables([columns.empty_table(), *parts]).combine_chunks()
+        ranks = pc.index_in(rows["ticker"], wanted).to_numpy()
+        return rows.take(np.lexsort((rows[self._storage.number].to_numpy(), rows["time_ns"].to_numpy(), ranks)))
+
     def page(self, ticker: str, within: Range, rows: int, columns: pa.Schema | None = None) -> tuple[pa.Table, int]:
         """Return about the first ``rows`` rows, and the time up to which they reach. No row group is split."""
         taken = list[RowGroup]()
@@ -211,16 +230,17 @@ class SeriesSnapshot:
         held: set[tuple[str, Range]] = set()
         columns = pa.schema([self._storage.columns.field(name) for name in ("ticker", "time_ns")])
         for group in groups:
-            rows = None
+            by_ticker = None
             for ticker, within in asked:
-                if (ticker, within) in held or not _may_hold(group, ticker, within):
+                if not _may_hold(group, ticker, within) or (ticker, within) in held:
                     continue
                 if group.ticker == ticker and (within.start_ns <= group.first_ns or group.last_ns < within.end_ns):
                     held.add((ticker, within))
                     continue
-                rows = self._whole(group, columns) if rows is None else rows
-                times = rows["time_ns"].filter(pc.equal(rows["ticker"], ticker)).to_numpy()
-                if ((times >= within.start_ns) & (times < within.end_ns)).any():
+                if by_ticker is None:
+                    by_ticker = _times_by_ticker(self._whole(group, columns))
+                times = by_ticker.get(ticker)
+                if times is not None and ((times >= within.start_ns) & (times < within.end_ns)).any():
                     held.add((ticker, within))
         return held
 
@@ -306,6 +326,14 @@ def _may_hold(group: RowGroup, ticker: str | None, within: Range) -> bool:
 
 def _is_inside(group: RowGroup, within: Range) -> bool:
     return within.start_ns <= group.first_ns and group.last_ns < within.end_ns
+
+
+def _times_by_ticker(rows: pa.Table) -> dict[str, Times]:
+    tickers = rows["ticker"].combine_chunks().dictionary_encode()
+    codes = tickers.indices.to_numpy()
+    times = rows["time_ns"].to_numpy()[np.argsort(codes, kind="stable")]
+    ends = np.cumsum(np.bincount(codes))
+    return dict(zip(tickers.dictionary.to_pylist(), np.split(times, ends)[:-1], strict=True))
 
 
 def _ascends(rows: pa.Table, key: Sequence[str]) -> bool:
