@@ -42,7 +42,7 @@ from relay.protocol.v1 import work_pb2
 from relay.transport import AsyncSocket, Context, SocketKind, SocketLimits, open_async_socket, reconnect, try_send
 from relay.transport.handshake import refusal_of
 from relay.transport.reconnect import ReconnectTimer
-from relay.transport.sockets import key_of
+from relay.transport.sockets import SendOutcome, key_of, receive, send
 
 __all__ = ["Worker"]
 
@@ -328,7 +328,8 @@ class Worker:
     async def _receive(self, sockets: list[AsyncSocket], manager: int) -> None:
         orders = 0
         while True:
-            frames = await sockets[manager].recv_multipart()
+            # Each of thousands of feeds has its ping, and a plain call costs a fraction of an awaited one.
+            frames = receive(sockets[manager]) or await sockets[manager].recv_multipart()
             self._reconnect.worked()
             self._refusal = ""
             try:
@@ -358,7 +359,9 @@ class Worker:
             frames = encode(message)
             # Send to every manager, without waiting for one that is down.
             if len(sockets) == 1:
-                await sockets[0].send_multipart(frames)
+                # A plain send may swallow the wake-up of the waiting receive, which the last, awaited one restores.
+                if self._outbox.empty() or send(sockets[0], frames) is not SendOutcome.SENT:
+                    await sockets[0].send_multipart(frames)
             else:
                 while not any([await try_send(socket, frames) for socket in sockets]):  # noqa: ASYNC110
                     await asyncio.sleep(_TICK_SECONDS)

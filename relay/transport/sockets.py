@@ -205,7 +205,7 @@ def open_async_socket(
     return socket
 
 
-def send(socket: Socket, frames: Sequence[bytes]) -> SendOutcome:
+def send(socket: Socket | AsyncSocket, frames: Sequence[bytes]) -> SendOutcome:
     """Send without blocking; a full queue and an unknown ROUTER peer are outcomes, not errors."""
     sent = 0
     try:
@@ -237,7 +237,7 @@ async def try_send(socket: AsyncSocket, frames: Sequence[bytes]) -> bool:
     return True
 
 
-def receive(socket: Socket) -> list[bytes] | None:
+def receive(socket: Socket | AsyncSocket) -> list[bytes] | None:
     """Receive all frames of one message without blocking; None when there is none."""
     try:
         frames: list[bytes] = [_Raw.recv(socket, _LAST, True, False)]

@@ -57,6 +57,8 @@ def replaced_borders(world):
         "ingestors.live.connections.LiveSocket": Socket,
         "ingestors.live.connections.open_socket": open_socket,
         "ingestors.worker.open_async_socket": lambda link, *_, **__: link,
+        "ingestors.worker.receive": _Link.receive,
+        "ingestors.worker.send": _Link.send,
         "ingestors.worker.reconnect": lambda link, _: link.connect(),
         "ingestors.worker.key_of": lambda _: None,
         "ingestors.worker.refusal_of": lambda *_, **__: None,
@@ -224,9 +226,16 @@ class _Link:
         self._world.manager.links.pop(self.route, None)
         self.route = b""
 
-    async def send_multipart(self, frames):
+    def send(self, frames):
         if not self._process.is_dead and not self._is_lost():
             self.up.send(self._world.manager.from_ingestor, self, self.route, frames)
+        return SendOutcome.SENT
+
+    def receive(self):
+        return None if self._received.empty() else self._received.get_nowait()
+
+    async def send_multipart(self, frames):
+        self.send(frames)
 
     async def recv_multipart(self):
         return await self._received.get()

@@ -106,7 +106,7 @@ class RealtimeTable:
 
     def unserved(self) -> list[str]:
         """Return the wanted feeds that no ingestor works on now."""
-        return [t for t in sorted(self._wanted) if not self.is_running(t)]
+        return sorted(feed for feed in self._wanted if not self.is_running(feed))
 
     def failure_of(self, feed: str) -> str:
         """Return why a feed's last attempt failed; empty if it did not."""

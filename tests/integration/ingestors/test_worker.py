@@ -7,7 +7,6 @@ import contextlib
 import time
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import Future
-from types import SimpleNamespace
 from typing import Any
 
 from google.protobuf.message import Message
@@ -469,15 +468,19 @@ def test_a_flood_of_orders_is_taken_in_slices() -> None:
     async def flood() -> list[int]:
         engine = SlotEngine(ingestor_id="i", ingestor_epoch=5, slots=[])
         worker = Worker(engine, None, exchanges={}, clock=system_clock(), counters=Counters())
-        waiting = asyncio.Queue()
-        for number in range(640):
-            waiting.put_nowait(encode(request(work_pb2.WorkerReady(), job_id=f"job-{number}")))
-        receiving = asyncio.create_task(worker._receive([SimpleNamespace(recv_multipart=waiting.get)], 0))
-        taken = []
-        while not waiting.empty():
-            await asyncio.sleep(0)
-            taken.append(engine.counts.refused_requests)
-        receiving.cancel()
+        with (
+            new_context() as context,
+            open_async_socket(context, SocketKind.PAIR, bind=["inproc://orders"]) as broker,
+            open_async_socket(context, SocketKind.PAIR, connect=["inproc://orders"]) as ours,
+        ):
+            for number in range(640):
+                await broker.send_multipart(encode(request(work_pb2.WorkerReady(), job_id=f"job-{number}")))
+            receiving = asyncio.create_task(worker._receive([ours], 0))
+            taken = []
+            while engine.counts.refused_requests < 640:
+                await asyncio.sleep(0)
+                taken.append(engine.counts.refused_requests)
+            receiving.cancel()
         return taken
 
     assert asyncio.run(flood()) == list(range(64, 641, 64))
