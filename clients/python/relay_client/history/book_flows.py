@@ -163,10 +163,7 @@ def _unavailable(tables: Tables, ticker: str, at_ns: int) -> BookUnavailableErro
     )
     last = tables.read_records(BOOK, [ticker], within=Range(gap.start_ns - 1, gap.start_ns)) if gap.start_ns else None
     reasons = [] if last is None else last["reason"].drop_null().to_pylist()
-    numbers = sorted(neighbors["number"].to_pylist())
-    if len(numbers) == 2 and numbers[0] + 1 == numbers[1] and not reasons:
-        text = "its rows do not prove that time: an update was lost, misdated or deleted, or the book stayed crossed"
-    elif not times:
+    if not times:
         text = f"no book is stored near that time; record one with `relay record add {ticker} --kind book`"
     elif gap.end_ns == TIME_NS_MAX:
         text = f"the stored book ends at {format_ns(gap.start_ns - 1)}"
@@ -175,5 +172,13 @@ def _unavailable(tables: Tables, ticker: str, at_ns: int) -> BookUnavailableErro
         text = f"the stored book begins at {format_ns(gap.end_ns)}"
     else:
         text = f"it has a gap from {format_ns(gap.start_ns - 1)} to {format_ns(gap.end_ns)}"
+        if not reasons and _is_inside_a_run(times, neighbors["number"].to_pylist(), at_ns):
+            text += ", in which an update was lost, misdated or deleted, or the book stayed crossed"
     why = f" ({reasons[-1]})" if reasons else ""
     return BookUnavailableError(f"the book of {ticker} is unavailable at {format_ns(at_ns)}: {text}{why}", gap=gap)
+
+
+def _is_inside_a_run(times: Sequence[int], numbers: Sequence[int], at_ns: int) -> bool:
+    """Return whether the rows on the two sides of a time have consecutive numbers."""
+    before = [number for time_ns, number in zip(times, numbers, strict=True) if time_ns < at_ns]
+    return max(before) + 1 in numbers
