@@ -86,10 +86,8 @@ class TickerWatch:
 
     def is_poll_due(self, now_ns: int, rules: PlanRules) -> bool:
         """Return whether it has been silent for long enough to poll the exchange."""
-        silent_ns = now_ns - max(self.active_ns, self.polled_ns)
-        if silent_ns < rules.poll_ns and silent_ns < rules.poll_max_ns:
-            return False
-        return silent_ns >= backoff_ns(rules.poll_ns, self.polls, max_ns=rules.poll_max_ns)
+        wait_ns = backoff_ns(rules.poll_ns, self.polls, max_ns=rules.poll_max_ns)
+        return now_ns - max(self.active_ns, self.polled_ns) >= wait_ns
 
     def polled(self, now_ns: int) -> None:
         """The exchange is being asked."""
