@@ -19,7 +19,7 @@ from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.outcomes import CallOutcome, ExchangeError
 from ingestors.engine.values import BARS, Fidelity, Listing, ListingStatus
 from ingestors.exchanges.definition import AdapterContext, BookSync, ConsecutiveIds, LiveSide, LocalNumbers
-from ingestors.exchanges.exchange import open_exchange
+from ingestors.exchanges.exchange import Exchange, open_exchange
 from ingestors.exchanges.registry import definition_of, segment_of
 from ingestors.live.markets import open_live
 from ingestors.settings import IngestorSettings
@@ -36,8 +36,27 @@ _UNUSUAL_SHARE = 10
 """An unusual market is listened to for 1/N of the busy market's time."""
 
 
+class _Answers:
+    """Counts and keeps the answers of one host."""
+
+    def __init__(self, name: str, capture: Capture, clock: Clock) -> None:
+        self._name = name
+        self._capture = capture
+        self._clock = clock
+        self.count = 0
+        self.size_bytes = 0
+
+    def take(self, url: str, body: bytes) -> None:
+        self.count += 1
+        self.size_bytes += len(body)
+        self._capture.answered(self._name, url, body, self._clock.wall_ns())
+
+
 class Examination:
     """Opens an exchange's adapters, and checks them with :meth:`run`.
+
+    Args:
+        main: the examination of the exchange itself. A segment uses its adapters, so that they keep one rate limit.
 
     Raises:
         SettingsError: no adapter serves the name, or its settings do not fit together.
@@ -52,6 +71,7 @@ class Examination:
         clock: Clock,
         *,
         segment: str = "",
+        main: Examination | None = None,
     ) -> None:
         self._name = name
         self._settings = settings
@@ -61,16 +81,23 @@ class Examination:
         self._config = settings.config_of(name)
         self._definition = definition_of(name).of_segment(segment)
         self._counters = Counters()
-        self._exchange = open_exchange(name, settings, clock=clock, jitter=random.randrange, counters=self._counters)
         self._segment = segment
-        self._whole = self._exchange
-        self._exchange = self._exchange.segments.get(segment, self._exchange)
+        self._whole: Exchange = (
+            open_exchange(name, settings, clock=clock, jitter=random.randrange, counters=self._counters)
+            if main is None
+            else main._whole
+        )
+        self._exchange = self._whole.segments.get(segment, self._whole)
         context = AdapterContext(self._config, clock, random.randrange, self._counters)
         host = self._exchange.host
         self._sides = {kind: open_side(context, host) for kind, open_side in self._definition.live.items() if host}
-        if self._exchange.gate is not None:
-            self._exchange.gate.on_answer = self._on_answer
-        self._answers = self._answered_bytes = self._offset_ns = 0
+        gate = self._exchange.gate
+        self._answers = _Answers(name, capture, clock)
+        if main is not None and gate is self._whole.gate:
+            self._answers = main._answers
+        elif gate is not None:
+            gate.on_answer = self._answers.take
+        self._offset_ns = 0
         self._listing: Listing | None = None
         self._perpetual: Listing | None = None
         self._failure: CallOutcome | None = None
@@ -78,15 +105,16 @@ class Examination:
         self._traced_ns = (0, 0)
 
     async def run(self, listen_ns: int) -> None:
-        """Run the checks, and close the adapters."""
+        """Run the checks."""
         found = self._found
         for name in ("REST route", *(f"{kind} route" for kind in self._sides), "clock", "markets"):
             found.add(name, unknown("not checked", "correct what is wrong first"))
-        try:
-            routes = (found.check(f"{kind} route", self._socket_route(side)) for kind, side in self._sides.items())
-            await asyncio.gather(self._with_rest(listen_ns), *routes)
-        finally:
-            await self._whole.close()
+        routes = (found.check(f"{kind} route", self._socket_route(side)) for kind, side in self._sides.items())
+        await asyncio.gather(self._with_rest(listen_ns), *routes)
+
+    async def close(self) -> None:
+        """Close the adapters, those of the segments too."""
+        await self._whole.close()
 
     async def _with_rest(self, listen_ns: int) -> None:
         found = self._found
@@ -157,11 +185,6 @@ class Examination:
                 faults.append(f"{kind} of {listing.ticker}: {fault or 'not acknowledged'}")
         return faults
 
-    def _on_answer(self, url: str, body: bytes) -> None:
-        self._answers = self._answers + 1
-        self._answered_bytes = self._answered_bytes + len(body)
-        self._capture.answered(self._name, url, body, self._clock.wall_ns())
-
     async def _markets(self) -> Verdict:
         started_ns = self._clock.monotonic_ns()
         try:
@@ -170,7 +193,7 @@ class Examination:
             self._failure = error.outcome
             raise
         seconds = (self._clock.monotonic_ns() - started_ns) / NANOSECONDS
-        text = f"{len(listings)} markets, {self._answered_bytes / 1e6:.1f} MB in {seconds:.1f} s"
+        text = f"{len(listings)} markets, {self._answers.size_bytes / 1e6:.1f} MB in {seconds:.1f} s"
         text += f"; {listings.notice or 'none left out'}"
         active = {ticker: one for ticker, one in listings.items() if one.status is ListingStatus.ACTIVE}
         active = {ticker: one for ticker, one in active.items() if "tick" not in dict(one.unserved)}
@@ -220,11 +243,11 @@ class Examination:
         return self._config.url(side.url_setting).rstrip("/") + side.make_protocol().endpoint(listings)
 
     async def _check_clock(self) -> Verdict:
-        answers = self._answers
+        answers = self._answers.count
         before_ns = self._clock.wall_ns()
         server_ns = await self._exchange.adapter.server_time_ns()
         after_ns = self._clock.wall_ns()
-        if answers == self._answers:
+        if answers == self._answers.count:
             # The adapter has no endpoint for it, and has returned the local time.
             if self._route.date_ns is None:
                 return unknown("the exchange does not tell its time", "keep the clock synchronised by NTP")

@@ -60,25 +60,29 @@ async def examine(
     deadline = asyncio.get_running_loop().time() + deadline_seconds
     capture = Capture()
     found = {name: Findings(name, deadline=deadline) for name in names}
-    examinations = []
+    clock = clock or system_clock()
+    mains: list[Examination] = []
+    segments: list[Examination] = []
     # Opened first, so that a wrong path costs no minute.
     with _create(record) if record else nullcontext() as file:
         for name in names:
             try:
-                examinations.append(Examination(name, settings, found[name], capture, clock or system_clock()))
+                main = Examination(name, settings, found[name], capture, clock)
+                mains.append(main)
                 if with_segments:
                     for segment, part in definition_of(name).segments.items():
                         if part.is_listed(settings.config_of(name)):
                             own = found[f"{name}:{segment}"] = Findings(f"{name}:{segment}", deadline=deadline)
-                            examinations.append(
-                                Examination(name, settings, own, capture, clock or system_clock(), segment=segment)
+                            segments.append(
+                                Examination(name, settings, own, capture, clock, segment=segment, main=main)
                             )
             except SettingsError as error:
                 found[name].add("settings", wrong(str(error), "correct the settings"))
         secrets = _secrets(settings, names)
         try:
-            await asyncio.gather(*(one.run(listen_ns) for one in examinations))
+            await asyncio.gather(*(one.run(listen_ns) for one in (*mains, *segments)))
         finally:
+            await asyncio.gather(*(one.close() for one in mains))
             if file is not None:
                 capture.write(file, secrets)
     findings = [_masked(finding, secrets) for one in found.values() for finding in one.all()]
