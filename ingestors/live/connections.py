@@ -408,5 +408,6 @@ class LiveConnections:
                 number = await fetch_latest(listing)
             except (RelayError, LookupError, TypeError):
                 self._counters.add(f"{self._prefix}.polls.failed")
-                number = None
-            self._plan.on_poll(ticker, number, self._clock.monotonic_ns())
+                self._plan.on_poll_failed(ticker)
+            else:
+                self._plan.on_poll(ticker, number, self._clock.monotonic_ns())

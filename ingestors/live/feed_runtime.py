@@ -157,7 +157,9 @@ class FeedRuntime(Feed):
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
         if self._open_lane is not None:
             self._drain(self._open_lane)
-        self._engine.on_alive(wall_ns, self._shared.monotonic_ns())
+        now_ns = self._shared.monotonic_ns()
+        self._engine.on_clocks(now_ns, self._shared.wall_ns())
+        self._engine.on_alive(wall_ns, now_ns)
         super().on_alive(wall_ns, lag_ns=lag_ns)
 
     def status(self) -> dict[str, Any]:

@@ -17,6 +17,7 @@ from ingestors.engine.feeds.values import (
     LatestTrade,
     LiveTrade,
     LostCause,
+    Replaced,
     SocketEvent,
     Stalled,
     TradeMark,
@@ -79,8 +80,9 @@ class NumberedFeed(FeedRuntime):
         return (number, self.newest_ns) if self.emitted and number is not None else None
 
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
-        # Without a lease trades are discarded, so the frames that carried them prove nothing.
-        super().on_alive(wall_ns if self._is_leased() else 0, lag_ns=lag_ns)
+        # The frames that carried discarded or held trades prove nothing.
+        is_published = self._is_leased() and not self._numbering.is_holding
+        super().on_alive(wall_ns if is_published else 0, lag_ns=lag_ns)
 
     def on_timer(self, now_ns: int) -> None:
         if self._numbering.is_holding and now_ns - self._held_ns >= _HOLD_MAX_NS:
@@ -161,10 +163,14 @@ class NumberedFeed(FeedRuntime):
                 self._publish_trades(numbering.on_live(event.trades))
                 if numbering.is_holding and not was_holding:
                     self._held_ns = self._due_ns = now_ns
+                elif was_holding and not numbering.is_holding:
+                    self._cancel_fetch()
             elif not (numbering.is_interrupted and self._bridged(event.trades) is Bridge.COMPLETE):
                 self._publish_trades(numbering.on_repeated(event.trades))
             return
-        if isinstance(event, Disconnected | Stalled | BadTrade):
+        if isinstance(event, Replaced):
+            numbering.on_replaced()
+        elif isinstance(event, Disconnected | Stalled | BadTrade):
             self._cancel_fetch()
             self._publish_trades(numbering.interrupt())
         super().on_event(event)

@@ -31,7 +31,7 @@ def safety(world):
         yield from _quotes(world, market)
         times = [book.time_ns for book in market.books]
         for time_ns, best in _stored_books(world, ticker, times):
-            if best != _book_at(market, time_ns).best:
+            if best != _book_at(market, time_ns).best and not _is_unrevealed_delta(market, time_ns):
                 yield f"safety: the stored book of {ticker} is wrong at {_at(time_ns)}"
 
 
@@ -69,19 +69,25 @@ def progress(world, from_ns, end_ns):
             yield f"progress: the listing of {ticker} has not been noticed in two hourly fetches"
 
 
-def repair(world, until_ns):
-    """Every trade that a recording promises and the exchange still serves is stored. The other holes are listed."""
+def fetching(world, until_ns):
+    """Old holes that are being fetched. One that no source has is asked for again now and then, for a moment."""
     recorder = world.manager.service._recorder
     for entry in recorder.recordings.entries.values():
-        listed = recorder._reconciler.holes_of(entry)
-        for hole in listed.newest:
-            # The time before a listing is asked for again now and then.
+        for hole in recorder._reconciler.holes_of(entry).newest:
             is_due = world.markets[hole.ticker].listed_ns < hole.end - MINUTE
             if hole.state == hole.FETCHING and is_due and hole.end < until_ns - 2 * MINUTE:
                 yield f"repair: {hole.ticker} {hole.kind} at {_at(hole.start)} is still being fetched"
+
+
+def repair(world, until_ns):
+    """Every trade that a recording promises and the exchange still serves is stored."""
+    for entry in world.manager.service._recorder.recordings.entries.values():
         start_ns = entry.recording.added_at + 30 * SECOND
         for ticker in entry.tickers if entry.recording.name.endswith(".BINANCE") else ():
             stored = {row.amount for row in world.tables.rows[ticker].values()}
+            unserved = len(world.markets[ticker].trades) - len(world.markets[ticker].served)
+            if ticker in world.faults.without_series and any(serial <= unserved for serial in stored):
+                continue
             due = _between(world.markets[ticker].served, start_ns, until_ns)
             lacking = [trade for trade in due if trade.serial not in stored]
             if lacking := [one for one in lacking if not _may_be_mute(world, ticker, one.time_ns)]:
@@ -227,9 +233,24 @@ def _stored_books(world, ticker, times):
 
 
 def _is_unrevealed(world, market, trade):
-    """A mute channel counts as quiet until a poll shows otherwise, and its connection may end before that."""
+    """Return whether nothing that the exchange has sent or still serves shows that the trade is missing."""
+    if _is_of_unseen_listing(world, market, trade):
+        return True
+    # A mute channel counts as quiet until a poll shows otherwise, and its connection may end before that.
     is_in_run = any(run.first_ns < trade.time_ns < run.last_ns for run in world.tables.runs(market.ticker))
     return _may_be_mute(world, market.ticker, trade.time_ns) and not is_in_run
+
+
+def _is_of_unseen_listing(world, market, trade):
+    """A market was delisted before any of its trades was stored, and the exchange now answers that there were none."""
+    unserved = len(market.trades) - len(market.served)
+    return trade.serial <= unserved and all(row.amount > unserved for row in world.tables.rows[market.ticker].values())
+
+
+def _is_unrevealed_delta(market, time_ns):
+    """A lost delta shows only in the next one, and the connection may end before that."""
+    sequence = _book_at(market, time_ns).sequence
+    return sequence in market.unrevealed_sequences
 
 
 def _may_be_mute(world, feed, time_ns):
@@ -237,7 +258,14 @@ def _may_be_mute(world, feed, time_ns):
     market = world.markets[split_feed(feed)[0]]
     was_delisted = len(market.served) < len(market.trades)
     patience = 11 * MINUTE if market.pause > 5 * SECOND or was_delisted else 2 * MINUTE
-    return any(0 <= time_ns - muted_ns < patience for muted_ns in world.faults.muted.get(feed, ()))
+    for muted_ns in world.faults.muted.get(feed, ()):
+        noticed_ns = muted_ns + patience
+        for start_ns, end_ns in world.faults.without_rest[market.ticker.split(".")[-1]]:
+            if start_ns < noticed_ns and end_ns > muted_ns:
+                noticed_ns = max(noticed_ns, end_ns + 2 * MINUTE)
+        if muted_ns <= time_ns < noticed_ns:
+            return True
+    return False
 
 
 def _book_at(market, time_ns):

@@ -63,6 +63,7 @@ class Market:
         self.trades = []
         self.served = []
         self.lost_sequences = set()
+        self.unrevealed_sequences = set()
         self.books = [Book(1, now, ((99, 1), (98, 1)), ((101, 1), (102, 1)))]
 
 
@@ -212,6 +213,7 @@ class Socket:
         self._owner = owner
         self._exchange = None
         self._is_closed = False
+        self._lost = {}
 
     def attach(self, exchange, kind):
         self._exchange = exchange
@@ -223,7 +225,10 @@ class Socket:
         if self.skipped and message[0] in ("trade", "delta"):
             self.skipped -= 1
             if message[0] == "delta":
-                self._exchange.markets[message[1]].lost_sequences.add(message[2][0])
+                market = self._exchange.markets[message[1]]
+                market.lost_sequences.add(message[2][0])
+                market.unrevealed_sequences.add(message[2][0])
+                self._lost.setdefault(market.ticker, set()).add(message[2][0])
             return
         self.down.send(self.process.call_soon, self._receive, marshal.dumps(message))
 
@@ -272,6 +277,10 @@ class Socket:
             self.push("quote", market.ticker, (book.sequence, book.time_ns, book.best))
 
     def _receive(self, data):
+        what, ticker, content = marshal.loads(data)
+        if what == "delta" and not self._is_closed:
+            revealed = {one for one in self._lost.get(ticker, ()) if one < content[0]}
+            self._exchange.markets[ticker].unrevealed_sequences -= revealed
         self._call_owner("socket_messages", [data], _wall_ns())
 
     def _on_pong(self, number):

@@ -22,11 +22,15 @@ class Faults:
 
     Attributes:
         muted: when each ticker's channel has fallen mute.
+        without_series: tickers whose ids have started again before the manager had heard of any (decision 0073).
+        without_rest: from when to when each exchange has answered no request.
     """
 
     def __init__(self, world):
         self.history = []
         self.muted = {}
+        self.without_series = set()
+        self.without_rest = {name: [] for name in world.exchanges}
         self._world = world
         self._random = world.random
         self._chosen = []
@@ -87,6 +91,7 @@ class Faults:
     def rest_outage(self):
         exchange = self._exchange()
         exchange.is_rest_down = True
+        self.without_rest[exchange.name].append((self._world.scheduler.now, self._end))
         yield exchange.name
         exchange.is_rest_down = False
 
@@ -94,6 +99,7 @@ class Faults:
         """A feed gives its gap up at once, so only the recording can come back to it."""
         exchange = exchange or self._exchange()
         exchange.is_rest_refusing = True
+        self.without_rest[exchange.name].append((self._world.scheduler.now, self._end))
         for socket in exchange.sockets:
             if socket.kind == "tick" and exchange.has_ids:
                 socket.skipped = 2
@@ -243,6 +249,9 @@ class Faults:
             exchange.delist(market)
             yield market.ticker
             exchange.relist(market)
+            jobs = self._world.manager.service._realtime.jobs.values()
+            if not any(job.feed == market.ticker and job.resume_after for job in jobs):
+                self.without_series.add(market.ticker)
 
     def changed_recording(self):
         world = self._world

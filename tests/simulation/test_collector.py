@@ -33,6 +33,12 @@ def test_a_storm_of_faults_leaves_a_true_archive_and_working_feeds(seed):
     assert world.tables.complete_time("BUSY/USDT.BINANCE")
 
 
+@pytest.mark.soak
+@pytest.mark.parametrize("seed", [1610735115, 1937048172, 2877393475])
+def test_seeds_that_have_found_a_fault(seed):
+    _storm_and_calm(seed, minutes=10)
+
+
 def test_a_seed_repeats_its_run():
     def digest():
         with World(7).running() as world:

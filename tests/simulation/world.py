@@ -122,11 +122,13 @@ class World:
         watched_from = self.scheduler.now
         self.scheduler.run(duration)
         watched_until = self.scheduler.now
+        fetching = set(checks.fetching(self, watched_from))
         self.scheduler.run(15 * SECOND)
         violations = [
             *self.scheduler.errors,
             *checks.safety(self),
             *checks.progress(self, watched_from, watched_until),
+            *sorted(fetching.intersection(checks.fetching(self, watched_from))),
             *checks.repair(self, watched_from),
             *checks.growth(self),
             *self.health.violations,

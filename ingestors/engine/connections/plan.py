@@ -7,7 +7,7 @@
                  silent although newer trades exist ──► Stalled, subscribed again; the second time on a new connection
 
 A connection that is to end while it still works is replaced first: its successor confirms everything, both run for a
-while, then the old one is closed; the tickers notice nothing.
+while, then the old one is closed; the tickers are not interrupted.
 """
 
 from __future__ import annotations
@@ -40,6 +40,7 @@ from ingestors.engine.feeds.values import (
     LostCause,
     Messages,
     Refused,
+    Replaced,
     RequestRejected,
     Stalled,
     Subscribed,
@@ -239,10 +240,15 @@ class ConnectionPlan:
         return [] if connection is None else self._lost(connection, LostCause.DISCONNECT, text, now_ns)
 
     def on_poll(self, ticker: str, last_number: int | None, now_ns: int) -> None:
-        """The exchange reported which trade is a silent market's newest; None when it could not be asked."""
+        """The exchange reported which trade is a silent market's newest; None if it has none."""
         watch = self._watches.get(ticker)
         if watch is not None and last_number is not None:
             watch.on_poll(last_number, now_ns)
+
+    def on_poll_failed(self, ticker: str) -> None:
+        """The exchange could not be asked for a silent market's newest trade."""
+        if (watch := self._watches.get(ticker)) is not None:
+            watch.is_unanswered = True
 
     def on_timer(self, now_ns: int, *, is_behind: bool = False) -> list[PlanCommand]:
         """Do what is due; ``is_behind`` says that messages wait to be processed, so silence proves nothing."""
@@ -395,6 +401,8 @@ class ConnectionPlan:
         if not watch.is_connected:
             watch.is_connected = True
             commands.append(Connected(ticker))
+        elif is_new and watch.has_local_numbers:
+            commands.append(Replaced(ticker))
         return commands
 
     def _drop(self, ticker: str, *, is_refused: bool) -> list[PlanCommand]:

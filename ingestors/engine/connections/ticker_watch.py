@@ -30,6 +30,7 @@ class TickerWatch:
         behind_ns: since when it has newer trades than the socket delivered.
         stalls: how often it was stalled since the last new trade.
         polls, polled_ns: REST polls since its last trade, and when the last one was.
+        is_unanswered: the last poll has failed.
     """
 
     listing: Listing
@@ -44,6 +45,12 @@ class TickerWatch:
     stalls: int = 0
     polls: int = 0
     polled_ns: int = 0
+    is_unanswered: bool = False
+
+    @property
+    def has_local_numbers(self) -> bool:
+        """Whether its trades have no consecutive ids that would show a loss."""
+        return self.newest is not None and self.newest in LOCAL_NUMBERS
 
     def on_trades(self, number: int, now_ns: int, *, is_snapshot: bool = False) -> None:
         """The socket delivered trades up to this id."""
@@ -86,13 +93,16 @@ class TickerWatch:
 
     def is_poll_due(self, now_ns: int, rules: PlanRules) -> bool:
         """Return whether it has been silent for long enough to poll the exchange."""
-        wait_ns = backoff_ns(rules.poll_ns, self.polls, max_ns=rules.poll_max_ns)
+        # Only an answer shows that the market is quiet, and so justifies a long wait.
+        max_ns = min(rules.poll_max_ns, 2 * rules.poll_ns) if self.is_unanswered else rules.poll_max_ns
+        wait_ns = backoff_ns(rules.poll_ns, self.polls, max_ns=max_ns)
         return now_ns - max(self.active_ns, self.polled_ns) >= wait_ns
 
     def polled(self, now_ns: int) -> None:
         """The exchange is being asked."""
         self.polls = self.polls + 1
         self.polled_ns = now_ns
+        self.is_unanswered = False
 
     def stalled(self, now_ns: int) -> None:
         """It was stalled, and is subscribed again."""

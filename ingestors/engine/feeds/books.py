@@ -14,6 +14,7 @@ from collections import deque
 from collections.abc import Callable
 from enum import Enum
 
+from ingestors.engine.feeds.clock_steps import ForwardSteps
 from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.values import BookChange
 from relay.protocol.backoff import backoff_ns
@@ -80,6 +81,7 @@ class BookEngine:
         self._due_ns = self._valid_ns = 0
         self._proof: ConnectionProof | None = None
         self._ended = ""
+        self._steps = ForwardSteps()
         journal.may_cross = False
         self._first_sequence: int | None = None
         self.safe = 0, INT64_MAX
@@ -131,6 +133,7 @@ class BookEngine:
             self._forget_deltas()
             self.fail(ended, now_ns)
         self._ended = ended
+        self._steps.take(monotonic_ns, now_ns)
         if self._proof is not None:
             self.journal.withhold(self._proof.check(monotonic_ns))
             self.journal.on_lead(self._proof.lead_ns(monotonic_ns, now_ns))
@@ -139,7 +142,7 @@ class BookEngine:
         """Store how far the connection proves that the book has not changed. That needs the exchange's clock."""
         if self._proof is None or not (exchange_ns := self._proof.exchange_ns):
             return
-        age_ns = now_ns - self.journal.received_ns - _QUIET_MARGIN_NS
+        age_ns = now_ns - self._steps.total_ns - self.journal.received_ns - _QUIET_MARGIN_NS
         self.journal.quiet(exchange_ns - _QUIET_MARGIN_NS, age_ns=age_ns - self._proof.uncertainty_ns)
 
     def on_connected(self, now_ns: int) -> None:
@@ -169,6 +172,7 @@ class BookEngine:
         if change.is_snapshot:
             # While a connection is replaced, the book follows the newer one from its snapshot on.
             if change.connection >= self._connection or self.journal.levels is None:
+                self._steps.reset()
                 self._start(change)
             return
         journal = self.journal
@@ -182,6 +186,7 @@ class BookEngine:
         self._is_fetching = False
         if self._ended:
             return
+        self._steps.reset()
         self._fetched = snapshot
         self._join(snapshot)
 

@@ -11,6 +11,7 @@ from collections import OrderedDict
 from collections.abc import Iterable, Sequence
 from enum import Enum
 from itertools import islice
+from operator import attrgetter
 
 from msgspec.structs import replace
 
@@ -54,6 +55,7 @@ class LocalNumbering:
         self._held: list[LiveTrade] = []
         self._seam: Seam | None = None
         self._behind: list[LiveTrade] = []
+        self._is_replaced = False
         self.is_interrupted = False
         self.seen_until_ns = 0
 
@@ -98,6 +100,8 @@ class LocalNumbering:
             trades = self._after_seam(self._seam, trades)
         if not self.is_interrupted:
             return self._numbered(trades)
+        if self._is_replaced and self._has_repeat(trades):
+            return self._numbered(sorted([*self._release(), *trades], key=attrgetter("time_ns")))
         self._held += [trade for trade in trades if trade.native_id not in self._seen]
         return []
 
@@ -123,7 +127,14 @@ class LocalNumbering:
         """Trades may be missed from here on. Return those that still wait, as a run of their own."""
         released = self.restart() if self._held else []
         self.is_interrupted = self._last is not None
+        self._is_replaced = False
         return released
+
+    def on_replaced(self) -> None:
+        """A second connection takes over. The run goes on once a trade has come on both, or else by a bridge."""
+        if self._last is not None and not self.is_interrupted:
+            self.is_interrupted = True
+            self._is_replaced = True
 
     def bridge(self, recent: Sequence[LiveTrade]) -> Bridge:
         """Return whether the exchange's recent trades, which are ordered and complete, span the interruption."""
@@ -136,9 +147,7 @@ class LocalNumbering:
     def resume(self, recent: Sequence[LiveTrade]) -> tuple[list[LiveTrade], list[LiveTrade]]:
         """Go on with the run after a complete bridge. Return the missed trades, and those that were held."""
         self._seam = None
-        held = self._held
-        self._held = []
-        self.is_interrupted = False
+        held = self._release()
         last_ns = self._last.time_ns if self._last else 0
         first = held[0] if held else None
         ids = [trade.native_id for trade in recent]
@@ -152,11 +161,20 @@ class LocalNumbering:
 
     def restart(self) -> list[LiveTrade]:
         """End the run. Return the held trades as the start of the next."""
+        self._last = None
+        return self._numbered(self._release())
+
+    def _release(self) -> list[LiveTrade]:
+        """End the interruption, and return the held trades."""
         held = self._held
         self._held = []
         self.is_interrupted = False
-        self._last = None
-        return self._numbered(held)
+        self._is_replaced = False
+        return held
+
+    def _has_repeat(self, trades: Sequence[LiveTrade]) -> bool:
+        held = {trade.native_id for trade in self._held}
+        return any(trade.native_id in held or trade.native_id in self._seen for trade in trades)
 
     def _after_seam(self, seam: Seam, trades: Sequence[LiveTrade]) -> list[LiveTrade]:
         new: list[LiveTrade] = []

@@ -245,6 +245,7 @@ class MessageEngine:
             ended: why the market no longer exists, if so.
         """
         self._ended = ended
+        self._quiet.on_clocks(monotonic_ns, wall_ns)
         self.doubt = ended or ("" if self._proof is None else self._proof.check(monotonic_ns))
         if self._proof is not None and self._timestamps is not None:
             self._timestamps.shown_lead_ns = self._proof.lead_ns(monotonic_ns, wall_ns)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from ingestors.engine.feeds.clock_steps import ForwardSteps
+
 __all__ = ["QuietTime"]
 
 _OFFSET_MIN_NS = 2 * 10**9
@@ -18,6 +20,8 @@ class QuietTime:
 
     def __init__(self) -> None:
         self._live_ns = self._behind_ns = self.until_ns = 0
+        self._steps = ForwardSteps()
+        self._is_measured = False
 
     @property
     def offset_ns(self) -> int:
@@ -28,6 +32,8 @@ class QuietTime:
         """Take the socket's newest trade. Without ``received_ns``, the time of the next :meth:`on_alive` is used."""
         self.until_ns = 0
         self._live_ns = 0 if received_ns else time_ns
+        self._is_measured = True
+        self._steps.reset()
         if received_ns:
             self._behind_ns = max(0, received_ns - time_ns)
 
@@ -38,11 +44,18 @@ class QuietTime:
     def on_interrupted(self) -> None:
         """The next :meth:`on_alive` may come much later than the last trade."""
         self._live_ns = 0
+        # After the machine has slept, the wall clock is right although it has jumped.
+        self._is_measured = False
+
+    def on_clocks(self, monotonic_ns: int, wall_ns: int) -> None:
+        """Take the present time, so that a step of the wall clock does not count as quiet time."""
+        self._steps.take(monotonic_ns, wall_ns)
 
     def on_alive(self, wall_ns: int, *, margin_ns: int, newest_ns: int) -> None:
         """The connection has delivered everything that was sent before this local time."""
         if self._live_ns:
             self._behind_ns = max(0, wall_ns - self._live_ns)
             self._live_ns = 0
-        if (until_ns := wall_ns - self._behind_ns - margin_ns) > newest_ns:
+        stepped_ns = self._steps.total_ns if self._is_measured else 0
+        if (until_ns := wall_ns - stepped_ns - self._behind_ns - margin_ns) > newest_ns:
             self.until_ns = max(self.until_ns, until_ns)

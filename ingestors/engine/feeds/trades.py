@@ -204,6 +204,10 @@ class FeedEngine:
             self._latest = latest, now_ns
         return []
 
+    def on_clocks(self, monotonic_ns: int, wall_ns: int) -> None:
+        """Take the present time, before :meth:`on_alive`."""
+        self._quiet.on_clocks(monotonic_ns, wall_ns)
+
     def on_alive(self, wall_ns: int, now_ns: int) -> None:
         """A frame came on the ticker's connection: whatever was traded well before it has come too.
 

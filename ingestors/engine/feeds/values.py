@@ -26,6 +26,7 @@ __all__ = [
     "LostCause",
     "Messages",
     "Refused",
+    "Replaced",
     "RequestRejected",
     "SocketEvent",
     "Stalled",
@@ -215,9 +216,15 @@ class Stalled:
     ticker: str
 
 
-SocketEvent = (
-    Trades | BookChange | Messages | LatestTrade | Refused | BadTrade | Connected | Carried | Disconnected | Stalled
-)
+@dataclass(frozen=True, slots=True)
+class Replaced:
+    """A second connection has confirmed a ticker's trades. The first one may have been mute without being noticed."""
+
+    ticker: str
+
+
+_LinkEvent = Connected | Carried | Replaced | Disconnected | Stalled
+SocketEvent = Trades | BookChange | Messages | LatestTrade | Refused | BadTrade | _LinkEvent
 """Events for a ticker's feed."""
 
 

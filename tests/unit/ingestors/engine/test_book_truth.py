@@ -204,13 +204,20 @@ async def test_nothing_is_wrong_under_any_mix_of_faults(seed):
     choose = random.Random(seed)
     world = await started(is_contract=seed % 2 == 0, offset_ns=choose.choice((0, 30, -30)) * S, seed=seed)
     exchange = world.exchange
+
+    def misdate():
+        seconds = choose.choice((15, -15))
+        # The first quote of a subscription may rightly have the time of an old change, so nothing can refute it.
+        if seconds > 0 or world.shown("quote", world.tickers[0]):
+            exchange.misdate("BTCUSDT", seconds)
+
     faults = [
         exchange.half_open,
         exchange.disconnect,
         lambda: exchange.stall(choose.uniform(0.5, 15)),
         lambda: world.pause(choose.randrange(1, 15)),
         lambda: exchange.lose(choose.choice(list(exchange.markets))),
-        lambda: exchange.misdate("BTCUSDT", choose.choice((15, -15))),
+        misdate,
         lambda: exchange.jump(choose.choice(list(exchange.markets)), choose.choice((60, -60, 130))),
     ]
     for fault in choose.sample(faults * 2, 2 * len(faults)):
@@ -219,3 +226,15 @@ async def test_nothing_is_wrong_under_any_mix_of_faults(seed):
     await world.run(65)
     await finish(world)
     assert all(world.judge.share_right(way) > 0.4 for way in (*LIVE, *STORED)), world.judge.counts
+
+
+@in_loop
+async def test_a_step_of_the_hosts_clock_proves_no_quote_of_the_future():
+    world = await started("ETH", is_contract=True)
+    await world.run(5)
+    world.set_clock(300)
+    await world.run(12)
+    world.exchange.half_open()
+    await world.run(3)
+    [feed] = [one for name, one in world.feeds.items() if "quote" in name]
+    assert 0 < feed._engine.quiet_until_ns <= world.now_ns

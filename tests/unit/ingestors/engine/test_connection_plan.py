@@ -522,3 +522,13 @@ def test_an_attempt_to_connect_that_never_ends_is_given_up_and_reported() -> Non
     assert exchange.closed == [hanging]
     assert len(exchange.opening) == 1
     assert exchange.plan.fault(A0) == "the attempt to connect did not end"
+
+
+def test_a_poll_that_fails_is_repeated_within_two_minutes() -> None:
+    exchange, connection = _connected(0)
+    exchange.say(connection, trades(A0, 7))
+    exchange.tick(430)
+    assert len(exchange.polls) == 3
+    exchange.plan.on_poll_failed(A0)
+    exchange.tick(120)
+    assert len(exchange.polls) == 4

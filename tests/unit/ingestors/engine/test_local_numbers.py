@@ -87,3 +87,22 @@ def test_trades_of_one_time_may_have_another_order_by_rest():
     page = sorted(trades(0, 12), key=lambda one: (one.time_ns, -int(one.native_id)))
     missed, held = numbering.resume(page)
     assert sorted(ids(missed + held)) == [4, 5, 6, 7, 8]
+
+
+def test_a_replaced_connection_goes_on_once_a_trade_has_come_on_both():
+    numbering = LocalNumbering()
+    [first] = numbering.on_live(trades(0, 1))
+    numbering.on_replaced()
+    assert numbering.on_live(trades(6, 7)) == []
+    released = numbering.on_live(trades(3, 4) + trades(6, 7))
+    assert [(one.number - first.number, one.native_id) for one in released] == [(1, "3"), (2, "6")]
+
+
+def test_what_a_mute_connection_has_missed_before_it_was_replaced_is_fetched():
+    numbering = LocalNumbering()
+    numbering.on_live(trades(0, 1))
+    numbering.on_replaced()
+    assert numbering.on_live(trades(6, 7)) + numbering.on_live(trades(7, 8)) == []
+    assert numbering.bridge(trades(0, 8)) is Bridge.COMPLETE
+    missed, held = numbering.resume(trades(0, 8))
+    assert (ids(missed), ids(held)) == ([1, 2, 3, 4, 5], [6, 7])
