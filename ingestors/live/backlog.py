@@ -14,20 +14,23 @@ __all__ = ["FrameBacklog", "FrameHandler"]
 
 
 _SLICE_BYTES = 128 * 1024
-"""Processed in one turn of the loop: about four hundred JSON trades."""
-_OVERHEAD_BYTES = 144
-"""Memory of a waiting frame beside its payload."""
+"""Processed in one turn of the loop: about five hundred JSON trades of one read."""
+_DEFERRED_MAX = 64
+"""A turn reads a socket once, and after a large read more is waiting there. So many turns in a row may only read."""
+_FRAME_BYTES = 56
+_READ_BYTES = 200
+"""Memory of a waiting frame beside its payload, and of the read that it came with."""
 
 FrameHandler = Callable[[int, list[bytes], int], None]
 """Called with the connection's number, the payloads of one read and the receive time."""
 
 
 def _size(data: list[bytes]) -> int:
-    return sum(map(len, data)) + _OVERHEAD_BYTES * max(len(data), 1)
+    return sum(map(len, data)) + _FRAME_BYTES * len(data) + _READ_BYTES
 
 
 class FrameBacklog:
-    """A bounded queue, in order of arrival; a frame that finds it idle is processed at once.
+    """A bounded queue, in order of arrival; a small read that finds it idle is processed at once.
 
     Args:
         bytes_max: above it reading is paused, until a quarter of it is free.
@@ -39,6 +42,9 @@ class FrameBacklog:
         self._set_reading = set_reading
         self._waiting: deque[tuple[FrameHandler, int, list[bytes], int, int]] = deque()
         self._credit = _SLICE_BYTES
+        self._frame_bytes = 0
+        self._is_arriving = False
+        self._deferred = 0
         self.is_full = False
         self.size_bytes = 0
 
@@ -49,9 +55,10 @@ class FrameBacklog:
     def put(self, handle: FrameHandler, number: int, data: list[bytes], received_ns: int) -> None:
         """Process frames, now or in a later turn of the loop."""
         size = _size(data)
+        self._is_arriving |= size >= _SLICE_BYTES
         if not self._waiting:
-            if self._credit > 0:
-                self._credit -= size
+            if self._credit > 0 and not self._is_arriving:
+                self._charge(data, size)
                 handle(number, data, received_ns)
                 return
             asyncio.get_running_loop().call_soon(self._process_slice)
@@ -61,21 +68,32 @@ class FrameBacklog:
             self.is_full = True
             self._set_reading(False)
 
-    def discount(self, data: list[bytes]) -> None:
-        """Refund most of the slice's budget for frames that were cheap to process, or reading would outpace them."""
-        self._credit += _size(data) * 63 // 64
+    def discount(self, count: int) -> None:
+        """Refund most of the slice's budget for so many frames of the present read, which were cheap to process."""
+        self._credit += count * self._frame_bytes * 31 // 32
 
     def clear(self) -> None:
         """Drop what waits."""
         self._waiting.clear()
         self.size_bytes = 0
 
+    def _charge(self, data: list[bytes], size: int) -> None:
+        self._credit -= size
+        self._frame_bytes = size // max(len(data), 1)
+
     def _process_slice(self) -> None:
+        is_deferred = self._is_arriving and self._deferred < _DEFERRED_MAX
+        self._is_arriving = False
+        if is_deferred:
+            self._deferred += 1
+            asyncio.get_running_loop().call_soon(self._process_slice)
+            return
+        self._deferred = 0
         self._credit = _SLICE_BYTES
         try:
             while self._waiting and self._credit > 0:
                 handle, number, data, received_ns, size = self._waiting.popleft()
-                self._credit -= size
+                self._charge(data, size)
                 self.size_bytes -= size
                 handle(number, data, received_ns)
         finally:

@@ -270,7 +270,7 @@ class LiveConnections:
         read = SocketRead(received_ns, self._clock.wall_ns(), now_ns, number, current_from_ns, is_prompt)
         end, time_ns = self.lanes.publish(messages, start, read)
         if end > start:
-            self._backlog.discount(messages[start:end])
+            self._backlog.discount(end - start)
             self._plan.on_taken(number, time_ns, received_ns, now_ns)
         return end
 

@@ -10,10 +10,16 @@ __all__ = ["FrameSplitter"]
 
 _BUFFER_BYTES = 128 * 1024
 """Twice the largest frame that the splitter takes, which is one with a 16-bit length."""
+_FINAL = 0x80
+_CONTROL = 0x08
+_MASKED = 0x80
+_LENGTH_BYTES = {126: 2, 127: 8}
 
 
 class FrameSplitter(asyncio.BufferedProtocol):
-    """Takes a transport over between two frames, and gives it back at the first frame of another kind.
+    """Takes a transport over between two frames, and hands the library each frame of another kind.
+
+    It never gives the transport back. In a burst hardly any read ends between two frames, so it could not return.
 
     Args:
         deliver: gets the messages of one read.
@@ -33,26 +39,34 @@ class FrameSplitter(asyncio.BufferedProtocol):
         self._size_max = size_max
         self._buffer = memoryview(bytearray(_BUFFER_BYTES))
         self._filled = 0
-        self._is_giving_back = False
+        self._owed = 0
+        """Bytes of the present frame that the library has yet to get."""
+        self._is_fragmented = False
 
     def take_over(self) -> None:
         """Read from now on. The library must have no part of a frame left."""
-        if not self._is_giving_back and not self._transport.is_closing():
+        if not self._transport.is_closing():
             self._transport.set_protocol(self)
 
     def get_buffer(self, sizehint: int) -> memoryview:  # noqa: ARG002 - asyncio's signature
         return self._buffer[self._filled :]
 
     def buffer_updated(self, nbytes: int) -> None:
-        filled = self._filled + nbytes
-        messages, end, is_other = self._split(self._buffer[:filled], self._size_max)
-        rest = bytes(self._buffer[end:filled])
-        self._filled = 0 if is_other else len(rest)
+        rest = self._buffer[: self._filled + nbytes]
+        self._filled = 0
+        while rest and not self._transport.is_closing():
+            if not self._owed and not self._is_fragmented:
+                messages, end, is_other = self._split(rest, self._size_max)
+                rest = rest[end:]
+                if messages:
+                    self._deliver(messages)
+                if not is_other:
+                    break
+            if not self._owed and not self._begin_other(rest):
+                break
+            rest = self._hand_over(rest)
+        self._filled = len(rest)
         self._buffer[: len(rest)] = rest
-        if messages:
-            self._deliver(messages)
-        if is_other:
-            self._give_back(memoryview(rest))
 
     def eof_received(self) -> bool | None:
         return self._library.eof_received()  # type: ignore[no-any-return]
@@ -66,19 +80,27 @@ class FrameSplitter(asyncio.BufferedProtocol):
     def resume_writing(self) -> None:
         self._library.resume_writing()
 
-    def _give_back(self, rest: memoryview) -> None:
-        if self._transport.is_closing():
-            return
-        self._transport.set_protocol(self._library)
-        try:
-            while rest and not self._transport.is_closing():
-                room = memoryview(self._library.get_buffer(len(rest)))
-                count = min(len(room), len(rest))
-                room[:count] = rest[:count]
-                room.release()
-                rest = rest[count:]
-                # A chunk may end at a frame boundary, but reading may be taken over again only after the last chunk.
-                self._is_giving_back = bool(rest)
-                self._library.buffer_updated(count)
-        finally:
-            self._is_giving_back = False
+    def _begin_other(self, data: memoryview) -> bool:
+        """Read the header of a frame for the library (RFC 6455, 5.2); return False if it is incomplete."""
+        if len(data) < 2:
+            return False
+        short = data[1] & ~_MASKED
+        end = 2 + _LENGTH_BYTES.get(short, 0)
+        if len(data) < end:
+            return False
+        length = int.from_bytes(data[2:end]) if short in _LENGTH_BYTES else short
+        mask_bytes = 4 if data[1] & _MASKED else 0
+        self._owed = end + mask_bytes + length
+        if not data[0] & _CONTROL:
+            self._is_fragmented = not data[0] & _FINAL
+        return True
+
+    def _hand_over(self, data: memoryview) -> memoryview:
+        """Give the library as much of its frame as it has room for, and return the rest."""
+        wanted = min(self._owed, len(data))
+        with memoryview(self._library.get_buffer(wanted)) as room:
+            count = min(len(room), wanted)
+            room[:count] = data[:count]
+        self._owed -= count
+        self._library.buffer_updated(count)
+        return data[count:]

@@ -99,6 +99,7 @@ class LiveSocket(WSListener):
         self._take(transport, frame)
         if self._splitter is not None and not frame.tail_size and not self._parts:
             self._splitter.take_over()
+            self._splitter = None
 
     def on_ws_disconnected(self, transport: WSTransport) -> None:  # noqa: ARG002 - the library's signature
         self._deliver()

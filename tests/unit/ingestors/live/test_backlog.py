@@ -13,7 +13,7 @@ async def test_a_burst_leaves_the_loop_its_turns_and_pauses_reading_above_the_bo
     seen, reading = [], []
     backlog = FrameBacklog(bytes_max=100_000, set_reading=reading.append)
     for n in range(5_000):
-        backlog.put(lambda number, *_: seen.append(number), n, [b"x" * 200] * 4, n)
+        backlog.put(lambda number, *_: seen.append(number), n, [b"x" * 250] * 4, n)
     assert 0 < len(seen) <= 100
     assert (reading, backlog.age_ns(10_000)) == ([False], 10_000 - len(seen))
     while (before := len(seen)) < 5_000:
@@ -30,10 +30,23 @@ async def test_a_slice_of_discounted_frames_is_longer_but_ends_however_short_the
 
     def handle(number, data, _received_ns):
         seen.append(number)
-        backlog.discount(data)
+        backlog.discount(len(data))
 
     for n in range(100_000):
-        backlog.put(handle, n, [b"x" * 112], n)
-    assert len(seen) == 64 * 512
+        backlog.put(handle, n, [b""], n)
+    assert len(seen) == 32 * 512
     await asyncio.sleep(0)
-    assert seen == list(range(2 * 64 * 512))
+    assert seen == list(range(2 * 32 * 512))
+
+
+@in_loop
+async def test_a_full_socket_is_emptied_first_but_does_not_stop_processing():
+    seen = []
+    backlog = FrameBacklog(bytes_max=10**9, set_reading=lambda _: None)
+    for n in range(100):
+        backlog.put(lambda number, *_: seen.append(number), n, [b"x" * 112] * 1024, n)
+        await asyncio.sleep(0)
+    assert seen == [0]
+    for _ in range(100):
+        await asyncio.sleep(0)
+    assert seen == list(range(100))
