@@ -6,7 +6,7 @@ mod scan;
 mod wire;
 
 pub use levels::{Level, PriceLevels, Rows};
-pub use pairs::read_pairs;
+pub use pairs::{read_pairs, short_units};
 pub use wire::PART_LEVELS_MAX;
 
 /// Decimals of a stored number.

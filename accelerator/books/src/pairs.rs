@@ -56,10 +56,12 @@ fn long_units(text: &[u8], decimals: usize) -> Option<(i64, &[u8])> {
 }
 
 /// Returns the number at the start, of up to eight digits on either side of the point, and the text after it.
+///
+/// The number is in units of `decimals`; `None` if it needs more.
 #[inline]
-fn short_units(text: &[u8], decimals: usize) -> Option<(i64, &[u8])> {
+pub fn short_units(text: &[u8], decimals: usize) -> Option<(i64, &[u8])> {
     let (whole, count) = digits(text)?;
-    let units = value(whole << (64 - 8 * count)).checked_mul(POWERS[decimals])?;
+    let units = value(whole << (64 - 8 * count)).checked_mul(*POWERS.get(decimals)?)?;
     let [b'.', rest @ ..] = &text[count..] else { return Some((units, &text[count..])) };
     let (fraction, count) = digits(rest)?;
     let fraction = match decimals {

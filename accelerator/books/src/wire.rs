@@ -34,7 +34,7 @@ pub(super) fn encode_delta(
         for (number, value) in [3, 4, 5, 18].into_iter().zip(head) {
             if let Some(value) = value {
                 put_tag(number, VARINT, &mut out);
-                put_unforeseen(value, &mut out);
+                put_varint(value, &mut out);
             }
         }
         put_part(decimals, &mut sides.each_ref().map(Vec::as_slice), &mut out);
@@ -66,23 +66,8 @@ fn put_packed(number: u32, values: impl Iterator<Item = u64> + Clone, out: &mut 
     if length > 0 {
         put_tag(number, DELIMITED, out);
         put_varint(length.into(), out);
-        values.for_each(|value| put_unforeseen(value, out));
+        values.for_each(|value| put_varint(value, out));
     }
-}
-
-/// Writes a varint without a branch on its length, which the processor would guess wrong for most amounts.
-#[inline]
-fn put_unforeseen(value: u64, out: &mut Vec<u8>) {
-    if value >> 56 != 0 {
-        return put_varint(value, out);
-    }
-    let halves = (value & 0x0FFF_FFFF) | (value >> 28) << 32;
-    let quarters = (halves & 0x0000_3FFF_0000_3FFF) | (halves & 0x0FFF_C000_0FFF_C000) << 2;
-    let bytes = (quarters & 0x007F_007F_007F_007F) | (quarters & 0x3F80_3F80_3F80_3F80) << 1;
-    let continued = (bytes | 1).ilog2() / 8;
-    let end = out.len() + continued as usize + 1;
-    out.extend_from_slice(&(bytes | 0x8080_8080_8080_8080 & ((1 << (8 * continued)) - 1)).to_le_bytes());
-    out.truncate(end);
 }
 
 /// Returns the levels of a message with these decimals.

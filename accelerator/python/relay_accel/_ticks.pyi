@@ -54,6 +54,9 @@ class IngestLanes:
     def close(self, symbol: str) -> None:
         """Close a drained lane."""
 
+    def undrained(self) -> list[str]:
+        """Return the tickers whose lanes have accepted something since they were last drained, sorted."""
+
     def take(
         self,
         messages: list[bytes],

@@ -71,50 +71,31 @@ impl FieldColumns {
 
     /// Adds all messages of a record batch of this type, or none. Returns how many.
     pub fn add_record(&mut self, type_id: u8, key: &[u8], value: &[u8]) -> usize {
+        let bodies = value.strip_prefix(&[RECORD_BATCH, type_id]).and_then(bodies_of);
+        bodies.filter(|bodies| self.add_all(key, bodies)).map_or(0, |bodies| bodies.len())
+    }
+
+    /// Adds all of these messages or none; returns whether it did.
+    pub fn add_all(&mut self, key: &[u8], bodies: &[&[u8]]) -> bool {
         let before = self.count;
-        if value.strip_prefix(&[RECORD_BATCH, type_id]).and_then(|framed| self.add_framed(key, framed)).is_none() {
-            self.truncate(before);
-        }
-        self.count - before
-    }
-
-    /// Adds one message; returns whether it did.
-    pub fn add_message(&mut self, body: &[u8]) -> bool {
-        let before = self.count;
-        if self.add(b"", body).is_none() {
-            self.truncate(before);
-        }
-        self.count > before
-    }
-
-    fn add_framed(&mut self, key: &[u8], mut framed: &[u8]) -> Option<()> {
-        while !framed.is_empty() {
-            let (length, rest) = framed.split_first_chunk()?;
-            let (body, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
-            self.add(key, body)?;
-            framed = rest;
-        }
-        Some(())
-    }
-
-    fn add(&mut self, key: &[u8], body: &[u8]) -> Option<()> {
         for column in &mut self.columns {
-            column.present.push(0);
-            if matches!(column.kind, FieldKind::Number(_)) {
-                column.numbers.push(0);
-            }
-        }
-        self.read(None, Reader::new(body), key)?;
-        for column in &mut self.columns {
+            column.present.resize(before + bodies.len(), 0);
             match column.kind {
-                FieldKind::Text => column.ends.push(column.text.len() as i64),
-                FieldKind::List | FieldKind::Steps => column.ends.push(column.numbers.len() as i64),
-                FieldKind::Key if column.present[self.count] == 0 => return None,
-                _ => {}
+                FieldKind::Number(_) => column.numbers.resize(before + bodies.len(), 0),
+                FieldKind::Text | FieldKind::List | FieldKind::Steps => column.ends.resize(before + bodies.len(), 0),
+                FieldKind::Key | FieldKind::Message => {}
             }
         }
-        self.count += 1;
-        Some(())
+        let is_read = bodies.iter().all(|body| {
+            let read = self.read(None, Reader::new(body), key);
+            self.count += 1;
+            read.is_some()
+        });
+        let is_whole = is_read && self.columns.iter_mut().all(|column| column.finish(before));
+        if !is_whole {
+            self.truncate(before);
+        }
+        is_whole
     }
 
     fn read(&mut self, parent: Option<usize>, mut reader: Reader<'_>, key: &[u8]) -> Option<()> {
@@ -130,9 +111,15 @@ impl FieldColumns {
                     column.numbers[self.count] = reader.varint().ok().filter(|value| *value <= limit)? as i64;
                 }
                 _ if is_repeated => return None,
-                (FieldKind::Text, DELIMITED) => column.text.extend_from_slice(reader.text("").ok()?.as_bytes()),
+                (FieldKind::Text, DELIMITED) => {
+                    column.text.extend_from_slice(reader.text("").ok()?.as_bytes());
+                    column.ends[self.count] = column.text.len() as i64;
+                }
                 (FieldKind::Key, DELIMITED) => (reader.delimited().ok()? == key).then_some(())?,
-                (FieldKind::List | FieldKind::Steps, DELIMITED) => column.read_list(reader.delimited().ok()?)?,
+                (FieldKind::List | FieldKind::Steps, DELIMITED) => {
+                    column.read_list(reader.delimited().ok()?)?;
+                    column.ends[self.count] = column.numbers.len() as i64;
+                }
                 (FieldKind::Message, DELIMITED) => self.read(Some(index), reader.nested().ok()?, key)?,
                 _ => return None,
             }
@@ -152,7 +139,26 @@ impl FieldColumns {
     }
 }
 
+fn bodies_of(mut framed: &[u8]) -> Option<Vec<&[u8]>> {
+    let mut bodies = Vec::with_capacity(128);
+    while !framed.is_empty() {
+        let (length, rest) = framed.split_first_chunk()?;
+        let (body, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+        bodies.push(body);
+        framed = rest;
+    }
+    Some(bodies)
+}
+
 impl FieldColumn {
+    /// Gives an empty part to the messages from `first` on that lack the field. Returns false if they must have it.
+    fn finish(&mut self, first: usize) -> bool {
+        for at in first.max(1)..self.ends.len() {
+            self.ends[at] = self.ends[at].max(self.ends[at - 1]);
+        }
+        self.kind != FieldKind::Key || !self.present[first..].contains(&0)
+    }
+
     fn read_list(&mut self, packed: &[u8]) -> Option<()> {
         let mut values = Reader::new(packed);
         let mut sum = 0i64;

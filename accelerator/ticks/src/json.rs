@@ -1,6 +1,6 @@
 //! The subset of JSON that the exchanges' messages use: no whitespace, escapes or exponents. `None` means "not this subset".
 
-use relay_accel_books::{Level, read_pairs};
+use relay_accel_books::{Level, read_pairs, short_units};
 
 use super::DECIMALS_MAX;
 
@@ -43,7 +43,7 @@ impl<'a> Scanner<'a> {
     pub(super) fn text(&mut self) -> Option<&'a [u8]> {
         self.expect(b"\"")?;
         let start = self.0;
-        self.take_while(|byte| !matches!(byte, b'"' | b'\\' | ..0x20 | 0x80..));
+        self.0 = &start[plain_length(start)..];
         if self.0.first().is_some_and(|byte| *byte >= 0x80) {
             std::str::from_utf8(self.take_while(|byte| !matches!(byte, b'"' | b'\\' | ..0x20))).ok()?;
         }
@@ -78,8 +78,7 @@ impl<'a> Scanner<'a> {
     pub(super) fn members(&mut self, mut member: impl FnMut(&[u8], &mut Self) -> Option<()>) -> Option<()> {
         self.expect(b"{")?;
         loop {
-            let key = self.text()?;
-            self.expect(b":")?;
+            let key = self.key()?;
             member(key, self)?;
             if self.expect(b",").is_none() {
                 return self.expect(b"}");
@@ -112,11 +111,40 @@ impl<'a> Scanner<'a> {
         }
     }
 
+    /// Reads a member's name and its colon. Most names are one letter.
+    #[inline]
+    fn key(&mut self) -> Option<&'a [u8]> {
+        if let [b'"', letter @ (b'A'..=b'Z' | b'a'..=b'z'), b'"', b':', rest @ ..] = self.0 {
+            self.0 = rest;
+            return Some(std::slice::from_ref(letter));
+        }
+        let key = self.text()?;
+        self.expect(b":").map(|()| key)
+    }
+
     fn take_while(&mut self, accept: impl Fn(u8) -> bool) -> &'a [u8] {
         let taken;
         (taken, self.0) = self.0.split_at(self.0.iter().position(|byte| !accept(*byte)).unwrap_or(self.0.len()));
         taken
     }
+}
+
+/// Counts the bytes before the first quotation mark, backslash, control character or byte outside ASCII.
+#[inline]
+fn plain_length(text: &[u8]) -> usize {
+    const ONES: u64 = u64::MAX / 255;
+    let mut length = 0;
+    while let Some(bytes) = text[length..].first_chunk() {
+        let word = u64::from_le_bytes(*bytes);
+        // Each such byte gets its high bit. A borrow only disturbs the bytes after the first of them.
+        let equal_to = |byte: u8| (word ^ (ONES * u64::from(byte))).wrapping_sub(ONES);
+        let ends = (equal_to(b'"') | equal_to(b'\\') | word.wrapping_sub(ONES * 0x20) | word) & (ONES * 0x80);
+        if ends != 0 {
+            return length + ends.trailing_zeros() as usize / 8;
+        }
+        length += 8;
+    }
+    length + text[length..].iter().take_while(|byte| !matches!(byte, b'"' | b'\\' | ..0x20 | 0x80..)).count()
 }
 
 /// One to eighteen digits.
@@ -129,6 +157,9 @@ pub(super) fn integer(digits: &[u8]) -> Option<i64> {
 
 /// Units and decimals of a positive number: `decimals_min` decimals, or more if it needs them.
 pub(super) fn scaled(text: &[u8], decimals_min: u8) -> Option<(i64, u8)> {
+    if let Some((units @ 1.., [])) = short_units(text, decimals_min.into()) {
+        return Some((units, decimals_min));
+    }
     let (whole, mut fraction, mut needed) = match text.iter().position(|byte| *byte == b'.') {
         Some(dot) => (integer(&text[..dot])?, integer(&text[dot + 1..])?, (text.len() - dot - 1) as u32),
         None => (integer(text)?, 0, 0),

@@ -7,6 +7,7 @@ pub(super) fn implicit(value: impl Into<i64>) -> Option<i64> {
     Some(value.into()).filter(|value| *value != 0)
 }
 
+#[inline]
 pub(super) fn put_numbers<const N: usize>(fields: [(u32, Option<i64>); N], out: &mut Vec<u8>) {
     for (number, value) in fields {
         if let Some(value) = value {

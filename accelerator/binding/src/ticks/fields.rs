@@ -35,7 +35,7 @@ pub(super) fn run_fields(
 ) -> PyResult<Option<Vec<Buffers<'_>>>> {
     let mut columns = empty(&fields)?;
     let is_read =
-        py.detach(|| runs.iter().flat_map(|run| run.get().starting_at(0)).all(|body| columns.add_message(body)));
+        py.detach(|| runs.iter().all(|run| columns.add_all(b"", &run.get().starting_at(0).collect::<Vec<_>>())));
     is_read.then(|| buffers(py, &columns)).transpose()
 }
 

@@ -125,6 +125,10 @@ impl IngestLanes {
         Ok((index, Batch::of_parts(out.bytes, out.ends), newest_ns))
     }
 
+    fn undrained(&self) -> Vec<&str> {
+        self.lanes.undrained()
+    }
+
     fn trade_ids(&self, symbol: &str) -> Vec<String> {
         let ticks::IngestLanes::Trades(_, lanes) = &self.lanes else { return Vec::new() };
         let ids = lanes.get(symbol.as_bytes()).map_or(&[][..], TradeLane::ids);

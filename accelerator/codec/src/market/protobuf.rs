@@ -137,6 +137,7 @@ impl<'a> Reader<'a> {
         }
     }
 
+    #[inline]
     fn long_varint(&mut self, length_max: usize) -> Result<u64, Problem> {
         let rest = &self.bytes[self.at..];
         match varint_of(rest) {
@@ -161,6 +162,7 @@ impl<'a> Reader<'a> {
 }
 
 /// The number that bytes begin with, and its length; none where it does not end within ten of them.
+#[inline]
 fn varint_of(bytes: &[u8]) -> Option<(u64, usize)> {
     let mut padded = [0x80; VARINT_LENGTH_MAX];
     let [word @ .., ninth, tenth] = bytes.first_chunk().unwrap_or_else(|| {
@@ -182,6 +184,7 @@ fn varint_of(bytes: &[u8]) -> Option<(u64, usize)> {
 }
 
 /// The low seven bits of eight bytes, the first byte's lowest.
+#[inline]
 fn packed(word: u64) -> u64 {
     let word = word & !CONTINUED;
     let pairs = (word & 0x7f00_7f00_7f00_7f00) >> 1 | word & 0x007f_007f_007f_007f;
@@ -200,21 +203,41 @@ pub fn utf8<'a>(name: &'static str, bytes: &'a [u8], offset: usize) -> Result<&'
 /// Write a field's tag.
 #[inline]
 pub fn put_tag(number: u32, wire: u32, out: &mut Vec<u8>) {
-    put_varint(u64::from(number << 3 | wire), out);
+    let tag = number << 3 | wire;
+    if tag < 0x80 { out.push(tag as u8) } else { put_long_varint(tag.into(), out) }
 }
 
 /// Write a number in seven bits a byte.
 #[inline]
-pub fn put_varint(mut value: u64, out: &mut Vec<u8>) {
+pub fn put_varint(value: u64, out: &mut Vec<u8>) {
     if value < 0x80 {
         return out.push(value as u8);
     }
-    let (mut bytes, mut length) = ([0; VARINT_LENGTH_MAX], 0);
-    while value >= 0x80 {
-        bytes[length] = value as u8 | 0x80;
-        value >>= 7;
-        length += 1;
+    put_long_varint(value, out);
+}
+
+/// It has no loop, whose end the processor would guess wrong for most amounts.
+#[inline]
+fn put_long_varint(value: u64, out: &mut Vec<u8>) {
+    let bytes = spread(value);
+    if value >> 56 == 0 {
+        let continued = bytes.ilog2() / 8;
+        let end = out.len() + continued as usize + 1;
+        out.extend_from_slice(&(bytes | CONTINUED & ((1 << (8 * continued)) - 1)).to_le_bytes());
+        return out.truncate(end);
     }
-    bytes[length] = value as u8;
-    out.extend_from_slice(&bytes[..=length]);
+    out.extend_from_slice(&(bytes | CONTINUED).to_le_bytes());
+    // The highest bit of the number is also the mark that a tenth byte follows.
+    out.push((value >> 56) as u8);
+    if value >> 63 == 1 {
+        out.push(1);
+    }
+}
+
+/// The low 56 bits, seven in each byte: the inverse of [`packed`].
+#[inline]
+fn spread(value: u64) -> u64 {
+    let halves = (value & 0x0fff_ffff) | (value & 0x00ff_ffff_f000_0000) << 4;
+    let quarters = (halves & 0x0000_3fff_0000_3fff) | (halves & 0x0fff_c000_0fff_c000) << 2;
+    (quarters & 0x007f_007f_007f_007f) | (quarters & 0x3f80_3f80_3f80_3f80) << 1
 }

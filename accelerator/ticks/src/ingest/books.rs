@@ -87,6 +87,10 @@ impl BookLane {
         self.decimals
     }
 
+    pub(super) fn undrained(&self) -> Option<&str> {
+        (!self.batch.is_empty()).then_some(&self.outlet.ticker)
+    }
+
     pub(super) fn take(&mut self, delta: Update<'_, Vec<Level>>, read: &Read, out: &mut RingRecords) -> Option<i64> {
         let time_ns = delta.time_ns?;
         // Cutting the book to its depth may add a removal for each level.

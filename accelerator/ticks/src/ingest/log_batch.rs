@@ -13,6 +13,10 @@ pub type Framed = (Vec<u8>, usize);
 pub(super) struct LogBatch(Vec<Framed>);
 
 impl LogBatch {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.0.len() > RECORDS_MAX
     }

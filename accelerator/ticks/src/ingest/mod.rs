@@ -50,6 +50,17 @@ impl IngestLanes {
         }
     }
 
+    /// Returns the tickers whose lanes have accepted something since they were last drained, sorted.
+    pub fn undrained(&self) -> Vec<&str> {
+        let mut tickers: Vec<_> = match self {
+            Self::Trades(_, lanes) => lanes.values().filter_map(TradeLane::undrained).collect(),
+            Self::Quotes(_, lanes) => lanes.values().filter_map(QuoteLane::undrained).collect(),
+            Self::Books(_, lanes) => lanes.values().filter_map(BookLane::undrained).collect(),
+        };
+        tickers.sort_unstable();
+        tickers
+    }
+
     /// Accepts all of a message or nothing. Returns its newest exchange time, 0 if it has none; `None` if declined.
     pub fn take(&mut self, message: &[u8], read: &Read, out: &mut RingRecords) -> Option<i64> {
         match self {

@@ -78,6 +78,10 @@ impl QuoteLane {
         })
     }
 
+    pub(super) fn undrained(&self) -> Option<&str> {
+        (!self.last.is_empty()).then_some(&self.outlet.ticker)
+    }
+
     pub(super) fn take(&mut self, quote: &Update<'_, Best<'_>>, read: &Read, out: &mut RingRecords) -> Option<i64> {
         let time_ns = quote.time_ns.unwrap_or(read.received_ns);
         // A withheld quote that has only its time of receipt begins no run, and Python ends one if it was read late.

@@ -116,6 +116,10 @@ impl TradeLane {
         records
     }
 
+    pub(super) fn undrained(&self) -> Option<&str> {
+        (!self.pending.is_empty()).then_some(&self.outlet.ticker)
+    }
+
     /// Adds a message's trade of this index, which counts once the whole message is read.
     fn push(&mut self, fields: &Fields<'_>, index: usize, read: &Read) -> Option<()> {
         let number = self.next.number + index as i64;
