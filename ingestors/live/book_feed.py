@@ -92,6 +92,10 @@ class BookFeed(Feed):
     def is_in_doubt(self) -> bool:
         return bool(self._journal.doubt)
 
+    @property
+    def holds_back(self) -> bool:
+        return self._batch.is_waiting
+
     def has_reached(self, from_ns: int) -> bool:
         return self._held is None and self._journal.is_settled and self._journal.last_row[1] >= from_ns
 
@@ -109,6 +113,7 @@ class BookFeed(Feed):
         self._follow_cut(cut)
         self.is_shadow = False
         self._journal.announce()
+        self._wake()
 
     def on_event(self, event: SocketEvent) -> None:
         self._leave_lane()
@@ -121,12 +126,12 @@ class BookFeed(Feed):
             self._follow_cut(self._cut)
         if self._depths:
             self._send_depths(self._shared.monotonic_ns())
-        self.rests_while = None
+        self._wake()
         self._enter_lane()
 
     def on_subscription(self, topic: bytes, *, is_on: bool) -> None:
         self._leave_lane()
-        self.rests_while = None
+        self._wake()
         if not is_on:
             self._joiners.pop(topic, None)
             self._depths.pop(topic, None)
@@ -167,7 +172,7 @@ class BookFeed(Feed):
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
         self._leave_lane()
         if self._driver.engine.has_deadline:
-            self.rests_while = None
+            self._wake()
         self._check(self._shared.monotonic_ns())
         if wall_ns:
             self._driver.engine.prove_quiet(wall_ns)
@@ -210,9 +215,6 @@ class BookFeed(Feed):
 
     def status(self) -> dict[str, Any]:
         return self._status_of(self._phase())
-
-    def _wake(self) -> None:
-        self.rests_while = None
 
     def _store(self, body: bytes) -> None:
         if self._held is not None:
@@ -264,7 +266,7 @@ class BookFeed(Feed):
             taken += count
         self._driver.engine.advance(RunState._make(state), received_ns)
         if self._driver.engine.has_deadline:
-            self.rests_while = None
+            self._wake()
         if not self._journal.doubt:
             self._shared.stamper.skip(self._topic, taken)
             self._shared.counters.add("live.book.native", taken)

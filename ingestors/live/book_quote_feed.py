@@ -50,7 +50,7 @@ class BookQuoteFeed(MessageFeed):
         self._driver.engine.check(now_ns, self._shared.wall_ns())
         self._driver.on_timer(self._status)
         super().on_timer(now_ns)
-        self.rests_while = None
+        self._wake()
         if self._engine.state is not FeedPhase.DOWN:
             self._follow()
 

@@ -24,6 +24,7 @@ from ingestors.engine.values import Listing, ListingStatus
 from ingestors.live.forwarder import LogForwarder
 from ingestors.live.lanes import Lane, Terms
 from ingestors.live.spill import LogEntry
+from relay.eventlog import partition_of
 from relay.observability import Counters
 from relay.protocol.contracts import is_contract
 from relay.protocol.envelope import VERSION_FRAME
@@ -80,6 +81,7 @@ class Feed(ABC):
     Attributes:
         proof: of the connection that carries its state, if it has a state.
         rests_while: :meth:`on_timer` is skipped while ``proof.doubt`` equals this; None to always call it.
+        on_stirred: called when its timer may be due, or it may hold messages for the log outside its lane.
         is_shadow: it publishes and logs nothing, from :meth:`hold` to :meth:`take_over`, and after :meth:`cut`.
         refused: set when the exchange refuses the ticker for good.
         fault: why the ticker cannot be subscribed, for heartbeats and the status page.
@@ -95,12 +97,13 @@ class Feed(ABC):
         lane: Lane | None = None,
         lease_end_ns: Callable[[], int] = for_ever,
     ) -> None:
-        self._lane = lane
+        self.lane = lane
         self._open_lane: Lane | None = None
         self._lease_end_ns = lease_end_ns
         self._topic = market_topic(records.ticker, records.kind).encode()
         self.proof = _NO_PROOF
         self.rests_while: str | None = None
+        self.on_stirred: Callable[[], None] = lambda: None
         self._listing = listing
         self._status = listing.status
         self._records = records
@@ -124,6 +127,14 @@ class Feed(ABC):
     def logged(self) -> Logged:
         """Where the next attempt resumes, if the kind can be fetched afterwards."""
         return NOT_LOGGED
+
+    def log_order(self) -> tuple[bool, str, int]:
+        """Return a sort key by which the records of a log partition follow each other, and so share a request.
+
+        Trades come first, because bars and triggers wait for them.
+        """
+        partitions = self._shared.forwarder.partitions.get(self._log_topic, 1)
+        return self._records.kind != TICK.name, self._log_topic, partition_of(self._key, partitions)
 
     def is_awaited(self) -> bool:
         """Return whether anybody waits for its next heartbeat."""
@@ -217,6 +228,11 @@ class Feed(ABC):
         """Append the published messages that wait for the log; return whether there were any."""
         return False
 
+    @property
+    def holds_back(self) -> bool:
+        """Whether :meth:`flush` has left messages for a later call."""
+        return False
+
     def on_subscription(self, topic: bytes, *, is_on: bool) -> None:  # noqa: B027
         """One of the feed's depth or snapshot topics has gained its first subscriber, or lost its last."""
 
@@ -249,18 +265,23 @@ class Feed(ABC):
         self._listing = listing
         self._status = listing.status
 
+    def _wake(self) -> None:
+        self.rests_while = None
+        self.on_stirred()
+
     def _is_leased(self) -> bool:
         return self._shared.monotonic_ns() < self._lease_end_ns()
 
     def _enter_lane(self) -> None:
         """Let the accelerator take the next messages, if the engine's state allows it."""
-        if self._lane is not None and self._open_lane is None and not self.is_shadow and self._open(self._lane):
-            self._open_lane = self._lane
+        if self.lane is not None and self._open_lane is None and not self.is_shadow and self._open(self.lane):
+            self._open_lane = self.lane
 
     def _leave_lane(self) -> None:
         """Bring the engine up to date, and put it in charge of the next message."""
         if (lane := self._open_lane) is not None:
-            self._drain(lane)
+            if self._drain(lane):
+                self.on_stirred()
             lane.native.close(lane.symbol)
             self._open_lane = None
 

@@ -273,7 +273,7 @@ class FeedRuntime(Feed):
                 task = asyncio.get_running_loop().create_task(self._fill(command))
                 self._fills.add(task)
                 task.add_done_callback(self._fills.discard)
-        self.rests_while = None
+        self._wake()
         self._enter_lane()
 
     def _emit(self, command: Emit) -> None:
@@ -318,7 +318,7 @@ class FeedRuntime(Feed):
             self._shared.counters.add("live.ticks.dropped", last[0] - first[0] + 1)
             low, high = self._dropped or (first, last)
             self._dropped = min(low, first), max(high, last)
-            self.rests_while = None
+            self._wake()
 
     def _declare_dropped(self) -> None:
         """Say which trades the log lacks as soon as it takes records again, and fetch them."""

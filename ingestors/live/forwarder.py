@@ -44,6 +44,8 @@ class LogForwarder:
         self.is_prepared = False
         """Set once the log knows the topic: an append never waits then."""
         self.prepare_error = ""
+        self.partitions: dict[str, int] = {}
+        """How many each prepared topic has."""
 
     @property
     def is_straight(self) -> bool:

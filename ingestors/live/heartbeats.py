@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from itertools import count
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import structlog
 
@@ -45,9 +45,14 @@ class _Entry(NamedTuple):
 
 
 class Heartbeats:
-    """Sends a heartbeat a second for each feed. With many feeds, those that nobody waits for are sent less often."""
+    """Sends a heartbeat a second for each feed. With many feeds, those that nobody waits for are sent less often.
 
-    def __init__(self, shared: FeedDependencies) -> None:
+    Args:
+        order: returns a feed's sort key among the heartbeats of one second.
+    """
+
+    def __init__(self, shared: FeedDependencies, order: Callable[[str], Any] = str) -> None:
+        self._order = order
         self._shared = shared
         self._entries: dict[str, _Entry] = {}
         self._numbers = count()
@@ -81,6 +86,7 @@ class Heartbeats:
             for name, (_, is_awaited, rest_s, phase_s) in self._entries.items()
             if not may_rest or (now_s - phase_s) % rest_s < now_s - since_s or is_awaited()
         ]
+        due.sort(key=self._order)
         for start in range(0, len(due), _AT_ONCE):
             with self._shared.sink.batched():
                 for name in due[start : start + _AT_ONCE]:

@@ -100,7 +100,7 @@ class MessageFeed(Feed):
         self._send(ready[-1:] if is_outdated else ready)
         if self._kind.has_state and not self._current and self._engine.is_unbroken:
             self._current = self._type_id + cut.last
-        self.rests_while = None
+        self._wake()
 
     def on_event(self, event: SocketEvent) -> None:
         self._leave_lane()
@@ -124,7 +124,7 @@ class MessageFeed(Feed):
                 self._resubscribe()
             case Refused():
                 self._on_fault(event)
-        self.rests_while = None
+        self._wake()
         self._enter_lane()
 
     def on_timer(self, now_ns: int) -> None:
@@ -249,6 +249,7 @@ class MessageFeed(Feed):
         if is_stored and not self._kind.is_repaired and not self.is_shadow:
             for row in rows:
                 self._batch.add(row.SerializeToString())
+                self.on_stirred()
         if ready:
             counters.add(f"{name}.messages", len(ready))
         self.emitted += len(ready)

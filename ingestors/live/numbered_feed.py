@@ -98,7 +98,7 @@ class NumberedFeed(FeedRuntime):
             self._fetch = asyncio.get_running_loop().create_task(self._fetch_recent())
         super().on_timer(now_ns)
         if self._numbering.is_holding:
-            self.rests_while = None
+            self._wake()
 
     def stop(self) -> None:
         self._cancel_fetch()
@@ -125,7 +125,7 @@ class NumberedFeed(FeedRuntime):
             return
         self._leave_lane()
         self._on_event(event)
-        self.rests_while = None
+        self._wake()
         self._enter_lane()
 
     def _position(self, *, is_proved: bool) -> work_pb2.FeedCut:

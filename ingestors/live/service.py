@@ -24,6 +24,7 @@ from ingestors.engine.slots.log_watermark import Logged, LogWatermark
 from ingestors.engine.values import Listing, ListingStatus
 from ingestors.exchanges.definition import BookSync, ConsecutiveIds, LocalNumbers, Ordering, SteadyState, TradeStream
 from ingestors.exchanges.registry import segment_name
+from ingestors.live.agenda import Agenda
 from ingestors.live.aliases import AliasedConnections
 from ingestors.live.book_feed import BookFeed
 from ingestors.live.book_quote_feed import BookQuoteFeed
@@ -121,7 +122,8 @@ class LiveService:
         self._failures: dict[str, tuple[str, int]] = {}
         self._numbered: dict[str, TradeMark] = {}
         self._attempts: dict[str, asyncio.Task[Any]] = {}
-        self._heartbeats = Heartbeats(shared)
+        self._agenda = Agenda()
+        self._heartbeats = Heartbeats(shared, lambda name: self._feeds[name].log_order())
         self._handovers: dict[JobKey, Handover] = {}
         self._subscribed: dict[str, set[bytes]] = {}
         self._flush_due_ns = 0
@@ -260,6 +262,7 @@ class LiveService:
                 while not is_confirmed():
                     await self._clock.sleep_ns(_BUSY_TURN_NS)
             feed = self._feeds[name] = self._new_feed(listing, market, request, lease_end_ns)
+            self._agenda.add(ticker, feed)
             if request.realtime.is_shadow:
                 feed.hold()
             key = JobKey(request.job_id, request.attempt)
@@ -274,7 +277,8 @@ class LiveService:
         finally:
             # Nothing is awaited here: a repeated cancellation cannot leave the ticker occupied.
             del self._attempts[name]
-            self._feeds.pop(name, None)
+            if name in self._feeds:
+                self._agenda.remove(ticker, self._feeds.pop(name))
 
     def _note_failure(self, name: str, code: str, text: str) -> None:
         """Keep a failed attempt on the status page, unless the subscriber has mistyped a ticker."""
@@ -476,18 +480,17 @@ class LiveService:
             self._on_readers({topic for topic, _ in changes})
         for topic, is_on in changes:
             self._on_subscription(topic, is_on=is_on)
-        feeds = tuple(self._feeds.values())
-        due = [one for one in feeds if one.rests_while != one.proof.doubt]
+        due = self._agenda.due()
         for feed in due:
             feed.on_timer(now_ns)
         if any(feed.is_in_doubt for feed in due):
             for handover in self._handovers.values():
                 handover.check_standby()
         if now_ns >= self._flush_due_ns or not self._shared.is_batched:
-            flushed = sum(feed.flush() for feed in feeds)
+            flushed = self._agenda.flush()
             self._flush_due_ns = now_ns + flushed // _FLUSHED_TICKERS_MAX * _FLUSH_EVERY_NS
             self._flush_due_ns += self._until_ns(_FLUSH_EVERY_NS, _FLUSH_PHASE_NS) - _BUSY_TURN_NS
-        self._shared.counters.set("live.tickers", len(feeds))
+        self._shared.counters.set("live.tickers", len(self._feeds))
         self._shared.forwarder.turn()
 
     def _on_readers(self, topics: set[bytes]) -> None:
@@ -519,7 +522,8 @@ class LiveService:
         while True:
             try:
                 for topic in LOG_TOPICS:
-                    await asyncio.to_thread(self._log.prepare, self._shared.topic_prefix + topic)
+                    name = self._shared.topic_prefix + topic
+                    self._shared.forwarder.partitions[name] = await asyncio.to_thread(self._log.prepare, name)
             except RelayError as error:
                 self._shared.forwarder.prepare_error = str(error)
                 await self._clock.sleep_ns(_HEARTBEAT_NS)

@@ -67,7 +67,7 @@ class StateFeed(MessageFeed):
 
     def on_timer(self, now_ns: int) -> None:
         super().on_timer(now_ns)
-        self.rests_while = None
+        self._wake()
         if self._engine.doubt:
             # The channel's silence says nothing while its connection is in doubt, or its market has ended.
             self._heard_ns = now_ns

@@ -149,8 +149,8 @@ class KafkaEventLog:
             if missing:
                 time.sleep(0.02)
 
-    def prepare(self, topic: str) -> None:
-        self._partition_count(topic, timeout_s=_PREPARE_TIMEOUT_S)
+    def prepare(self, topic: str) -> int:
+        return self._partition_count(topic, timeout_s=_PREPARE_TIMEOUT_S)
 
     def append(self, topic: str, *, key: bytes, value: bytes) -> Future[LogPosition]:
         acknowledged: Future[LogPosition] = Future()

@@ -61,10 +61,11 @@ class MemoryEventLog:
             for partition, end in ends.items():
                 del self._topics[topic][partition][end:]
 
-    def prepare(self, topic: str) -> None:
+    def prepare(self, topic: str) -> int:
         with self._lock:
             if topic not in self._topics:
                 raise RetryableError(f"topic {topic} does not exist (yet)", code=ErrorCode.STORAGE)
+        return self.identity(topic).partitions
 
     def append(self, topic: str, *, key: bytes, value: bytes) -> Future[LogPosition]:
         if len(key) + len(value) > RECORD_BYTES_MAX:

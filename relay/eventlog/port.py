@@ -142,8 +142,8 @@ class EventLog(Protocol):
             RetryableError: the log is unavailable.
         """
 
-    def prepare(self, topic: str) -> None:
-        """Load a topic's metadata, so that appends to it never block.
+    def prepare(self, topic: str) -> int:
+        """Load a topic's metadata, so that appends to it never block; return how many partitions it has.
 
         Raises:
             RetryableError: the log is unavailable, or the topic does not exist yet.

@@ -51,6 +51,7 @@ class LogClient:
     def prepare(self, topic):
         if self._log.is_away:
             raise RetryableError("the log is away")
+        return 1
 
     def append_then(self, topic, *, key, value, done):
         self.prepare(topic)

@@ -56,6 +56,10 @@ _REFUSALS = (OutcomeKind.THROTTLED, OutcomeKind.BANNED, OutcomeKind.BLOCKED, Out
 _REJECTIONS_MAX = 6
 _MARGIN_MAX_NS = 600_000_000_000
 
+_SWEPT_TICKERS = 250
+_SWEEP_FACTOR_MAX = 4
+"""Many tickers are checked less often, but still well within the deadlines that a sweep watches."""
+
 
 class ConnectionPlan:
     """State of one exchange's connections; one call for each event or tick, with the monotonic time.
@@ -263,7 +267,8 @@ class ConnectionPlan:
                 commands += connection.send_due(now_ns) if is_behind else self._maintain(connection, now_ns)
             elif connection.due_ns <= now_ns:
                 commands += self._connect(connection, now_ns)
-        if not is_behind and now_ns - self._swept_ns >= self._rules.sweep_ns:
+        sweep_ns = self._rules.sweep_ns * min(1 + len(self._watches) // _SWEPT_TICKERS, _SWEEP_FACTOR_MAX)
+        if not is_behind and now_ns - self._swept_ns >= sweep_ns:
             self._swept_ns = now_ns
             for ticker, connections in self._open_by_ticker().items():
                 commands += self._sweep(ticker, connections, now_ns)

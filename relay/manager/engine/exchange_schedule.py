@@ -78,9 +78,9 @@ def is_due(due_ns: int, *, now_ns: int, most_ns: int) -> bool:
 
 def served_exchanges(slots: Iterable[Slot], *, now_ns: int) -> frozenset[str]:
     """Return the exchanges that an ingestor serves now: it holds a slot for them, or offered one within a minute."""
+    live = work_pb2.WorkerReady.REALTIME
     return frozenset(
         slot.assignment.exchange
         for slot in slots
-        if slot.assignment.slot_type != work_pb2.WorkerReady.REALTIME
-        and (slot.state in _HELD or now_ns - slot.last_seen_ns < _OFFER_AGE_NS)
+        if slot.assignment.slot_type != live and (slot.state in _HELD or now_ns - slot.last_seen_ns < _OFFER_AGE_NS)
     )

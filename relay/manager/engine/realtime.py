@@ -106,7 +106,9 @@ class RealtimeTable:
 
     def unserved(self) -> list[str]:
         """Return the wanted feeds that no ingestor works on now."""
-        return sorted(feed for feed in self._wanted if not self.is_running(feed))
+        running = _State.RUNNING
+        served = {feed for feed, job_id in self._by_feed.items() if self._jobs[job_id].state is running}
+        return sorted(self._wanted - served)
 
     def failure_of(self, feed: str) -> str:
         """Return why a feed's last attempt failed; empty if it did not."""

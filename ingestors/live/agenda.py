@@ -1,0 +1,79 @@
+"""Which feeds have something to do, so that a turn costs nothing for the thousands that have not."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from ingestors.engine.feeds.proof import ConnectionProof
+from ingestors.live.feed import Feed
+
+if TYPE_CHECKING:
+    from relay_accel._ticks import IngestLanes
+
+__all__ = ["Agenda"]
+
+_Feeds = dict[Feed, None]
+"""A set that keeps its order, so that a seeded run repeats."""
+_Rest = tuple[ConnectionProof, str]
+"""A connection, and its doubt when a feed came to rest."""
+
+
+class Agenda:
+    """A feed rests until it is stirred or its connection's doubt changes."""
+
+    def __init__(self) -> None:
+        self._stirred: _Feeds = {}
+        self._unflushed: _Feeds = {}
+        self._resting: dict[_Rest, _Feeds] = {}
+        self._rests: dict[Feed, _Rest] = {}
+        self._lanes: dict[IngestLanes, dict[str, Feed]] = {}
+
+    def add(self, ticker: str, feed: Feed) -> None:
+        """Register a feed."""
+        feed.on_stirred = partial(self._stirred.__setitem__, feed, None)
+        feed.on_stirred()
+        if feed.lane is not None:
+            self._lanes.setdefault(feed.lane.native, {})[ticker] = feed
+
+    def remove(self, ticker: str, feed: Feed) -> None:
+        """Unregister a feed."""
+        feed.on_stirred = lambda: None
+        self._stirred.pop(feed, None)
+        self._unflushed.pop(feed, None)
+        self._end_rest(feed)
+        if feed.lane is not None:
+            del self._lanes[feed.lane.native][ticker]
+
+    def due(self) -> list[Feed]:
+        """Return the feeds whose timer has to be called."""
+        for (proof, doubt), feeds in self._resting.items():
+            if proof.doubt != doubt:
+                self._stirred.update(feeds)
+        self._unflushed.update(self._stirred)
+        for feed in tuple(self._stirred):
+            if feed.rests_while == feed.proof.doubt:
+                del self._stirred[feed]
+                self._rest(feed)
+        return list(self._stirred)
+
+    def flush(self) -> int:
+        """Flush the feeds that may hold messages for the log; return how many count as flushed."""
+        for native, feeds in self._lanes.items():
+            self._unflushed.update((feeds[ticker], None) for ticker in native.undrained() if ticker in feeds)
+        flushed = sum(feed.flush() for feed in sorted(self._unflushed, key=Feed.log_order))
+        self._unflushed = {feed: None for feed in self._unflushed if feed.holds_back}
+        return flushed
+
+    def _rest(self, feed: Feed) -> None:
+        rest = feed.proof, feed.proof.doubt
+        if self._rests.get(feed) != rest:
+            self._end_rest(feed)
+            self._rests[feed] = rest
+            self._resting.setdefault(rest, {})[feed] = None
+
+    def _end_rest(self, feed: Feed) -> None:
+        if (rest := self._rests.pop(feed, None)) is not None:
+            del self._resting[rest][feed]
+            if not self._resting[rest]:
+                del self._resting[rest]
