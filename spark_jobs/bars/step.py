@@ -10,6 +10,7 @@ import msgspec
 import pyarrow as pa
 
 from relay.eventlog import partition_of
+from relay.protocol.periods import NANOSECONDS
 from relay.protocol.v1 import market_pb2
 from spark_jobs.bars.decode import PeriodsWanted
 from spark_jobs.bars.engine.accumulator import TradeRun
@@ -31,6 +32,9 @@ from spark_jobs.bars.wanted import TickerPeriods
 __all__ = ["BarGauges", "BarParameters", "BarResult", "BarShard", "bars_step", "resharded"]
 
 _DECODER = msgspec.msgpack.Decoder(tuple[bytes, dict[str, int], int])
+_TICKERS_WITHOUT_REST = 200
+_REST_S = 5
+"""With more tickers, those whose bars nobody has subscribed by name get running bars only in every fifth second."""
 
 
 class BarParameters(NamedTuple):
@@ -129,7 +133,9 @@ class BarShard:
             elif (message := _message(one, result)) is not None:
                 bucket = self._bucket(one.ticker, one.period_seconds, one.start_ns) if one.revision else None
                 result.final.append((FinalBar(message, offset, partition), bucket))
-        result.running = [message for bar in builder.running() if (message := _message(bar, result)) is not None]
+        may_rest = len(builder.tickers) > _TICKERS_WITHOUT_REST and parameters.now_ns // NANOSECONDS % _REST_S > 0
+        running = builder.running(parameters.periods.leased if may_rest else None)
+        result.running = [message for bar in running if (message := _message(bar, result)) is not None]
         result.gauges = self.gauges()
         return result
 

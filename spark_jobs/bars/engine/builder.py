@@ -116,10 +116,10 @@ class BarBuilder:
             made += [(offset, one) for one in state.on_clock(now_ns, self._rules)]
         return made
 
-    def running(self) -> list[MadeBar]:
-        """Return all open bars that have changed since the last call."""
-        moving = sorted(self._moving)
-        self._moving = set()
+    def running(self, tickers: Iterable[str] | None = None) -> list[MadeBar]:
+        """Return the open bars that have changed since they were last returned, of these tickers or of all."""
+        moving = sorted(self._moving if tickers is None else self._moving.intersection(tickers))
+        self._moving.difference_update(moving)
         return [bar for ticker in moving for bar in self._tickers[ticker].running()]
 
     def encode(self) -> bytes:
