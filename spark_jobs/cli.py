@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import threading
 from collections.abc import Callable
 from pathlib import Path
@@ -131,6 +132,8 @@ def command(
         raise SystemExit(run(lambda: (maintain_once if once else keep_maintaining)(settings, stopping=stopping)))
     from spark_jobs.run import run_jobs
 
+    # A full collection would otherwise visit every object of the imported libraries.
+    gc.freeze()
     code = run(lambda: run_jobs(settings, names, stopping=stopping))
     if is_orphaned(parent_pid):
         # The JVM may be waiting for a Kafka that died with the parent.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from functools import lru_cache
 from typing import cast
 
 import pyarrow as pa
@@ -234,6 +235,7 @@ def _partition(transaction: Transaction, name: str) -> None:
             spec.add_field("start", "month", "start_month")
 
 
+@lru_cache(16_384)
 def ticker_bucket(ticker: str) -> int:
     """Return a ticker's partition of ``market.ticks``."""
     return BucketTransform(TICKER_BUCKETS).transform(StringType())(ticker) or 0

@@ -16,7 +16,7 @@ import pyarrow.parquet as pq
 from pyiceberg.catalog.noop import NoopCatalog
 from pyiceberg.io import FileIO, load_file_io
 from pyiceberg.manifest import DataFile
-from pyiceberg.table import DataScan, Table
+from pyiceberg.table import Table
 from pyiceberg.table.metadata import TableMetadata
 
 from relay.protocol.kinds.registry import KINDS
@@ -27,9 +27,8 @@ from relay.protocol.times import TIME_NS_MAX
 from relay.tables.catalog import storage_errors
 from relay.tables.data_files import write_files
 from relay.tables.deleted import KIND_OF_TABLE, admitted
-from relay.tables.filters import ticks_filter
 from relay.tables.late_rows import without_twins
-from relay.tables.schema import TABLE_COLUMNS, TICKS_TABLE, fitted
+from relay.tables.schema import SERIES_TABLES, TABLE_COLUMNS, TICKS_TABLE, fitted
 from relay.tables.series_snapshot import SeriesSnapshot
 
 __all__ = ["SeriesFileWriter", "SeriesFiles"]
@@ -91,7 +90,7 @@ class SeriesFileWriter:
         with storage_errors(f"writing files into {self.metadata.location}"):
             io = load_file_io(self.properties, self.metadata.location)
             rows = rows.combine_chunks()
-            stored = self._stored_keys(rows, io)
+            stored = self._stored_keys(rows)
             keys = _first_rows(rows, self._key)
             if len(stored):
                 keys = keys.join(
@@ -121,7 +120,7 @@ class SeriesFileWriter:
         again = replace(self, highest=unknown, fetched_ns=written.fetched_ns)
         return again.write(pa.concat_tables(parts), late_before_ns=0 if written.fetched_ns else TIME_NS_MAX)
 
-    def _stored_keys(self, rows: pa.Table, io: FileIO) -> pa.Table:
+    def _stored_keys(self, rows: pa.Table) -> pa.Table:
         """Return the stored keys that the rows may repeat.
 
         Live ids ascend, so only backfills, repeats and a ticker's first rows after a start need a scan.
@@ -135,8 +134,10 @@ class SeriesFileWriter:
         times = pc.min_max(uncertain["time_ns"]).as_py()
         # To learn a new ticker's highest id, the later rows are needed as well.
         end_ns = times["max"] + _DISORDER_NS if all(name in self.highest for name in names) else TIME_NS_MAX
-        matching = ticks_filter(names, Range(max(0, times["min"] - _DISORDER_NS), end_ns))
-        return DataScan(self.metadata, io, row_filter=matching, selected_fields=self._key).to_arrow().select(self._key)
+        within = Range(max(0, times["min"] - _DISORDER_NS), end_ns)
+        storage = SERIES_TABLES[self.name]
+        columns = storage.number_columns.append(storage.columns.field("ticker"))
+        return self.snapshot(storage).read_many(names, within, columns).select(self._key)
 
 
 def _read(io: FileIO, file: DataFile) -> pa.Table:

@@ -74,12 +74,12 @@ class SeriesSnapshot:
         with storage_errors(self._what):
             return self._sorted(list(self.groups(ticker, within)), ticker, within, columns or self._storage.columns)
 
-    def read_many(self, tickers: Sequence[str], within: Range) -> pa.Table:
+    def read_many(self, tickers: Sequence[str], within: Range, columns: pa.Schema | None = None) -> pa.Table:
         """Return the rows of some tickers by ticker, time and number. A row group that they share is read once."""
         names = sorted(set(tickers))
-        columns = self._storage.columns
+        columns = columns or self._storage.columns
         if len(names) <= 1:
-            return self.read(names[0], within) if names else columns.empty_table()
+            return self.read(names[0], within, columns) if names else columns.empty_table()
         wanted = pa.array(names, pa.string())
 
         def read(group: RowGroup) -> pa.Table:

@@ -6,7 +6,7 @@ import gc
 import pickle
 import sys
 import zipimport
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cache
 from typing import Any, NamedTuple
 
@@ -14,13 +14,15 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 
-from spark_jobs.runtime.records import RECORD_SCHEMA, OffsetRange, offset_ranges, ticks_in
+from spark_jobs.runtime.records import NO_RECORDS, RECORD_SCHEMA, OffsetRange, offset_ranges, ticks_in
 from spark_jobs.runtime.session import projections
 from spark_jobs.runtime.stream_job import StepFunction, StreamJob, encoded
 
 __all__ = ["ShardOutput", "SparkBatch", "run_shard"]
 
 _COLUMNS = ("topic", "partition", "offset", "key", "value", "unix_millis(timestamp) AS time_ms")
+_OUTPUT = "shard long, output binary"
+_Task = Callable[[int, pa.Table], pa.Table]
 
 
 class ShardOutput(NamedTuple):
@@ -65,31 +67,44 @@ class SparkBatch:
         shards = len(parameters)
         inputs = session.sparkContext.broadcast(list(zip(map(encoded, job.states), parameters, strict=True)))
 
-        def task(rows):  # type: ignore[no-untyped-def]  # Spark would choose a calling convention by the hints
+        def task(shard: int, records: pa.Table) -> pa.Table:
             _tune_worker()
-            shard = rows["shard"][0].as_py()
-            records = rows.filter(pc.is_valid(rows["offset"])).select(RECORD_SCHEMA.names)
             state, shard_parameters = inputs.value[shard]
-            return pa.table(
-                {"shard": [shard], "output": [pickle.dumps(run_shard(step, state, shard_parameters, records))]}
-            )
+            output = run_shard(step, state, shard_parameters, records)
+            return pa.table({"shard": [shard], "output": [pickle.dumps(output)]})
 
-        # Spark calls no function for a group without rows, but every shard has to get its parameters.
-        placeholders = session.range(0, shards, 1, 1).selectExpr("int(id) AS shard")
         try:
-            with projections(session, are_compiled=True):
-                outputs = (
-                    job.route(self.frame)
-                    .unionByName(placeholders, allowMissingColumns=True)
-                    # Hash partitioning would put several of the few shards into one task and leave others idle.
-                    .repartitionById(min(shards, self.cores), "shard")
-                    .groupBy("shard")
-                    .applyInArrow(task, "shard long, output binary")
-                    .toArrow()
-                )
+            with projections(session, are_compiled=shards > 1):
+                routed = job.route(self.frame)
+                outputs = (self._whole(routed, task) if shards == 1 else self._by_shard(routed, shards, task)).toArrow()
         finally:
             inputs.destroy()
         return [pickle.loads(one.as_buffer()) for one in outputs.sort_by("shard")["output"]]  # noqa: S301 - our tasks
+
+    def _whole(self, routed: DataFrame, task: _Task) -> DataFrame:
+        """A single shard needs no shuffle, which would compress, write and sort every record."""
+
+        def run(batches):  # type: ignore[no-untyped-def]
+            parts = list(batches)
+            records = pa.Table.from_batches(parts) if parts else NO_RECORDS
+            yield from task(0, records.select(RECORD_SCHEMA.names)).to_batches()
+
+        return routed.drop("shard").coalesce(1).mapInArrow(run, _OUTPUT)
+
+    def _by_shard(self, routed: DataFrame, shards: int, task: _Task) -> DataFrame:
+        def run(rows):  # type: ignore[no-untyped-def]  # Spark would choose a calling convention by the hints
+            records = rows.filter(pc.is_valid(rows["offset"])).select(RECORD_SCHEMA.names)
+            return task(rows["shard"][0].as_py(), records)
+
+        # Spark calls no function for a group without rows, but every shard has to get its parameters.
+        placeholders = self.frame.sparkSession.range(0, shards, 1, 1).selectExpr("int(id) AS shard")
+        return (
+            routed.unionByName(placeholders, allowMissingColumns=True)
+            # Hash partitioning would put several of the few shards into one task and leave others idle.
+            .repartitionById(min(shards, self.cores), "shard")
+            .groupBy("shard")
+            .applyInArrow(run, _OUTPUT)
+        )
 
 
 def run_shard(step: StepFunction[Any, Any], state: bytes, parameters: object, records: pa.Table) -> ShardOutput:

@@ -118,7 +118,10 @@ class JobQuery:
         limit = self._spec.batch_records_max
         self._planned = min(self._planned + limit, runner.records)
         while not runner.has_backlog and not self._closing.wait(max(0.0, self._due_s - time.monotonic())):
-            if not self._spec.driver_records_max or not self._await_records():
+            if not self._spec.driver_records_max:
+                return
+            # To wait, the driver opens a consumer, which would fetch what the executors are about to read.
+            if not runner.needs_spark and not self._await_records():
                 return
             before = runner.records
             if (before - self._planned) * _AHEAD_SHARE >= limit or not self._run_batch(None):

@@ -35,7 +35,6 @@ __all__ = ["StreamRunner"]
 
 _LOG = structlog.get_logger(__name__)
 _PATIENT_MS = 2_000
-_RARE_COMMITS_MS = 20_000
 _PASS_RECORDS_MIN = 100
 _PASS_RECORDS_MAX = 5_000
 
@@ -49,6 +48,7 @@ class StreamRunner:
     Attributes:
         progress: of the last micro-batch.
         records: how many it has processed, those of the control topic included.
+        needs_spark: whether the last micro-batch was too large for the driver to read.
     """
 
     def __init__(self, job: StreamJob[Any, Any]) -> None:
@@ -64,6 +64,7 @@ class StreamRunner:
         self._saved_at = time.monotonic()
         self.progress: QueryProgress | None = None
         self.records = 0
+        self.needs_spark = False
         self._ticks_a_record = 1.0
 
     @property
@@ -96,9 +97,9 @@ class StreamRunner:
     def has_backlog(self) -> bool:
         """Whether the last micro-batch has left records that should not wait for the next trigger."""
         pending = sum(reader.pending for reader in self._inputs)
-        if self._spec.trigger_ms >= _RARE_COMMITS_MS and self.progress is not None:
+        if self._spec.trigger_ms >= _PATIENT_MS and self.progress is not None:
             # What arrives while Spark plans a micro-batch is not worth a second commit.
-            return pending > self.progress.rows // 10
+            return pending > min(self.progress.rows // 2, self._spec.batch_records_max // 10)
         return pending > 0
 
     @property
@@ -137,6 +138,7 @@ class StreamRunner:
         """
         started = time.monotonic()
         name = self._spec.name
+        self.needs_spark = False
         # The control topic comes last, so that it includes every command issued before these records.
         for reader in self._readers.values():
             reader.refresh(is_following=open_batch is None)
@@ -239,6 +241,7 @@ class StreamRunner:
             self._count_ticks("in_driver", len(records), ticks_in(records))
             results = job.step_in_driver(job.parameters(self._read_control(), 0), records)
             return results, BatchEnd(batch_id, {reader.topic: reader.end for reader in self._inputs})
+        self.needs_spark = True
         for reader in self._inputs:
             reader.close()
         if open_batch is None:

@@ -65,6 +65,11 @@ def open_session(settings: JobSettings, *, name: str, archiving: bool = False, i
         # A batch job on a cluster keeps Spark's 200; on one machine that many tasks take minutes even without data.
         **({} if is_batch and not settings.master.startswith("local") else {"spark.sql.shuffle.partitions": "4"}),
         "spark.sql.execution.arrow.pyspark.enabled": "true",
+        # Java doubles and clears its buffers up to this size for every task.
+        "spark.sql.execution.arrow.maxBytesPerBatch": "2m",
+        # Otherwise glibc returns a worker's temporary columns to the kernel, which clears them again for the next ones.
+        "spark.executorEnv.MALLOC_MMAP_THRESHOLD_": str(32 << 20),
+        "spark.executorEnv.MALLOC_TRIM_THRESHOLD_": str(96 << 20),
         "spark.sql.streaming.metricsEnabled": "false",
         # How long a query without a trigger waits before it asks an idle log again; Spark's own is 10 ms.
         "spark.sql.streaming.pollingDelay": "50ms",

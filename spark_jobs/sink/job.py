@@ -69,7 +69,8 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
         return {topic: self._sink.least(*map(self._sink.stored, (*self._series, *self._small)))}
 
     def parameters(self, control: pa.Table, executor_cores: int) -> Sequence[SinkParameters]:  # noqa: ARG002
-        shards = max(executor_cores, 1)
+        # On one machine the sinks of all kinds run at once, beside the ingestor and the log.
+        shards = max(executor_cores if self.context.is_cluster else executor_cores // 2, 1)
         self.states = [b""] * (shards if shards <= TICKER_BUCKETS else shards - shards % TICKER_BUCKETS)
         series = {name: (self._tables.series_writer(name), self._sink.stored(name)) for name in self._series}
         if TICKS_TABLE in series:
@@ -78,6 +79,8 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
 
     def route(self, records: DataFrame) -> DataFrame:
         """Shard by the table's ticker bucket, so that a commit has no more files than one made in the driver."""
+        if len(self.states) == 1:
+            return records
         bucket = f"`{self.context.settings.catalog_name}`.system.bucket({TICKER_BUCKETS}, key)"
         # With more cores than buckets, a second hash splits each bucket.
         part = f"crc32(key) % {max(len(self.states) // TICKER_BUCKETS, 1)} * {TICKER_BUCKETS}"

@@ -2,20 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from relay.protocol.kinds.kind import Kind
+from relay.tables.catalog import ticker_bucket
 from relay.tables.offsets import SourceOffsets
 from relay.tables.schema import TICKS_TABLE
 from relay.tables.series_files import SeriesFiles, SeriesFileWriter
+from spark_jobs.runtime.records import with_keys
 from spark_jobs.sink.decode import decode_records
 from spark_jobs.sink.holes import IdRun, id_runs
 
 __all__ = ["SinkParameters", "SinkResult", "sink_step"]
 
+_WHOLE_BYTES_MAX = 24 << 20
+"""More records are decoded and written a ticker bucket at a time, which needs a fraction of the memory."""
 _LATE_NS = 60 * 10**9
 """Newer rows cannot be stored from a file yet: daily files appear later, and a fill skips the last five minutes."""
 
@@ -46,6 +51,37 @@ class SinkResult(NamedTuple):
 
 def sink_step(state: bytes, parameters: SinkParameters, records: pa.Table) -> tuple[bytes, SinkResult]:
     """Write a shard's new rows. The files of a task that fails are orphans, which maintenance removes."""
+    if records.nbytes <= _WHOLE_BYTES_MAX:
+        return state, _write(parameters, records)
+    return state, _joined([_write(parameters, part) for part in _by_bucket(records)])
+
+
+def _by_bucket(records: pa.Table) -> Iterator[pa.Table]:
+    """Yield the records of each ticker bucket, sorted by key, so that their rows need not be moved again."""
+    keys: dict[int, list[bytes | None]] = {}
+    for key in pc.unique(records["key"]).to_pylist():
+        keys.setdefault(ticker_bucket((key or b"").decode(errors="replace")), []).append(key)
+    for own in keys.values():
+        yield with_keys(records, own).sort_by("key")
+
+
+def _joined(parts: Sequence[SinkResult]) -> SinkResult:
+    """Join the results for different tickers."""
+    written = {}
+    for name in parts[0].written:
+        files = [file for part in parts for file in part.written[name][0].files]
+        highest = dict(item for part in parts for item in part.written[name][0].highest.items())
+        written[name] = SeriesFiles(files, highest), sum(part.written[name][1] for part in parts)
+    return SinkResult(
+        written,
+        {name: pa.concat_tables([part.rows[name] for part in parts]) for name in parts[0].rows},
+        pa.concat_tables([part.quarantine for part in parts]),
+        pa.concat_tables([part.spans for part in parts]),
+        [run for part in parts for run in part.runs],
+    )
+
+
+def _write(parameters: SinkParameters, records: pa.Table) -> SinkResult:
     decoded = decode_records(records, parameters.kinds, seen_at_us=parameters.seen_at_us)
     late_before_ns = parameters.seen_at_us * 1_000 - _LATE_NS
     written = {
@@ -54,7 +90,7 @@ def sink_step(state: bytes, parameters: SinkParameters, records: pa.Table) -> tu
     }
     runs = id_runs(decoded.rows[TICKS_TABLE]) if TICKS_TABLE in written else []
     small = {name: rows for name, rows in decoded.rows.items() if name not in written}
-    return state, SinkResult(written, small, decoded.quarantine, decoded.spans, runs)
+    return SinkResult(written, small, decoded.quarantine, decoded.spans, runs)
 
 
 # The released names.

@@ -60,7 +60,7 @@ def test_a_backlog_goes_to_executors_and_its_rest_returns_to_the_driver(driven):
 
 
 @pytest.mark.parametrize(
-    ("trigger_ms", "left", "has_backlog"), [(25_000, 0, False), (25_000, 2, False), (25_000, 3, True), (5_000, 1, True)]
+    ("trigger_ms", "left", "has_backlog"), [(25_000, 0, False), (5_000, 2, False), (5_000, 11, True), (250, 1, True)]
 )
 def test_with_rare_commits_a_small_rest_waits_for_the_next_one(trigger_ms, left, has_backlog):
     context = JobContext(JobSettings(topic_partitions=1), MemoryEventLog(), None, Counters())
