@@ -34,7 +34,7 @@ from relay_client import Client
 from spark_jobs.imports.intake import Intake
 from spark_jobs.imports.job import ImportRequest, store_staged
 
-__all__ = ["run"]
+__all__ = ["measure_live", "run"]
 
 _STEP_MS, _HOUR_NS = 100, 3_600 * 10**9
 _LIVE_PATH = ("ingestor", "gateway", "client")
@@ -67,7 +67,7 @@ def run(*, quick: bool) -> Report:
             _size(report, Path(name) / "size", book, deltas[: len(deltas) // 2])
             _stored(report, Path(name) / "day", book, deltas, hours=1 if quick else 24)
     if "live" in parts:
-        _live(report, tickers=10 if quick else 200, seconds=3 if quick else 20, is_searching=not quick)
+        measure_live(report, tickers=10 if quick else 200, seconds=3 if quick else 20, is_searching=not quick)
     return report
 
 
@@ -165,7 +165,8 @@ def _stored(report: Report, folder: Path, book: Levels, deltas: list[Levels], *,
     report.ratio("book_at_to_a_minute_of_ticks", moment / minute, goal_max=2.0)
 
 
-def _live(report: Report, *, tickers: int, seconds: int, is_searching: bool) -> None:
+def measure_live(report: Report, *, tickers: int, seconds: int, is_searching: bool) -> None:
+    """Compare the CPU time of live books with ccxt's; with ``is_searching``, find the highest rate too."""
     rate, found = tickers * 1_000 // _STEP_MS, {}
     for kind in ("books", "ccxt books"):
         with TickPath(tickers, "benchmarks.book_exchange") as path:

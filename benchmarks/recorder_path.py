@@ -51,6 +51,7 @@ class Trial(NamedTuple):
         failure: empty if the rate was sustained.
         cpu_us: for each message, by process.
         is_whole: all rows have reached the tables in the end.
+        sent: messages; fewer than were due if the platform has held the exchange up.
     """
 
     rate: int
@@ -58,6 +59,7 @@ class Trial(NamedTuple):
     cpu_us: dict[str, float]
     memory_mib: dict[str, int]
     is_whole: bool
+    sent: int
 
 
 class RecorderPath(TickPath):
@@ -110,7 +112,7 @@ class RecorderPath(TickPath):
             failure = f"{failure} ({missing:,} rows are missing)".strip()
         elif is_checked and not failure:
             failure = self.difference(before, began_ns)
-        return Trial(rate, failure, cpu_us, memory_mib, not missing)
+        return Trial(rate, failure, cpu_us, memory_mib, not missing, count)
 
     def _watch(self, rate: int, seconds: int, stored: int, *, may_lag: bool) -> str:
         began = time.monotonic()
