@@ -14,6 +14,7 @@ import structlog
 from relay.errors import RelayError, StorageError
 from relay.eventlog import TRIGGER_TOPIC
 from relay.eventlog.access import offsets_since, read_range
+from relay.manager.engine.triggers import Notified
 from relay.manager.inbox import Inbox
 from relay.manager.settings import ManagerSettings
 from relay.manager.workers import WorkerPool
@@ -30,6 +31,7 @@ _READ_EVERY_NS = 30 * NANOSECONDS
 _OVERLAP_NS = 60 * NANOSECONDS
 _FIRINGS_MAX = 100_000
 _BATCH = 500
+_PATTERN_CHARACTERS_MAX = 2_000
 
 
 class TriggerNotifier:
@@ -53,10 +55,10 @@ class TriggerNotifier:
         """Store events of the manager's own with the next batch."""
         self._events += events
 
-    def tick(self, notified: Mapping[str, tuple[str, int]], now_ns: int) -> None:
-        """Store a batch of firings. ``notified`` has the user and the registration time of each trigger."""
+    def tick(self, notified: Mapping[str, Notified], now_ns: int) -> None:
+        """Store a batch of firings. ``notified`` is by trigger id."""
         batch = [self._firings.popleft() for _ in range(min(_BATCH, len(self._firings)))]
-        events = [_event(one, notified[one.trigger_id][0]) for one in batch if one.trigger_id in notified]
+        events = [_event(one, notified[one.trigger_id]) for one in batch if one.trigger_id in notified]
         if events or self._events:
             try:
                 self._inbox.add([*events, *self._events], now_ns)
@@ -65,7 +67,7 @@ class TriggerNotifier:
                 self._firings.extendleft(reversed(batch))
         if notified and self._pool.has_log and now_ns >= self._due_ns and not self._lane.tasks:
             self._due_ns = now_ns + _READ_EVERY_NS
-            starts = {key.encode(): max(at_ns, self._since_ns) for key, (_, at_ns) in notified.items()}
+            starts = {key.encode(): max(one.registered_ns, self._since_ns) for key, one in notified.items()}
             self._lane.submit(partial(self._read, starts), partial(self._on_read, now_ns))
 
     def _read(self, starts: Mapping[bytes, int]) -> Collection[CEPTriggerEvent]:
@@ -90,17 +92,18 @@ class TriggerNotifier:
             self._since_ns = started_ns - _OVERLAP_NS
 
 
-def _event(firing: CEPTriggerEvent, user: str) -> UserEvent:
+def _event(firing: CEPTriggerEvent, notified: Notified) -> UserEvent:
     price = firing.matched[-1].price if firing.matched else ""
     payload = {
         "trigger_id": firing.trigger_id,
+        "pattern": notified.pattern[:_PATTERN_CHARACTERS_MAX],
         "ticker": firing.ticker,
         "price": price or None,
         "fired_at": format_ns(firing.fired_at),
         "is_late": firing.is_late,
     }
     return UserEvent(
-        user_id=user,
+        user_id=notified.user,
         event_id=str(uuid.uuid5(uuid.UUID(firing.trigger_id), firing.match_id)),
         timestamp=firing.fired_at // 1_000_000,
         event_type=ALERT_TRIGGERED,

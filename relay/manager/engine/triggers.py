@@ -28,6 +28,7 @@ from relay.manager.engine.model import Route, StoredTrigger, TriggerState
 from relay.manager.engine.quotas import Quotas
 from relay.manager.engine.requests import ADD_EXCHANGE
 from relay.patterns.compile import PatternError, check_registration
+from relay.patterns.text import pattern_text
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.tickers import parse_ticker
@@ -35,7 +36,7 @@ from relay.protocol.topics import is_uuid_text, split_feed, trigger_topic
 from relay.protocol.user_events import check_user
 from relay.protocol.v1 import trigger_pb2
 
-__all__ = ["LIST_MAX", "TRIGGERS_MAX", "TriggerRegistry", "TriggerRules"]
+__all__ = ["LIST_MAX", "TRIGGERS_MAX", "Notified", "TriggerRegistry", "TriggerRules"]
 
 TRIGGERS_MAX = 20_000
 LIST_MAX = 1_000
@@ -63,6 +64,15 @@ class TriggerRules:
     republish_ns: int = 3_600 * NANOSECONDS
     grace_ns: int = 600 * NANOSECONDS
     keep_ns: int = 7 * 86_400 * NANOSECONDS
+
+
+@dataclass(frozen=True, slots=True)
+class Notified:
+    """Who gets a trigger's firings as user events, since when, and its pattern in words."""
+
+    user: str
+    registered_ns: int
+    pattern: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,8 +104,8 @@ class TriggerRegistry:
         self._tickers: frozenset[str] | None = frozenset()
         self._expiries: list[tuple[int, str]] = []
         self._fired: set[str] = set()
-        self.notified: dict[str, tuple[str, int]] = {}
-        """By trigger id, the user to notify and the registration time. Firings may arrive after a trigger's end."""
+        self.notified: dict[str, Notified] = {}
+        """By trigger id. Firings may arrive after a trigger's end."""
         self._former_marks: frozenset[str] = frozenset()
         self._republish_due_ns = 0
         self._has_demand_changed = False
@@ -129,7 +139,7 @@ class TriggerRegistry:
                 self._activate(trigger, _Request.FromString(trigger.definition))
             else:
                 self._ended[trigger.trigger_id] = trigger
-                self._note_user(trigger, _Request.FromString(trigger.definition).notify_user)
+                self._note_user(trigger, _Request.FromString(trigger.definition))
 
     def handle(self, message: trigger_pb2.CEPTriggerRequest, routing: Route, *, now_ns: int) -> list[Command]:
         """Return the commands for one request; whatever it was, there is one CEPTriggerAck."""
@@ -274,15 +284,16 @@ class TriggerRegistry:
             tickers = ()
         self._active[trigger_id] = _Active(trigger, message.client_id, message.one_shot, message.expires_at, tickers)
         insort(self._ids, trigger_id)
-        self._note_user(trigger, message.notify_user)
+        self._note_user(trigger, message)
         if message.expires_at:
             heapq.heappush(self._expiries, (message.expires_at + self._rules.grace_ns, trigger_id))
             self._drop_expiries()
         self._hold(tickers, +1)
 
-    def _note_user(self, trigger: StoredTrigger, user: str) -> None:
-        if user:
-            self.notified[trigger.trigger_id] = user, trigger.registered_ns
+    def _note_user(self, trigger: StoredTrigger, message: trigger_pb2.CEPTriggerRequest) -> None:
+        if message.notify_user:
+            pattern = pattern_text(message.pattern)
+            self.notified[trigger.trigger_id] = Notified(message.notify_user, trigger.registered_ns, pattern)
         else:
             self.notified.pop(trigger.trigger_id, None)
 

@@ -2,20 +2,17 @@
 
 import json
 from datetime import UTC, datetime
-from unittest.mock import Mock
 
 import pytest
 
-from relay.errors import AccessError, RetryableError, SettingsError
-from relay.protocol.v1.trigger_pb2 import CEPTriggerRequest
-from relay_client import EventType, Priority, Trigger, when
+from relay.errors import SettingsError
+from relay_client import EventType, Priority
 from relay_client.events.values import UserEvent
 from relay_client.notify import pacing
 from relay_client.notify.conditions import Conditions
 from relay_client.notify.destinations import destinations_of
 from relay_client.notify.notices import Digest, Notice, notice_of
 from relay_client.notify.pacing import Pacer
-from relay_client.notify.patterns import Patterns
 
 S = 10**9
 
@@ -152,23 +149,6 @@ def test_a_title_has_no_markup_and_no_encoded_word_of_mail():
 
 
 def test_an_alert_names_its_pattern_and_simulated_prices():
-    firing = event(EventType.ALERT_TRIGGERED, {"trigger_id": "t", "ticker": "A/B.OKX", "fired_at": "12:00Z"})
-    notice = notice_of(firing, pattern_of={"t": "A/B.OKX crosses 5"}.get, simulates="A/B.OKX".__eq__)
+    firing = {"trigger_id": "t", "pattern": "A/B.OKX crosses 5", "ticker": "A/B.OKX", "fired_at": "12:00Z"}
+    notice = notice_of(event(EventType.ALERT_TRIGGERED, firing), simulates="A/B.OKX".__eq__)
     assert notice == Notice("Alert on A/B.OKX (simulated prices)", "A/B.OKX crosses 5. Fired at 12:00Z (trigger t).")
-
-
-def trigger(name):
-    return Trigger.of(CEPTriggerRequest(trigger_id=name, pattern=when("A/B.OKX").crosses("5").build()))
-
-
-def test_the_pattern_of_a_one_shot_outlasts_its_listing_and_a_new_one_is_looked_up():
-    patterns = Patterns(Mock(side_effect=[[trigger("once")], [], [trigger("new")]]))
-    patterns.refresh(0)
-    patterns.refresh(30 * S)
-    texts = [patterns.text(name, now_ns=31 * S) for name in ("once", "new", "unknown")]
-    assert texts == ["A/B.OKX crosses 5", "A/B.OKX crosses 5", ""]
-
-
-def test_an_alert_needs_no_list_of_triggers_and_a_refusal_is_final():
-    patterns = Patterns(Mock(side_effect=[RetryableError("away"), AccessError("no role")]))
-    assert [patterns.text("t", now_ns=second * S) for second in (0, 10, 20)] == ["", "", ""]

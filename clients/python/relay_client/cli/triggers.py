@@ -9,10 +9,10 @@ import click
 from google.protobuf.json_format import MessageToDict
 
 from relay.errors import PeerError
+from relay.patterns.text import pattern_text
 from relay.protocol.codes import ErrorCode
 from relay.protocol.times import format_ns
 from relay_client.cli.options import connection_options, json_option, open_client
-from relay_client.cli.pattern_text import pattern_text
 from relay_client.triggers.flows import Trigger
 
 __all__ = ["command"]

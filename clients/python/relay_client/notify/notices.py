@@ -76,16 +76,10 @@ class Digest:
         return Notice(f"{self.count:,} notifications", "\n".join(lines), is_problem)
 
 
-def notice_of(
-    event: UserEvent,
-    *,
-    pattern_of: Callable[[str], str] = lambda _: "",
-    simulates: Callable[[str], bool] = lambda _: False,
-) -> Notice:
+def notice_of(event: UserEvent, *, simulates: Callable[[str], bool] = lambda _: False) -> Notice:
     """Describe an event. The platform's own have sentences, and any other shows its payload.
 
     Args:
-        pattern_of: returns a trigger's pattern in words, or an empty text.
         simulates: returns whether a ticker's prices are simulated.
     """
     shown = event.to_dict()
@@ -95,8 +89,8 @@ def notice_of(
         price = f" at the price {fields['price']}" if fields.get("price") else ""
         late = " It fired late, after missing trades had been fetched." if fields.get("is_late") else ""
         body = f"Fired at {fields['fired_at']}{price} (trigger {fields['trigger_id']}).{late}"
-        if pattern := pattern_of(str(fields["trigger_id"])):
-            body = f"{_cut(pattern, _PATTERN_MAX)}. {body}"
+        if pattern := fields.get("pattern"):
+            body = f"{_cut(str(pattern), _PATTERN_MAX)}. {body}"
         simulated = " (simulated prices)" if simulates(str(fields["ticker"])) else ""
         return Notice.of_text(f"Alert on {fields['ticker']}{simulated}", body)
     if event.type is EventType.EVENT_ERROR and {"stalled_recording", "since", "reason"} <= fields.keys():

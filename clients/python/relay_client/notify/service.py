@@ -24,7 +24,6 @@ from relay_client.notify.conditions import Conditions
 from relay_client.notify.destinations import Destination
 from relay_client.notify.notices import Notice, notice_of
 from relay_client.notify.pacing import Pacer
-from relay_client.notify.patterns import Patterns
 from relay_client.values.relay_info import RelayInfo
 
 __all__ = ["Notifier"]
@@ -62,7 +61,6 @@ class Notifier:
         self._data_folder = data_folder
         self._pacer = Pacer(len(destinations))
         self._conditions = Conditions(address)
-        self._patterns = Patterns(partial(client.triggers.list, timeout=_PROBE_S))
         self._relay: RelayInfo | None = None
         self._stopping = threading.Event()
         self._farewell: Notice | None = None
@@ -136,11 +134,7 @@ class Notifier:
                 self._pacer.add(self._notice(event), partial(_acknowledge, replace(event, data=b"")))
 
     def _notice(self, event: UserEvent) -> Notice:
-        return notice_of(
-            event,
-            pattern_of=partial(self._patterns.text, now_ns=time.monotonic_ns()),
-            simulates=lambda ticker: self._relay is not None and self._relay.simulates(ticker),
-        )
+        return notice_of(event, simulates=lambda ticker: self._relay is not None and self._relay.simulates(ticker))
 
     def _look(self) -> None:
         if time.monotonic_ns() < self._look_ns:
@@ -151,8 +145,6 @@ class Notifier:
         news = (self._conditions.on_relay(trouble, now_ns), self._conditions.on_disk(self._disk_warning(), now_ns))
         for notice in filter(None, news):
             self._pacer.add(notice)
-        if not trouble:
-            self._patterns.refresh(now_ns)
 
     def _trouble(self) -> str:
         try:

@@ -7,8 +7,8 @@ import time
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 
+from relay.patterns.text import pattern_text
 from relay_client.async_client import AsyncClient
-from relay_client.cli.pattern_text import pattern_text
 from relay_client.engine.feeds.trigger_feed import TriggerEvent
 from relay_client.triggers.flows import Trigger
 

@@ -11,9 +11,9 @@ from google.protobuf.message import Message
 from pydantic import BaseModel, ConfigDict, Field
 
 from relay.access.table import Role
+from relay.patterns.text import pattern_text
 from relay.protocol.v1.trigger_pb2 import ThresholdCondition
 from relay_client.async_client import AsyncClient
-from relay_client.cli.pattern_text import pattern_text
 from relay_client.common.arguments import checked_ticker
 from relay_client.pattern_builder import when
 from relay_client.triggers.flows import Trigger

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import time
 import uuid
 from collections.abc import Callable, Iterator
@@ -14,6 +15,7 @@ from relay.eventlog import CONTROL_TOPIC, TRIGGER_TOPIC, platform_topics
 from relay.eventlog.memory import MemoryEventLog
 from relay.manager.engine.commands import SaveTrigger
 from relay.manager.store_sqlite import SqliteJobStore
+from relay.patterns.text import pattern_text
 from relay.protocol.envelope import decode_record, encode, encode_record
 from relay.protocol.v1 import market_pb2, request_pb2, trigger_pb2, work_pb2
 from relay.protocol.v1.user_event_pb2 import InboxPage, InboxQuery
@@ -253,7 +255,9 @@ def test_each_firing_notifies_once_even_if_the_manager_missed_it(
     def inbox() -> list[int]:
         relay.send_frames(b"session", *encode(InboxQuery(user_id="alice", limit=10)))
         assert relay.socket.poll(60_000)
-        return [entry.event.timestamp for entry in InboxPage.FromString(relay.socket.recv_multipart()[-1][1:]).entries]
+        events = [entry.event for entry in InboxPage.FromString(relay.socket.recv_multipart()[-1][1:]).entries]
+        assert all(json.loads(event.payload)["pattern"] == pattern_text(loud.pattern) for event in events)
+        return [event.timestamp for event in events]
 
     def fire(trigger: Request, n: int) -> Event:
         event = Event(trigger_id=trigger.trigger_id, match_id=str(n), fired_at=n * 10**6)

@@ -5,6 +5,7 @@ import uuid
 
 import pytest
 
+from relay.manager.engine.triggers import Notified
 from relay.manager.notifier import _event
 from relay.protocol.v1.trigger_pb2 import CEPTriggerEvent
 
@@ -12,4 +13,4 @@ from relay.protocol.v1.trigger_pb2 import CEPTriggerEvent
 @pytest.mark.parametrize("is_late", [False, True])
 def test_it_says_whether_a_gap_held_the_firing_back(is_late):
     firing = CEPTriggerEvent(trigger_id=str(uuid.uuid4()), match_id="1", fired_at=10**18, is_late=is_late)
-    assert json.loads(_event(firing, "ann").payload)["is_late"] is is_late
+    assert json.loads(_event(firing, Notified("ann", 0, "")).payload)["is_late"] is is_late

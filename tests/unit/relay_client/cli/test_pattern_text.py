@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from relay.patterns.text import pattern_text
 from relay.protocol.v1 import trigger_pb2
-from relay_client.cli.pattern_text import pattern_text
 from relay_client.pattern_builder import CLOSE, OPEN, TRADES, VOLUME, PatternBuilder, n_of, when
 
 BTC, ETH = when("BTC/USDT.BINANCE"), when("ETH/USDT.BINANCE")
