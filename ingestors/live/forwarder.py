@@ -38,6 +38,8 @@ class LogForwarder:
         self._refused: deque[LogEntry] = deque()
         self._refusals: dict[tuple[str, bytes], str] = {}
         self._with_holes: set[tuple[str, bytes]] = set()
+        self._spent_at: deque[int] = deque()
+        """For each spent segment of the spill, a value of :attr:`appended` that includes all its records."""
         self._oldest = 0
         self.appended = 0
         """How many records were handed to the log."""
@@ -105,11 +107,13 @@ class LogForwarder:
             self._oldest += 1
         while self._refused and self._append(self._refused[0]):
             self._refused.popleft()
+            self._spent_at.clear()
         for _ in range(_TURN_MAX):
             waiting = self._spill.peek() if self.is_prepared and not self._refused else None
             if waiting is None or not self._append(waiting):
                 break
             self._spill.take()
+        self._remove_logged_segments()
         self._counters.set("live.log.outstanding", self.outstanding)
         self._counters.set("live.spill.bytes", self._spill.waiting_bytes)
         self._counters.set("live.spill.damaged", self._spill.damaged)
@@ -117,6 +121,12 @@ class LogForwarder:
     def close(self) -> None:
         """Close the spill; what waits there stays for the next start."""
         self._spill.close()
+
+    def _remove_logged_segments(self) -> None:
+        self._spent_at.extend([self.appended] * (self._spill.spent - len(self._spent_at)))
+        while self._spent_at and self._spent_at[0] <= self._oldest and not self._refused:
+            self._spent_at.popleft()
+            self._spill.remove_spent()
 
     def _append(self, entry: LogEntry) -> bool:
         note = self._done.append

@@ -1,6 +1,6 @@
 """Records that wait on disk while the event log is unreachable: bounded, in order, kept over a restart.
 
-A segment is a file of frames; the newest is appended to, the oldest read and then deleted::
+A segment is a file of frames; the newest is appended to, the oldest read, and deleted once the log has it::
 
     frame     length u32 LE | crc32 u32 LE | payload (length bytes)
     payload   first i64 | last i64 | topic length u16 | key length u16 | topic | key | value
@@ -83,6 +83,7 @@ class Spill:
         self._segment_bytes = segment_bytes
         self._lock = _locked(folder)
         self._segments: deque[Path] = deque(sorted(folder.glob(f"*{_SUFFIX}")))
+        self._spent: deque[Path] = deque()
         self._sizes = {path: path.stat().st_size for path in self._segments}
         self._number = int(self._segments[-1].stem) if self._segments else 0
         self._writer: BinaryIO | None = None
@@ -92,7 +93,7 @@ class Spill:
 
     @property
     def waiting_bytes(self) -> int:
-        """Bytes on disk that are not forwarded yet, read segments included."""
+        """Bytes on disk, spent segments included."""
         return sum(self._sizes.values())
 
     def claim(self, epoch: int) -> int:
@@ -148,12 +149,24 @@ class Spill:
                 self._reading = self._read(self._segments[0])
             self._next = next(self._reading, None)
             if self._next is None:
-                self._drop_oldest()
+                self._spent.append(self._segments.popleft())
+                self._reading = None
         return self._next
 
     def take(self) -> None:
         """Take the entry that was peeked at."""
         self._next = None
+
+    @property
+    def spent(self) -> int:
+        """How many segments are taken to their end, and would be read again after a restart."""
+        return len(self._spent)
+
+    def remove_spent(self) -> None:
+        """Delete the oldest spent segment."""
+        path = self._spent.popleft()
+        del self._sizes[path]
+        path.unlink(missing_ok=True)
 
     def close(self) -> None:
         """Close; what waits stays for the next start, from the beginning of its segment."""
@@ -182,12 +195,6 @@ class Spill:
         self._writer = None
         if writer is not None:
             writer.close()
-
-    def _drop_oldest(self) -> None:
-        path = self._segments.popleft()
-        del self._sizes[path]
-        self._reading = None
-        path.unlink(missing_ok=True)
 
     def _read(self, path: Path) -> Iterator[LogEntry]:
         data = path.read_bytes()

@@ -253,6 +253,7 @@ class _Spill:
 
     is_half_full = False
     damaged = 0
+    spent = 0
 
     def __init__(self, entries, process):
         self._entries = entries

@@ -155,3 +155,25 @@ def test_a_topic_that_refuses_records_is_reported_for_their_feed_and_holds_up_no
     world.forwarder.append(LogEntry("market-quote", b"k", b"2"))
     world.forwarder.turn()
     assert world.forwarder.refusal_of("market-quote", b"k") == ""
+
+
+@pytest.mark.parametrize(
+    ("answers", "replayed"),
+    [([], [1, 2]), ([True], [1, 2]), ([True, False], [1, 2]), ([True, True], []), ([True, False, True], [])],
+)
+def test_spilled_records_outlast_a_crash_until_the_log_has_them_all(world, tmp_path, answers, replayed):
+    world.log.is_away = True
+    world.put([1, 2])
+    world.log.is_away = False
+    world.log.late = []
+    world.forwarder.turn()
+    for index, is_logged in enumerate(answers):
+        if is_logged:
+            world.log.late[index].set_result(LogPosition("t", 0, index))
+        else:
+            world.log.late[index].set_exception(StorageError("refused"))
+        world.forwarder.turn()
+    world.forwarder.close()
+    successor = World(tmp_path)
+    successor.forwarder.turn()
+    assert successor.logged() == replayed

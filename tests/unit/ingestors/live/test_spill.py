@@ -22,6 +22,8 @@ def drained(spill: Spill) -> list[int]:
         assert waiting == entry(waiting.first, len(waiting.value))
         numbers.append(waiting.first)
         spill.take()
+    while spill.spent:
+        spill.remove_spent()
     return numbers
 
 
