@@ -33,9 +33,9 @@ __all__ = ["run"]
 _RELEASE = "ef2aff09"
 _WORKS = {"trades": ("tick",), "mix": tuple(STREAMS), "quotes": ("quote",), "books": ("book",)}
 _FIRST_RATES = {
-    "current": {"mix": 200_000, "trades": 300_000, "quotes": 300_000, "books": 35_000},
-    "without raw messages": {"mix": 200_000},
-    "release": {"mix": 11_000, "trades": 170_000, "quotes": 12_000, "books": 7_000},
+    "current": {"mix": 140_000, "trades": 210_000, "quotes": 280_000, "books": 28_000},
+    "without raw messages": {"mix": 140_000},
+    "release": {"mix": 9_000, "trades": 80_000, "quotes": 12_000, "books": 6_000},
 }
 """Where the search begins. It is best a little below the limit, because a trial that loses rows costs a restart."""
 _STEP = 1.15

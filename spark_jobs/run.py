@@ -27,6 +27,7 @@ from spark_jobs.past.job import PAST, PastJob
 from spark_jobs.runtime.causes import is_damage
 from spark_jobs.runtime.checkpoints import lock_checkpoints
 from spark_jobs.runtime.notifier import ManagerNotifier
+from spark_jobs.runtime.priority import give_way
 from spark_jobs.runtime.query import JobQuery
 from spark_jobs.runtime.session import open_session
 from spark_jobs.runtime.settings import JobSettings
@@ -86,6 +87,7 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
         session = open_session(settings, name="market-relay-" + "-".join(names))
         opened.callback(session.stop)
         master = str(session.sparkContext.master)
+        is_cluster = not master.startswith("local")
         _LOG.info("session_opened", seconds=round(time.monotonic() - started, 2), master=master)
         log = opened.enter_context(
             closing(
@@ -105,7 +107,7 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
             # A queue for each job, so that a flood of bars cannot displace the notifications of the others.
             notifier = ManagerNotifier(sockets, settings.manager_notification_endpoint, counters)
             opened.callback(notifier.close)
-            context = JobContext(settings, log, notifier, counters, is_cluster=not master.startswith("local"))
+            context = JobContext(settings, log, notifier, counters, is_cluster=is_cluster, on_busy=give_way)
             queries.append(supervised(name, session, context))
             opened.callback(queries[-1].stop)
         opened.callback(_stop_together, queries)

@@ -61,6 +61,8 @@ class JobContext:
     counters: Counters
     is_cluster: bool = False
     clock: Callable[[], int] = time.time_ns
+    on_busy: Callable[[], None] = lambda: None
+    """Called after a commit so large that the jobs may fill a small machine."""
 
     def topic(self, name: str) -> str:
         """Return a topic's name with the configured prefix."""

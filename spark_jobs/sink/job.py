@@ -27,6 +27,7 @@ SINKS = {
     for kinds in (tuple(kind for kind in _LIVE_KINDS if kind.log_topic == topic) for topic in LOG_TOPICS)
 }
 """The kinds of each log topic, by the name of its query: the table of its first kind."""
+_BUSY_ROWS = 100_000
 _REREAD_MAX = 500_000
 _RECENT_MS = 600_000
 """After a restart, lost trades are noticed for the tickers that traded this long before the last commit."""
@@ -106,6 +107,8 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
                 reached = sink.reached(name, end)
                 added = self._tables.commit_series(name, written, reached=reached, batch_id=end.batch_id, known=known)
                 sink.committed(name, end)
+            if added > _BUSY_ROWS and not self.context.is_cluster:
+                self.context.on_busy()
             counters.add(f"{name}.rows", added)
             counters.add(f"{name}.repeats_dropped", sum(result.written[name][1] for result in results) - added)
         for name in (*self._small, *self._series):
