@@ -145,7 +145,7 @@ class Exchange:
         if self.happens(0.01):
             ingestor.receive(self.chance.choice(self.sent[-3:]))
         if self.chance.random() < 0.05:
-            self.chance.choice([ingestor.heartbeat, ingestor.feed.flush])()
+            self.chance.choice([ingestor.heartbeat, ingestor.flush])()
 
     async def trouble(self):
         ingestor = self.ingestor

@@ -11,6 +11,7 @@ from ingestors.engine.feeds.values import Subscribed
 from ingestors.engine.values import Listing, ListingStatus
 from ingestors.exchanges.definition import AdapterContext, BookSync, ConsecutiveIds, LocalNumbers
 from ingestors.exchanges.registry import definition_of
+from ingestors.live.agenda import Agenda
 from ingestors.live.book_feed import BookFeed
 from ingestors.live.connections import LiveConnections
 from ingestors.live.feed import FeedDependencies
@@ -78,6 +79,7 @@ class Ingestor:
     def __init__(self, ticker, kind, *, is_native, is_batched=True, own=None, unit=None, exchange=None):
         self.published = []
         self.records = []
+        self.partitions = {}
         self.counters = Counters()
         self.now_ns = 0
         self.lease_end_ns = 2**62
@@ -112,6 +114,8 @@ class Ingestor:
         market = LiveMarket(self.connections, self._ordering(side.ordering, exchange), None)
         request = work_pb2.DataRequest(ticker=ticker, attempt=1, realtime={"kind": kind})
         self.feed = service._new_feed(listing, market, request, lambda: self.lease_end_ns)
+        self.agenda = Agenda()
+        self.agenda.add(ticker, self.feed)
         self.connections.add(listing, self.feed.on_event)
 
     def _side(self, ticker, kind, own):
@@ -180,9 +184,19 @@ class Ingestor:
         connections._execute(connections._plan.on_timer(self.now_ns))
         if isinstance(self.feed, BookFeed):
             # The service does this less often, so it notices a little later that a lane's book needs a snapshot.
-            self.feed.flush()
-        if self.feed.rests_while != self.feed.proof.doubt:
-            self.feed.on_timer(self.now_ns)
+            self.flush()
+        due = self.agenda.due()
+        assert bool(due) == (self.feed.rests_while != self.feed.proof.doubt)
+        for feed in due:
+            feed.on_timer(self.now_ns)
+
+    def flush(self):
+        """Flush by the agenda, and check that it has overlooked nothing."""
+        self.agenda.due()
+        self.agenda.flush()
+        logged = len(self.records)
+        self.feed.flush()
+        assert len(self.records) == logged
 
     def heartbeat(self):
         self.feed.on_alive(self.connections._plan.alive_ns(self.ticker))

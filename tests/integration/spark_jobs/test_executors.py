@@ -76,12 +76,31 @@ class Archive:
 
 def test_executors_write_one_file_for_each_partition_and_quarantine_bad_records(spark, tmp_path):
     archive = Archive(tmp_path, spark[0])
-    for cores in (3, 0, 2):
+    for cores in (6, 0, 2):
         archive.feed()
         archive.driven.turn(cores=cores)
     archive.assert_stored_once()
     for snapshot in open_table(archive.catalog, "ticks").snapshots():
         assert snapshot.summary["added-data-files"] == snapshot.summary["changed-partition-count"]
+
+
+def test_a_large_batch_is_stored_a_bucket_at_a_time_with_the_same_rows(tmp_path, monkeypatch):
+    monkeypatch.setattr("spark_jobs.sink.step._WHOLE_BYTES_MAX", 100)
+    archive = Archive(tmp_path)
+    for cores in (2, 0, 4):
+        archive.feed()
+        archive.driven.turn(cores=cores)
+    archive.assert_stored_once()
+
+
+@pytest.mark.parametrize("shards", [1, 2])
+def test_shards_without_records_get_their_parameters(spark, tmp_path, shards):
+    job = STREAMING_JOBS["bars"](FeedLog(tmp_path, random.Random(0)).context())
+    job.states = [b""] * shards
+    job.step = lambda state, parameters, records: (state, parameters)
+    frame = spark[0].createDataFrame(NO_RECORDS).selectExpr("*", "now() AS timestamp")
+    outputs = SparkBatch(frame, {"topic": {0: 0}}).run(job, range(shards))
+    assert [output.result for output in outputs] == list(range(shards))
 
 
 def test_retried_tasks_and_a_race_lost_to_compaction_double_nothing(tmp_path, monkeypatch):

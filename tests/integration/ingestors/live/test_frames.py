@@ -118,6 +118,18 @@ def test_every_message_arrives_once_and_in_order(seed, is_tls, tmp_path, monkeyp
     assert 0 < by_library < len(frames)
 
 
+def test_a_burst_returns_to_the_accelerator_although_no_read_ends_between_two_frames():
+    messages = [b"%099d" % number for number in range(2_000)]
+    frames = [frame(FINAL | TEXT, message) for message in messages]
+    frames.insert(5, frame(FINAL | PING, b""))
+    burst = b"".join([*frames[3:], frame(FINAL | CLOSE, b"")])
+    step = 10 * len(frames[0])
+    parts = [*frames[:3], *(burst[at : at + step] for at in range(0, len(burst), step))]
+    owner, by_library = uvloop.run(received(parts, SocketBounds()))
+    assert owner.told == messages
+    assert by_library <= 5
+
+
 @pytest.mark.parametrize(
     "breach", [frame(FINAL | TEXT, bytes(2_000)), frame(FINAL | 0x40 | TEXT, b"x"), b"\x81\x81mask!"]
 )
