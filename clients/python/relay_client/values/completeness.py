@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from relay.protocol.gaps import GapIds
 from relay.protocol.ranges import Range
+from relay.protocol.times import format_ns
 
 __all__ = ["Completeness", "KnownGap", "MissingIds"]
 
@@ -79,6 +80,17 @@ class Completeness:
     missing_ranges: tuple[Range, ...] = ()
     lost_ranges: tuple[Range, ...] = ()
     evidence: str = "ids"
+
+    def __repr__(self) -> str:
+        # Rounded down, so that a range with a hole never shows 100 %.
+        percent = self.covered_parts_per_million // 100 / 100
+        facts = ["complete" if self.is_complete else f"{percent:g} % proved", f"{self.stored:,} stored"]
+        if self.missing_count:
+            facts.append(f"{self.missing_count:,} missing")
+        if self.missing_ranges:
+            facts.append(f"missing_ranges: {len(self.missing_ranges):,}")
+        span = f"{format_ns(self.span.start_ns)} to {format_ns(self.span.end_ns)}"
+        return f"Completeness({self.ticker}, {span}: {', '.join(facts)})"
 
     @property
     def missing_count(self) -> int:
