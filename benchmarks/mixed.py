@@ -35,7 +35,7 @@ _WORKS = {"trades": ("tick",), "mix": tuple(STREAMS), "quotes": ("quote",), "boo
 _FIRST_RATES = {
     "current": {"mix": 140_000, "trades": 210_000, "quotes": 280_000, "books": 28_000},
     "without raw messages": {"mix": 140_000},
-    "release": {"mix": 9_000, "trades": 80_000, "quotes": 12_000, "books": 6_000},
+    "release": {"mix": 8_000, "trades": 60_000, "quotes": 9_000, "books": 7_000},
 }
 """Where the search begins. It is best a little below the limit, because a trial that loses rows costs a restart."""
 _STEP = 1.15

@@ -38,8 +38,8 @@ _COUNT_AND_CHECKSUM = """
     SELECT count(*), sum(units)::HUGEINT FROM later
 """
 """Each message counts once: the rows that prove quiet time repeat its id."""
-_LAG_MAX_S = {"exchange": 1.0, "ingestor": 2.0, "archive": 12.0}
-"""The archive commits every five seconds, which may take as long again."""
+_LAG_MAX_S = {"exchange": 1.0, "ingestor": 2.0, "archive": 20.0}
+"""An archive that keeps up lags by up to 10 s before a commit, and by more when a trial begins. Its growth decides."""
 _GROWTH_MAX_S = 2.5
 _STALLED_S = 30
 
@@ -133,7 +133,7 @@ class RecorderPath(TickPath):
             archive_lags.append(lags["archive"])
             lagging = [part for part, lag in lags.items() if lag > _LAG_MAX_S[part]]
             if lagging and not may_lag:
-                return " ".join(f"{part} lags" for part in lagging)
+                return " ".join(f"{part} lags" for part in lagging) + f" after {time.monotonic() - began:.0f} s"
         # The lag is a saw tooth, so its low points are compared: the last ten seconds with the second ten.
         if len(archive_lags) >= 30 and min(archive_lags[-10:]) > min(archive_lags[10:20]) + _GROWTH_MAX_S:
             return "the archive's lag grows"
