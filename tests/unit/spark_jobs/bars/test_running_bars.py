@@ -2,7 +2,9 @@
 
 import pytest
 
+from relay.protocol.envelope import encode_record
 from relay.protocol.tick_batch import TickRow
+from relay.protocol.v1.market_pb2 import Heartbeat
 from spark_jobs.bars.engine.values import BarRules
 from spark_jobs.bars.step import BarParameters, bars_step
 from spark_jobs.bars.wanted import TickerPeriods
@@ -16,12 +18,16 @@ MINUTE_NS = 1_700_000_040 * S
 @pytest.mark.parametrize(("count", "at_once"), [(200, 200), (201, 1)])
 def test_among_many_tickers_those_without_a_lease_wait_for_the_fifth_second(count, at_once):
     tickers = [f"C{number:03}/USDT.BINANCE" for number in range(count)]
-    times = enumerate((MINUTE_NS - S, MINUTE_NS + S), 1)
-    trades = batch(TickRow(number, time_ns, 5, 5, time_ns, time_ns, number, -1, 2, 2, 0) for number, time_ns in times)
-    records = table((ticker.encode(), trades, offset) for offset, ticker in enumerate(tickers))
+    time_ns = MINUTE_NS + S
+    trades = batch([TickRow(1, time_ns, 5, 5, time_ns, time_ns, 1, -1, 2, 2, 0)])
+    logged = []
+    for ticker in tickers:
+        heartbeat = Heartbeat(source="INGESTOR", ticker=ticker, exchange_time_reached=MINUTE_NS - S)
+        for value in (encode_record(heartbeat), trades):
+            logged.append((ticker.encode(), value, len(logged)))
     periods = TickerPeriods(frozenset({60}), {tickers[0]: frozenset({60})})
 
-    shard, result = bars_step(b"", BarParameters(BarRules(), periods, MINUTE_NS + S), records)
+    shard, result = bars_step(b"", BarParameters(BarRules(), periods, time_ns), table(logged))
     assert sorted({bar.ticker for bar in result.running}) == tickers[:at_once]
     _, result = bars_step(shard, BarParameters(BarRules(), periods, MINUTE_NS + 5 * S), NO_RECORDS)
     assert sorted({bar.ticker for bar in result.running}) == tickers[at_once:]
