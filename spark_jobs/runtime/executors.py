@@ -14,7 +14,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 
-from spark_jobs.runtime.records import NO_RECORDS, RECORD_SCHEMA, OffsetRange, offset_ranges, ticks_in
+from spark_jobs.runtime.records import RECORD_SCHEMA, OffsetRange, offset_ranges, ticks_in
 from spark_jobs.runtime.session import projections
 from spark_jobs.runtime.stream_job import StepFunction, StreamJob, encoded
 
@@ -85,26 +85,35 @@ class SparkBatch:
         """A single shard needs no shuffle, which would compress, write and sort every record."""
 
         def run(batches):  # type: ignore[no-untyped-def]
-            parts = list(batches)
-            records = pa.Table.from_batches(parts) if parts else NO_RECORDS
-            yield from task(0, records.select(RECORD_SCHEMA.names)).to_batches()
+            yield from task(0, _without_placeholders(pa.Table.from_batches(batches))).to_batches()
 
-        return routed.drop("shard").coalesce(1).mapInArrow(run, _OUTPUT)
+        return _with_placeholders(routed, 1).drop("shard").coalesce(1).mapInArrow(run, _OUTPUT)
 
     def _by_shard(self, routed: DataFrame, shards: int, task: _Task) -> DataFrame:
         def run(rows):  # type: ignore[no-untyped-def]  # Spark would choose a calling convention by the hints
-            records = rows.filter(pc.is_valid(rows["offset"])).select(RECORD_SCHEMA.names)
-            return task(rows["shard"][0].as_py(), records)
+            return task(rows["shard"][0].as_py(), _without_placeholders(rows))
 
-        # Spark calls no function for a group without rows, but every shard has to get its parameters.
-        placeholders = self.frame.sparkSession.range(0, shards, 1, 1).selectExpr("int(id) AS shard")
         return (
-            routed.unionByName(placeholders, allowMissingColumns=True)
+            _with_placeholders(routed, shards)
             # Hash partitioning would put several of the few shards into one task and leave others idle.
             .repartitionById(min(shards, self.cores), "shard")
             .groupBy("shard")
             .applyInArrow(run, _OUTPUT)
         )
+
+
+def _with_placeholders(routed: DataFrame, shards: int) -> DataFrame:
+    """Spark calls no function for a group or partition without rows, but every shard has to return its state."""
+    placeholders = routed.sparkSession.range(0, shards, 1, 1).selectExpr("int(id) AS shard")
+    return routed.unionByName(placeholders, allowMissingColumns=True)
+
+
+def _without_placeholders(rows: pa.Table) -> pa.Table:
+    """A filter copies its rows, so only the chunk with the placeholder is filtered."""
+    chunks = rows.select(RECORD_SCHEMA.names).to_batches()
+    return pa.Table.from_batches(
+        chunk.filter(pc.is_valid(chunk["offset"])) if chunk["offset"].null_count else chunk for chunk in chunks
+    )
 
 
 def run_shard(step: StepFunction[Any, Any], state: bytes, parameters: object, records: pa.Table) -> ShardOutput:
