@@ -33,8 +33,8 @@ __all__ = ["BarGauges", "BarParameters", "BarResult", "BarShard", "bars_step", "
 
 _DECODER = msgspec.msgpack.Decoder(tuple[bytes, dict[str, int], int])
 _TICKERS_WITHOUT_REST = 200
-_REST_S = 5
-"""With more tickers, those whose bars nobody has subscribed by name get running bars only in every fifth second."""
+_REST_NS = 5 * NANOSECONDS
+"""With more tickers, those whose bars nobody has subscribed by name get running bars once in this time."""
 
 
 class BarParameters(NamedTuple):
@@ -95,6 +95,7 @@ class BarShard:
         self._periods = parameters.periods
         self.builder = BarBuilder(parameters.rules, self._periods_of)
         self.partitions: dict[str, int] = {}
+        self._interval: int | None = None
         if data:
             bars, listed, count = _DECODER.decode(data)
             self.builder.restore(bars)
@@ -133,7 +134,9 @@ class BarShard:
             elif (message := _message(one, result)) is not None:
                 bucket = self._bucket(one.ticker, one.period_seconds, one.start_ns) if one.revision else None
                 result.final.append((FinalBar(message, offset, partition), bucket))
-        may_rest = len(builder.tickers) > _TICKERS_WITHOUT_REST and parameters.now_ns // NANOSECONDS % _REST_S > 0
+        interval = parameters.now_ns // _REST_NS
+        may_rest = len(builder.tickers) > _TICKERS_WITHOUT_REST and interval == self._interval
+        self._interval = interval
         running = builder.running(parameters.periods.leased if may_rest else None)
         result.running = [message for bar in running if (message := _message(bar, result)) is not None]
         result.gauges = self.gauges()

@@ -16,7 +16,8 @@ MINUTE_NS = 1_700_000_040 * S
 
 
 @pytest.mark.parametrize(("count", "at_once"), [(200, 200), (201, 1)])
-def test_among_many_tickers_those_without_a_lease_wait_for_the_fifth_second(count, at_once):
+@pytest.mark.parametrize("next_s", [5, 6, -60])
+def test_among_many_tickers_those_without_a_lease_wait_for_the_next_interval(count, at_once, next_s):
     tickers = [f"C{number:03}/USDT.BINANCE" for number in range(count)]
     time_ns = MINUTE_NS + S
     trades = batch([TickRow(1, time_ns, 5, 5, time_ns, time_ns, 1, -1, 2, 2, 0)])
@@ -27,7 +28,8 @@ def test_among_many_tickers_those_without_a_lease_wait_for_the_fifth_second(coun
             logged.append((ticker.encode(), value, len(logged)))
     periods = TickerPeriods(frozenset({60}), {tickers[0]: frozenset({60})})
 
-    shard, result = bars_step(b"", BarParameters(BarRules(), periods, time_ns), table(logged))
+    shard, _ = bars_step(b"", BarParameters(BarRules(), periods, MINUTE_NS), NO_RECORDS)
+    shard, result = bars_step(shard, BarParameters(BarRules(), periods, time_ns), table(logged))
     assert sorted({bar.ticker for bar in result.running}) == tickers[:at_once]
-    _, result = bars_step(shard, BarParameters(BarRules(), periods, MINUTE_NS + 5 * S), NO_RECORDS)
+    _, result = bars_step(shard, BarParameters(BarRules(), periods, MINUTE_NS + next_s * S), NO_RECORDS)
     assert sorted({bar.ticker for bar in result.running}) == tickers[at_once:]
