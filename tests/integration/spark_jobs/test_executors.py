@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import random
 import threading
+from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
@@ -101,6 +103,17 @@ def test_shards_without_records_get_their_parameters(spark, tmp_path, shards):
     frame = spark[0].createDataFrame(NO_RECORDS).selectExpr("*", "now() AS timestamp")
     outputs = SparkBatch(frame, {"topic": {0: 0}}).run(job, range(shards))
     assert [output.result for output in outputs] == list(range(shards))
+
+
+@pytest.mark.parametrize(("rows", "is_cluster", "calls"), [(1, False, 1), (1, True, 0), (100_000, False, 0)])
+def test_only_a_large_commit_on_one_machine_makes_the_jobs_give_way(tmp_path, monkeypatch, rows, is_cluster, calls):
+    monkeypatch.setattr("spark_jobs.sink.job._BUSY_ROWS", rows)
+    archive = Archive(tmp_path)
+    job = archive.driven.job
+    job.context = replace(job.context, is_cluster=is_cluster, on_busy=Mock())
+    archive.feed()
+    archive.driven.turn(cores=2)
+    assert job.context.on_busy.call_count == calls
 
 
 def test_retried_tasks_and_a_race_lost_to_compaction_double_nothing(tmp_path, monkeypatch):
