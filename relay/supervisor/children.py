@@ -143,7 +143,7 @@ def how_ended(code: int) -> str:
     return f"signal {-code}" if code < 0 else f"exit code {code}"
 
 
-def get_json(url: str, token: str = "") -> dict[str, Any]:
+def get_json(url: str, token: str = "", *, timeout_s: float = 2) -> dict[str, Any]:
     """Return the answer of a part's own status endpoint.
 
     Raises:
@@ -153,7 +153,7 @@ def get_json(url: str, token: str = "") -> dict[str, Any]:
     if token:
         request.add_unredirected_header("Authorization", f"Bearer {token}")
     # The token must not travel through the environment's proxy.
-    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=2) as answer:
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=timeout_s) as answer:
         found = json.load(answer)
     return found if isinstance(found, dict) else {}
 

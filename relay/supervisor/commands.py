@@ -41,7 +41,7 @@ from relay.supervisor.restart_requests import ask_for_restart
 from relay.supervisor.service import unit_text
 from relay.supervisor.settings import UpSettings, unread_tables_notice
 from relay.supervisor.status_page import (
-    describe_part,
+    describe_parts,
     is_working,
     managers_table,
     parts_table,
@@ -231,7 +231,7 @@ def status(*, config: Path | None, as_json: bool, **overrides: Any) -> None:
         for point in entry_points(group="relay.status"):
             if (code := point.load()(config, as_json=as_json)) is not None:
                 raise SystemExit(code)
-    parts = [describe_part(part, status_token(settings)) for part in (state or {}).get("parts", [])]
+    parts = [] if state is None else describe_parts(state.get("parts", []), status_token(settings))
     disk = None if state is None else disk_state(settings.data_folder, time.time())
     sizes = {} if state is None else folder_sizes(settings.data_folder)
     if as_json:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import urllib.error
 from collections.abc import Iterable, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import psutil
@@ -14,6 +15,7 @@ from relay.supervisor.children import get_json
 
 __all__ = [
     "describe_part",
+    "describe_parts",
     "is_working",
     "managers_table",
     "parts_table",
@@ -24,6 +26,14 @@ __all__ = [
 ]
 
 _STATUS_FIELDS = ("queries", "tickers", "cluster", "warnings", "failing_recordings")
+_ANSWER_WAIT_S = 15
+"""A healthy part can take seconds to answer on a busy machine."""
+
+
+def describe_parts(parts: Iterable[Mapping[str, Any]], token: str = "") -> list[dict[str, Any]]:
+    """Describe parts concurrently, so that the waits for silent ones do not add up."""
+    with ThreadPoolExecutor(32) as pool:
+        return list(pool.map(lambda part: describe_part(part, token), parts))
 
 
 def describe_part(part: Mapping[str, Any], token: str = "") -> dict[str, Any]:
@@ -36,7 +46,12 @@ def describe_part(part: Mapping[str, Any], token: str = "") -> dict[str, Any]:
     described = {name: part[name] for name in ("name", "pid", "deaths", "log")}
     described["health"] = _health(part)
     described["memory_bytes"] = _memory_bytes(part["pid"])
-    status = _status(part["ready_url"], token) if described["health"] in ("ready", "not ready") else {}
+    if described["health"] not in ("ready", "not ready"):
+        return described
+    status = _status(part["ready_url"], token, _ANSWER_WAIT_S)
+    if status is None:
+        # Its feeds and recordings may be failing.
+        return described | {"health": "no answer"}
     described |= {name: status[name] for name in _STATUS_FIELDS if status.get(name)}
     if any(query.get("error") for query in status.get("queries", {}).values()):
         described["health"] = "not ready"
@@ -138,7 +153,7 @@ def _health(part: Mapping[str, Any]) -> str:
     if not part["ready_url"]:
         return "ready"
     try:
-        get_json(part["ready_url"])
+        get_json(part["ready_url"], timeout_s=_ANSWER_WAIT_S)
     except urllib.error.HTTPError:
         return "not ready"
     except OSError:
@@ -159,14 +174,18 @@ def _memory_bytes(pid: int | None) -> int:
 
 def query_errors(ready_url: str, token: str = "") -> list[str]:
     """Return one line for each streaming query of a part that is stopped by an error."""
-    queries = _status(ready_url, token).get("queries", {})
+    status = _status(ready_url, token) or {}
+    queries = status.get("queries", {})
     return [f"job {name} is stopped: {one['error']}" for name, one in queries.items() if one.get("error")]
 
 
-def _status(ready_url: str, token: str) -> dict[str, Any]:
+def _status(ready_url: str, token: str, timeout_s: float = 2) -> dict[str, Any] | None:
+    """Return a part's status page: empty if it has none, and None if it does not answer."""
     if not ready_url:
         return {}
     try:
-        return dict(get_json(ready_url.rpartition("/")[0] + "/status", token))
-    except OSError:
+        return dict(get_json(ready_url.rpartition("/")[0] + "/status", token, timeout_s=timeout_s))
+    except urllib.error.HTTPError:
         return {}
+    except OSError:
+        return None

@@ -72,4 +72,4 @@ def run_page(platform, page, tmp_path, monkeypatch, capsys):
         # No test may reach a real exchange.
         for line in re.findall(r"^(?:\.venv/bin/)?relay (?!.*--live)(.*)", code, re.MULTILINE):
             done = platform.command(*shlex.split(line, comments=True))
-            assert done.returncode == 0, (line, done.stdout, done.stderr)
+            assert done.returncode == 0, f"relay {line}\n{done.stdout}{done.stderr}"
