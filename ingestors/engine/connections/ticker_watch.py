@@ -72,7 +72,10 @@ class TickerWatch:
 
     def on_poll(self, number: int, now_ns: int) -> None:
         """Record a silent market's newest trade id from REST. An id below ours may mean that it was relisted."""
-        if self.newest is not None and number < self.newest < LOCAL_NUMBERS.start:
+        if self.newest is None:
+            # The first answer has nothing to be compared with, so it does not show that the market is quiet.
+            self.polls = 0
+        elif number < self.newest < LOCAL_NUMBERS.start:
             self.newest = number - 1
             self.evidence = 0
         self.on_evidence(number, now_ns)

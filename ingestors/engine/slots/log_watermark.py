@@ -41,7 +41,7 @@ class LogWatermark:
     def __init__(self, base: int | None = None, time_ns: int = 0, until_ns: int = 0) -> None:
         self._base = base
         self._time_ns = time_ns
-        self._bound = (-1 if base is None else base, until_ns)
+        self._bound = (-1, 0) if base is None else (base, until_ns)
         self._times: deque[tuple[int, int]] = deque(maxlen=_TIMES_MAX)
         self._spans = IntervalSet()
 
@@ -60,6 +60,10 @@ class LogWatermark:
             self._time_ns = max(self._time_ns, time_ns)
             self._bound = number, self._time_ns
         number, until_ns = self._bound
+        if number < self._base and until_ns and not self._times:
+            # Nothing bounds the time of these ids: they were given up, or an earlier attempt has logged them. Without
+            # a bound, the next attempt would drop the trades of a relisted market as repeats.
+            return Logged(str(number), self._time_ns, until_ns)
         if number < self._base:
             # The watermark lies in a gap, or inside a batch. The next trade that was seen is no earlier.
             until_ns = max(self._time_ns, self._times[0][1]) if self._times else 0

@@ -532,3 +532,11 @@ def test_a_poll_that_fails_is_repeated_within_two_minutes() -> None:
     exchange.plan.on_poll_failed(A0)
     exchange.tick(120)
     assert len(exchange.polls) == 4
+
+
+def test_the_first_poll_of_a_channel_that_never_delivered_does_not_lengthen_the_wait() -> None:
+    exchange, _ = _connected(0)
+    exchange.tick(61)
+    exchange.plan.on_poll(A0, 7, exchange.now_ns)
+    exchange.tick(61)
+    assert len(exchange.polls) == 2

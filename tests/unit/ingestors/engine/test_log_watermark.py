@@ -52,3 +52,11 @@ def test_the_mark_is_the_end_of_what_is_settled_without_a_break(base: int, spans
     while expected + 1 in settled:
         expected += 1
     assert watermark.number == expected
+
+
+def test_a_late_acknowledgement_of_an_earlier_attempt_does_not_cost_the_bound_on_time():
+    watermark = LogWatermark(12, 1_200, 1_200)
+    watermark.settle(13, 13)
+    assert watermark.logged == Logged("12", 1_200, 1_200)
+    watermark.saw(14, 1_400)
+    assert watermark.logged == Logged("13", 1_200, 1_400)
