@@ -120,8 +120,8 @@ def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: 
     code = 0
     try:
         supervisor.prepare()
-        supervisor.start()
-        if not supervisor.stopping and not no_first_request:
+        supervisor.start(needs_jobs=once)
+        if supervisor.is_ready and not supervisor.stopping and not no_first_request:
             code = _first_request(settings, supervisor, report)
         if not (once or supervisor.stopping):
             _print_next_steps(settings, console)

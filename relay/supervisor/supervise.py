@@ -117,8 +117,12 @@ class Supervisor:
         self.web_url = next((one.ready_url.removesuffix("health") for one in layout.parts if one.name == "web"), "")
         self._children = [Child(part, self._folder / "logs" / f"{part.name}.log") for part in layout.parts]
 
-    def start(self) -> None:
+    def start(self, *, needs_jobs: bool = True) -> None:
         """Start every part and wait until all are ready.
+
+        Args:
+            needs_jobs: if false, jobs that alone are late do not fail the start. They catch up from the log, whereas
+                a stop would lose books and quotes.
 
         Raises:
             RetryableError: names the parts that are not ready in time, with their last errors.
@@ -136,9 +140,13 @@ class Supervisor:
             if not waiting:
                 return
             if time.monotonic() > deadline_s:
+                if not needs_jobs and [child.part.name for child in waiting] == ["history"]:
+                    self._report(f"the jobs are still starting (log: {waiting[0].log}); feeds are recorded meanwhile")
+                    return
                 logs = "; ".join(f"{child.part.name}: {child.failure_reason()}" for child in waiting)
                 raise RetryableError(
-                    f"not ready after {self._settings.ready_seconds} s: {logs}", code=ErrorCode.TIMEOUT
+                    f"not ready after {self._settings.ready_seconds} s (the setting up.ready_seconds): {logs}",
+                    code=ErrorCode.TIMEOUT,
                 )
             self._stopping.wait(0.1)
 
@@ -261,6 +269,11 @@ class Supervisor:
     def request_stop(self) -> None:
         """End :meth:`start` and :meth:`stay`; safe from a signal handler."""
         self._stopping.set()
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether every part has become ready since it was last started."""
+        return all(child.ready for child in self._children)
 
     @property
     def stopping(self) -> bool:

@@ -80,7 +80,12 @@ class Platform:
         process = Process(command, log=self.folder / "up.log", environment=self.environment)
         self.process = process
         if not more:
-            self.wait_ready()
+            try:
+                self.wait_ready()
+            except BaseException:
+                # No fixture has the platform yet, so nobody else would end it.
+                process.terminate(60)
+                raise
         return process
 
     def wait_ready(self) -> None:

@@ -14,7 +14,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from relay.errors import RelayError, SettingsError
+from relay.errors import RelayError, RetryableError, SettingsError
 from relay.supervisor.children import Child, is_ready
 from relay.supervisor.jars_store import ensure_jars
 from relay.supervisor.java import find_java
@@ -168,3 +168,22 @@ def test_a_part_that_cannot_start_ends_the_start_with_its_own_reason(tmp_path, p
         supervisor.start()
     supervisor.stop()
     assert (raised.type, child.policy.deaths) == (kind, starts)
+
+
+@pytest.mark.parametrize(("late", "needs_jobs"), [("history", False), ("history", True), ("ingestor", False)])
+def test_only_late_jobs_let_the_platform_go_on_recording(tmp_path, late, needs_jobs):
+    said = []
+    supervisor = Supervisor(UpSettings(data_folder=tmp_path).model_copy(update={"ready_seconds": 0}), said.append)
+    child = Child(Part(late, WAITING, ready_port=free_port()), tmp_path / "logs" / "part.log")
+    supervisor._children = [child]
+    try:
+        if late == "history" and not needs_jobs:
+            supervisor.start(needs_jobs=False)
+            assert "the jobs are still starting" in said[-1]
+            assert is_alive(child.pid)
+        else:
+            with pytest.raises(RetryableError, match=f"ready_seconds.*{late}"):
+                supervisor.start(needs_jobs=needs_jobs)
+        assert not supervisor.is_ready
+    finally:
+        supervisor.stop()
