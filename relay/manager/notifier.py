@@ -94,9 +94,12 @@ class TriggerNotifier:
 
 def _event(firing: CEPTriggerEvent, notified: Notified) -> UserEvent:
     price = firing.matched[-1].price if firing.matched else ""
+    pattern = notified.pattern
+    if len(pattern) > _PATTERN_CHARACTERS_MAX:
+        pattern = pattern[: _PATTERN_CHARACTERS_MAX - 1] + "…"
     payload = {
         "trigger_id": firing.trigger_id,
-        "pattern": notified.pattern[:_PATTERN_CHARACTERS_MAX],
+        "pattern": pattern,
         "ticker": firing.ticker,
         "price": price or None,
         "fired_at": format_ns(firing.fired_at),

@@ -33,4 +33,5 @@ def give_way() -> None:
             if os.getsid(pid) == session and os.getpriority(os.PRIO_PROCESS, pid) < _NICE:
                 # A process id would mean its first thread alone.
                 os.setpriority(os.PRIO_PGRP, os.getpgid(pid), _NICE)
-    _LOG.info("priority_lowered", nice=_NICE)
+    if (nice := os.nice(0)) >= _NICE:
+        _LOG.info("priority_lowered", nice=nice)

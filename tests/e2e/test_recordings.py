@@ -51,6 +51,7 @@ def test_the_tables_equal_the_exchange_after_manager_and_ingestor_were_down(plat
             "record", "add", PATTERN.lower(), "--kind=tick", "--bars=1m", "--since", format_ns(since_ns)
         )
         assert f"{PATTERN} stands for 1 market now" in added.stdout, added.stderr
+        assert "only spot markets match" in added.stdout
         start = newest(platform)
         first = wait_until(lambda: stored(platform, start), what="the first trades", deadline_s=180)[0][0]
         resumable(platform, first)

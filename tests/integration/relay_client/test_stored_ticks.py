@@ -95,7 +95,7 @@ def test_stored_ticks_come_exact_and_ascending_with_what_is_missing(world: Gatew
         assert found.completeness.covered_ns == 3 * SECOND - 2
         assert (found.status, len(found.missing)) == ("PARTIAL", 3)
         assert "missing 2023-11-14T22:14:00Z to 2023-11-14T22:14:01.000000001Z, " in repr(found)
-        assert "nothing was lost" not in repr(found)
+        assert "no loss" not in repr(found)
         assert client.completeness(BTC, start=START, end=END) == found.completeness
         assert client.completeness("ETH/USDT.BINANCE", start=START, end=END).stored == 0
         assert len(client.ticks(BTC, start=START, end=END, limit=2)) == 2
@@ -300,4 +300,4 @@ def test_a_report_says_in_plain_words_since_when_a_ticker_is_recorded(world: Gat
     assert "DISCONNECT" not in told.stdout
     with world.client() as client:
         found = client.ticks(BTC, start=day_ns, end=day_ns + DAY_NS, unit="ns")
-    assert "nothing was lost since the recording began" in repr(found)
+    assert "no loss in this range" in repr(found)

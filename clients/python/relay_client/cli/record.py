@@ -37,7 +37,12 @@ def command() -> None:
 
 @command.command("add")
 @click.argument("tickers", nargs=-1, required=True)
-@click.option("--kind", "kinds", multiple=True, help="Data kind to record. [default: tick, unless --bars is given]")
+@click.option(
+    "--kind",
+    "kinds",
+    multiple=True,
+    help="Data kind, such as tick, quote or book; may be repeated. [default: tick, unless --bars is given]",
+)
 @click.option("--bars", multiple=True, metavar="PERIODS", help="Keep these bars fetched: 1m, or 1m,1h,1d.")
 @click.option("--since", help="Also fetch the past, back to this date or time.")
 @click.option("--standby", is_flag=True, help="Keep a second connection in another ingestor, which takes over.")
@@ -68,6 +73,9 @@ def add(
             if "*" in entry.name:
                 markets = "market" if len(entry.tickers) == 1 else "markets"
                 click.echo(f"{entry.name} stands for {len(entry.tickers)} {markets} now")
+            if "*" in entry.name and ":" not in entry.name:
+                exchange = entry.name.rpartition(".")[2]
+                click.echo(f"only spot markets match; a pattern for contracts has a colon, as in '*:*.{exchange}'")
             _show_problems(entry)
         note_simulation(client)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import math
 import operator
+import warnings
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from datetime import timedelta
@@ -150,7 +151,14 @@ def batch_kind(kind: object, topics: Iterable[str]) -> Kind:
         return checked_kind(kind)
     names = {topic.partition("|")[2] for topic in topics}
     kinds = [one for one in KINDS.values() if one.name in names and one.storage.number]
-    return kinds[0] if len(kinds) == 1 else TICK
+    if len(kinds) == 1:
+        return kinds[0]
+    if names and not names & {TICK.name, ""}:
+        # No error, because a topic of ticks may be added later.
+        choices = " or ".join(f"kind={one.name!r}" for one in kinds)
+        advice = f"pass {choices}" if kinds else "iterate over the subscription instead"
+        warnings.warn(f"batches() yields ticks, but no topic has any; {advice}", stacklevel=3)
+    return TICK
 
 
 def checked_kind(kind: object) -> Kind:

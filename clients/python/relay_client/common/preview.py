@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from decimal import Decimal
 from html import escape
+from textwrap import shorten
 from typing import TYPE_CHECKING
 
 from relay.access.redaction import printable
@@ -75,6 +76,8 @@ class Preview:
         while spare and sum(widths.values()) + len(_GAP) * (len(widths) - 1) > width:
             del widths[spare.pop()]
         lines = [_GAP.join(row[at].rjust(own) for at, own in widths.items()) for row in self.rows]
+        if hidden := [name for names in self.rows[:1] for at, name in enumerate(names) if at not in widths]:
+            lines.append(shorten(f"too wide to show: {', '.join(hidden)}", max(width, _CELL_MAX), placeholder=" …"))
         return "\n".join([self.caption, *lines])
 
     def html(self) -> str:

@@ -59,7 +59,7 @@ class _StoredBooks(Tabular, Generic[T]):
 
     def __repr__(self) -> str:
         state = f"missing {describe(self.missing)}" if self.missing else self.status
-        simulated = " simulated" if self.is_simulated else ""
+        simulated = ", simulated" if self.is_simulated else ""
         return f"{type(self).__name__}({self.ticker}: {len(self)}{simulated}, {state})"
 
     @property

@@ -69,7 +69,7 @@ class Digest:
             lines = [f"{one.title}: {one.body}" for one in self._first]
         else:
             lines = [f"{title} ({self._counts[title]:,}): {one.body}" for title, one in self._newest.items()]
-        lines = [_cut(line, _LINE_MAX) for line in lines]
+        lines = [_cut(line, max(_LINE_MAX, _BODY_MAX // len(lines))) for line in lines]
         if self.count > _LINES_MAX:
             lines.append("Each line has the newest of its kind. `relay events --since TIME` lists the stored events.")
         is_problem = any(one.is_problem for one in self._newest.values())

@@ -104,7 +104,7 @@ class Completeness:
 
     @property
     def is_lossless(self) -> bool:
-        """Whether the ticker was recorded in the range, and nothing is lost since its recording began."""
+        """Whether the ticker was recorded in the range, and nothing of the range was lost after that began."""
         is_explained = not self.lost_ranges and all(gap.is_before_all for gap in self.gaps)
         return (self.stored > 0 or self.covered_ns > 0) and not self.missing and is_explained
 

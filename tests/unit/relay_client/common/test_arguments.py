@@ -200,9 +200,14 @@ def test_a_number_of_the_wrong_kind_is_no_time_to_wait(client):
         (None, ["quote", "quote", "gap", "ohlc:60"], "quote"),
         (None, ["book"], "book"),
         (None, ["quote", "tick"], "tick"),
-        (None, ["ohlc:60"], "tick"),
         ("quote", ["quote", "tick"], "quote"),
     ],
 )
 def test_batches_are_of_the_only_kind_among_the_topics(kind, suffixes, expected):
     assert batch_kind(kind, [f"BTC/USDT.BINANCE|{suffix}" for suffix in suffixes]).name == expected
+
+
+@pytest.mark.parametrize(("suffixes", "advice"), [(["quote", "book"], "kind='book'"), (["depth:5:100"], "iterate")])
+def test_batches_that_would_wait_for_ever_warn(suffixes, advice):
+    with pytest.warns(UserWarning, match=advice):
+        assert batch_kind(None, [f"BTC/USDT.BINANCE|{suffix}" for suffix in suffixes]).name == "tick"

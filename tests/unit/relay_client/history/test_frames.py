@@ -20,6 +20,7 @@ from relay.protocol.v1.market_pb2 import Market
 from relay_client import Histories, History, RequestStatus, StoredBatches, StoredTicks, Symbol, SymbolList
 from relay_client.cli.output import write_file
 from relay_client.cli.tick_file import TickFile
+from relay_client.common.preview import Preview
 from relay_client.engine.stored.plan import HistoryQuery
 from relay_client.history.inventory import Inventory
 from relay_client.history.result import BAR_COLUMNS
@@ -163,7 +164,7 @@ def test_symbols_have_frames():
 
 def test_a_printed_result_is_a_table_with_its_prices_first(monkeypatch):
     monkeypatch.setenv("COLUMNS", "80")
-    caption, head, *rows = str(BARS).splitlines()
+    caption, head, *rows, _hidden = str(BARS).splitlines()
     assert caption == repr(BARS)
     assert head.split()[:4] == ["start", "open", "high", "close"]
     assert str(PRICE) in rows[0]
@@ -216,3 +217,9 @@ def test_a_bar_is_one_short_line_with_every_digit():
 def test_batches_are_one_line():
     batches = StoredBatches(BTC, SPAN, BARS.to_arrow().schema, (), None, print)
     assert repr(batches) == f"StoredBatches({BTC}, {SPAN}: nothing missing)"
+
+
+def test_columns_that_do_not_fit_are_named():
+    preview = Preview("caption", [["time", "price", "amount", "side"], ["1", "2", "3", "4"]])
+    assert preview.text(12).splitlines()[-1] == "too wide to show: amount, side"
+    assert "too wide" not in preview.text(80)
