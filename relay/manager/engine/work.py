@@ -194,9 +194,16 @@ class WorkEngine:
             if job.kind is JobKind.SYMBOLS:
                 job = replace(job, partial_code=message.error_code[:_NAME_BYTES_MAX])
             return self._table.delivered(job, rows=message.rows, notice=message.error_message, bar=bar, now_ns=now_ns)
+        return self._failed(job, message, now_ns=now_ns)
+
+    def _failed(self, job: Job, message: work_pb2.WorkComplete, *, now_ns: int) -> list[Command]:
         code = message.error_code or ErrorCode.INTERNAL
         if can_pass(code):
             return self._table.try_again(job, code=code, text=message.error_message, now_ns=now_ns, is_reported=True)
+        if job.kind is JobKind.PAST and code == ErrorCode.NOT_IMPLEMENTED and not (message.rows or job.logged):
+            # No rows are on their way. After an outage each book and quote feed has such a job, and waiting for their
+            # closing batches would hold up the trades for hours.
+            return self._table.close(job, code=code, text=message.error_message, now_ns=now_ns)
         return self._table.failed_for_good(job, code=code, text=message.error_message, now_ns=now_ns)
 
     def _charge(self, job: Job, rows: int, *, now_ns: int) -> AccessError | None:

@@ -255,3 +255,12 @@ def test_such_a_kind_needs_the_role_submit_and_follows_its_owner_s_limit():
     assert fetched.end_ns - fetched.start_ns == 1_000 * MINUTE
     assert "rows_per_day" in desk.fetch_problems()[0]
     assert {state for _, state, _ in desk.holes()} == {"WAITING"}
+
+
+def test_a_hole_without_a_source_is_lost_although_the_jobs_lag():
+    desk = Recording(kinds=["quote"], since=NOW - DAY)
+    desk.tables.holes[BTC, "quote"] = [hole(NOW - HOUR)]
+    desk.source = lambda _: ("NOT_IMPLEMENTED", 0)
+    desk.show = lambda *_, **__: None
+    assert len(desk.run_for(10 * SECOND, step_s=1)) == 1
+    assert [state for _, state, _ in desk.holes()] == ["LOST"]
