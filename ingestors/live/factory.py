@@ -85,7 +85,9 @@ def open_live_service(
                 shared_memory=None if settings.shared_memory == SHARED_MEMORY_OFF else settings.shared_memory,
             ),
             stamper=Stamper(epoch),
-            forwarder=LogForwarder(log, spill, acknowledged=acknowledged, counters=counters),
+            forwarder=LogForwarder(
+                log, spill, acknowledged=acknowledged, counters=counters, monotonic_ns=clock.monotonic_ns
+            ),
             topic_prefix=settings.topic_prefix,
             wall_ns=clock.wall_ns,
             monotonic_ns=clock.monotonic_ns,

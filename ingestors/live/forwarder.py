@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections import deque
 from collections.abc import Callable
 
@@ -16,6 +17,8 @@ __all__ = ["LogForwarder"]
 _TURN_MAX = 2_000
 """Spilled records that are forwarded in one turn, so that sockets are served in between."""
 _REFUSAL_CHARACTERS_MAX = 400
+_SILENCE_NS = 5_000_000_000
+"""After this long without an answer, records go to disk. The producer would hold minutes of them in memory."""
 
 
 class LogForwarder:
@@ -27,8 +30,17 @@ class LogForwarder:
     """
 
     def __init__(
-        self, log: EventLog, spill: Spill, *, acknowledged: Callable[[LogEntry], None], counters: Counters
+        self,
+        log: EventLog,
+        spill: Spill,
+        *,
+        acknowledged: Callable[[LogEntry], None],
+        counters: Counters,
+        monotonic_ns: Callable[[], int] = time.monotonic_ns,
     ) -> None:
+        self._monotonic_ns = monotonic_ns
+        self._waiting_since_ns = monotonic_ns()
+        self._is_silent = False
         self._log = log
         self._spill = spill
         self._counters = counters
@@ -52,7 +64,7 @@ class LogForwarder:
     @property
     def is_straight(self) -> bool:
         """Whether the log takes records, and nothing waits on disk."""
-        return self.is_prepared and not self._spill and not self._refused
+        return self.is_prepared and not self._spill and not self._refused and not self._is_silent
 
     @property
     def outstanding(self) -> int:
@@ -88,11 +100,14 @@ class LogForwarder:
         except StorageError:
             self._counters.add("live.spill.failed")
             kept = False
+            # Memory is the only place left.
+            self._is_silent = False
         self._counters.add("live.spill.kept" if kept else "live.spill.dropped")
         return kept
 
     def turn(self) -> None:
         """Hand out acknowledgements, and forward what waits."""
+        may_forward = self._watch_silence()
         for _ in range(len(self._done)):
             index, entry, error = self._done.popleft()
             self._unacknowledged.discard(index)
@@ -108,7 +123,7 @@ class LogForwarder:
         while self._refused and self._append(self._refused[0]):
             self._refused.popleft()
             self._spent_at.clear()
-        for _ in range(_TURN_MAX):
+        for _ in range(_TURN_MAX if may_forward else 0):
             waiting = self._spill.peek() if self.is_prepared and not self._refused else None
             if waiting is None or not self._append(waiting):
                 break
@@ -121,6 +136,17 @@ class LogForwarder:
     def close(self) -> None:
         """Close the spill; what waits there stays for the next start."""
         self._spill.close()
+
+    def _watch_silence(self) -> bool:
+        """Note whether the log answers; return whether to forward spilled records in this turn."""
+        now_ns = self._monotonic_ns()
+        is_answering = bool(self._done) or not self._unacknowledged
+        if not is_answering and now_ns - self._waiting_since_ns < _SILENCE_NS:
+            return not self._is_silent
+        # A silent log still gets some now and then, because its other partitions may work. They also stay on disk.
+        self._is_silent = not is_answering
+        self._waiting_since_ns = now_ns
+        return True
 
     def _remove_logged_segments(self) -> None:
         self._spent_at.extend([self.appended] * (self._spill.spent - len(self._spent_at)))

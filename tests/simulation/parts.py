@@ -334,6 +334,7 @@ class Ingestor:
             _Spill(self.spill, self.process),
             acknowledged=lambda entry: live.acknowledged(entry),  # noqa: PLW0108
             counters=self.counters,
+            monotonic_ns=self.host.monotonic_ns,
         )
         shared = FeedDependencies(
             sink=_Sink(world, self.process),

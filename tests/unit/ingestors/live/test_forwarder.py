@@ -47,9 +47,14 @@ class World:
     def __init__(self, folder: Path, *, bytes_max: int = 1 << 20) -> None:
         self.log, self.counters = ScriptedLog(), Counters()
         self.acknowledged: list[int] = []
+        self.seconds = 0
         self.spill = Spill(folder, bytes_max=bytes_max)
         self.forwarder = LogForwarder(
-            self.log, self.spill, acknowledged=lambda e: self.acknowledged.append(e.first), counters=self.counters
+            self.log,
+            self.spill,
+            acknowledged=lambda e: self.acknowledged.append(e.first),
+            counters=self.counters,
+            monotonic_ns=lambda: self.seconds * 10**9,
         )
         self.forwarder.is_prepared = True
 
@@ -177,3 +182,29 @@ def test_spilled_records_outlast_a_crash_until_the_log_has_them_all(world, tmp_p
     successor = World(tmp_path)
     successor.forwarder.turn()
     assert successor.logged() == replayed
+
+
+def _put_one_a_second(world, numbers):
+    for number in numbers:
+        world.seconds = number
+        world.forwarder.turn()
+        world.put([number])
+
+
+def test_a_crash_during_a_silence_of_the_log_loses_only_its_first_seconds(world, tmp_path):
+    world.log.late = []
+    _put_one_a_second(world, range(60))
+    world.forwarder.close()
+    successor = World(tmp_path)
+    successor.forwarder.turn()
+    assert successor.logged() == list(range(5, 60))
+
+
+def test_one_silent_partition_does_not_hold_up_the_others(world):
+    world.log.late = []
+    _put_one_a_second(world, range(7))
+    assert not world.forwarder.is_straight
+    world.log.late = None
+    _put_one_a_second(world, range(7, 20))
+    assert world.logged() == list(range(20))
+    assert world.forwarder.is_straight
