@@ -1,4 +1,4 @@
-"""A container engine for a machine that has none: Debian's packages, a base image made of Debian, Compose by Go."""
+"""A container engine for a machine that has none: Debian's packages, a base image of Debian, conda-forge's Compose."""
 
 from __future__ import annotations
 
@@ -17,8 +17,7 @@ __all__ = ["BASE_IMAGE", "engine_answers", "make_base_image", "own_engine"]
 
 BASE_IMAGE = "market-relay-base:bookworm-3"
 _PACKAGES = ("docker.io", "debootstrap", "iptables")
-_COMPOSE = "github.com/docker/compose/v2"
-_COMPOSE_VERSION = "v2.40.3"
+_COMPOSE = "docker-compose=2.40"
 _BUNDLE = Path("/etc/ssl/certs/ca-certificates.crt")
 _JAVA_BUNDLE = Path("/etc/ssl/certs/java/cacerts")
 
@@ -58,7 +57,7 @@ def own_engine(shell: Shell, folder: Path) -> Iterator[Shell]:
 
         wait_until(answers, what="dockerd to answer", deadline_s=120)
         if not talking.succeeds("docker", "compose", "version"):
-            _build_compose(shell, folder / "compose-source", plugins / "docker-compose")
+            _install_compose(shell, folder / "compose", plugins / "docker-compose")
         yield talking
     finally:
         engine.send_signal(signal.SIGTERM)
@@ -115,12 +114,10 @@ def _install(shell: Shell) -> None:
     )
 
 
-def _build_compose(shell: Shell, source: Path, target: Path) -> None:
-    if not shutil.which("go"):
-        raise SystemExit("expected Docker Compose v2, or Go to build it; found neither")
-    source.mkdir(parents=True, exist_ok=True)
+def _install_compose(shell: Shell, prefix: Path, target: Path) -> None:
+    """Debian 12 has only Compose v1."""
+    if not shutil.which("micromamba"):
+        raise SystemExit("expected Docker Compose v2, or micromamba to install it; found neither")
+    shell.run("micromamba", "create", "-q", "-y", "--no-deps", "-p", prefix, "-c", "conda-forge", _COMPOSE)
     target.parent.mkdir(parents=True, exist_ok=True)
-    (source / "go.mod").write_text(f"module compose\n\ngo 1.24\n\nrequire {_COMPOSE} {_COMPOSE_VERSION}\n")
-    imports = "\n".join(f'import _ "{_COMPOSE}/cmd/{package}"' for package in ("compose", "cmdtrace"))
-    (source / "needed.go").write_text(f"//go:build needed\n\npackage needed\n\n{imports}\n")
-    shell.run("go", "build", "-o", target, f"{_COMPOSE}/cmd", cwd=source, GOFLAGS="-mod=mod")
+    shutil.copy(prefix / "bin" / "docker-compose", target)
