@@ -21,7 +21,8 @@ from relay_client.notify import conditions, service
 from relay_client.notify.command import command
 from relay_client.notify.destinations import destinations_of
 from tests.support.event_world import EventWorld
-from tests.support.processes import free_port, wait_until
+from tests.support.platform import RELAY
+from tests.support.processes import Process, free_port, wait_until
 
 
 @pytest.fixture(scope="module")
@@ -151,3 +152,16 @@ def test_a_test_message_is_reported_in_sentences(hook):
     refusal = CliRunner().invoke(command, ["--test", hook.url]).output
     assert "403" in refusal
     assert "{" not in refusal
+
+
+def test_the_ports_of_the_relay_can_be_given_as_options(world, hook, tmp_path):
+    ports = world.ports[0]
+    options = [f"--request-port={ports['request']}", f"--subscribe-port={ports['subscribe']}"]
+    with world.producer() as events:
+        events.send("by-options", "found by its ports", priority=Priority.CRITICAL)
+        events.flush()
+    notifier = Process([*RELAY, "notify", hook.url, *options], log=tmp_path / "notify.log")
+    try:
+        wait_until(lambda: "found by its ports" in str(hook.taken), what="the event")
+    finally:
+        notifier.terminate()

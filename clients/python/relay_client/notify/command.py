@@ -34,16 +34,18 @@ _TEST = Notice("Market Relay", "Notifications will arrive here.")
 @click.option("--test", "is_test", is_flag=True, help="Send one message to each URL, and exit.")
 @click.option("--user", help="Whose events; with keys, an admin may name local. [default: your own]")
 @click.option("--host", help="Host of the relay. [default: RELAY_CLIENT_HOST, the file, 127.0.0.1]")
+@click.option("--request-port", type=click.IntRange(1, 65_535), help="[default: 5559]")
+@click.option("--subscribe-port", type=click.IntRange(1, 65_535), help="[default: 5558]")
 @click.option("--config", type=click.Path(path_type=Path), help="Settings file (TOML, tables [notify] and [client]).")
 @click.option("--parent-pid", type=int, help="Exit when this parent process has died.")
 def command(
     urls: tuple[str, ...],
     user: str | None,
-    host: str | None,
     config: Path | None,
     parent_pid: int | None,
     *,
     is_test: bool,
+    **address: str | int | None,
 ) -> None:
     """Send your alerts to a chat, by mail or to a webhook.
 
@@ -63,7 +65,7 @@ def command(
             _test(destinations)
             return
     with ExitStack() as opened:
-        relay = load_settings(ClientSettings, overrides={"host": host}, config_file=config)
+        relay = load_settings(ClientSettings, overrides=address, config_file=config)
         client = opened.enter_context(Client(settings=relay, key=settings.key, transport="tcp"))
         notifier = Notifier(
             client, destinations, address=relay.requests_at, user=settings.user, data_folder=settings.data_folder
