@@ -212,7 +212,12 @@ class CcxtAdapter:
             kept_seconds = self._limits.kept_seconds(period_seconds)
             edge_ns = 0 if kept_seconds is None else align_up_ns(now_ns - kept_seconds * NANOSECONDS, period_seconds)
             # A known limit only saves requests: bars before it are still found.
-            if before_ns < edge_ns and await run(rows.earlier(edge_ns)) is None:
+            beyond_ns = await run(rows.earlier(edge_ns)) if before_ns < edge_ns else None
+            if beyond_ns is not None and before_ns < beyond_ns:
+                # The known limit has a margin, so the real one is usually at this bar.
+                edge_ns = beyond_ns
+                beyond_ns = await run(rows.earlier(edge_ns))
+            if before_ns < edge_ns and beyond_ns is None:
                 from_ns = edge_ns
             elif (earlier_ns := await run(rows.earlier(before_ns))) is not None:
                 return earlier_ns

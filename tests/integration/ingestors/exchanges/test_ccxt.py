@@ -198,3 +198,13 @@ async def test_with_a_simulation_ccxt_asks_only_there():
         result = await used.run(history_request("BTC/USDT.MEXC", seconds(TODAY - HOUR, TODAY)))
     assert result.rows == 60
     assert all(path.startswith("/mexc/api/") for path in server.asked)
+
+
+@in_loop
+async def test_a_known_depth_saves_the_search_in_spite_of_its_margin():
+    edge = NOW // 60 * 60 - 3_000 * 60
+    answer = mexc(lambda period: edge if period == 60 else LONG_AGO)
+    span = seconds(edge - 100 * DAY, edge + HOUR)
+    result, found, asked, _ = await fetch("MEXC", answer, span, depth_bars=3_000)
+    assert (result.code, covered(found)) == ("BEFORE_LISTING", [seconds(edge, edge + HOUR)])
+    assert len(asked) < 25

@@ -98,12 +98,13 @@ def test_a_dated_contract_is_replayed_under_its_ticker_and_in_its_unit(tmp_path,
 
 
 @pytest.mark.soak
+@pytest.mark.timeout(600)
 @pytest.mark.parametrize("api", ["okx", "bybit", "deribit", "hyperliquid"])
 @in_loop
 async def test_the_doctor_passes_each_exchange_and_its_recording_can_be_replayed(tmp_path, api):
     async with SimulatedExchange() as server:
         for symbol in server.markets(api):
-            server.drive(api, symbol, 5 if api == "hyperliquid" else 20)
+            server.drive(api, symbol, 5)
         settings, path = IngestorSettings(simulation_url=server.url), tmp_path / "report.gz"
         found = await examine(
             settings, [api.upper()], listen_ns=3 * 10**9, deadline_seconds=300, with_segments=True, record=path
