@@ -220,6 +220,10 @@ class BookJournal:
         """
         if self.levels is None:
             return
+        if self._held is not None and not self._is_misdated and self._timestamps.confirm_by_connection():
+            for body in self._held:
+                self._write(body)
+            self._held = None
         if self._held is not None:
             # No message has decided on the last timestamp, but by now that update has happened either way.
             if time_ns >= max(self._row_ns, self._timestamps.latest_ns(self.received_ns)):

@@ -94,5 +94,12 @@ class TimestampCheck:
         self._count += 1
         return not is_refuted
 
+    def confirm_by_connection(self) -> bool:
+        """End the suspicion if the whole connection has come to show the last lead; return whether it has."""
+        if self.shown_lead_ns is None or self._previous_ns > self.shown_lead_ns + STEP_NS:
+            return False
+        self.is_suspect = False
+        return True
+
     def _with_shown(self, lead_ns: int) -> int:
         return lead_ns if self.shown_lead_ns is None else max(lead_ns, self.shown_lead_ns)
