@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterable
-from itertools import accumulate
+from collections.abc import Iterable, Mapping
+from itertools import accumulate, pairwise
 
 from ingestors.simulation.books.stream import applied
 from ingestors.simulation.records import BookStep
@@ -17,6 +17,9 @@ class RecordedBook:
     """A book made from journal rows, with at least one snapshot. The first snapshot also applies to earlier times."""
 
     def __init__(self, rows: Iterable[BookUpdate]) -> None:
+        rows = list(rows)
+        rescaling = {row.number for before, row in pairwise(rows) if _is_rescaling(before, row)}
+        rescaled: list[int] = []
         kept = [row for row in rows if row.kind in (BookUpdate.SNAPSHOT, BookUpdate.DELTA)]
         self.decimals = max(row.price_decimals for row in kept), max(row.amount_decimals for row in kept)
         self._steps: list[BookStep] = []
@@ -31,6 +34,8 @@ class RecordedBook:
                 self._steps[-1].bids.update(bids)
                 self._steps[-1].asks.update(asks)
                 continue
+            if row.number in rescaling:
+                rescaled.append(len(self._steps))
             previous = self._steps[-1].sequence if self._steps else 0
             sequence = row.sequence if row.HasField("sequence") else previous + 1
             is_snapshot = row.kind == BookUpdate.SNAPSHOT
@@ -38,6 +43,9 @@ class RecordedBook:
         self.times_ns = list(accumulate((step.time_ns for step in self._steps), max))
         self._snapshots = [position for position, step in enumerate(self._steps) if step.is_snapshot]
         self._subscribed: int | None = None
+        for position in rescaled:
+            self._steps[position] = _as_delta(self.state(position - 1), self._steps[position])
+            self._snapshots.remove(position)
 
     def position_at(self, time_ns: int) -> int:
         return max(0, bisect_right(self.times_ns, time_ns) - 1)
@@ -66,3 +74,21 @@ class RecordedBook:
 
     def _snapshot_before(self, position: int) -> int:
         return self._snapshots[bisect_right(self._snapshots, position) - 1]
+
+
+def _is_rescaling(before: BookUpdate, row: BookUpdate) -> bool:
+    """The journal stores a delta that needs more decimals as a snapshot. A stream of deltas alone would lack it."""
+    is_in_run = row.number == before.number + 1 and before.kind != BookUpdate.INVALID
+    has_grown = row.price_decimals > before.price_decimals or row.amount_decimals > before.amount_decimals
+    return row.kind == BookUpdate.SNAPSHOT and is_in_run and has_grown
+
+
+def _as_delta(before: BookStep, whole: BookStep) -> BookStep:
+    bids = _changes(before.bids, whole.bids)
+    asks = _changes(before.asks, whole.asks)
+    return whole._replace(bids=bids, asks=asks, is_snapshot=False)
+
+
+def _changes(before: Mapping[int, int], after: Mapping[int, int]) -> dict[int, int]:
+    removed = {price: 0 for price in before if price not in after}
+    return removed | {price: amount for price, amount in after.items() if before.get(price) != amount}

@@ -7,6 +7,7 @@ from decimal import Decimal
 import pyarrow as pa
 import pytest
 
+from ingestors.simulation.books.recorded import RecordedBook
 from relay.protocol.books.bars import bar_table
 from relay.protocol.books.journal import CHECKPOINT_NS, BookJournal
 from relay.protocol.books.levels import PriceLevels
@@ -328,3 +329,23 @@ def test_a_damaged_batch_raises_only_its_own_error():
         except EnvelopeError:
             refused += 1
     assert refused > 1_000
+
+
+def test_a_delta_that_needs_more_decimals_is_replayed_as_a_delta():
+    one = Recorder().snapshot(1, [[2, 1], [1, 1]]).delta(2, [[3, 0.5], [1, 0]])
+    book = RecordedBook(map(BookUpdate.FromString, one.bodies))
+    assert (book.step(1).is_snapshot, book.step(1).bids) == (False, {3: 5, 1: 0})
+    assert book.state(1).bids == {3: 5, 2: 10}
+
+
+@pytest.mark.parametrize(("connection_lead_s", "bid"), [(4, 2), (0, None)])
+def test_other_markets_of_its_connection_confirm_the_last_timestamp_of_a_quiet_book(connection_lead_s, bid):
+    one = Recorder().snapshot(0, [[1, 1]])
+    journal = one.journal
+    journal.advance(T0 + 5 * S, T0 + S)
+    journal.levels.apply_json(b"[[2, 1]]", b"[]", 0)
+    journal.delta(journal.levels, T0 + 5 * S, T0 + S, None)
+    assert not journal.is_settled
+    journal.on_lead(connection_lead_s * S)
+    journal.quiet(T0 + 11 * S)
+    assert one.best_bids(5, 11) == [bid, 2]
