@@ -150,6 +150,7 @@ def test_books_quotes_routes_and_exports_name_the_unit_and_the_known_range(platf
 
 
 @pytest.mark.soak
+@pytest.mark.timeout(3_600)
 def test_nearly_every_second_is_right_without_faults(platform, server):
     with platform.client() as client:
         for ticker in TICKERS:
@@ -161,6 +162,7 @@ def test_nearly_every_second_is_right_without_faults(platform, server):
 
 
 @pytest.mark.soak
+@pytest.mark.timeout(3_600)
 def test_no_second_is_wrong_in_a_long_mix_of_faults(platform, server):
     choose = random.Random(1)
     kinds = [("half_open",), ("disconnect",), ("stall", 2), ("stall", 8), ("stall", 15), ("lose", "ETHUSDT")]
