@@ -64,8 +64,8 @@ def add_socket_control(
         exchange = str(order.get("exchange"))
         return {"first_ids": {str(s): set_rate(exchange, str(s), share + (n < rest)) for n, s in enumerate(symbols)}}
 
-    def move(value: object) -> object:
-        _move(pump, _object(value, "trades", "seconds", "to", "speed"))
+    async def move(value: object) -> object:
+        await _move(pump, _object(value, "trades", "seconds", "to", "speed"))
         return clock_state(None)
 
     def clock_state(_: object) -> object:
@@ -87,7 +87,7 @@ def add_socket_control(
     application.router.add_get("/sockets", _serving(counts))
 
 
-def _move(pump: SocketPump, order: Mapping[str, object]) -> None:
+async def _move(pump: SocketPump, order: Mapping[str, object]) -> None:
     clock = pump.replay
     if clock is None or len(order) != 1:
         raise _invalid("expected one of trades, seconds, to and speed, and a simulation with a live replay")
@@ -103,7 +103,7 @@ def _move(pump: SocketPump, order: Mapping[str, object]) -> None:
         clock.advance_trades(amount)
     else:
         clock.advance_to(clock() + amount * NANOSECONDS)
-    pump.flush()
+    await pump.flush()
 
 
 def _hub_state(hub: SocketHub) -> Mapping[str, object]:
@@ -124,6 +124,8 @@ def _serving(handler: Handler) -> Callable[[web.Request], Awaitable[web.Response
         body = await request.read()
         try:
             value = handler(msgspec.json.decode(body) if body else None)
+            if isinstance(value, Awaitable):
+                value = await value
         except (RelayError, msgspec.DecodeError) as error:
             refusal = {"error": str(error), "code": ErrorCode.INVALID_REQUEST}
             return web.Response(status=400, body=msgspec.json.encode(refusal), content_type=JSON)

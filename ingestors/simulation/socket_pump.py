@@ -48,10 +48,11 @@ class SocketPump:
         moment = Moment(self._clock(), self._wall_clock())
         return sum(hub.turn(moment) for hub in self.hubs if hub.clients)
 
-    def flush(self) -> None:
+    async def flush(self) -> None:
         """Send everything up to the clock's time."""
-        while self.turn():
-            pass
+        while self.turn():  # noqa: ASYNC110 - each turn does work
+            # A long step takes seconds, and an ingestor withholds its books if its pings go unanswered.
+            await asyncio.sleep(0)
 
     def _move(self) -> bool:
         if self.replay is None or not self.replay.is_running:

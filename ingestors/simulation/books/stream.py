@@ -11,7 +11,7 @@ from ingestors.simulation.trade_texts import number_writer
 
 __all__ = ["BookSession", "BookStream", "applied", "level_texts"]
 
-_TURN_STEPS_MAX = 500
+_TURN_STEPS_MAX = 100
 
 
 class BookSession(Protocol):
