@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 
 from relay_client import BookUnavailableError
-from tests.support.books import check_played_books, expected_books, levels_of
+from tests.support.books import check_played_books, expected_books, shows
 from tests.support.platform import Platform
 from tests.support.processes import wait_until
 
@@ -37,7 +37,7 @@ def test_a_replayed_capture_gives_its_expected_books_live_and_stored(recorded_da
             for ticker, time_ns, levels, _ in expected:
                 read = partial(stored_book, client, ticker, time_ns)
                 book = wait_until(read, what=f"the stored book of {ticker} at {time_ns}", deadline_s=120)
-                assert levels_of(book) == levels, (ticker, time_ns)
+                assert shows(book, levels), (ticker, time_ns)
 
 
 def stored_book(client, ticker, time_ns):

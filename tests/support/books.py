@@ -90,6 +90,14 @@ def expected_books(path):
             )
 
 
+def shows(book, levels):
+    """Return whether a book has these levels. An incomplete one lacks those beyond its snapshot's range."""
+    if book.is_complete:
+        return levels_of(book) == levels
+    sides = levels_of(book)
+    return any(sides) and all(side == wanted[: len(side)] for side, wanted in zip(sides, levels, strict=True))
+
+
 def check_played_books(books, path, play):
     """Wait for a subscription's first books, ``play`` the recording to its end, and compare with the expected ones."""
     expected = {row[:2]: row[2] for row in expected_books(path)}
@@ -104,7 +112,7 @@ def check_played_books(books, path, play):
     def is_reached(ticker, end_ns):
         # A message that changes no level within the subscribed depth is not sent.
         book = newest[ticker]
-        return end_ns - 10**9 < book.time_ns <= end_ns and levels_of(book) == expected[ticker, end_ns]
+        return end_ns - 10**9 < book.time_ns <= end_ns and shows(book, expected[ticker, end_ns])
 
     take_until(lambda: newest.keys() == ends.keys())
     first = dict(newest)
@@ -112,4 +120,4 @@ def check_played_books(books, path, play):
     take_until(lambda: all(is_reached(*end) for end in ends.items()))
     for (ticker, time_ns), levels in expected.items():
         known = [key for key in seen if key[0] == ticker and key[1] <= time_ns]
-        assert levels_of(seen[known[-1]] if known else first[ticker]) == levels, (ticker, time_ns)
+        assert shows(seen[known[-1]] if known else first[ticker], levels), (ticker, time_ns)
