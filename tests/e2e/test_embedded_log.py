@@ -75,12 +75,7 @@ def test_trades_of_a_damaged_batch_are_fetched_again_on_kafka(tmp_path, monkeypa
     monkeypatch.setenv("RELAY_JOB_DRIVER_TICKS_MAX", "0")
     with closing(Platform(tmp_path / "data", "--event-log", "kafka")) as platform:
         platform.wait_ready()
-        try:
-            damage_a_batch(platform, "kafka/data")
-        except AssertionError:
-            if "rd_slice_narrow_copy: Assertion" in (platform.folder / "logs" / "history.log").read_text():
-                pytest.xfail("librdkafka aborts on some bytes after a damaged batch; see docs/operations.md")
-            raise
+        damage_a_batch(platform, "kafka/data")
         assert "damaged or lost" in platform.command("status").stdout
 
 

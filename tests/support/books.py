@@ -94,8 +94,10 @@ def shows(book, levels):
     """Return whether a book has these levels. An incomplete one lacks those beyond its snapshot's range."""
     if book.is_complete:
         return levels_of(book) == levels
-    sides = levels_of(book)
-    return any(sides) and all(side == wanted[: len(side)] for side, wanted in zip(sides, levels, strict=True))
+    low, high = book.complete_range
+    bids = [level for level in levels[0] if low is None or level[0] >= low]
+    asks = [level for level in levels[1] if high is None or level[0] <= high]
+    return bool(bids or asks) and levels_of(book) == (bids, asks)
 
 
 def check_played_books(books, path, play):

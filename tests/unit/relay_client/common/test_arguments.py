@@ -207,7 +207,9 @@ def test_batches_are_of_the_only_kind_among_the_topics(kind, suffixes, expected)
     assert batch_kind(kind, [f"BTC/USDT.BINANCE|{suffix}" for suffix in suffixes]).name == expected
 
 
-@pytest.mark.parametrize(("suffixes", "advice"), [(["quote", "book"], "kind='book'"), (["depth:5:100"], "iterate")])
+@pytest.mark.parametrize(
+    ("suffixes", "advice"), [(["quote", "book"], "kind='book'"), (["depth:5:100"], "iterate"), (["ohlc:60"], "iterate")]
+)
 def test_batches_that_would_wait_for_ever_warn(suffixes, advice):
     with pytest.warns(UserWarning, match=advice):
         assert batch_kind(None, [f"BTC/USDT.BINANCE|{suffix}" for suffix in suffixes]).name == "tick"
