@@ -300,4 +300,4 @@ def test_a_report_says_in_plain_words_since_when_a_ticker_is_recorded(world: Gat
     assert "DISCONNECT" not in told.stdout
     with world.client() as client:
         found = client.ticks(BTC, start=day_ns, end=day_ns + DAY_NS, unit="ns")
-    assert "no loss in this range" in repr(found)
+    assert "no loss is known in this range" in repr(found)

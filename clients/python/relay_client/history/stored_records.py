@@ -65,7 +65,7 @@ class StoredRecords(Tabular, Generic[T]):
     def __repr__(self) -> str:
         state = f"missing {describe(self.missing)}" if self.missing else self.status
         if self.missing and self.completeness.is_lossless:
-            state += "; no loss in this range"
+            state += "; no loss is known in this range"
         what = self.kind.storage.table
         if self.is_simulated:
             what = f"simulated {what}"
