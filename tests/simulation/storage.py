@@ -83,6 +83,8 @@ class Tables(MemoryTables):
         self.conflicts = []
         self.is_lagging = False
         self._times = defaultdict(list)
+        self._runs = defaultdict(list)
+        self._not_in_runs = defaultdict(dict)
         self._spans = defaultdict(dict)
         self._fetched_spans = defaultdict(list)
         self._gaps = defaultdict(list)
@@ -115,21 +117,28 @@ class Tables(MemoryTables):
         for feed in [one for one in self.rows if one.endswith("|book")]:
             self.rows[feed] = {number: row for number, row in self.rows[feed].items() if row.timestamp >= before_ns}
             del self._times[feed][: bisect_left(self._times[feed], before_ns)]
+            self._runs[feed] = []
+            self._not_in_runs[feed] = {number: row.timestamp for number, row in self.rows[feed].items()}
 
     def runs(self, feed):
-        rows = self.rows[feed]
-        columns = {"number": list(rows), "time_ns": [row.timestamp for row in rows.values()]}
-        return joined(runs_of(pa.table(columns), "number")) if rows else []
+        """The manager asks every minute, so a month can only afford to look at the new rows."""
+        if times := self._not_in_runs.pop(feed, None):
+            new = pa.table({"number": list(times), "time_ns": list(times.values())})
+            self._runs[feed] = joined([*self._runs[feed], *runs_of(new, "number")])
+        return self._runs[feed]
 
     def complete_time(self, feed):
         """Return the ranges that a read would call complete."""
+        runs = self.runs(feed)
+        # A feed's span has an effect only at the end of a run.
+        at_ends = {run.last: self._spans[feed][run.last] for run in runs if run.last in self._spans[feed]}
         spans = [
             {"start_ns": start, "end_ns": end, "first_number": None, "last_number": last, "source": SpanSource.FEED}
-            for last, (start, end) in self._spans[feed].items()
+            for last, (start, end) in at_ends.items()
         ]
         gaps = [{"first_number": first, "cause": cause} for first, cause in self._gaps[feed]]
         claims = spans_of_rows([*spans, *self._fetched_spans[feed]], gaps)
-        return proved(self.runs(feed), claims, may_overlap=feed.endswith("|book"))
+        return proved(runs, claims, may_overlap=feed.endswith("|book"))
 
     def _archive(self):
         if self.is_lagging or self.is_away or self._log.is_away:
@@ -175,6 +184,7 @@ class Tables(MemoryTables):
         stored = self.rows[feed].setdefault(number, message)
         if stored is message:
             insort(self._times[feed], message.timestamp)
+            self._not_in_runs[feed][number] = message.timestamp
         elif is_trade and stored.amount != message.amount:
             self.conflicts.append(f"{feed}: the number {number} is given to two trades")
 

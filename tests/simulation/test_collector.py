@@ -58,6 +58,7 @@ def test_new_seeds(_):
 @pytest.mark.timeout(12 * 3_600)
 def test_a_month_with_a_storm_every_day():
     with World(_new_seed(), slack=SECOND, pace=20).running() as world:
-        for _ in range(30):
+        for day in range(1, 31):
+            print("day", day, flush=True)
             world.storm(10 * MINUTE)
             world.calm(DAY - RECOVERY - 10 * MINUTE)
