@@ -48,6 +48,7 @@ from relay.supervisor.status_page import (
     queries_table,
     recordings_table,
     tickers_table,
+    verdict,
 )
 from relay.supervisor.supervise import Supervisor
 
@@ -256,6 +257,7 @@ def status(*, config: Path | None, as_json: bool, **overrides: Any) -> None:
         click.echo(f"data: {decimal(sum(sizes.values()))} ({largest}); disk: {disk}")
         for warning in filter(None, (disk.warning, *(text for part in parts for text in part.get("warnings", ())))):
             click.echo(f"warning: {warning}")
+        click.echo(verdict(parts))
     raise SystemExit(0 if parts and all(map(is_working, parts)) else 1)
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import urllib.error
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -23,9 +23,12 @@ __all__ = [
     "query_errors",
     "recordings_table",
     "tickers_table",
+    "verdict",
 ]
 
 _STATUS_FIELDS = ("queries", "tickers", "cluster", "warnings", "failing_recordings")
+_NO_STATUS_PAGE = (403, 404)
+"""The simulation and the web server have none. Behind a proxy, the web server refuses all but its health check."""
 _ANSWER_WAIT_S = 15
 """A healthy part can take seconds to answer on a busy machine."""
 
@@ -142,9 +145,25 @@ def recordings_table(parts: Iterable[Mapping[str, Any]]) -> Table | None:
 
 def is_working(part: Mapping[str, Any]) -> bool:
     """Return whether a described part is ready, and none of its feeds or recordings has failed."""
-    if part["health"] != "ready" or part.get("failing_recordings"):
-        return False
-    return not any(feed.get("reason") for feed in part.get("tickers", {}).values())
+    return not _faults(part)
+
+
+def verdict(parts: Sequence[Mapping[str, Any]]) -> str:
+    """Return the line that explains the exit code."""
+    if not parts:
+        return "not ok: no part has started yet"
+    if faults := [f"{part['name']} ({fault})" for part in parts for fault in _faults(part)]:
+        return f"not ok: {', '.join(faults)}"
+    return "ok: every part is ready, and reports no failing feed or recording"
+
+
+def _faults(part: Mapping[str, Any]) -> list[str]:
+    faults = [] if part["health"] == "ready" else [part["health"]]
+    if recordings := {one["name"] for one in part.get("failing_recordings", ())}:
+        faults.append(f"failing recordings: {len(recordings)}")
+    if feeds := [feed for feed in part.get("tickers", {}).values() if feed.get("reason")]:
+        faults.append(f"failing feeds: {len(feeds)}")
+    return faults
 
 
 def _health(part: Mapping[str, Any]) -> str:
@@ -180,12 +199,12 @@ def query_errors(ready_url: str, token: str = "") -> list[str]:
 
 
 def _status(ready_url: str, token: str, timeout_s: float = 2) -> dict[str, Any] | None:
-    """Return a part's status page: empty if it has none, and None if it does not answer."""
+    """Return a part's status page: empty if it has none, and None if it does not answer or refuses."""
     if not ready_url:
         return {}
     try:
         return dict(get_json(ready_url.rpartition("/")[0] + "/status", token, timeout_s=timeout_s))
-    except urllib.error.HTTPError:
-        return {}
+    except urllib.error.HTTPError as error:
+        return {} if error.code in _NO_STATUS_PAGE else None
     except OSError:
         return None

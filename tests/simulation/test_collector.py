@@ -59,6 +59,6 @@ def test_new_seeds(_):
 def test_a_month_with_a_storm_every_day():
     with World(_new_seed(), slack=SECOND, pace=20).running() as world:
         for day in range(1, 31):
-            print("day", day, flush=True)
+            print("day", day, flush=True)  # noqa: T201
             world.storm(10 * MINUTE)
             world.calm(DAY - RECOVERY - 10 * MINUTE)

@@ -7,16 +7,18 @@ from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from types import SimpleNamespace
 
+import pytest
+
 from relay.supervisor.children import is_ready
-from relay.supervisor.status_page import describe_parts, is_working
+from relay.supervisor.status_page import describe_parts, is_working, verdict
 
 
 @contextmanager
-def part_that_answers(should_answer):
+def part_that_answers(should_answer, status_code=200):
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self):
             if should_answer(self.path):
-                self.send_response(200)
+                self.send_response(status_code if self.path == "/status" else 200)
                 self.end_headers()
                 self.wfile.write(b"{}")
 
@@ -51,3 +53,22 @@ def test_a_part_whose_status_page_does_not_answer_is_not_called_healthy():
         (described,) = describe_parts([part])
     assert described["health"] == "no answer"
     assert not is_working(described)
+
+
+@pytest.mark.parametrize(("code", "health"), [(401, "no answer"), (500, "no answer"), (403, "ready"), (404, "ready")])
+def test_a_status_page_that_fails_is_told_from_a_part_without_one(code, health):
+    with part_that_answers(lambda _: True, code) as part:
+        (described,) = describe_parts([part])
+    assert described["health"] == health
+
+
+def test_the_verdict_names_each_part_that_makes_the_command_fail():
+    parts = [
+        {"name": "gateway", "health": "ready"},
+        {"name": "history", "health": "dead"},
+        {"name": "manager", "health": "ready", "failing_recordings": [{"name": "A"}, {"name": "A"}]},
+        {"name": "ingestor", "health": "ready", "tickers": {"A": {"reason": "refused"}, "B": {}}},
+    ]
+    assert verdict(parts) == "not ok: history (dead), manager (failing recordings: 1), ingestor (failing feeds: 1)"
+    assert verdict(parts[:1]).startswith("ok: ")
+    assert verdict([]).startswith("not ok: ")
