@@ -93,7 +93,8 @@ class JobTable:
         for request in requests:
             self._requests.setdefault(request.job_id, []).append(request)
             self._by_request[request.request_id] = request
-        for job in sorted(jobs, key=lambda j: j.created_ns):
+        for stored in sorted(jobs, key=lambda j: j.created_ns):
+            job = self._on_present_clock(stored, now_ns)
             self._add(job)
             if job.state is JobState.DISPATCHED and job.assignment is not None:
                 self._broker.restore(job.job_id, job.attempt, job.assignment, now_ns=now_ns)
@@ -359,6 +360,15 @@ class JobTable:
             return []
         cancel = work_pb2.IngestorControl(action=work_pb2.IngestorControl.CANCEL, request_id=job.job_id)
         return [SendWork(lease.route, cancel)]
+
+    def _on_present_clock(self, job: Job, now_ns: int) -> Job:
+        """Shorten the waits of a job that was stored before the clock was set back."""
+        if job.created_ns > now_ns and job.not_before_ns <= job.created_ns:
+            deadline_ns = job.deadline_ns and min(job.deadline_ns, now_ns + self._rules.deadline_ns)
+            return replace(job, not_before_ns=min(job.not_before_ns, now_ns), deadline_ns=deadline_ns)
+        if job.state is JobState.QUEUED:
+            return replace(job, not_before_ns=min(job.not_before_ns, now_ns + self._rules.backoff_max_ns))
+        return job
 
     def _add(self, job: Job) -> None:
         self._jobs[job.job_id] = job
