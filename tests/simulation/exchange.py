@@ -261,6 +261,8 @@ class Socket:
         for ticker in tickers:
             if ticker in self.tickers:
                 self.tickers.remove(ticker)
+            # The deltas of a new subscription follow a new snapshot, and so reveal no earlier loss.
+            self._lost.pop(ticker, None)
             if is_on:
                 self._subscribe(self._exchange.markets[ticker])
 

@@ -55,6 +55,17 @@ def test_new_seeds(_):
 
 
 @pytest.mark.soak
+@pytest.mark.timeout(3_600)
+@pytest.mark.parametrize("_", range(3))
+def test_thirty_storms_in_a_row(_):
+    """What one storm leaves behind meets the next. The month shows that too, but takes hours."""
+    with World(_new_seed(), slack=SECOND, pace=20).running() as world:
+        for _ in range(30):
+            world.storm(10 * MINUTE)
+            world.calm(10 * MINUTE)
+
+
+@pytest.mark.soak
 @pytest.mark.timeout(12 * 3_600)
 def test_a_month_with_a_storm_every_day():
     with World(_new_seed(), slack=SECOND, pace=20).running() as world:

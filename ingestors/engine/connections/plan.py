@@ -7,7 +7,8 @@
                  silent although newer trades exist ──► Stalled, subscribed again; the second time on a new connection
 
 A connection that is to end while it still works is replaced first: its successor confirms everything, both run for a
-while, then the old one is closed; the tickers are not interrupted.
+while, then the old one is closed; the tickers are not interrupted. That needs a frame on the old one in that time:
+if it had stalled, the trades that it holds back are on neither.
 """
 
 from __future__ import annotations
@@ -98,7 +99,10 @@ class ConnectionPlan:
 
     def alive_ns(self, ticker: str) -> int:
         """Return the wall time of the newest frame on a ticker's connection, 0 when it has none."""
-        return max((connection.alive_wall_ns for connection in self._serving(ticker)), default=0)
+        serving = self._serving(ticker)
+        if len(serving) > 1:
+            serving = list(filter(self._watches[ticker].waits_for, serving)) or serving
+        return max((connection.alive_wall_ns for connection in serving), default=0)
 
     def delay_ns(self, ticker: str, now_ns: int) -> int:
         """Return how late messages arrive on a ticker's connection."""
@@ -307,14 +311,18 @@ class ConnectionPlan:
     def _maintain(self, connection: ConnectionState, now_ns: int) -> list[PlanCommand]:
         if connection.is_silent(now_ns):
             return self._leave(connection, Leave(LostCause.SILENCE, "the connection is silent"), now_ns)
-        if connection.retire_ns is not None and connection.retire_ns <= now_ns:
+        is_awaited = connection.retire_ns is not None and self._is_awaited(connection)
+        if connection.retire_ns is not None and connection.retire_ns <= now_ns and not is_awaited:
             return self._retire(connection)
         if connection.end_ns is not None and connection.end_ns <= now_ns:
             self._hand_over(connection, due_ns=now_ns)
         old = self._connections.get(connection.replaces) if connection.replaces is not None else None
         if old is not None and old.retire_ns is None and connection.is_complete:
             old.retire_ns = now_ns + self._rules.overlap_ns
-        return [*connection.send_due(now_ns), *connection.ping_due(now_ns)]
+        return [*connection.send_due(now_ns), *connection.ping_due(now_ns, is_awaited=is_awaited)]
+
+    def _is_awaited(self, connection: ConnectionState) -> bool:
+        return any(self._watches[ticker].waits_for(connection) for ticker in connection.listings)
 
     def _open_by_ticker(self) -> dict[str, list[ConnectionState]]:
         found: dict[str, list[ConnectionState]] = {ticker: [] for ticker in self._watches}
@@ -397,6 +405,8 @@ class ConnectionPlan:
             connection.window.rejections = 0
         watch = self._watches[ticker]
         is_new = connection.number not in watch.serving
+        if is_new and watch.serving and not self._rules.needs_proof:
+            watch.joined = connection.number, connection.active_ns
         watch.serving.add(connection.number)
         watch.fault = ""
         commands: list[PlanCommand] = []
@@ -446,8 +456,11 @@ class ConnectionPlan:
         for ticker in connection.listings:
             watch = self._watches[ticker]
             watch.on_failed(text)
+            was_awaited = watch.waits_for(connection)
             watch.serving.discard(connection.number)
-            if watch.is_connected and not watch.serving:
+            if was_awaited:
+                commands += [Disconnected(ticker, cause), Connected(ticker)]
+            elif watch.is_connected and not watch.serving:
                 watch.is_connected = False
                 commands.append(Disconnected(ticker, cause))
             elif old is not None and ticker in connection.books:

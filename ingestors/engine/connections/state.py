@@ -231,9 +231,9 @@ class ConnectionState:
             self.awaiting = dict.fromkeys(self.awaiting, now_ns)
         return commands
 
-    def ping_due(self, now_ns: int) -> list[PlanCommand]:
-        """Return a ping once the connection has been silent for half of the silence limit."""
-        is_due = now_ns - self.active_ns >= self.protocol.limits.silence_ns // 2
+    def ping_due(self, now_ns: int, *, is_awaited: bool = False) -> list[PlanCommand]:
+        """Return a ping once the connection has been silent for half of the silence limit, or if a frame is awaited."""
+        is_due = is_awaited or now_ns - self.active_ns >= self.protocol.limits.silence_ns // 2
         if self._is_pinged or not is_due or not self.window.take(now_ns, is_ping=True):
             return []
         self._is_pinged = True
