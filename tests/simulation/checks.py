@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from bisect import bisect_left, bisect_right
 from collections import Counter, deque
 from operator import attrgetter
@@ -11,6 +12,7 @@ import pyarrow.compute as pc
 from relay.protocol.books.stored import sampled, stretches_of
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.ranges import Range
+from relay.protocol.times import parse_iso_ns
 from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1.book_pb2 import BookUpdate
 from tests.simulation.scheduler import HOUR, MINUTE, MS, SECOND, START
@@ -62,7 +64,7 @@ def progress(world, from_ns, end_ns):
     realtime = world.manager.service._realtime
     yield from (f"progress: {feed} has no standby" for feed in realtime.standby_feeds if not realtime.has_standby(feed))
     for problems in world.manager.service._recorder.health.problems.values():
-        for problem in problems:
+        for problem in (one for one in problems if not _is_last_row_lost(world, one, end_ns)):
             yield f"progress: {problem.place} is still reported: {problem.reason}"
     for ticker, market in world.markets.items():
         if ticker not in world.tables.listed and ticker.endswith(".BINANCE") and end_ns > market.listed_ns + 2 * HOUR:
@@ -230,6 +232,13 @@ def _stored_books(world, ticker, times):
     for time_ns, cursor in zip(times, sampled(stretches, times), strict=True):
         if cursor is not None:
             yield time_ns, cursor.levels.best()
+
+
+def _is_last_row_lost(world, problem, end_ns):
+    """The report is true, and only the next row of a quiet market can show that the feed is stored again."""
+    if (found := re.match(r"received, but not stored since (\S+);", problem.reason)) is None:
+        return False
+    return not world.tables.has_row(feed_name(*problem.place[:2]), parse_iso_ns(found[1]), end_ns - MINUTE)
 
 
 def _is_unrevealed(world, market, trade):
