@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import io
 import os
 import subprocess
 import sys
-import tarfile
 from pathlib import Path
 
 from benchmarks.processes import ROOT
@@ -25,8 +23,8 @@ def install_release(folder: Path, commit: str = RELEASE) -> dict[str, str] | Non
     if archive.returncode:
         return None
     source, site, tools = folder / "source", folder / "site", Path(sys.executable).parent
-    with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
-        files.extractall(source, filter="data")
+    source.mkdir(parents=True, exist_ok=True)
+    subprocess.run(["tar", "-xf", "-"], input=archive.stdout, cwd=source, check=True)
     options = [
         "-q",
         "--no-deps",

@@ -40,7 +40,9 @@ def released(request, tmp_path_factory):
     data, expected, arguments = FOLDERS[request.param]
     parent = tmp_path_factory.mktemp("restored")
     with tarfile.open(HERE / data) as archive:
-        archive.extractall(parent, filter="data")
+        # Debian 12's Python 3.11.2 has no filters.
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)
+        archive.extractall(parent)
     [folder] = parent.iterdir()
     series = (HERE / data).with_name("series.json")
     added = json.loads(series.read_text()) if series.exists() else {"recordings": [], "series": []}
