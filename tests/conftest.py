@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import atexit
+import gc
 import os
 import tempfile
 from collections.abc import Iterator
@@ -27,6 +28,12 @@ os.environ["XDG_CONFIG_HOME"] = _CONFIG_HOME.name
 
 REPOSITORY = Path(__file__).resolve().parent.parent
 _NO_RECORDED_DATA = "no recorded market data"
+
+
+def pytest_collection_finish() -> None:
+    """Each full garbage collection would otherwise visit all imported modules and collected tests."""
+    gc.collect()
+    gc.freeze()
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

@@ -33,7 +33,7 @@ def filled(kind):
 
 
 @pytest.mark.parametrize("channel", Channel)
-@pytest.mark.parametrize("count", [5_000, pytest.param(10**7, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("count", [5_000, pytest.param(10**7, marks=[pytest.mark.soak, pytest.mark.timeout(1_800)])])
 def test_a_decoder_returns_a_message_or_its_own_error(channel, count):
     decoded = 0
     for frames in mutations([filled(kind) for kind in channel_types(channel).values()], count):

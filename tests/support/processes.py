@@ -71,12 +71,15 @@ def wait_until(
     """Return the first truthy value of a condition, or fail with what was waited for."""
     end = time.monotonic() + deadline_s
     while True:
+        cpu_s = time.process_time()
         value = condition()
         if value:
             return value
         if time.monotonic() > end:
             raise AssertionError(f"waited {deadline_s:.0f} s in vain for {what}")
-        time.sleep(every_s)
+        # A costly condition, such as a read of the tables, must leave the cores to what it waits for.
+        rest_s = min(10 * (time.process_time() - cpu_s), 0.5)
+        time.sleep(max(every_s, rest_s))
 
 
 async def eventually(condition: Callable[[], T], *, what: str, deadline_s: float = 60.0) -> T:

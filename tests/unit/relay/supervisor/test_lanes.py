@@ -30,9 +30,9 @@ def test_each_lane_ends_in_its_own_time_when_the_terminal_says_ctrl_c(tmp_path: 
     lane.write_text(LANE.format(python=sys.executable, folder=tmp_path))
     lane.chmod(0o700)
     run = subprocess.Popen(["env", "--default-signal=INT", "sh", str(SCRIPT), str(lane)], start_new_session=True)
-    lane_count = 3
+    lane_count = 4
     try:
-        wait_until(lambda: len(list(tmp_path.glob("*.begun"))) == lane_count, what="three lanes")
+        wait_until(lambda: len(list(tmp_path.glob("*.begun"))) == lane_count, what="all lanes")
         os.killpg(run.pid, signal.SIGINT)
         assert run.wait(30) == 130
         assert len(list(tmp_path.glob("*.ended"))) == lane_count
