@@ -65,7 +65,8 @@ def test_recorded_trades_give_the_recorded_candles(recorded_data: Path, history_
     assert {period: recorded.stored(job, period) for period in expected} == expected
     assert recorded.archived(job) == sorted({int(trade.trade_id) for trade in trades})
     assert contents(job.settings.tables(), "quarantine", key=("offset",))["reason"].to_pylist() == ["wrong_version"]
-    names = [name for name in job.counters() if ".batches.in_" in name or name.endswith("failures")]
+    counted = [name for name, count in job.counters().items() if count]
+    names = [name for name in counted if ".batches.in_" in name or name.endswith("failures")]
     assert set(names) == {f"{name}.batches.in_executors" for name in JOBS}
     assert min(cluster.tasks(0), cluster.tasks(1)) > 0
 
