@@ -351,7 +351,8 @@ class ConnectionPlan:
     def _stall(self, watch: TickerWatch, connections: Sequence[ConnectionState], now_ns: int) -> list[PlanCommand]:
         """Report a stalled ticker and resubscribe it, on a new connection if that has failed before."""
         ticker = str(watch.listing.ticker)
-        connection = connections[-1]
+        # The newest, because it is the one that stays.
+        connection = max(connections, key=lambda one: one.number)
         watch.stalled(now_ns)
         for each in connections:
             each.confirmed.discard(ticker)

@@ -263,6 +263,21 @@ def test_a_planned_stop_is_handed_over_without_a_word_to_the_tickers() -> None:
     assert sum(isinstance(e, Trades) for e in exchange.told) == 2
 
 
+def test_during_a_replacement_a_ticker_is_subscribed_again_on_the_new_connection():
+    exchange, old = _connected(0)
+    # A set of connections' numbers is in their order only below eight.
+    for _ in range(9):
+        exchange.say(old, Leave(LostCause.DISCONNECT, "planned", is_planned=True))
+        exchange.tick(1)
+        new = exchange.open()
+        exchange.say(new, Subscribed(A0))
+        exchange.do(exchange.plan.resubscribe(A0, exchange.now_ns))
+        assert exchange.texts(new) == [b"+A0/USD.TEST", b"-A0/USD.TEST", b"+A0/USD.TEST"]
+        exchange.say(new, Subscribed(A0))
+        exchange.tick(4)
+        old = new
+
+
 def _replaced_while_silent():
     exchange, old = _connected(0)
     exchange.say(old, Leave(LostCause.DISCONNECT, "planned", is_planned=True))
