@@ -15,6 +15,7 @@ from relay.protocol.ranges import Range
 from relay.protocol.times import parse_iso_ns
 from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1.book_pb2 import BookUpdate
+from relay.protocol.v1.market_pb2 import Heartbeat
 from tests.simulation.scheduler import HOUR, MINUTE, MS, SECOND, START
 
 _TIME = attrgetter("time_ns")
@@ -163,6 +164,8 @@ class LiveBookAudit:
     def on_published(self, topic, body, process):
         if topic.endswith((b"|book", b"|state:book")):
             self._heard_ns[topic.partition(b"|")[0].decode()] = self._world.scheduler.now
+        if topic.endswith(b"|state:book"):
+            self._on_heartbeat(topic.partition(b"|")[0].decode(), body, process)
         if not topic.endswith(b"|book"):
             return
         update = BookUpdate.FromString(body[1:])
@@ -171,6 +174,12 @@ class LiveBookAudit:
         else:
             self._shown[update.ticker] = update.sequence, process
             self._judge(update.ticker, update.sequence)
+
+    def _on_heartbeat(self, ticker, body, process):
+        """The SDK ends a book when another ingestor has the feed, and no book yet."""
+        is_of_another = ticker in self._shown and self._shown[ticker][1] is not process
+        if is_of_another and Heartbeat.FromString(body[1:]).state == Heartbeat.CONNECTING:
+            del self._shown[ticker]
 
     def _sample(self):
         for ticker, (sequence, process) in list(self._shown.items()):

@@ -123,7 +123,9 @@ class World:
         self.scheduler.run(duration)
         watched_until = self.scheduler.now
         fetching = set(checks.fetching(self, watched_from))
-        self.scheduler.run(15 * SECOND)
+        # The manager reads a changed list of markets within a minute, and looks for a new market's holes in the next.
+        noticed_ns = max(self.tables.changed_ns.values()) + 2 * MINUTE
+        self.scheduler.run(15 * SECOND + max(0, noticed_ns - watched_until))
         violations = [
             *self.scheduler.errors,
             *checks.safety(self),
