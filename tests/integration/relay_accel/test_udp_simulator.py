@@ -11,7 +11,7 @@ import pytest
 
 pytestmark = [pytest.mark.soak, pytest.mark.skipif(not shutil.which("cargo"), reason="needs cargo")]
 FAULTS = {
-    "a retransmission is held off for 10 ms": ("publication/retransmits", "MILLISECOND / 2", "10 * MILLISECOND"),
+    "a retransmission is held off for 10 ms": ("publication/retransmits", "now + hold_off", "now + 10 * MILLISECOND"),
     "NAKs ignore the round trip": ("subscription/congestion", "* 3 / 2", "* 0"),
     "status messages are not repeated": ("subscription/feedback", "(interval < INTERVAL)", "false"),
     "an overrun is silent": (
@@ -42,7 +42,7 @@ FAULTS = {
     "a SafeDealer forgets with the session": ("nbmq/delivered", "now + 2 * REPEAT_TIME_MAX", "now"),
     "a new session repeats messages of any age": ("nbmq/outgoing", "chunk.message < self.rewound", "false"),
     "old incomplete messages keep new ones out": ("nbmq/incoming", "self.evict_oldest();", "return Arrival::Full;"),
-    "acknowledged frames expire by the clock": ("nbmq/incoming", "is_safe.then(", "false.then("),
+    "acknowledged frames expire by the clock": ("nbmq/incoming", "partial.round = (is_safe", "partial.round = (false"),
     "untagged receivers count": ("publication/receivers", "if is_tagged {", "if false {"),
     "a stream may stop within a message": ("subscription/image", "is_revoked || self.assembly.is_open", "is_revoked"),
     "a revoked stream looks complete": ("subscription/image", "flags & REVOKED != 0", "false"),

@@ -225,7 +225,7 @@ def test_python_workers_that_are_killed_in_a_micro_batch_cost_nothing_case_145(j
         found = []
         for child in psutil.Process(jobs.job.process.pid).children(recursive=True):
             try:
-                if any("pyspark.daemon" in part or "pyspark/daemon" in part for part in child.cmdline()):
+                if "spark_jobs.runtime.worker_daemon" in child.cmdline():
                     found.append(child)
             except psutil.Error:
                 continue

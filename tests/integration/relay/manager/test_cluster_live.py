@@ -35,11 +35,22 @@ ETH = "ETH/USDT.BINANCE"
 class Feeds:
     """An ingestor whose exchange sends one trade for each ticker. ``running`` holds where each feed resumed."""
 
+    has_unlogged = False
+
     def __init__(self):
         self.running, self.is_over = {}, False
         self.engine = SlotEngine(ingestor_id="one", ingestor_epoch=1, slots=[ExchangeSlots("BINANCE", 0, 2)])
 
-    async def run(self, request, progress):
+    def problem(self, request):
+        return ""
+
+    def log_error(self, request):
+        return ""
+
+    def handover_of(self, key):
+        return None
+
+    async def run(self, request, progress, lease_end_ns, is_confirmed):
         self.running[request.ticker] = request.realtime.resume_after_trade_id
         progress(1, 1, Logged("7", 1))
         try:
