@@ -204,6 +204,9 @@ class MessageFeed(Feed):
     def _open(self, lane: Lane) -> bool:
         if (expected := self._engine.expected) is None:
             return False
+        if self.proof.connection and str(self._listing.ticker) not in self.proof.begun:
+            # The connection must see the first state, or it would take a later one for it and excuse its delay.
+            return False
         terms = self._terms(is_withheld=bool(self._engine.doubt))
         ticker = self._records.ticker
         return lane.native.open_quotes(

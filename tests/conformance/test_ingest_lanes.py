@@ -192,6 +192,10 @@ def test_every_combination_publishes_and_logs_the_same(name, seed):
         assert (native_share(found) > 0.1) == is_native
 
 
+def test_a_late_quote_is_withheld_after_a_connection_was_replaced():
+    test_every_combination_publishes_and_logs_the_same("okx quotes", 32)
+
+
 def after_calm(name, scenario, **how):
     """Run a scenario on a feed whose lane is open."""
 

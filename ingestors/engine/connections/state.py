@@ -117,7 +117,6 @@ class ConnectionState:
     retire_ns: int | None = None
     proof: ConnectionProof | None = None
     has_states: bool = False
-    _begun: set[str] = field(default_factory=set)
     _outbox: deque[bytes] = field(default_factory=deque)
     _is_rejected: bool = False
     _is_pinged: bool = False
@@ -151,10 +150,11 @@ class ConnectionState:
         """Return a book's message, marked as this connection's."""
         change.connection = self.number
         if self.proof is not None:
-            is_first = change.is_snapshot and change.ticker not in self._begun
+            is_first = change.is_snapshot and change.ticker not in self.proof.begun
             self.proof.on_data(change.time_ns, change.received_ns, now_ns, is_first=is_first)
+            if is_first:
+                self.proof.begun.add(change.ticker)
         if change.is_snapshot:
-            self._begun.add(change.ticker)
             self.books.add(change.ticker)
         else:
             self.trade_ns = now_ns
@@ -168,8 +168,8 @@ class ConnectionState:
         self.has_states = True
         for message in event.messages:
             time_ns = 0 if message.timestamp == message.received_at else message.timestamp
-            self.proof.on_data(time_ns, message.received_at, now_ns, is_first=event.ticker not in self._begun)
-            self._begun.add(event.ticker)
+            self.proof.on_data(time_ns, message.received_at, now_ns, is_first=event.ticker not in self.proof.begun)
+            self.proof.begun.add(event.ticker)
 
     def on_rejected(self, now_ns: int) -> None:
         """A message was rejected: pause, then ask again for whatever is still unconfirmed."""
@@ -190,7 +190,8 @@ class ConnectionState:
         """Remove a market. One that the exchange refused needs no unsubscription."""
         listing = self.listings.pop(ticker, None)
         self.confirmed.discard(ticker)
-        self._begun.discard(ticker)
+        if self.proof is not None:
+            self.proof.begun.discard(ticker)
         self.awaiting.pop(ticker, None)
         if listing is None or self.phase is not ConnectionPhase.OPEN:
             return
@@ -203,7 +204,8 @@ class ConnectionState:
         """End a subscription and begin it again."""
         listings = [self.listings[ticker]]
         self.confirmed.discard(ticker)
-        self._begun.discard(ticker)
+        if self.proof is not None:
+            self.proof.begun.discard(ticker)
         self.awaiting[ticker] = now_ns
         self._outbox.extend([*self.protocol.unsubscribe(listings), *self.protocol.subscribe(listings)])
 

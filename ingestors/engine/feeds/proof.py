@@ -108,11 +108,13 @@ class ConnectionProof:
     Attributes:
         doubt: why its messages may not be the present state; empty while they are.
         connection: its number.
+        begun: the tickers whose subscription has sent its first state, which may be that of a change long ago.
         is_read_promptly: the frames were read on time, so that a doubt is due to the ingestor's own backlog alone.
     """
 
     def __init__(self, now_ns: int, connection: int = 0) -> None:
         self.connection = connection
+        self.begun: set[str] = set()
         self.doubt = ""
         self._transits = _Transits()
         self._began_ns = now_ns
