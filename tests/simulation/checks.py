@@ -65,7 +65,7 @@ def progress(world, from_ns, end_ns):
     realtime = world.manager.service._realtime
     yield from (f"progress: {feed} has no standby" for feed in realtime.standby_feeds if not realtime.has_standby(feed))
     for problems in world.manager.service._recorder.health.problems.values():
-        for problem in (one for one in problems if not _is_last_row_lost(world, one, end_ns)):
+        for problem in (one for one in problems if not _is_last_row_lost(world, one, from_ns, end_ns)):
             yield f"progress: {problem.place} is still reported: {problem.reason}"
     for ticker, market in world.markets.items():
         if ticker not in world.tables.listed and ticker.endswith(".BINANCE") and end_ns > market.listed_ns + 2 * HOUR:
@@ -82,11 +82,11 @@ def fetching(world, until_ns):
                 yield f"repair: {hole.ticker} {hole.kind} at {_at(hole.start)} is still being fetched"
 
 
-def repair(world, until_ns):
+def repair(world, until_ns, tickers):
     """Every trade that a recording promises and the exchange still serves is stored."""
     for entry in world.manager.service._recorder.recordings.entries.values():
         start_ns = entry.recording.added_at + 30 * SECOND
-        for ticker in entry.tickers if entry.recording.name.endswith(".BINANCE") else ():
+        for ticker in sorted(tickers & set(entry.tickers)) if entry.recording.name.endswith(".BINANCE") else ():
             stored = {row.amount for row in world.tables.rows[ticker].values()}
             unserved = len(world.markets[ticker].trades) - len(world.markets[ticker].served)
             if ticker in world.faults.without_series and any(serial <= unserved for serial in stored):
@@ -243,9 +243,12 @@ def _stored_books(world, ticker, times):
             yield time_ns, cursor.levels.best()
 
 
-def _is_last_row_lost(world, problem, end_ns):
+def _is_last_row_lost(world, problem, from_ns, end_ns):
     """The report is true, and only the next row of a quiet market can show that the feed is stored again."""
     if (found := re.match(r"received, but not stored since (\S+);", problem.reason)) is None:
+        return False
+    market = world.markets[problem.place.ticker]
+    if _between(market.trades if problem.place.kind == "tick" else market.books, from_ns - MINUTE, end_ns - MINUTE):
         return False
     return not world.tables.has_row(feed_name(*problem.place[:2]), parse_iso_ns(found[1]), end_ns - MINUTE)
 

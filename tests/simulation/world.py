@@ -123,19 +123,22 @@ class World:
         self.scheduler.run(duration)
         watched_until = self.scheduler.now
         fetching = set(checks.fetching(self, watched_from))
+        self.scheduler.run(15 * SECOND)
         # The manager reads a changed list of markets within a minute, and looks for a new market's holes in the next.
-        noticed_ns = max(self.tables.changed_ns.values()) + 2 * MINUTE
-        self.scheduler.run(15 * SECOND + max(0, noticed_ns - watched_until))
+        late = {ticker for ticker, at in self.tables.changed_ns.items() if at + 2 * MINUTE > watched_until}
         violations = [
             *self.scheduler.errors,
             *checks.safety(self),
             *checks.progress(self, watched_from, watched_until),
             *sorted(fetching.intersection(checks.fetching(self, watched_from))),
-            *checks.repair(self, watched_from),
+            *checks.repair(self, watched_from, self.markets.keys() - late),
             *checks.growth(self),
             *self.health.violations,
             *self.live_books.violations,
         ]
+        if late:
+            self.scheduler.run(2 * MINUTE)
+            violations += checks.repair(self, watched_from, late)
         assert not violations, "\n".join([*violations[:10], "after these faults:", *self.faults.history[-40:]])
         self.tables.forget_books(self.scheduler.now - HOUR)
 
