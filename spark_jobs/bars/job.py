@@ -85,6 +85,7 @@ class BarsJob(StreamJob[BarParameters, BarResult]):
         self._snapshots = JobSnapshots(context, self.spec.name, identity, output=HISTORY_TOPIC)
         saved = self._snapshots.restore(lambda data: BarShard(data, self._parameters()))
         if saved is None:
+            self.is_rebuilding = True
             since_ns = now_ns - context.settings.bars_rebuild_hours * 60 * _MINUTE_NS
             published = offsets_since(log, context.topic(HISTORY_TOPIC), since_ns - _MINUTE_NS)
             self._open_outputs(identity, published, [], is_resumed=False)

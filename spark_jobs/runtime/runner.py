@@ -88,8 +88,8 @@ class StreamRunner:
         self._inputs = [self._readers[topic] for topic in spec.topics]
         for reader in self._inputs:
             reader.is_patient = spec.trigger_ms >= _PATIENT_MS
-            if spec.save_seconds and (before := len(starts[reader.topic])) < len(reader.cursor.offsets):
-                _LOG.warning("log_has_grown", topic=reader.topic, before=before, partitions=len(reader.cursor.offsets))
+            if spec.save_seconds and self._has_grown(reader, starts[reader.topic]):
+                _LOG.warning("log_has_grown", topic=reader.topic, partitions=len(reader.cursor.offsets))
                 self._catch_up(reader)
         self._is_consistent = True
 
@@ -312,6 +312,12 @@ class StreamRunner:
         records = reader.read()
         reader.cursor = reader.end
         return records
+
+    def _has_grown(self, reader: TopicReader, starts: Mapping[int, int]) -> bool:
+        """Return whether partitions were added after the offsets at which the job continues."""
+        if self.job.is_rebuilding:
+            return reader.has_moved_keys()
+        return len(starts) < len(reader.cursor.offsets)
 
     def _catch_up(self, reader: TopicReader) -> None:
         """Read a grown topic in append order: a ticker's records continue in another partition (decision 0001)."""

@@ -116,6 +116,7 @@ class StreamJob(ABC, Generic[Parameters, Result]):
     Attributes:
         states: one for each shard; empty bytes for a shard that has none.
         turn: held for a whole micro-batch, by jobs that write the same table.
+        is_rebuilding: :meth:`restore` found no snapshot, so the state is rebuilt from the log.
     """
 
     def __init__(self, context: JobContext, spec: StreamSpec, step: StepFunction[Parameters, Result]) -> None:
@@ -124,6 +125,7 @@ class StreamJob(ABC, Generic[Parameters, Result]):
         self.step = step
         self.states: list[ShardState | bytes] = [b""]
         self.turn: AbstractContextManager[object] = nullcontext()
+        self.is_rebuilding = False
 
     @property
     def is_idle(self) -> bool:

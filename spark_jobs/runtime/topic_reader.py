@@ -11,6 +11,7 @@ import pyarrow as pa
 from relay.errors import RetryableError
 from relay.eventlog import EventLog, LogFollower, LogIdentity
 from relay.eventlog.cursor import LogCursor, end_cursor, surviving_offsets
+from relay.eventlog.port import partition_of
 from relay.observability import Counters
 from spark_jobs.runtime.records import NO_RECORDS, RECORD_SCHEMA, OffsetRange
 
@@ -19,6 +20,8 @@ __all__ = ["BROKER_RESTART_S", "LogChangedError", "TopicReader", "resume_offsets
 _LOG = logging.getLogger(__name__)
 BROKER_RESTART_S = 1.0
 """The shortest time in which a broker can restart with different records."""
+_SAMPLE_RECORDS = 1_000
+"""At least half of all keys move when a topic grows, so a sample shows it."""
 _EMPTIED_START_MIN = 10**15
 _EMPTIED_JUMP_MIN = 10**9
 """The embedded log continues an emptied partition at the clock's microseconds (decision 0050)."""
@@ -74,6 +77,18 @@ class TopicReader:
     def has_news(self, timeout_s: float = 0.0) -> bool:
         """Return whether the read-ahead holds something, waiting at most this long."""
         return self._following().has_news(timeout_s)
+
+    def has_moved_keys(self) -> bool:
+        """Return whether one of the first pending records of a partition has a key that belongs to another by now."""
+        partitions = self._identity.partitions
+        for partition, offset in self.cursor.offsets.items():
+            count = min(self.end.offsets[partition] - offset, _SAMPLE_RECORDS)
+            if count <= 0:
+                continue
+            records = self._log.read(self.topic, partition=partition, from_offset=offset, limit=count)
+            if any(record.key and partition_of(record.key, partitions) != partition for record in records):
+                return True
+        return False
 
     def refresh(self, *, is_following: bool = False) -> None:
         """Find the end of the topic, and :meth:`verify` the cursor if there is something to read.

@@ -148,6 +148,7 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
         self._snapshots = JobSnapshots(context, self.spec.name, identity, output=TRIGGER_TOPIC)
         saved = self._snapshots.restore(lambda data: TriggerEvaluator(data, lateness_ns=lateness_ns))
         if saved is None:
+            self.is_rebuilding = True
             return [TriggerEvaluator(lateness_ns=lateness_ns) for _ in range(count)], {}
         shards = saved.shards
         sizes = {len(saved.offsets[TICK_TOPIC]), identity.partitions}

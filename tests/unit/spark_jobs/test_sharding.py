@@ -21,6 +21,10 @@ def test_bars_are_those_of_one_builder(tmp_path, seed):
     check_bars(tmp_path, seed)
 
 
+def test_a_job_without_a_snapshot_notices_that_the_topic_has_grown(tmp_path):
+    check_bars(tmp_path, 158)
+
+
 @settings(max_examples=15, suppress_health_check=list(HealthCheck), phases=[Phase.generate])
 @given(seed=st.integers(0, 10**6), drawn=st.lists(patterns(), min_size=3, max_size=5))
 def test_trigger_events_are_those_of_one_evaluator(tmp_path_factory, seed, drawn):
