@@ -20,9 +20,9 @@ from pyiceberg.exceptions import (
     TableAlreadyExistsError,
 )
 from pyiceberg.partitioning import PartitionSpec
-from pyiceberg.table import Table, Transaction
+from pyiceberg.table import Table
 from pyiceberg.table.update import AddPartitionSpecUpdate
-from pyiceberg.transforms import BucketTransform, DayTransform, IdentityTransform
+from pyiceberg.transforms import BucketTransform, DayTransform
 from pyiceberg.types import StringType
 from sqlalchemy import select
 from sqlalchemy.exc import IntegrityError, SQLAlchemyError
@@ -31,18 +31,16 @@ from sqlalchemy.orm import Session
 from relay.errors import RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.tables.data_files import shared_spec
+from relay.tables.definitions import TICKER_BUCKETS, define_table
 from relay.tables.errors import DamagedTableError
 from relay.tables.files import is_local
 from relay.tables.internals import LeanTransaction
 from relay.tables.recovery import DAMAGE, local_tables, roll_back
 from relay.tables.schema import (
-    COVERAGE_TABLE,
     NAMESPACE,
     OHLC_TABLE,
     SERIES_TABLES,
-    SPANS_TABLE,
     TABLE_COLUMNS,
-    TICK_BARS_TABLE,
 )
 from relay.tables.settings import TableSettings, check_address
 from relay.tables.versions import stored_versions, table_location
@@ -75,8 +73,6 @@ _TABLE_PROPERTIES = {
 }
 
 _CATALOGS = {"sql": "relay.tables.sql_catalog.TimedSqlCatalog", "rest": "relay.tables.rest_catalog.TimedRestCatalog"}
-TICKER_BUCKETS = 8
-_SORTED_BY = {OHLC_TABLE: ("ticker", "start")} | {name: ("ticker", one.number) for name, one in SERIES_TABLES.items()}
 
 
 def open_catalog(settings: TableSettings) -> Catalog:
@@ -143,13 +139,13 @@ def ensure_tables(catalog: Catalog) -> None:
             table = open_table(catalog, name)
             if table is None:
                 _check_not_lost(catalog, name)
-                _create(catalog, name, columns)
+                table = _create(catalog, name, columns)
             else:
                 _add_missing_columns(table, columns)
                 if table.properties.get(_VERSIONS_KEPT) == "20":  # of formats 1 to 3
                     table.transaction().set_properties({_VERSIONS_KEPT: "5"}).commit_transaction()
             if name in SERIES_TABLES:
-                _add_shared_spec(table or existing_table(catalog, name))
+                _add_shared_spec(table)
 
 
 def check_catalog_name(catalog: Catalog) -> None:
@@ -207,32 +203,11 @@ def _add_shared_spec(table: Table) -> None:
         change.stage((AddPartitionSpecUpdate(spec=spec),))
 
 
-def _create(catalog: Catalog, name: str, columns: pa.Schema) -> None:
-    with catalog.create_table_transaction(
-        (NAMESPACE, name), schema=columns, properties=_TABLE_PROPERTIES
-    ) as transaction:
-        _partition(transaction, name)
-        if name in _SORTED_BY:
-            with transaction.update_sort_order() as order:
-                for column in _SORTED_BY[name]:
-                    order.asc(column, IdentityTransform())
-
-
-def _partition(transaction: Transaction, name: str) -> None:
-    if name not in (OHLC_TABLE, COVERAGE_TABLE, TICK_BARS_TABLE, SPANS_TABLE, *SERIES_TABLES):
-        return
-    with transaction.update_spec() as spec:
-        if name == SPANS_TABLE:
-            spec.add_identity("source")
-            spec.add_field("end", DayTransform(), "end_day")
-            return
-        if name in SERIES_TABLES:
-            spec.add_field("time", DayTransform(), "time_day")
-            spec.add_field("ticker", BucketTransform(TICKER_BUCKETS), "ticker_bucket")
-            return
-        spec.add_identity("period_seconds")
-        if name in (OHLC_TABLE, TICK_BARS_TABLE):
-            spec.add_field("start", "month", "start_month")
+def _create(catalog: Catalog, name: str, columns: pa.Schema) -> Table:
+    """Create a table in one step. A transaction would copy its metadata for each field that it adds."""
+    schema, spec, order = define_table(name, columns)
+    properties = dict(_TABLE_PROPERTIES)
+    return catalog.create_table((NAMESPACE, name), schema, partition_spec=spec, sort_order=order, properties=properties)
 
 
 @lru_cache(16_384)

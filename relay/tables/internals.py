@@ -16,15 +16,23 @@ from pyiceberg.exceptions import CommitFailedException
 from pyiceberg.expressions import BooleanExpression
 from pyiceberg.expressions.visitors import _StrictMetricsEvaluator
 from pyiceberg.io import OutputFile
-from pyiceberg.io.pyarrow import _determine_partitions, _get_parquet_writer_kwargs
+from pyiceberg.io.pyarrow import _determine_partitions, _get_parquet_writer_kwargs, _pyarrow_to_schema_without_ids
 from pyiceberg.manifest import DEFAULT_READ_VERSION, DataFile, ManifestEntry, ManifestFile, ManifestWriterV2
 from pyiceberg.partitioning import PartitionKey, PartitionSpec
-from pyiceberg.schema import Schema
+from pyiceberg.schema import Schema, assign_fresh_schema_ids
 from pyiceberg.table import Table, Transaction
 from pyiceberg.table.metadata import TableMetadata
 from pyiceberg.table.update import TableRequirement, TableUpdate, update_table_metadata
 
-__all__ = ["HeaderManifestWriter", "LeanTransaction", "all_rows_match", "fields_of", "parquet_options", "partitions_of"]
+__all__ = [
+    "HeaderManifestWriter",
+    "LeanTransaction",
+    "all_rows_match",
+    "fields_of",
+    "iceberg_schema",
+    "parquet_options",
+    "partitions_of",
+]
 
 
 class LeanTransaction(Transaction):
@@ -123,3 +131,8 @@ def partitions_of(spec: PartitionSpec, schema: Schema, rows: pa.Table) -> Iterat
     """Yield the rows of each partition, in their order."""
     for part in _determine_partitions(spec, schema, rows):
         yield part.partition_key, part.arrow_table_partition
+
+
+def iceberg_schema(columns: pa.Schema) -> Schema:
+    """Return the schema of a new table, with the field ids that a partition spec refers to."""
+    return assign_fresh_schema_ids(_pyarrow_to_schema_without_ids(columns))
