@@ -99,9 +99,11 @@ class LogForwarder:
             kept = self._spill.append(entry, is_kept=is_kept)
         except StorageError:
             self._counters.add("live.spill.failed")
-            kept = False
             # Memory is the only place left.
             self._is_silent = False
+            if self.is_straight and self._append(entry):
+                return True
+            kept = False
         self._counters.add("live.spill.kept" if kept else "live.spill.dropped")
         return kept
 

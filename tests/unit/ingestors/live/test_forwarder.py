@@ -208,3 +208,14 @@ def test_one_silent_partition_does_not_hold_up_the_others(world):
     _put_one_a_second(world, range(7, 20))
     assert world.logged() == list(range(20))
     assert world.forwarder.is_straight
+
+
+def test_records_wait_in_memory_when_the_disk_is_full_and_the_log_silent(world, monkeypatch):
+    def full(*_, **__):
+        raise StorageError("no space left")
+
+    monkeypatch.setattr(world.spill, "append", full)
+    world.log.late = []
+    _put_one_a_second(world, range(20))
+    assert world.logged() == list(range(20))
+    assert world.counters.get("live.spill.dropped") == 0
