@@ -239,12 +239,14 @@ class ManagerService:
         self._clock_offset_ns = now_ns - monotonic_ns
         if before_ns is None or abs(self._clock_offset_ns - before_ns) < _CLOCK_STEP_NS:
             return
+        step_ns = self._clock_offset_ns - before_ns
         self._counters.add("manager.clock_steps")
-        _log.warning("clock_stepped", seconds=(self._clock_offset_ns - before_ns) // NANOSECONDS)
+        _log.warning("clock_stepped", seconds=step_ns // NANOSECONDS)
         self._next_heartbeat_ns = 0
         self._next_prune_ns = now_ns + _PRUNE_EVERY_NS
         self._checks.hurry()
         self._start_engines(now_ns=now_ns)
+        self._execute(self._table.move_deadlines(step_ns, now_ns=now_ns), now_ns=now_ns)
 
     def on_requests(self, messages: Sequence[Sequence[bytes]], *, now_ns: int) -> None:
         """Handle messages of relays; all of them are stored by one commit."""

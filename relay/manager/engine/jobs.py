@@ -102,6 +102,19 @@ class JobTable:
                 self._enqueue(job)
         self.mark_all()
 
+    def move_deadlines(self, step_ns: int, *, now_ns: int) -> list[Command]:
+        """After a step of the clock, give each job the time that it had left."""
+        commands: list[Command] = []
+        for job in tuple(self._jobs.values()):
+            if job.deadline_ns is None:
+                continue
+            deadline_ns = job.deadline_ns + step_ns
+            if job.state is JobState.CHECKING and job.not_before_ns > now_ns:
+                # Bars settle by the exchange's clock, which has not moved.
+                deadline_ns = job.not_before_ns + self._rules.deadline_ns
+            commands.append(self.save(replace(job, deadline_ns=deadline_ns)))
+        return commands
+
     def submit(self, request: HistoryRequest, *, now_ns: int) -> list[Command]:
         """Attach a new request to the running job that fetches the same, or to a new one."""
         job = new_history_job(request, rules=self._rules.requests, now_ns=now_ns)
@@ -363,9 +376,9 @@ class JobTable:
 
     def _on_present_clock(self, job: Job, now_ns: int) -> Job:
         """Shorten the waits of a job that was stored before the clock was set back."""
-        if job.created_ns > now_ns and job.not_before_ns <= job.created_ns:
-            deadline_ns = job.deadline_ns and min(job.deadline_ns, now_ns + self._rules.deadline_ns)
-            return replace(job, not_before_ns=min(job.not_before_ns, now_ns), deadline_ns=deadline_ns)
+        if job.created_ns > now_ns:
+            wait_ns = max(0, job.not_before_ns - job.created_ns)
+            job = replace(job, not_before_ns=min(job.not_before_ns, now_ns + wait_ns))
         if job.state is JobState.QUEUED:
             return replace(job, not_before_ns=min(job.not_before_ns, now_ns + self._rules.backoff_max_ns))
         return job

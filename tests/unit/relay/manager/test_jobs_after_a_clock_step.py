@@ -1,4 +1,4 @@
-"""Jobs that were stored while the clock was hours ahead."""
+"""Jobs that were stored while the clock was hours wrong."""
 
 import pytest
 
@@ -16,6 +16,7 @@ RULES = JobRules()
     ("state", "created_ns", "due_ns"),
     [
         pytest.param(JobState.CHECKING, AHEAD, NOW, id="the fetch of a hole is due at once"),
+        pytest.param(JobState.CHECKING, AHEAD - 3, NOW + 3, id="the next round of a refetch keeps its backoff"),
         pytest.param(JobState.QUEUED, NOW, NOW + RULES.backoff_max_ns, id="a retry waits one backoff"),
         pytest.param(JobState.CHECKING, NOW, AHEAD, id="a refetch still waits for its bars to settle"),
     ],
@@ -25,3 +26,26 @@ def test_a_job_does_not_wait_for_the_clock_to_catch_up(state, created_ns, due_ns
     table = JobTable(Broker(BrokerLimits()), RULES)
     table.restore([job], [], now_ns=NOW)
     assert table.jobs["job"].not_before_ns == due_ns
+
+
+def stepped(step_ns, **fields):
+    table = JobTable(Broker(BrokerLimits()), RULES)
+    table.restore([Job("job", JobKind.PAST, "BTC/USDT.BINANCE", "BINANCE", **fields)], [], now_ns=NOW)
+    [saved] = table.move_deadlines(step_ns, now_ns=NOW)
+    assert table.check_deadlines(NOW) == []
+    return saved.job
+
+
+@pytest.mark.parametrize("step_ns", [-5 * HOUR, 5 * HOUR])
+@pytest.mark.parametrize("age_ns", [1, 9 * HOUR])
+@pytest.mark.parametrize("state", [JobState.CHECKING, JobState.QUEUED, JobState.DELIVERED])
+def test_a_job_keeps_the_time_that_it_had_left(state, age_ns, step_ns):
+    before_ns = NOW - step_ns
+    job = stepped(step_ns, state=state, created_ns=before_ns - age_ns, deadline_ns=before_ns + HOUR)
+    assert job.deadline_ns == NOW + HOUR
+
+
+def test_a_refetch_does_not_end_before_its_bars_have_settled():
+    deadline_ns = AHEAD + RULES.deadline_ns
+    job = stepped(-HOUR, created_ns=NOW - HOUR, not_before_ns=AHEAD, deadline_ns=deadline_ns)
+    assert (job.not_before_ns, job.deadline_ns) == (AHEAD, deadline_ns)
