@@ -5,6 +5,7 @@ from __future__ import annotations
 import urllib.error
 from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from http import HTTPStatus
 from typing import Any
 
 import psutil
@@ -52,9 +53,9 @@ def describe_part(part: Mapping[str, Any], token: str = "") -> dict[str, Any]:
     if described["health"] not in ("ready", "not ready"):
         return described
     status = _status(part["ready_url"], token, _ANSWER_WAIT_S)
-    if status is None:
+    if isinstance(status, str):
         # Its feeds and recordings may be failing.
-        return described | {"health": "no answer"}
+        return described | {"health": status}
     described |= {name: status[name] for name in _STATUS_FIELDS if status.get(name)}
     if any(query.get("error") for query in status.get("queries", {}).values()):
         described["health"] = "not ready"
@@ -193,18 +194,20 @@ def _memory_bytes(pid: int | None) -> int:
 
 def query_errors(ready_url: str, token: str = "") -> list[str]:
     """Return one line for each streaming query of a part that is stopped by an error."""
-    status = _status(ready_url, token) or {}
-    queries = status.get("queries", {})
+    status = _status(ready_url, token)
+    queries = {} if isinstance(status, str) else status.get("queries", {})
     return [f"job {name} is stopped: {one['error']}" for name, one in queries.items() if one.get("error")]
 
 
-def _status(ready_url: str, token: str, timeout_s: float = 2) -> dict[str, Any] | None:
-    """Return a part's status page: empty if it has none, and None if it does not answer or refuses."""
+def _status(ready_url: str, token: str, timeout_s: float = 2) -> dict[str, Any] | str:
+    """Return a part's status page, which is empty if it has none, or why it cannot be read."""
     if not ready_url:
         return {}
     try:
         return dict(get_json(ready_url.rpartition("/")[0] + "/status", token, timeout_s=timeout_s))
     except urllib.error.HTTPError as error:
-        return {} if error.code in _NO_STATUS_PAGE else None
+        if error.code == HTTPStatus.UNAUTHORIZED:
+            return "refused; check RELAY_KEYS"
+        return {} if error.code in _NO_STATUS_PAGE else "no answer"
     except OSError:
-        return None
+        return "no answer"

@@ -55,7 +55,9 @@ def test_a_part_whose_status_page_does_not_answer_is_not_called_healthy():
     assert not is_working(described)
 
 
-@pytest.mark.parametrize(("code", "health"), [(401, "no answer"), (500, "no answer"), (403, "ready"), (404, "ready")])
+@pytest.mark.parametrize(
+    ("code", "health"), [(401, "refused; check RELAY_KEYS"), (500, "no answer"), (403, "ready"), (404, "ready")]
+)
 def test_a_status_page_that_fails_is_told_from_a_part_without_one(code, health):
     with part_that_answers(lambda _: True, code) as part:
         (described,) = describe_parts([part])
