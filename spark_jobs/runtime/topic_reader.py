@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 import pyarrow as pa
 
 from relay.errors import RetryableError
 from relay.eventlog import EventLog, LogFollower, LogIdentity
+from relay.eventlog.access import offsets_since
 from relay.eventlog.cursor import LogCursor, end_cursor, surviving_offsets
-from relay.eventlog.port import partition_of
+from relay.eventlog.port import LogRecord, partition_of
 from relay.observability import Counters
 from spark_jobs.runtime.records import NO_RECORDS, RECORD_SCHEMA, OffsetRange
 
@@ -21,7 +22,7 @@ _LOG = logging.getLogger(__name__)
 BROKER_RESTART_S = 1.0
 """The shortest time in which a broker can restart with different records."""
 _SAMPLE_RECORDS = 1_000
-"""At least half of all keys move when a topic grows, so a sample shows it."""
+"""About half or more of all keys move when a topic grows, so a sample shows it."""
 _EMPTIED_START_MIN = 10**15
 _EMPTIED_JUMP_MIN = 10**9
 """The embedded log continues an emptied partition at the clock's microseconds (decision 0050)."""
@@ -79,16 +80,9 @@ class TopicReader:
         return self._following().has_news(timeout_s)
 
     def has_moved_keys(self) -> bool:
-        """Return whether one of the first pending records of a partition has a key that belongs to another by now."""
+        """Return whether samples of the pending records have a key that belongs to another partition by now."""
         partitions = self._identity.partitions
-        for partition, offset in self.cursor.offsets.items():
-            count = min(self.end.offsets[partition] - offset, _SAMPLE_RECORDS)
-            if count <= 0:
-                continue
-            records = self._log.read(self.topic, partition=partition, from_offset=offset, limit=count)
-            if any(record.key and partition_of(record.key, partitions) != partition for record in records):
-                return True
-        return False
+        return any(one.key and partition_of(one.key, partitions) != one.position.partition for one in self._samples())
 
     def refresh(self, *, is_following: bool = False) -> None:
         """Find the end of the topic, and :meth:`verify` the cursor if there is something to read.
@@ -172,6 +166,25 @@ class TopicReader:
         self._follower = None
         if follower is not None:
             follower.close()
+
+    def _samples(self) -> Iterator[LogRecord]:
+        """Yield each partition's first pending records, and those just before the highest partition's first one."""
+        begun_ns = None
+        for partition, start in sorted(self.cursor.offsets.items()):
+            if records := self._sample(partition, start, self.end.offsets[partition]):
+                begun_ns = records[0].timestamp_ns
+                yield from records
+        if begun_ns is None:
+            return
+        # If that partition was added, keys moved at this time.
+        moved_at = offsets_since(self._log, self.topic, begun_ns)
+        for partition, start in self.cursor.offsets.items():
+            end = moved_at[partition]
+            yield from self._sample(partition, max(start + _SAMPLE_RECORDS, end - _SAMPLE_RECORDS), end)
+
+    def _sample(self, partition: int, start: int, end: int) -> Sequence[LogRecord]:
+        count = min(end - start, _SAMPLE_RECORDS)
+        return self._log.read(self.topic, partition=partition, from_offset=start, limit=count) if count > 0 else ()
 
     def _following(self) -> LogFollower:
         self._follower = self._follower or self._log.follow(
