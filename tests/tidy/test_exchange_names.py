@@ -53,12 +53,13 @@ def test_a_name_is_found_in_identifiers_and_not_inside_other_words():
 
 def test_no_exchange_is_named_outside_its_folder():
     exempt = tuple(path for paths in EXEMPT.values() for path in paths)
+    exchanges = registered_exchanges()
     found = [
         f"{name_of(path)}: {text[:80]}"
         for path in product()
         if not name_of(path).endswith(exempt)
-        for text in names_and_texts(path.read_text())
-        for exchange, package in registered_exchanges().items()
+        for text in set(names_and_texts(path.read_text()))
+        for exchange, package in exchanges.items()
         if exchange.lower() in text.lower()
         and is_named(exchange, text)
         and not name_of(path).startswith(package.replace(".", "/") + "/")
