@@ -263,7 +263,7 @@ class LiveConnections:
 
     def _offer(self, number: int, messages: list[bytes], start: int, received_ns: int, *, is_prompt: bool) -> int:
         """Offer the lanes the messages from an index on; return the index of the first that they decline."""
-        if self.lanes is None or start == len(messages):
+        if self.lanes is None or start == len(messages) or self._plan.is_held(number):
             return start
         now_ns = self._clock.monotonic_ns()
         current_from_ns = self._plan.on_alive(number, received_ns, now_ns)

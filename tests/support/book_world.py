@@ -6,7 +6,7 @@ from collections import Counter, deque
 from decimal import Decimal
 from types import SimpleNamespace
 
-from ingestors.engine.connections.commands import CloseSocket, OpenSocket, PlanRules, SendText
+from ingestors.engine.connections.commands import CloseSocket, OpenSocket, PlanRules, SendPing, SendText
 from ingestors.engine.connections.isolation import IsolatedBooks
 from ingestors.engine.connections.plan import ConnectionPlan
 from ingestors.engine.feeds.books import BookAction, BookEngine
@@ -168,6 +168,8 @@ class BookWorld:
                     self.hub.remove(self.connections.pop(number))
                 case SendText(number, data) if connection := self.connections.get(number):
                     self.hub.say(connection, list(connection.session.received(data, self._moment)))
+                case SendPing(number, ping_number) if ping_number:
+                    self.plan.on_pong(number, ping_number, self.now_ns, self.now_ns)
                 case BookChange():
                     self.books[command.ticker].engine.on_change(command)
                 case Connected(ticker):

@@ -7,8 +7,8 @@
                  silent although newer trades exist ──► Stalled, subscribed again; the second time on a new connection
 
 A connection that is to end while it still works is replaced first: its successor confirms everything, both run for a
-while, then the old one is closed; the tickers are not interrupted. That needs a frame on the old one in that time:
-if it had stalled, the trades that it holds back are on neither.
+while, then the old one is closed; the tickers are not interrupted. They are if the old one is stalled or late,
+because the trades that it holds back are on neither.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from ingestors.engine.connections.commands import (
     PlanRules,
     PollLatest,
 )
+from ingestors.engine.connections.drain import Drain
 from ingestors.engine.connections.reconnect import ConnectGate, retry_wait_ns
 from ingestors.engine.connections.state import ConnectionPhase, ConnectionState, SendWindow
 from ingestors.engine.connections.ticker_watch import TickerWatch
@@ -101,7 +102,7 @@ class ConnectionPlan:
         """Return the wall time of the newest frame on a ticker's connection, 0 when it has none."""
         serving = self._serving(ticker)
         if len(serving) > 1:
-            serving = list(filter(self._watches[ticker].waits_for, serving)) or serving
+            serving = [one for one in serving if ticker in one.drain.joined_ns] or serving
         return max((connection.alive_wall_ns for connection in serving), default=0)
 
     def delay_ns(self, ticker: str, now_ns: int) -> int:
@@ -116,6 +117,11 @@ class ConnectionPlan:
     def lateness_ns(self, ticker: str, now_ns: int) -> int:
         """Return how late a ticker's frames may be. Unlike :meth:`delay_ns`, it needs no timestamps."""
         return max((proof.lateness_ns(now_ns) for proof in self._proofs(ticker, now_ns)), default=0)
+
+    def is_held(self, number: int) -> bool:
+        """Return whether a connection's events may have to wait for the connection that it replaces."""
+        connection = self._connections.get(number)
+        return connection is not None and connection.replaces is not None and not self._rules.needs_proof
 
     def fault(self, ticker: str) -> str:
         """Return why a ticker cannot be subscribed; empty while it is, and during a reconnect that has not failed."""
@@ -205,7 +211,10 @@ class ConnectionPlan:
     def on_pong(self, number: int, ping_number: int, received_ns: int, now_ns: int) -> None:
         """The answer to a ping came."""
         connection = self._connections.get(number)
-        if connection is not None and connection.proof is not None:
+        if connection is None:
+            return
+        connection.drain.on_pong(ping_number)
+        if connection.proof is not None:
             connection.proof.on_pong(ping_number, now_ns)
         self.on_alive(number, received_ns, now_ns)
 
@@ -232,14 +241,9 @@ class ConnectionPlan:
             elif type(event) is not Trades:
                 commands += self._on_event(connection, event, now_ns)
             elif event.ticker in connection.listings:
-                if event.ticker not in connection.confirmed:
-                    commands += self._confirm(connection, event.ticker)
-                newest = max(event.trades[0].number, event.trades[-1].number)
-                self._watches[event.ticker].on_trades(newest, now_ns, is_snapshot=event.is_snapshot)
-                if not event.is_snapshot:
-                    connection.trade_ns = now_ns
-                    connection.transit_ns = received_ns - event.trades[-1].time_ns
-                commands.append(event)
+                commands += self._on_trades(connection, event, received_ns, now_ns)
+            if connection.replaces is not None and (old := self._connections.get(connection.replaces)):
+                commands = old.drain.hold(commands)
         return commands
 
     def on_closed(self, number: int, now_ns: int, text: str = "the connection ended") -> list[PlanCommand]:
@@ -267,6 +271,8 @@ class ConnectionPlan:
             if connection.proof is not None:
                 # Feeds at rest look only at the result.
                 connection.proof.check(now_ns)
+            if connection.drain.joined_ns:
+                commands += self._drain(connection, now_ns, is_behind=is_behind)
             if connection.phase is ConnectionPhase.OPEN:
                 commands += connection.send_due(now_ns) if is_behind else self._maintain(connection, now_ns)
             elif connection.due_ns <= now_ns:
@@ -311,18 +317,31 @@ class ConnectionPlan:
     def _maintain(self, connection: ConnectionState, now_ns: int) -> list[PlanCommand]:
         if connection.is_silent(now_ns):
             return self._leave(connection, Leave(LostCause.SILENCE, "the connection is silent"), now_ns)
-        is_awaited = connection.retire_ns is not None and self._is_awaited(connection)
-        if connection.retire_ns is not None and connection.retire_ns <= now_ns and not is_awaited:
+        if connection.retire_ns is not None and connection.retire_ns <= now_ns and not connection.drain.joined_ns:
             return self._retire(connection)
         if connection.end_ns is not None and connection.end_ns <= now_ns:
             self._hand_over(connection, due_ns=now_ns)
         old = self._connections.get(connection.replaces) if connection.replaces is not None else None
         if old is not None and old.retire_ns is None and connection.is_complete:
             old.retire_ns = now_ns + self._rules.overlap_ns
-        return [*connection.send_due(now_ns), *connection.ping_due(now_ns, is_awaited=is_awaited)]
+        return [*connection.send_due(now_ns), *connection.ping_due(now_ns)]
 
-    def _is_awaited(self, connection: ConnectionState) -> bool:
-        return any(self._watches[ticker].waits_for(connection) for ticker in connection.listings)
+    def _drain(self, old: ConnectionState, now_ns: int, *, is_behind: bool) -> list[PlanCommand]:
+        """Pass on the events that need not wait for a replaced connection any longer."""
+        # The difference does not depend on the host's clock.
+        lag_ns = old.delay_ns(now_ns) - self._connections[old.successor or old.number].delay_ns(now_ns)
+        commands: list[PlanCommand] = []
+        for ticker in old.drain.drained(now_ns, lag_ns):
+            commands += old.drain.release(ticker)
+        for ticker in () if is_behind else old.drain.overdue(now_ns):
+            commands += self._abandon(old, ticker, LostCause.SILENCE)
+        return commands
+
+    def _abandon(self, old: ConnectionState, ticker: str, cause: LostCause) -> list[PlanCommand]:
+        """Go on with the successor alone, after a gap for what the old connection has not delivered."""
+        old.confirmed.discard(ticker)
+        self._watches[ticker].serving.discard(old.number)
+        return [Disconnected(ticker, cause), Connected(ticker), *old.drain.release(ticker)]
 
     def _open_by_ticker(self) -> dict[str, list[ConnectionState]]:
         found: dict[str, list[ConnectionState]] = {ticker: [] for ticker in self._watches}
@@ -356,10 +375,24 @@ class ConnectionPlan:
         watch.stalled(now_ns)
         for each in connections:
             each.confirmed.discard(ticker)
+            each.drain.release(ticker)
         connection.subscribe_again(ticker, now_ns)
         if watch.stalls > 1:
             self._hand_over(connection, due_ns=now_ns)
         return [Stalled(ticker), *connection.send_due(now_ns)]
+
+    def _on_trades(
+        self, connection: ConnectionState, event: Trades, received_ns: int, now_ns: int
+    ) -> list[PlanCommand]:
+        commands = [] if event.ticker in connection.confirmed else self._confirm(connection, event.ticker)
+        if not event.is_snapshot:
+            connection.trade_ns = now_ns
+            connection.transit_ns = received_ns - event.trades[-1].time_ns
+        if event.ticker in connection.confirmed:
+            newest = max(event.trades[0].number, event.trades[-1].number)
+            self._watches[event.ticker].on_trades(newest, now_ns, is_snapshot=event.is_snapshot)
+            commands.append(event)
+        return commands
 
     def _on_event(self, connection: ConnectionState, event: FeedEvent, now_ns: int) -> list[PlanCommand]:
         if isinstance(event, Leave):
@@ -401,18 +434,20 @@ class ConnectionPlan:
 
     def _confirm(self, connection: ConnectionState, ticker: str) -> list[PlanCommand]:
         connection.awaiting.pop(ticker, None)
-        connection.confirmed.add(ticker)
         if not connection.awaiting:
             connection.window.rejections = 0
         watch = self._watches[ticker]
+        if connection.successor in watch.serving:
+            # What comes here now may be older than the successor's subscription, with a hole between.
+            return []
+        connection.confirmed.add(ticker)
         is_new = connection.number not in watch.serving
-        if is_new and watch.serving and not self._rules.needs_proof:
-            watch.joined = connection.number, connection.active_ns
+        for old in self._serving(ticker) if is_new else ():
+            self._join(old, ticker, connection.active_ns)
         watch.serving.add(connection.number)
         watch.fault = ""
         commands: list[PlanCommand] = []
-        is_carried = self._rules.needs_proof and is_new and connection.number == max(watch.serving)
-        if is_carried and connection.proof is not None:
+        if self._rules.needs_proof and is_new and connection.proof is not None:
             commands.append(Carried(ticker, connection.proof))
         if not watch.is_connected:
             watch.is_connected = True
@@ -420,6 +455,14 @@ class ConnectionPlan:
         elif is_new and watch.has_local_numbers:
             commands.append(Replaced(ticker))
         return commands
+
+    def _join(self, old: ConnectionState, ticker: str, now_ns: int) -> None:
+        """A successor begins to serve a ticker beside the old connection."""
+        if not self._rules.needs_proof:
+            old.drain.joined_ns[ticker] = now_ns
+        elif old.proof is not None and old.proof.check(now_ns):
+            # The feed follows the successor's proof from here on, under which a late state would pass for current.
+            old.confirmed.discard(ticker)
 
     def _drop(self, ticker: str, *, is_refused: bool) -> list[PlanCommand]:
         self._watches.pop(ticker, None)
@@ -457,10 +500,9 @@ class ConnectionPlan:
         for ticker in connection.listings:
             watch = self._watches[ticker]
             watch.on_failed(text)
-            was_awaited = watch.waits_for(connection)
             watch.serving.discard(connection.number)
-            if was_awaited:
-                commands += [Disconnected(ticker, cause), Connected(ticker)]
+            if ticker in connection.drain.joined_ns:
+                commands += self._abandon(connection, ticker, cause)
             elif watch.is_connected and not watch.serving:
                 watch.is_connected = False
                 commands.append(Disconnected(ticker, cause))
@@ -485,6 +527,7 @@ class ConnectionPlan:
         successor = self._connections.get(connection.successor) if connection.successor is not None else None
         if old is not None:
             old.successor = None
+            old.drain = Drain()
         if successor is not None:
             successor.replaces = None
         return old, successor

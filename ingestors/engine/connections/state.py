@@ -8,6 +8,7 @@ from enum import Enum
 
 from ingestors.engine.connections.address import AddressBudget
 from ingestors.engine.connections.commands import LiveProtocol, PlanCommand, SendPing, SendText
+from ingestors.engine.connections.drain import Drain
 from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.values import BookChange, Messages
 from ingestors.engine.values import Listing
@@ -91,6 +92,7 @@ class ConnectionState:
         trade_ns, transit_ns: when the newest trade was processed, and how old it was on arrival.
         end_ns: replaced from then on.
         retire_ns: closed from then on.
+        drain: what waits for it while it is being replaced.
         proof: that its messages are current, if it carries a state.
         has_states: it has delivered quotes or the like, whose time may be that of a change long ago.
     """
@@ -115,6 +117,7 @@ class ConnectionState:
     transit_ns: int = 0
     end_ns: int | None = None
     retire_ns: int | None = None
+    drain: Drain = field(default_factory=Drain)
     proof: ConnectionProof | None = None
     has_states: bool = False
     _outbox: deque[bytes] = field(default_factory=deque)
@@ -190,6 +193,7 @@ class ConnectionState:
         """Remove a market. One that the exchange refused needs no unsubscription."""
         listing = self.listings.pop(ticker, None)
         self.confirmed.discard(ticker)
+        self.drain.release(ticker)
         if self.proof is not None:
             self.proof.begun.discard(ticker)
         self.awaiting.pop(ticker, None)
@@ -226,6 +230,8 @@ class ConnectionState:
         commands: list[PlanCommand] = []
         if self.proof is not None and self.proof.is_ping_due(now_ns) and self.window.take(now_ns, is_ping=True):
             commands.append(SendPing(self.number, self.proof.on_ping(now_ns)))
+        if self.drain.joined_ns and self.drain.is_ping_due and self.window.take(now_ns, is_ping=True):
+            commands.append(SendPing(self.number, self.drain.on_ping(now_ns)))
         while self._outbox and self.window.take(now_ns):
             commands.append(SendText(self.number, self._outbox.popleft()))
         if self._outbox:
@@ -233,9 +239,9 @@ class ConnectionState:
             self.awaiting = dict.fromkeys(self.awaiting, now_ns)
         return commands
 
-    def ping_due(self, now_ns: int, *, is_awaited: bool = False) -> list[PlanCommand]:
-        """Return a ping once the connection has been silent for half of the silence limit, or if a frame is awaited."""
-        is_due = is_awaited or now_ns - self.active_ns >= self.protocol.limits.silence_ns // 2
+    def ping_due(self, now_ns: int) -> list[PlanCommand]:
+        """Return a ping once the connection has been silent for half of the silence limit."""
+        is_due = now_ns - self.active_ns >= self.protocol.limits.silence_ns // 2
         if self._is_pinged or not is_due or not self.window.take(now_ns, is_ping=True):
             return []
         self._is_pinged = True

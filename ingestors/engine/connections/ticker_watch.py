@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from ingestors.engine.connections.commands import PlanRules
-from ingestors.engine.connections.state import ConnectionState
 from ingestors.engine.values import Listing
 from relay.protocol.backoff import backoff_ns
 from relay.protocol.evidence import LOCAL_NUMBERS
@@ -22,7 +21,6 @@ class TickerWatch:
 
     Attributes:
         serving: numbers of the connections on which it is confirmed.
-        joined: which connection began to serve it beside another one, and when.
         is_connected: its feed last got a Connected event.
         fault: why it cannot be subscribed; empty again once it is.
         newest: highest trade id that a socket delivered, or the first that the exchange reported.
@@ -37,7 +35,6 @@ class TickerWatch:
 
     listing: Listing
     serving: set[int] = field(default_factory=set)
-    joined: tuple[int, int] = (0, 0)
     is_connected: bool = False
     fault: str = ""
     newest: int | None = None
@@ -54,12 +51,6 @@ class TickerWatch:
     def has_local_numbers(self) -> bool:
         """Whether its trades have no consecutive ids that would show a loss."""
         return self.newest is not None and self.newest in LOCAL_NUMBERS
-
-    def waits_for(self, connection: ConnectionState) -> bool:
-        """Return whether a connection has been silent since a second one joined it, and so may hold back trades."""
-        number, joined_ns = self.joined
-        is_other = connection.number != number and connection.number in self.serving
-        return is_other and number in self.serving and connection.active_ns < joined_ns
 
     def on_trades(self, number: int, now_ns: int, *, is_snapshot: bool = False) -> None:
         """The socket delivered trades up to this id."""

@@ -86,6 +86,7 @@ class PlannedExchange:
     closed: list[int] = field(default_factory=list)
     sent: dict[int, list[tuple[int, bytes]]] = field(default_factory=dict)
     pings: list[int] = field(default_factory=list)
+    unanswered: dict[int, int] = field(default_factory=dict)
     told: list[SocketEvent] = field(default_factory=list)
     polls: list[tuple[int, str]] = field(default_factory=list)
     script: list[Sequence[FeedEvent]] = field(default_factory=list)
@@ -107,7 +108,8 @@ class PlannedExchange:
                     self.opening.pop(connection, None)
                 case SendText(connection, data):
                     self.sent.setdefault(connection, []).append((self.now_ns, data))
-                case SendPing(connection):
+                case SendPing(connection, number):
+                    self.unanswered[connection] = number
                     self.pings.append(connection)
                 case PollLatest(found):
                     self.polls.append((self.now_ns, str(found.ticker)))
@@ -119,13 +121,18 @@ class PlannedExchange:
             self.plan.add(market(number), self.now_ns)
 
     def tick(self, seconds: float = 0.1, *, alive: bool = True) -> None:
-        """Move time in small steps; by default every open connection has frames."""
+        """Move time in small steps; by default every open connection has frames and answers pings."""
         for _ in range(max(1, round(seconds * SECOND_NS / self.step_ns))):
             self.now_ns += self.step_ns
             if alive:
                 for connection in self.live():
                     self.plan.on_alive(connection, self.now_ns, self.now_ns)
+                    self.pong(connection)
             self.do(self.plan.on_timer(self.now_ns))
+
+    def pong(self, connection: int) -> None:
+        if connection in self.unanswered:
+            self.plan.on_pong(connection, self.unanswered.pop(connection), self.now_ns, self.now_ns)
 
     def live(self) -> list[int]:
         return [connection for connection in self.opened if connection not in self.closed]

@@ -278,36 +278,6 @@ def test_during_a_replacement_a_ticker_is_subscribed_again_on_the_new_connection
         old = new
 
 
-def _replaced_while_silent():
-    exchange, old = _connected(0)
-    exchange.say(old, Leave(LostCause.DISCONNECT, "planned", is_planned=True))
-    silent_from_ns = exchange.now_ns
-    exchange.tick(1, alive=False)
-    new = exchange.open()
-    exchange.say(new, Subscribed(A0))
-    exchange.tick(3, alive=False)
-    exchange.say(new)
-    assert exchange.closed == []
-    assert exchange.pings == [old]
-    assert exchange.plan.alive_ns(A0) == silent_from_ns
-    return exchange, old
-
-
-def test_a_quiet_connection_is_replaced_without_a_gap_once_it_has_answered():
-    exchange, old = _replaced_while_silent()
-    exchange.tick()
-    assert exchange.closed == [old]
-    assert exchange.told == [Connected(A0)]
-    assert exchange.plan.alive_ns(A0) == exchange.now_ns
-
-
-def test_a_connection_that_has_stalled_before_it_was_replaced_leaves_a_gap():
-    exchange, old = _replaced_while_silent()
-    exchange.tick(7, alive=False)
-    assert exchange.closed == [old]
-    assert exchange.told == [Connected(A0), Disconnected(A0, LostCause.SILENCE), Connected(A0)]
-
-
 def test_a_connection_is_replaced_before_its_life_ends() -> None:
     exchange, old = _connected(0, limits=replace(LIMITS, lifetime_ns=24 * 3_600 * SECOND_NS), step_ns=SECOND_NS)
     exchange.tick(24 * 3_600 - 602)
@@ -326,6 +296,7 @@ def test_when_the_old_one_ends_first_only_what_is_not_confirmed_yet_is_disconnec
     exchange.tick()
     new = exchange.open()
     exchange.say(new, Subscribed(A0))
+    exchange.tick(0.2)
     exchange.lose(old)
     assert exchange.told[2:] == [Disconnected(A1, LostCause.DISCONNECT)]
     exchange.say(new, Subscribed(A1))

@@ -1,0 +1,74 @@
+"""Waits until a connection that is being replaced has delivered all that it was sent before its successor joined.
+
+Until then a trade may be on its way on the old connection alone. The successor's events wait, or they would be numbered
+as if nothing lay between (decision 0081).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from ingestors.engine.connections.commands import PlanCommand
+from ingestors.engine.feeds.values import BadTrade, LatestTrade, Messages, Replaced, Trades
+
+__all__ = ["Drain"]
+
+_WAIT_MAX_NS = 3 * 10**9
+_HELD = (Trades, Messages, LatestTrade, BadTrade, Replaced)
+
+
+class Drain:
+    """State of the old connection; times are monotonic.
+
+    Attributes:
+        joined_ns: the tickers that wait, and when the successor confirmed each.
+    """
+
+    def __init__(self) -> None:
+        self.joined_ns: dict[str, int] = {}
+        self._held: dict[str, list[PlanCommand]] = {}
+        self._pinged_ns = 0
+        self._answered_ns = 0
+
+    @property
+    def is_ping_due(self) -> bool:
+        """Whether a ticker has joined since the last ping, and that ping is answered."""
+        return self._answered_ns == self._pinged_ns < max(self.joined_ns.values(), default=0)
+
+    def on_ping(self, now_ns: int) -> int:
+        """A ping is sent; return its number. That is its time, which no other ping has."""
+        self._pinged_ns = now_ns
+        return now_ns
+
+    def on_pong(self, number: int) -> None:
+        """A ping is answered. No other frame is evidence, because it may have been sent long ago."""
+        if number == self._pinged_ns:
+            self._answered_ns = number
+
+    def hold(self, commands: Iterable[PlanCommand]) -> list[PlanCommand]:
+        """Keep the successor's events of waiting tickers; return the other commands."""
+        passed: list[PlanCommand] = []
+        for command in commands:
+            if isinstance(command, _HELD) and command.ticker in self.joined_ns:
+                self._held.setdefault(command.ticker, []).append(command)
+            else:
+                passed.append(command)
+        return passed
+
+    def drained(self, now_ns: int, lag_ns: int) -> list[str]:
+        """Return the tickers that need wait no longer.
+
+        Args:
+            lag_ns: how much later trades come than on the successor. A pong can overtake them in the exchange's queue.
+        """
+        until_ns = min(self._answered_ns, now_ns - lag_ns)
+        return [ticker for ticker, joined_ns in self.joined_ns.items() if joined_ns <= until_ns]
+
+    def overdue(self, now_ns: int) -> list[str]:
+        """Return the tickers that have waited too long."""
+        return [ticker for ticker, joined_ns in self.joined_ns.items() if now_ns - joined_ns >= _WAIT_MAX_NS]
+
+    def release(self, ticker: str) -> list[PlanCommand]:
+        """End a ticker's wait, and return its events."""
+        self.joined_ns.pop(ticker, None)
+        return self._held.pop(ticker, [])

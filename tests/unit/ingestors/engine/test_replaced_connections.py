@@ -1,0 +1,98 @@
+"""A connection that is replaced while it is quiet, stalled or late."""
+
+import pytest
+from msgspec.structs import replace
+
+from ingestors.engine.connections.commands import PlanRules
+from ingestors.engine.feeds.values import Connected, Disconnected, Leave, LostCause, Messages, Subscribed, Trades
+from relay.protocol.kinds.registry import KINDS
+from tests.support.live import SECOND_NS
+from tests.unit.ingestors.engine.plans import trades
+from tests.unit.ingestors.engine.test_connection_plan import A0, _connected
+
+GAP = [Disconnected(A0, LostCause.SILENCE), Connected(A0)]
+
+
+def replacing(markets=1, silent_seconds=1, **changes):
+    """The successor has confirmed the first market, and the old connection has just been pinged."""
+    exchange, old = _connected(*range(markets), **changes)
+    exchange.say(old, Leave(LostCause.DISCONNECT, "planned", is_planned=True))
+    exchange.tick(silent_seconds, alive=False)
+    new = exchange.open()
+    exchange.say(new, Subscribed(A0))
+    exchange.tick(alive=False)
+    exchange.told.clear()
+    return exchange, old, new
+
+
+def trade(number, time_ns):
+    return Trades(A0, [replace(trades(A0, number).trades[0], time_ns=time_ns)])
+
+
+def message(number, time_ns):
+    return Messages(A0, [KINDS["quote"].message(ticker=A0, sequence=number, timestamp=time_ns)])
+
+
+def test_a_quiet_connection_proves_no_time_until_it_has_answered_and_then_leaves_no_gap():
+    exchange, old, new = replacing()
+    silent_from_ns = exchange.now_ns - 11 * exchange.step_ns
+    exchange.tick(2.5, alive=False)
+    exchange.say(new)
+    assert (exchange.closed, exchange.pings, exchange.plan.alive_ns(A0)) == ([], [old], silent_from_ns)
+    assert exchange.plan.is_held(new)
+    exchange.tick()
+    assert (exchange.closed, exchange.told, exchange.plan.alive_ns(A0)) == ([old], [], exchange.now_ns)
+    assert not exchange.plan.is_held(new)
+
+
+@pytest.mark.parametrize("event", [trade, message])
+@pytest.mark.parametrize("answers", [True, False])
+def test_the_successors_events_follow_the_old_connections_or_a_gap(event, answers):
+    exchange, old, new = replacing()
+    late, prompt = event(1, exchange.now_ns - SECOND_NS), event(9, exchange.now_ns)
+    exchange.say(new, prompt)
+    exchange.say(old, late)
+    exchange.tick(3, alive=answers)
+    assert exchange.told == ([late, prompt] if answers else [late, *GAP, prompt])
+    assert exchange.closed == [old]
+
+
+@pytest.mark.parametrize(("lag_seconds", "clock_seconds", "gap"), [(5, 0, GAP), (1, 0, []), (0, 60, [])])
+def test_a_pong_that_overtakes_late_trades_is_told_from_a_wrong_clock(lag_seconds, clock_seconds, gap):
+    exchange, old, new = replacing()
+    for number in range(1, 40):
+        true_ns = exchange.now_ns - clock_seconds * SECOND_NS
+        exchange.say(old, trade(number, true_ns - lag_seconds * SECOND_NS))
+        exchange.say(new, trade(number + 10 * lag_seconds, true_ns))
+        exchange.tick()
+    assert [one for one in exchange.told if not isinstance(one, Trades)] == gap
+
+
+def test_a_connection_that_was_given_up_is_ignored_while_other_markets_keep_it_open():
+    exchange, old, _ = replacing(markets=2)
+    exchange.tick(3, alive=False)
+    exchange.say(old, Subscribed(A0), trade(1, 1), message(1, 1))
+    assert (exchange.told, exchange.closed) == (GAP, [])
+
+
+def test_the_end_of_the_old_connection_releases_what_waits_after_a_gap():
+    exchange, old, new = replacing()
+    exchange.say(new, trade(9, 1))
+    exchange.lose(old)
+    assert exchange.told == [Disconnected(A0, LostCause.DISCONNECT), Connected(A0), trade(9, 1)]
+
+
+def test_the_end_of_the_successor_leaves_the_feed_to_the_old_connection():
+    exchange, old, new = replacing()
+    exchange.say(new, trade(9, 1))
+    exchange.lose(new)
+    exchange.tick(4, alive=False)
+    exchange.say(old, trade(1, 1))
+    assert exchange.told == [trade(1, 1)]
+
+
+@pytest.mark.parametrize(("silent_seconds", "count"), [(1, 1), (4, 0)])
+def test_a_state_of_a_connection_in_doubt_is_dropped_once_the_successor_has_joined(silent_seconds, count):
+    exchange, old, _ = replacing(silent_seconds=silent_seconds, rules=PlanRules(needs_proof=True))
+    exchange.say(old, message(1, 1))
+    assert len(exchange.told) == count
