@@ -245,8 +245,8 @@ class ManagerService:
         self._next_heartbeat_ns = 0
         self._next_prune_ns = now_ns + _PRUNE_EVERY_NS
         self._checks.hurry()
-        self._start_engines(now_ns=now_ns)
         self._execute(self._table.move_deadlines(step_ns, now_ns=now_ns), now_ns=now_ns)
+        self._start_engines(now_ns=now_ns)
 
     def on_requests(self, messages: Sequence[Sequence[bytes]], *, now_ns: int) -> None:
         """Handle messages of relays; all of them are stored by one commit."""

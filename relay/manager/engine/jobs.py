@@ -379,6 +379,8 @@ class JobTable:
         if job.created_ns > now_ns:
             wait_ns = max(0, job.not_before_ns - job.created_ns)
             job = replace(job, not_before_ns=min(job.not_before_ns, now_ns + wait_ns))
+            if job.deadline_ns and job.state is not JobState.DELIVERED:
+                job = replace(job, deadline_ns=min(job.deadline_ns, now_ns + wait_ns + self._rules.deadline_ns))
         if job.state is JobState.QUEUED:
             return replace(job, not_before_ns=min(job.not_before_ns, now_ns + self._rules.backoff_max_ns))
         return job

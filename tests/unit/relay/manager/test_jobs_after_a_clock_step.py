@@ -28,21 +28,33 @@ def test_a_job_does_not_wait_for_the_clock_to_catch_up(state, created_ns, due_ns
     assert table.jobs["job"].not_before_ns == due_ns
 
 
-def stepped(step_ns, **fields):
+def restored(job, now_ns):
     table = JobTable(Broker(BrokerLimits()), RULES)
-    table.restore([Job("job", JobKind.PAST, "BTC/USDT.BINANCE", "BINANCE", **fields)], [], now_ns=NOW)
-    [saved] = table.move_deadlines(step_ns, now_ns=NOW)
+    table.restore([job], [], now_ns=now_ns)
+    return table
+
+
+def stepped(step_ns, **fields):
+    job = Job("job", JobKind.PAST, "BTC/USDT.BINANCE", "BINANCE", **fields)
+    [saved] = restored(job, NOW - step_ns).move_deadlines(step_ns, now_ns=NOW)
+    table = restored(saved.job, NOW)
     assert table.check_deadlines(NOW) == []
-    return saved.job
+    return table.jobs["job"]
+
+
+def test_a_deadline_is_shortened_if_the_clock_was_set_back_while_the_manager_was_down():
+    job = Job("job", JobKind.PAST, "BTC/USDT.BINANCE", "BINANCE", AHEAD, deadline_ns=AHEAD + RULES.deadline_ns)
+    assert restored(job, NOW).jobs["job"].deadline_ns == NOW + RULES.deadline_ns
 
 
 @pytest.mark.parametrize("step_ns", [-5 * HOUR, 5 * HOUR])
 @pytest.mark.parametrize("age_ns", [1, 9 * HOUR])
 @pytest.mark.parametrize("state", [JobState.CHECKING, JobState.QUEUED, JobState.DELIVERED])
 def test_a_job_keeps_the_time_that_it_had_left(state, age_ns, step_ns):
+    left_ns = HOUR if state is JobState.DELIVERED else RULES.deadline_ns // 2
     before_ns = NOW - step_ns
-    job = stepped(step_ns, state=state, created_ns=before_ns - age_ns, deadline_ns=before_ns + HOUR)
-    assert job.deadline_ns == NOW + HOUR
+    job = stepped(step_ns, state=state, created_ns=before_ns - age_ns, deadline_ns=before_ns + left_ns)
+    assert job.deadline_ns == NOW + left_ns
 
 
 def test_a_refetch_does_not_end_before_its_bars_have_settled():
