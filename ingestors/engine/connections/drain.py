@@ -1,7 +1,7 @@
 """Waits until a connection that is being replaced has delivered all that it was sent before its successor joined.
 
-Until then a trade may be on its way on the old connection alone. The successor's events wait, or they would be numbered
-as if nothing lay between (decision 0081).
+Until then an event may be on its way on the old connection alone. The successor's events wait, or they would be
+numbered as if nothing lay between (decision 0081).
 """
 
 from __future__ import annotations
@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from ingestors.engine.connections.commands import PlanCommand
-from ingestors.engine.feeds.values import BadTrade, LatestTrade, Messages, Replaced, Trades
+from ingestors.engine.feeds.values import BadTrade, Carried, LatestTrade, Messages, Replaced, Trades
 
 __all__ = ["Drain"]
 
 _WAIT_MAX_NS = 3 * 10**9
-_HELD = (Trades, Messages, LatestTrade, BadTrade, Replaced)
+_HELD = (Trades, Messages, LatestTrade, BadTrade, Replaced, Carried)
 
 
 class Drain:
@@ -59,7 +59,7 @@ class Drain:
         """Return the tickers that need wait no longer.
 
         Args:
-            lag_ns: how much later trades come than on the successor. A pong can overtake them in the exchange's queue.
+            lag_ns: how much later trades come than they should. A pong can overtake them in the exchange's queue.
         """
         until_ns = min(self._answered_ns, now_ns - lag_ns)
         return [ticker for ticker, joined_ns in self.joined_ns.items() if joined_ns <= until_ns]

@@ -121,7 +121,10 @@ class ConnectionPlan:
     def is_held(self, number: int) -> bool:
         """Return whether a connection's events may have to wait for the connection that it replaces."""
         connection = self._connections.get(number)
-        return connection is not None and connection.replaces is not None and not self._rules.needs_proof
+        if connection is None or connection.replaces is None:
+            return False
+        # Trades count even before their subscription is confirmed, and states do not.
+        return not self._rules.needs_proof or bool(self._connections[connection.replaces].drain.joined_ns)
 
     def fault(self, ticker: str) -> str:
         """Return why a ticker cannot be subscribed; empty while it is, and during a reconnect that has not failed."""
@@ -205,8 +208,7 @@ class ConnectionPlan:
         if connection.proof is not None:
             connection.proof.on_data(time_ns, received_ns, now_ns)
         if time_ns and not connection.has_states:
-            connection.trade_ns = now_ns
-            connection.transit_ns = received_ns - time_ns
+            connection.on_trade(time_ns, received_ns, now_ns)
 
     def on_pong(self, number: int, ping_number: int, received_ns: int, now_ns: int) -> None:
         """The answer to a ping came."""
@@ -328,12 +330,21 @@ class ConnectionPlan:
 
     def _drain(self, old: ConnectionState, now_ns: int, *, is_behind: bool) -> list[PlanCommand]:
         """Pass on the events that need not wait for a replaced connection any longer."""
-        # The difference does not depend on the host's clock.
-        lag_ns = old.delay_ns(now_ns) - self._connections[old.successor or old.number].delay_ns(now_ns)
+        successor = self._connections[old.successor or old.number]
+        # Only the successor shows that a connection has been late from its start.
+        lag_ns = max(old.lag_ns(now_ns), old.delay_ns(now_ns) - successor.delay_ns(now_ns))
         commands: list[PlanCommand] = []
         for ticker in old.drain.drained(now_ns, lag_ns):
             commands += old.drain.release(ticker)
-        for ticker in () if is_behind else old.drain.overdue(now_ns):
+        if is_behind:
+            return commands
+        given_up = old.drain.overdue(now_ns)
+        if self._rules.needs_proof and old.proof is not None:
+            if not old.proof.doubt:
+                # It would be in doubt by now if it held back anything of that age.
+                return commands + [event for ticker in given_up for event in old.drain.release(ticker)]
+            given_up = list(old.drain.joined_ns)
+        for ticker in given_up:
             commands += self._abandon(old, ticker, LostCause.SILENCE)
         return commands
 
@@ -386,8 +397,7 @@ class ConnectionPlan:
     ) -> list[PlanCommand]:
         commands = [] if event.ticker in connection.confirmed else self._confirm(connection, event.ticker)
         if not event.is_snapshot:
-            connection.trade_ns = now_ns
-            connection.transit_ns = received_ns - event.trades[-1].time_ns
+            connection.on_trade(event.trades[-1].time_ns, received_ns, now_ns)
         if event.ticker in connection.confirmed:
             newest = max(event.trades[0].number, event.trades[-1].number)
             self._watches[event.ticker].on_trades(newest, now_ns, is_snapshot=event.is_snapshot)
@@ -458,11 +468,12 @@ class ConnectionPlan:
 
     def _join(self, old: ConnectionState, ticker: str, now_ns: int) -> None:
         """A successor begins to serve a ticker beside the old connection."""
-        if not self._rules.needs_proof:
-            old.drain.joined_ns[ticker] = now_ns
-        elif old.proof is not None and old.proof.check(now_ns):
+        if self._rules.needs_proof and old.proof is not None and old.proof.check(now_ns):
             # The feed follows the successor's proof from here on, under which a late state would pass for current.
             old.confirmed.discard(ticker)
+        elif old.has_states or not self._rules.needs_proof:
+            # Books need no wait: their sequence numbers or snapshots show what is missing.
+            old.drain.joined_ns[ticker] = now_ns
 
     def _drop(self, ticker: str, *, is_refused: bool) -> list[PlanCommand]:
         self._watches.pop(ticker, None)
@@ -496,6 +507,7 @@ class ConnectionPlan:
         """Handle a lost connection: its tickers use another one, or get a new one after the retry wait."""
         del self._connections[connection.number]
         old, successor = self._unlink(connection)
+        followed = connection.books | connection.confirmed if self._rules.needs_proof else connection.books
         commands: list[PlanCommand] = []
         for ticker in connection.listings:
             watch = self._watches[ticker]
@@ -506,7 +518,7 @@ class ConnectionPlan:
             elif watch.is_connected and not watch.serving:
                 watch.is_connected = False
                 commands.append(Disconnected(ticker, cause))
-            elif old is not None and ticker in connection.books:
+            elif old is not None and ticker in followed:
                 commands.append(BadTrade(ticker, f"the new connection ended while it took over: {text}"))
         if successor is not None:
             return commands

@@ -9,7 +9,7 @@ from enum import Enum
 from ingestors.engine.connections.address import AddressBudget
 from ingestors.engine.connections.commands import LiveProtocol, PlanCommand, SendPing, SendText
 from ingestors.engine.connections.drain import Drain
-from ingestors.engine.feeds.proof import ConnectionProof
+from ingestors.engine.feeds.proof import ConnectionProof, Transits
 from ingestors.engine.feeds.values import BookChange, Messages
 from ingestors.engine.values import Listing
 from relay.protocol.backoff import backoff_ns
@@ -22,6 +22,8 @@ _SECOND_NS = 1_000_000_000
 _PAUSE_MAX_NS = 30 * _SECOND_NS
 _DRAINED_NS = 2 * _SECOND_NS
 """A connection without a trade for this long has no backlog on the way."""
+_LAG_KEPT_NS = 30 * _SECOND_NS
+"""A connection whose last event was late is presumed to be so for this long."""
 _REPLAY_NS = 6 * 3_600 * _SECOND_NS
 """Trades that are older on arrival come from a replayed recording, not from a backlog."""
 
@@ -121,6 +123,7 @@ class ConnectionState:
     proof: ConnectionProof | None = None
     has_states: bool = False
     _outbox: deque[bytes] = field(default_factory=deque)
+    _transits: Transits = field(default_factory=Transits)
     _is_rejected: bool = False
     _is_pinged: bool = False
 
@@ -149,6 +152,19 @@ class ConnectionState:
         is_recent = now_ns - self.trade_ns < _DRAINED_NS
         return self.transit_ns if is_recent and 0 < self.transit_ns < _REPLAY_NS else 0
 
+    def lag_ns(self, now_ns: int) -> int:
+        """Return how much later than usual its events arrive. Unlike :meth:`delay_ns`, it needs no right clock."""
+        if self.has_states and self.proof is not None:
+            return self.proof.lateness_ns(now_ns)
+        is_recent = now_ns - (self._transits.measured_ns or 0) < _LAG_KEPT_NS
+        return self._transits.delay_ns if is_recent else 0
+
+    def on_trade(self, time_ns: int, received_ns: int, now_ns: int) -> None:
+        """A live trade came."""
+        self.trade_ns = now_ns
+        self.transit_ns = received_ns - time_ns
+        self._transits.take(time_ns, now_ns, is_fresh=self.transit_ns < _REPLAY_NS)
+
     def on_book(self, change: BookChange, now_ns: int) -> BookChange:
         """Return a book's message, marked as this connection's."""
         change.connection = self.number
@@ -165,8 +181,11 @@ class ConnectionState:
         return change
 
     def on_messages(self, event: Messages, now_ns: int) -> None:
-        """Quotes or other states came. One that the exchange has not dated has its time of receipt."""
+        """Quotes, liquidations or the like came. One that the exchange has not dated has its time of receipt."""
         if self.proof is None:
+            for message in event.messages:
+                is_live = message.received_at - message.timestamp < _REPLAY_NS
+                self._transits.take(message.timestamp, now_ns, is_fresh=is_live)
             return
         self.has_states = True
         for message in event.messages:

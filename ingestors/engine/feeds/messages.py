@@ -15,7 +15,7 @@ from operator import attrgetter
 from typing import Any, NamedTuple
 
 from ingestors.engine.feeds.commands import FeedPhase
-from ingestors.engine.feeds.ordering import Latest, OutOfSequence, Rising, Sequencer
+from ingestors.engine.feeds.ordering import Distinct, Latest, OutOfSequence, Rising, Sequencer
 from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.quiet import QuietTime
 from ingestors.engine.feeds.shadow import Held, Seam
@@ -263,7 +263,9 @@ class MessageEngine:
             self.held.clear()
         self._phase = state
         self.break_run()
-        self._sequencer = self._make_sequencer()
+        # A second connection may repeat events that were published before the interruption.
+        if self.held is not None or not isinstance(self._sequencer, Distinct):
+            self._sequencer = self._make_sequencer()
         self._suspects = []
         self._withheld = None
         self._is_waiting = self._timestamps is not None

@@ -8,6 +8,8 @@ from typing import Any, Protocol
 __all__ = ["Distinct", "InOrder", "Latest", "Merged", "OutOfSequence", "Rising", "Sequencer"]
 
 _OVERLAP_NS = 10 * 10**9
+_REMEMBERED_NS = 240 * 10**9
+"""Longer than a stalled connection is kept."""
 _STEP_BACK_NS = 3 * 10**9
 _COMMON_FIELDS = ("ticker", "timestamp", "received_at")
 
@@ -119,6 +121,6 @@ class Distinct:
         content = message.SerializeToString()
         message.received_at = received_ns
         seen = self._received_ns
-        while seen and seen[oldest := next(iter(seen))] < received_ns - _OVERLAP_NS:
+        while seen and seen[oldest := next(iter(seen))] < received_ns - _REMEMBERED_NS:
             del seen[oldest]
         return (message,) if seen.setdefault(content, received_ns) == received_ns else ()

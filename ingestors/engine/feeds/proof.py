@@ -15,7 +15,7 @@ from collections import deque
 
 from relay.protocol.scaled import INT64_MAX
 
-__all__ = ["LATE", "SILENT", "ConnectionProof"]
+__all__ = ["LATE", "SILENT", "ConnectionProof", "Transits"]
 
 _SECOND_NS = 10**9
 _DOUBT_NS = 2_750_000_000
@@ -43,7 +43,7 @@ SILENT = "the connection to the exchange has been silent for 3 s"
 LATE = "the exchange's messages arrive 3 s late or more"
 
 
-class _Transits:
+class Transits:
     """Measures by the exchange's timestamps how late its messages are. A transit is local time minus timestamp."""
 
     def __init__(self) -> None:
@@ -116,7 +116,7 @@ class ConnectionProof:
         self.connection = connection
         self.begun: set[str] = set()
         self.doubt = ""
-        self._transits = _Transits()
+        self._transits = Transits()
         self._began_ns = now_ns
         self._frame_ns = now_ns
         self._delay_ns = 0

@@ -4,7 +4,19 @@ import pytest
 from msgspec.structs import replace
 
 from ingestors.engine.connections.commands import PlanRules
-from ingestors.engine.feeds.values import Connected, Disconnected, Leave, LostCause, Messages, Subscribed, Trades
+from ingestors.engine.feeds.messages import MessageEngine
+from ingestors.engine.feeds.ordering import Distinct
+from ingestors.engine.feeds.values import (
+    BadTrade,
+    Carried,
+    Connected,
+    Disconnected,
+    Leave,
+    LostCause,
+    Messages,
+    Subscribed,
+    Trades,
+)
 from relay.protocol.kinds.registry import KINDS
 from tests.support.live import SECOND_NS
 from tests.unit.ingestors.engine.plans import trades
@@ -13,9 +25,10 @@ from tests.unit.ingestors.engine.test_connection_plan import A0, _connected
 GAP = [Disconnected(A0, LostCause.SILENCE), Connected(A0)]
 
 
-def replacing(markets=1, silent_seconds=1, **changes):
+def replacing(markets=1, silent_seconds=1, before=lambda *_: None, **changes):
     """The successor has confirmed the first market, and the old connection has just been pinged."""
     exchange, old = _connected(*range(markets), **changes)
+    before(exchange, old)
     exchange.say(old, Leave(LostCause.DISCONNECT, "planned", is_planned=True))
     exchange.tick(silent_seconds, alive=False)
     new = exchange.open()
@@ -96,3 +109,66 @@ def test_a_state_of_a_connection_in_doubt_is_dropped_once_the_successor_has_join
     exchange, old, _ = replacing(silent_seconds=silent_seconds, rules=PlanRules(needs_proof=True))
     exchange.say(old, message(1, 1))
     assert len(exchange.told) == count
+
+
+@pytest.mark.parametrize("event", [trade, message])
+@pytest.mark.parametrize("clock_seconds", [-30, 0, 30])
+@pytest.mark.parametrize(("lag_seconds", "gap"), [(0, []), (5, GAP)])
+def test_a_sparse_markets_last_event_shows_the_lag_whatever_the_clock(event, clock_seconds, lag_seconds, gap):
+    def before(exchange, old):
+        for number, seconds in enumerate((clock_seconds, clock_seconds + lag_seconds), 1):
+            exchange.say(old, event(number, exchange.now_ns - seconds * SECOND_NS))
+            exchange.tick(8)
+
+    exchange, old, _ = replacing(before=before)
+    exchange.tick(3)
+    assert (exchange.told, exchange.closed) == (gap, [old])
+
+
+def replacing_quotes():
+    def before(exchange, old):
+        exchange.tick()
+        exchange.say(old, message(1, exchange.now_ns))
+
+    return replacing(before=before, rules=PlanRules(needs_proof=True))
+
+
+@pytest.mark.parametrize(("answers", "gap"), [(True, []), (False, [Disconnected, Connected])])
+def test_quotes_wait_for_the_old_connection_until_it_is_in_doubt(answers, gap):
+    exchange, _, new = replacing_quotes()
+    exchange.say(new, message(9, exchange.now_ns))
+    assert exchange.told == []
+    exchange.tick(2, alive=answers)
+    assert list(map(type, exchange.told)) == [*gap, Carried, Messages]
+
+
+def test_prompt_quotes_prove_a_connection_that_answers_no_pings():
+    def quote(exchange, old):
+        exchange.say(old, message(1, exchange.now_ns))
+
+    exchange, old, _ = replacing(before=quote, rules=PlanRules(needs_proof=True))
+    for _ in range(3):
+        quote(exchange, old)
+        exchange.tick(1, alive=False)
+    assert list(map(type, exchange.told)) == [Messages, Messages, Messages, Carried]
+
+
+def test_quotes_return_to_the_old_connection_when_the_successor_ends():
+    exchange, old, new = replacing_quotes()
+    exchange.tick(1.5)
+    exchange.lose(new)
+    assert list(map(type, exchange.told)) == [Carried, BadTrade]
+    exchange.do(exchange.plan.resubscribe(A0, exchange.now_ns))
+    exchange.say(old, Subscribed(A0))
+    assert exchange.told[-2].proof.connection == old
+
+
+def test_a_liquidation_that_the_successor_repeats_after_a_gap_is_published_once():
+    engine = MessageEngine(Distinct, quiet_ns=SECOND_NS)
+    published = []
+    for received_ns in (2 * SECOND_NS, 40 * SECOND_NS):
+        engine.on_connected()
+        event = KINDS["liquidation"].message(ticker=A0, timestamp=SECOND_NS, received_at=received_ns)
+        published += engine.on_messages([event], received_ns)[0]
+        engine.on_interrupted()
+    assert len(published) == 1
