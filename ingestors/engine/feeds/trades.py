@@ -282,6 +282,9 @@ class FeedEngine:
             self._latest = LatestTrade("", trades[-1].number, trades[-1].time_ns), 0
         self._count("feed.backfilled", len(ready))
         if ready:
+            if self._checked == ready[0].number:
+                # Otherwise each page of a long poll would start another check, and hold live trades up again.
+                self._checked = self._next
             self._newest_ns = max(self._newest_ns, *(trade.time_ns for trade in ready))
             self._until_ns = 0
             self._quiet.on_past()

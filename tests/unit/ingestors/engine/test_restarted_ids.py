@@ -154,3 +154,16 @@ def test_a_heartbeat_with_a_lower_id_ends_the_quiet_and_asks_once():
 def test_a_fetched_trade_takes_the_series_that_its_stored_neighbors_leave_room_for(trade, before, after, base):
     in_ns = [one and (one[0], T0 + one[1] * SECOND) for one in (trade, before, after)]
     assert series_base_between(*in_ns) == base
+
+
+def test_a_long_poll_holds_live_trades_for_one_check_only():
+    feed = resumed(10, check_s=2)
+    [poll] = fills(feed.on_timer(2 * SECOND))
+    feed.on_trades([at(9_000, 3_600)], 2 * SECOND)
+    [check] = fills(feed.on_timer(3 * SECOND))
+    assert emitted(feed.on_filled([at(10, 0), at(11, 1)], poll)) == [11]
+    feed.on_filled([at(10, 0)], check)
+    feed.on_fill_done(check)
+    commands = feed.on_timer(4 * SECOND)
+    assert emitted(commands) == [9_000]
+    assert gaps(commands)[0] == (GapPhase.OPEN, 12, 8_999)
