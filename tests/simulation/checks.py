@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from bisect import bisect_left, bisect_right
 from collections import Counter, deque
+from itertools import takewhile
 from operator import attrgetter
 
 import pyarrow.compute as pc
@@ -255,7 +256,7 @@ def _is_last_row_lost(world, problem, from_ns, end_ns):
 
 def _is_unrevealed(world, market, trade):
     """Return whether nothing that the exchange has sent or still serves shows that the trade is missing."""
-    if _is_of_unseen_listing(world, market, trade):
+    if _is_of_unseen_listing(world, market, trade) or _is_lost_end_of_listing(market, trade):
         return True
     # A mute channel counts as quiet until a poll shows otherwise, and its connection may end before that.
     is_in_run = any(run.first_ns < trade.time_ns < run.last_ns for run in world.tables.runs(market.ticker))
@@ -266,6 +267,13 @@ def _is_of_unseen_listing(world, market, trade):
     """A market was delisted before any of its trades was stored, and the exchange now answers that there were none."""
     unserved = len(market.trades) - len(market.served)
     return trade.serial <= unserved and all(row.amount > unserved for row in world.tables.rows[market.ticker].values())
+
+
+def _is_lost_end_of_listing(market, trade):
+    """The exchange sent neither this trade nor a later one before its ids started again, and serves none of them."""
+    unserved = len(market.trades) - len(market.served)
+    later = takewhile(lambda one: one.trade_id > trade.trade_id, market.trades[trade.serial : unserved])
+    return trade.serial <= unserved and market.lost_trades.issuperset([trade, *later])
 
 
 def _is_unrevealed_delta(market, time_ns):

@@ -62,6 +62,7 @@ class Market:
         self.listed_ns = now
         self.trades = []
         self.served = []
+        self.lost_trades = set()
         self.lost_sequences = set()
         self.unrevealed_sequences = set()
         self.books = [Book(1, now, ((99, 1), (98, 1)), ((101, 1), (102, 1)))]
@@ -224,6 +225,8 @@ class Socket:
     def push(self, *message):
         if self.skipped and message[0] in ("trade", "delta"):
             self.skipped -= 1
+            if message[0] == "trade":
+                self._exchange.markets[message[1]].lost_trades.add(message[2])
             if message[0] == "delta":
                 market = self._exchange.markets[message[1]]
                 market.lost_sequences.add(message[2][0])
