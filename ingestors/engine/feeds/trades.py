@@ -281,15 +281,7 @@ class FeedEngine:
             # A poll lacks an id. The next tick declares one gap from there to the page's end, which is then filled.
             self._latest = LatestTrade("", trades[-1].number, trades[-1].time_ns), 0
         self._count("feed.backfilled", len(ready))
-        if ready:
-            if self._checked == ready[0].number:
-                # Otherwise each page of a long poll would start another check, and hold live trades up again.
-                self._checked = self._next
-            self._newest_ns = max(self._newest_ns, *(trade.time_ns for trade in ready))
-            self._until_ns = 0
-            self._quiet.on_past()
-            commands.append(Emit(ready, is_backfill=True))
-        return commands
+        return [*commands, *self._emit_polled(ready)]
 
     def on_fill_done(self, fill: Fill) -> list[FeedCommand]:
         """The exchange has sent all it has of a range; what did not come does not exist any more."""
@@ -478,6 +470,17 @@ class FeedEngine:
             self._quiet.on_live(ready[-1].time_ns, ready[-1].received_ns)
         commands.append(Emit(ready, is_backfill))
         return commands
+
+    def _emit_polled(self, ready: list[LiveTrade]) -> list[FeedCommand]:
+        if not ready:
+            return []
+        if self._checked == ready[0].number:
+            # Otherwise each page of a long poll would start another check, and hold live trades up again.
+            self._checked = self._next
+        self._newest_ns = max(self._newest_ns, *(trade.time_ns for trade in ready))
+        self._until_ns = 0
+        self._quiet.on_past()
+        return [Emit(ready, is_backfill=True)]
 
     def _release(self, ready: list[LiveTrade]) -> None:
         """Append what was buffered directly behind the newest trade."""
