@@ -139,7 +139,9 @@ class HealthAudit:
             market = world.markets[ticker]
             events = market.trades if kind == "tick" else market.books
             due = _between(events, since, now - _REPORTED_WITHIN)
-            if due and not world.tables.has_row(feed, due[-1].time_ns, 2**63) and not _may_be_mute(world, feed, now):
+            if not due or world.tables.has_row(feed, due[-1].time_ns, 2**63):
+                continue
+            if not _may_be_mute(world, feed, now) and not _awaits_poll(world, market, due):
                 self.violations.append(f"health: at {_at(now)}, {feed} stores nothing and has no problem")
                 self._healthy_since[feed] = now
 
@@ -280,6 +282,15 @@ def _is_unrevealed_delta(market, time_ns):
     """A lost delta shows only in the next one, and the connection may end before that."""
     sequence = _book_at(market, time_ns).sequence
     return sequence in market.unrevealed_sequences
+
+
+def _awaits_poll(world, market, due):
+    """The exchange has not sent the last trades, which only a poll can show. Those that it has sent are stored."""
+    lost = list(takewhile(market.lost_trades.__contains__, reversed(due)))
+    if not lost or world.scheduler.now - lost[-1].time_ns >= 11 * MINUTE:
+        return False
+    sent = due[: -len(lost)]
+    return not sent or world.tables.has_row(market.ticker, sent[-1].time_ns, 2**63)
 
 
 def _may_be_mute(world, feed, time_ns):
