@@ -34,6 +34,7 @@ def pytest_collection_finish() -> None:
     """Each full garbage collection would otherwise visit all imported modules and collected tests."""
     gc.collect()
     gc.freeze()
+    gc.set_threshold(20_000)
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
