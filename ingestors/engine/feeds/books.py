@@ -77,6 +77,7 @@ class BookEngine:
         self._buffered: deque[BookChange] = deque()
         self._fetched: BookChange | None = None
         self._is_connected = self._is_fetching = self._wants_refresh = False
+        self._is_fetch_interrupted = False
         self._buffered_bytes = self._connection = self._failures = 0
         self._due_ns = self._valid_ns = 0
         self._proof: ConnectionProof | None = None
@@ -153,6 +154,7 @@ class BookEngine:
     def on_disconnected(self, reason: str, now_ns: int) -> None:
         """Messages are missed until :meth:`on_connected`."""
         self._is_connected = False
+        self._is_fetch_interrupted = self._is_fetching
         self._forget_deltas()
         if self.journal.levels is not None:
             self.fail(reason, now_ns)
@@ -222,15 +224,18 @@ class BookEngine:
         if not self._is_connected or self._is_fetching or (is_valid and not self._wants_refresh):
             return None
         if fetched is not None:
-            # The stream has sent nothing newer for a while, so the snapshot is current.
+            # The stream has sent nothing newer for a while, so the snapshot is current, unless it may be older than the
+            # subscription. Another one is fetched then.
             if not is_valid and now_ns - fetched.received_ns >= _JOIN_NS:
                 self._fetched = None
-                self._start(fetched)
+                if not self._is_fetch_interrupted:
+                    self._start(fetched)
             return None
         if now_ns < self._due_ns:
             return None
         if self._is_fetched and (is_valid or self._failures % 4 != 3):
             self._is_fetching = True
+            self._is_fetch_interrupted = False
             return BookAction.FETCH
         self._failures += 1
         self._due_ns = now_ns + max(_SNAPSHOT_NS, self._pause_ns())

@@ -265,3 +265,23 @@ def test_a_new_snapshot_that_lacks_updates_does_not_replace_a_right_book():
     engine.on_fetched(change(b'[["5","1"]]', is_snapshot=True, sequence=10))
     engine.on_fetched(change(b'[["5","1"]]', is_snapshot=True, sequence=10))
     assert (journal.sequence, journal.levels.best()[0]) == (11, 6)
+
+
+@pytest.mark.parametrize("has_delta", [False, True])
+def test_a_snapshot_that_was_requested_before_a_reconnect_counts_only_if_the_stream_follows_it(has_delta):
+    kept = Kept("T", (0, 0), is_fetched=True, count=lambda _: None)
+    engine = kept.engine
+    engine.on_connected(START_NS)
+    assert engine.on_timer(START_NS) is BookAction.FETCH
+    engine.on_disconnected("lost", START_NS)
+    engine.on_fetched(BookChange("T", b"[[99,1]]", b"", 0, START_NS + S, True, 50))
+    engine.on_connected(START_NS + 30 * S)
+    if has_delta:
+        engine.on_change(delta(51, 50, seconds=30))
+    else:
+        engine.on_timer(START_NS + 30 * S)
+        assert kept.journal.levels is None
+        assert engine.on_timer(START_NS + 31 * S) is BookAction.FETCH
+        engine.on_fetched(BookChange("T", b"[[99,2]]", b"", 0, START_NS + 31 * S, True, 51))
+        engine.on_timer(START_NS + 32 * S)
+    assert kept.journal.sequence == 51
