@@ -171,7 +171,9 @@ class LiveConnections:
 
     def alive_ns(self, ticker: str) -> int:
         """Return the wall time up to which the ticker's connection has been processed, 0 without a connection."""
-        return max(0, self._plan.alive_ns(ticker) - self._plan.delay_ns(ticker, self._clock.monotonic_ns()))
+        now_ns = self._clock.monotonic_ns()
+        alive_ns = self._plan.alive_ns(ticker, self._clock.wall_ns() - now_ns)
+        return max(0, alive_ns - self._plan.delay_ns(ticker, now_ns))
 
     def is_in_doubt(self, ticker: str) -> bool:
         """Return whether the ticker's connection is silent or late. The first call starts the pings that show this."""

@@ -98,12 +98,16 @@ class ConnectionPlan:
         """How many connections are open."""
         return sum(connection.phase is ConnectionPhase.OPEN for connection in self._connections.values())
 
-    def alive_ns(self, ticker: str) -> int:
-        """Return the wall time of the newest frame on a ticker's connection, 0 when it has none."""
+    def alive_ns(self, ticker: str, offset_ns: int = INT64_MAX) -> int:
+        """Return the wall time of the newest frame on a ticker's connection, 0 when it has none.
+
+        Args:
+            offset_ns: the wall clock minus the monotonic one. It has fallen if the clock was set back since the frame.
+        """
         serving = self._serving(ticker)
         if len(serving) > 1:
             serving = [one for one in serving if ticker in one.drain.joined_ns] or serving
-        return max((connection.alive_wall_ns for connection in serving), default=0)
+        return max((min(one.alive_wall_ns, one.active_ns + offset_ns) for one in serving), default=0)
 
     def delay_ns(self, ticker: str, now_ns: int) -> int:
         """Return how late messages arrive on a ticker's connection."""

@@ -556,3 +556,11 @@ def test_the_first_poll_of_a_channel_that_never_delivered_does_not_lengthen_the_
     exchange.plan.on_poll(A0, 7, exchange.now_ns)
     exchange.tick(61)
     assert len(exchange.polls) == 2
+
+
+def test_a_frame_from_before_the_clock_was_set_back_proves_no_later_time():
+    exchange, connection = _connected(0)
+    ahead_ns = exchange.now_ns + 60 * SECOND_NS
+    exchange.plan.on_alive(connection, ahead_ns, exchange.now_ns)
+    assert exchange.plan.alive_ns(A0, 60 * SECOND_NS) == ahead_ns
+    assert exchange.plan.alive_ns(A0, 0) == exchange.now_ns
