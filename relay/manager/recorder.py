@@ -161,8 +161,10 @@ class Recorder:
         commands = self._reconciler.start(now_ns)
         if now_ns >= self._listings_due_ns:
             self._listings_due_ns = now_ns + _LISTINGS_EVERY_NS
-            patterns = {one.recording.name for one in self.recordings.entries.values() if "*" in one.recording.name}
-            for exchange in sorted({one for name in patterns for one in self.recordings.exchanges_of(name)}):
+            # A delisted market may come back, and its holes are fetched only once the list shows that.
+            entries = self.recordings.entries.values()
+            names = {one.recording.name for one in entries if "*" in one.recording.name or one.ended}
+            for exchange in sorted({one for name in names for one in self.recordings.exchanges_of(name)}):
                 commands += self._fetch_symbols(exchange, now_ns)
         return commands
 

@@ -401,3 +401,14 @@ def test_a_standby_is_kept_when_a_recording_is_extended_and_needs_a_live_kind():
     desk.turn()
     assert desk.list.standby_feeds == {BTC, f"{BTC}|book"}
     assert "expected a kind with a live feed" in desk.ask("ADD", ETH, periods=[60], standby=True).error_message
+
+
+@pytest.mark.parametrize(("ticker", "refreshed"), [(BTC, []), (ETH, ["BINANCE"])])
+def test_the_markets_are_fetched_every_hour_while_a_recorded_one_is_delisted(ticker, refreshed):
+    desk = Desk()
+    desk.ask("ADD", ticker)
+    desk.listed = [BTC]
+    desk.delisted = {ETH: NOW + SECOND}
+    desk.turn(60)
+    desk.turn(3_600)
+    assert desk.refreshed == refreshed
