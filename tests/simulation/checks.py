@@ -92,6 +92,8 @@ def repair(world, until_ns, tickers):
             unserved = len(world.markets[ticker].trades) - len(world.markets[ticker].served)
             if ticker in world.faults.without_series and any(serial <= unserved for serial in stored):
                 continue
+            if _awaits_listing(world, ticker):
+                continue
             due = _between(world.markets[ticker].served, start_ns, until_ns)
             lacking = [trade for trade in due if trade.serial not in stored]
             if lacking := [one for one in lacking if not _may_be_mute(world, ticker, one.time_ns)]:
@@ -141,7 +143,9 @@ class HealthAudit:
             due = _between(events, since, now - _REPORTED_WITHIN)
             if not due or world.tables.has_row(feed, due[-1].time_ns, 2**63):
                 continue
-            if not _may_be_mute(world, feed, now) and not _awaits_poll(world, market, due):
+            # Without ids, the trades of a mute channel cannot be fetched afterwards.
+            is_lost = not world.exchanges[ticker.split(".")[-1]].has_ids and _may_be_mute(world, feed, due[-1].time_ns)
+            if not is_lost and not _may_be_mute(world, feed, now) and not _awaits_poll(world, market, due):
                 self.violations.append(f"health: at {_at(now)}, {feed} stores nothing and has no problem")
                 self._healthy_since[feed] = now
 
@@ -258,24 +262,26 @@ def _is_last_row_lost(world, problem, from_ns, end_ns):
 
 def _is_unrevealed(world, market, trade):
     """Return whether nothing that the exchange has sent or still serves shows that the trade is missing."""
-    if _is_of_unseen_listing(world, market, trade) or _is_lost_end_of_listing(market, trade):
+    if _is_of_unseen_listing(world, market, trade):
         return True
     # A mute channel counts as quiet until a poll shows otherwise, and its connection may end before that.
     is_in_run = any(run.first_ns < trade.time_ns < run.last_ns for run in world.tables.runs(market.ticker))
-    return _may_be_mute(world, market.ticker, trade.time_ns) and not is_in_run
+    is_mute = trade in market.unrevealed_trades or _may_be_mute(world, market.ticker, trade.time_ns)
+    return is_mute and not is_in_run
 
 
 def _is_of_unseen_listing(world, market, trade):
     """A market was delisted before any of its trades was stored, and the exchange now answers that there were none."""
     unserved = len(market.trades) - len(market.served)
-    return trade.serial <= unserved and all(row.amount > unserved for row in world.tables.rows[market.ticker].values())
+    last = next((one.serial - 1 for one in market.trades[trade.serial : unserved] if one.trade_id == 1), unserved)
+    return trade.serial <= unserved and all(row.amount > last for row in world.tables.rows[market.ticker].values())
 
 
-def _is_lost_end_of_listing(market, trade):
-    """The exchange sent neither this trade nor a later one before its ids started again, and serves none of them."""
-    unserved = len(market.trades) - len(market.served)
-    later = takewhile(lambda one: one.trade_id > trade.trade_id, market.trades[trade.serial : unserved])
-    return trade.serial <= unserved and market.lost_trades.issuperset([trade, *later])
+def _awaits_listing(world, ticker):
+    """The stored list of markets is fetched every hour, and until then a market that is back counts as delisted."""
+    stored = world.tables.listed.get(ticker)
+    is_delisted = stored is not None and stored.status == stored.DELISTED
+    return is_delisted and world.scheduler.now < world.tables.changed_ns[ticker] + 2 * HOUR
 
 
 def _is_unrevealed_delta(market, time_ns):
@@ -286,7 +292,7 @@ def _is_unrevealed_delta(market, time_ns):
 
 def _awaits_poll(world, market, due):
     """The exchange has not sent the last trades, which only a poll can show. Those that it has sent are stored."""
-    lost = list(takewhile(market.lost_trades.__contains__, reversed(due)))
+    lost = list(takewhile(market.unrevealed_trades.__contains__, reversed(due)))
     if not lost or world.scheduler.now - lost[-1].time_ns >= 11 * MINUTE:
         return False
     sent = due[: -len(lost)]

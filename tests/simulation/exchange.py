@@ -62,7 +62,7 @@ class Market:
         self.listed_ns = now
         self.trades = []
         self.served = []
-        self.lost_trades = set()
+        self.unrevealed_trades = set()
         self.lost_sequences = set()
         self.unrevealed_sequences = set()
         self.books = [Book(1, now, ((99, 1), (98, 1)), ((101, 1), (102, 1)))]
@@ -226,7 +226,8 @@ class Socket:
         if self.skipped and message[0] in ("trade", "delta"):
             self.skipped -= 1
             if message[0] == "trade":
-                self._exchange.markets[message[1]].lost_trades.add(message[2])
+                self._exchange.markets[message[1]].unrevealed_trades.add(message[2])
+                self._lost.setdefault(message[1], set()).add(message[2])
             if message[0] == "delta":
                 market = self._exchange.markets[message[1]]
                 market.lost_sequences.add(message[2][0])
@@ -286,6 +287,9 @@ class Socket:
         if what == "delta" and not self._is_closed:
             revealed = {one for one in self._lost.get(ticker, ()) if one < content[0]}
             self._exchange.markets[ticker].unrevealed_sequences -= revealed
+        if what == "trade" and not self._is_closed:
+            revealed = {one for one in self._lost.get(ticker, ()) if one < content}
+            self._exchange.markets[ticker].unrevealed_trades -= revealed
         self._call_owner("socket_messages", [data], _wall_ns())
 
     def _on_pong(self, number):
