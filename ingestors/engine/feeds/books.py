@@ -229,6 +229,8 @@ class BookEngine:
             if not is_valid and now_ns - fetched.received_ns >= _JOIN_NS:
                 self._fetched = None
                 if not self._is_fetch_interrupted:
+                    # Otherwise a hole before the first delta would be taken for a second connection that is ahead.
+                    fetched.connection = 0 if self._proof is None else self._proof.connection
                     self._start(fetched)
             return None
         if now_ns < self._due_ns:

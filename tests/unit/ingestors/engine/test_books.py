@@ -7,6 +7,7 @@ import pytest
 from ingestors.engine.connections.isolation import IsolatedBooks
 from ingestors.engine.feeds import books
 from ingestors.engine.feeds.books import BookAction
+from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.values import BadTrade, BookChange, Leave, LostCause
 from ingestors.exchanges.binance.books import BinanceQuoteProtocol
 from ingestors.exchanges.kraken.books import KrakenQuoteProtocol
@@ -285,3 +286,13 @@ def test_a_snapshot_that_was_requested_before_a_reconnect_counts_only_if_the_str
         engine.on_fetched(BookChange("T", b"[[99,2]]", b"", 0, START_NS + 31 * S, True, 51))
         engine.on_timer(START_NS + 32 * S)
     assert kept.journal.sequence == 51
+
+
+def test_a_hole_before_the_first_delta_ends_a_quiet_book_at_once():
+    kept = started(is_fetched=True)
+    kept.engine.on_carried(ConnectionProof(0, connection=2))
+    kept.engine.on_timer(START_NS + S)
+    change = delta(52, 51, seconds=1.2)
+    change.connection = 2
+    kept.engine.on_change(change)
+    assert kept.journal.reason == "updates are missing between sequence 50 and 52"
