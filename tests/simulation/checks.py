@@ -48,7 +48,11 @@ def progress(world, from_ns, end_ns):
         # A pattern follows the stored list of markets, which the manager reads once a minute.
         start_ns = max(from_ns, world.tables.changed_ns.get(ticker, 0) + 2 * MINUTE)
         if kind == "book":
-            times = [book.time_ns for book in _between(market.books, start_ns, end_ns)]
+            books = _between(market.books, start_ns, end_ns)
+            if books and books[0].sequence - 1 in market.lost_sequences:
+                # Only this delta shows the storm's last loss, and a new snapshot takes a moment.
+                books = _between(books, books[0].time_ns + 15 * SECOND, end_ns)
+            times = [book.time_ns for book in books]
             is_stored = len(list(_stored_books(world, ticker, times))) == len(times)
         elif kind == "quote":
             stored = {row.sequence for row in world.tables.rows[feed].values()}

@@ -209,7 +209,8 @@ class Faults:
         """An ingestor's clock stays within the ten minutes that the archive accepts."""
         part = part or self._random.choice((self._world.manager, *self._world.ingestors))
         sizes = (5 * SECOND, MINUTE, 8 * MINUTE, 5 * HOUR if part is self._world.manager else 30 * SECOND)
-        part.host.offset = step or self._random.choice(sizes) * self._random.choice((-1, 1))
+        # Timers fire on a grid, so after a step of whole seconds two runs could start at the same microsecond.
+        part.host.offset = step or self._random.choice(sizes) * self._random.choice((-1, 1)) + SECOND // 7
         yield f"{getattr(part, 'name', 'manager')} by {part.host.offset // SECOND} s"
         part.host.offset = 0
 
