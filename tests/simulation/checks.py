@@ -169,6 +169,7 @@ class LiveBookAudit:
         self.right = 0
         self._world = world
         self._shown = {}
+        self._attempts = {}
         self._heard_ns = {}
         world.scheduler.every(SECOND, self._sample)
 
@@ -180,6 +181,8 @@ class LiveBookAudit:
         if not topic.endswith(b"|book"):
             return
         update = BookUpdate.FromString(body[1:])
+        if update.kind != BookUpdate.DELTA:
+            self._attempts[update.ticker] = update.attempt
         if update.kind == BookUpdate.INVALID:
             self._shown.pop(update.ticker, None)
         else:
@@ -187,9 +190,11 @@ class LiveBookAudit:
             self._judge(update.ticker, update.sequence)
 
     def _on_heartbeat(self, ticker, body, process):
-        """The SDK ends a book when another ingestor has the feed, and no book yet."""
-        is_of_another = ticker in self._shown and self._shown[ticker][1] is not process
-        if is_of_another and Heartbeat.FromString(body[1:]).state == Heartbeat.CONNECTING:
+        """The SDK ends a book when another ingestor or a later attempt has the feed, and no book yet."""
+        heartbeat = Heartbeat.FromString(body[1:])
+        if ticker not in self._shown or heartbeat.state != Heartbeat.CONNECTING:
+            return
+        if self._shown[ticker][1] is not process or heartbeat.attempt > self._attempts[ticker]:
             del self._shown[ticker]
 
     def _sample(self):

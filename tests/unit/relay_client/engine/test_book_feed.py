@@ -145,6 +145,16 @@ def test_a_book_that_may_be_stale_is_reported(cause):
     assert [event.time_ns for event in subscriber.taken(BookUnavailable)] == [min(publisher.truth)]
 
 
+@pytest.mark.parametrize(("attempt", "reasons"), [(1, []), (3, ["the feed has started again"])])
+def test_a_book_ends_when_its_ingestor_connects_for_a_later_attempt(attempt, reasons):
+    publisher, subscriber = joined()
+    for _ in range(5):
+        fields = {"epoch": publisher.epoch, "attempt": attempt}
+        subscriber.heartbeat(market_pb2.Heartbeat(source="INGESTOR", state="CONNECTING", **fields))
+        subscriber.wait(1_000)
+    assert [event.reason for event in subscriber.taken(BookUnavailable)] == reasons
+
+
 def test_an_attempt_that_was_replaced_is_ignored():
     old, subscriber = joined()
     new = Publisher(8, 2)

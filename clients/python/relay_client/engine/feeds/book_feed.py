@@ -121,6 +121,9 @@ class BookFeed:
                 self._is_awaiting = was_awaiting
         elif heartbeat.epoch != self._epoch:
             self.lose("another ingestor has taken the book over")
+        elif heartbeat.state == market_pb2.Heartbeat.CONNECTING and 0 < self._attempt < heartbeat.attempt:
+            # An attempt that was cut for a handover has published no end, and the feed may return to its ingestor.
+            self.lose("the feed has started again")
         elif not self._is_whole_each_time and heartbeat.last_trade_id.isdecimal():
             number, since_ns = self._promised
             if number <= self._last.number:
