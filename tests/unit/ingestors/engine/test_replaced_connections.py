@@ -172,3 +172,14 @@ def test_a_liquidation_that_the_successor_repeats_after_a_gap_is_published_once(
         published += engine.on_messages([event], received_ns)[0]
         engine.on_interrupted()
     assert len(published) == 1
+
+
+def test_a_pong_that_waits_in_the_ingestors_own_backlog_causes_no_gap():
+    exchange, old, new = replacing()
+    exchange.say(new, trade(9, 1))
+    exchange.now_ns += 5 * SECOND_NS
+    exchange.do(exchange.plan.on_timer(exchange.now_ns, is_behind=True))
+    assert exchange.told == []
+    exchange.pong(old)
+    exchange.do(exchange.plan.on_timer(exchange.now_ns, is_behind=True))
+    assert exchange.told == [trade(9, 1)]
