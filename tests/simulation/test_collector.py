@@ -2,6 +2,8 @@
 
 import os
 import secrets
+import subprocess
+import sys
 
 import pytest
 
@@ -39,13 +41,17 @@ def test_seeds_that_have_found_a_fault(seed):
     _storm_and_calm(seed, minutes=10)
 
 
-def test_a_seed_repeats_its_run():
-    def digest():
-        with World(7).running() as world:
-            world.storm(MINUTE)
-        return world.digest
+def digest_of_a_takeover_and_a_storm():
+    with World(7, standby=True).running() as world:
+        world.faults.begin("killed_ingestor", 10 * SECOND)
+        world.storm(MINUTE)
+    return world.digest
 
-    assert digest() == digest()
+
+def test_a_seed_repeats_its_run_in_a_process_that_orders_sets_differently():
+    program = f"from {__name__} import *; print(digest_of_a_takeover_and_a_storm())"
+    printed = subprocess.check_output([sys.executable, "-c", program], env=os.environ | {"PYTHONHASHSEED": "1"})
+    assert int(printed) == digest_of_a_takeover_and_a_storm()
 
 
 @pytest.mark.soak

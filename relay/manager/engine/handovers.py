@@ -232,7 +232,7 @@ class Handovers:
         if not (gone := self._silences.advance(now_ns)):
             return []
         commands: list[Command] = []
-        for job_id in list(self._realtime.with_standby):
+        for job_id in sorted(self._realtime.with_standby):
             handover = self._handovers[job_id]
             shadow = handover.shadow
             job = self._running(job_id, handover.attempt)
