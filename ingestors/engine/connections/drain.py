@@ -14,6 +14,7 @@ from ingestors.engine.feeds.values import BadTrade, Carried, LatestTrade, Messag
 __all__ = ["Drain"]
 
 _WAIT_MAX_NS = 3 * 10**9
+_HELD_MAX = 100_000
 _HELD = (Trades, Messages, LatestTrade, BadTrade, Replaced, Carried)
 
 
@@ -34,6 +35,11 @@ class Drain:
     def is_ping_due(self) -> bool:
         """Whether a ticker has joined since the last ping, and that ping is answered."""
         return self._answered_ns == self._pinged_ns < max(self.joined_ns.values(), default=0)
+
+    @property
+    def is_full(self) -> bool:
+        """Whether no more events may wait. An ingestor that is behind has no deadline that would bound them."""
+        return sum(map(len, self._held.values())) >= _HELD_MAX
 
     def on_ping(self, now_ns: int) -> int:
         """A ping is sent; return its number. That is its time, which no other ping has."""

@@ -340,10 +340,12 @@ class ConnectionPlan:
         commands: list[PlanCommand] = []
         for ticker in old.drain.drained(now_ns, lag_ns):
             commands += old.drain.release(ticker)
-        if is_behind:
-            return commands
         given_up = old.drain.overdue(now_ns)
-        if self._rules.needs_proof and old.proof is not None:
+        if old.drain.is_full:
+            given_up = list(old.drain.joined_ns)
+        elif is_behind:
+            return commands
+        elif self._rules.needs_proof and old.proof is not None:
             if not old.proof.doubt:
                 # It would be in doubt by now if it held back anything of that age.
                 return commands + [event for ticker in given_up for event in old.drain.release(ticker)]

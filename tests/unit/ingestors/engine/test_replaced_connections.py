@@ -183,3 +183,13 @@ def test_a_pong_that_waits_in_the_ingestors_own_backlog_causes_no_gap():
     exchange.pong(old)
     exchange.do(exchange.plan.on_timer(exchange.now_ns, is_behind=True))
     assert exchange.told == [trade(9, 1)]
+
+
+def test_an_ingestor_that_stays_behind_holds_a_bounded_number_of_events():
+    exchange, _, new = replacing()
+    event = trade(9, 1)
+    for _ in range(100_000):
+        exchange.say(new, event)
+    exchange.do(exchange.plan.on_timer(exchange.now_ns, is_behind=True))
+    assert exchange.told[:3] == [*GAP, event]
+    assert len(exchange.told) == 100_002
