@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from relay.errors import SettingsError
+from relay.protocol.kinds.book.value import BookUpdate, Level
 from relay.protocol.kinds.kind import Record
 from relay.protocol.scaled import plain_text
 from relay.protocol.times import format_ns
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
 __all__ = ["command"]
 
 _TURN_S = 0.1
+_LEVELS_SHOWN = 3
 _BAR_NUMBERS = ("open", "high", "low", "close", "volume")
 
 
@@ -202,6 +204,17 @@ def _as_text(item: Any) -> str:
         return f"{item.start:%Y-%m-%dT%H:%M:%SZ}  {item.ticker}  {period}  {numbers}  {state}"
     if isinstance(item, Record):
         values = _as_json(item)
+        if isinstance(item, BookUpdate):
+            values["bids"] = _levels_text(item.bids)
+            values["asks"] = _levels_text(item.asks)
         head = "  ".join(str(values.pop(name)) for name in ("time", "ticker", "kind"))
         return "  ".join([head, *(f"{name} {value}" for name, value in values.items())])
     return repr(item) if isinstance(item, Tabular) else str(item)
+
+
+def _levels_text(levels: list[Level]) -> str:
+    """A snapshot has thousands of levels, and ``--json`` prints them all."""
+    shown = [f"{plain_text(level.amount)} at {plain_text(level.price)}" for level in levels[:_LEVELS_SHOWN]]
+    if len(levels) > _LEVELS_SHOWN:
+        shown.append(f"{len(levels) - _LEVELS_SHOWN:,} more")
+    return ", ".join(shown) or "none"

@@ -42,9 +42,13 @@ def prices_first(columns: pa.Schema) -> list[str]:
 
 
 def frame_order(columns: pa.Schema) -> list[str]:
-    """Return all names, prices first. Of a wide frame pandas prints both ends, so bars have close and volume there."""
+    """Return all names, prices first. Of a wide frame pandas prints both ends, so the main columns are there."""
     names = prices_first(columns)
-    places = {"close": -1, "quote_volume": 1, "volume": 2} if "close" in names else {}
+    places = {}
+    if "close" in names:
+        places = {"close": -1, "quote_volume": 1, "volume": 2}
+    elif names[:1] == ["bid_price"]:
+        places = {"ask_amount": 1, "ask_price": 2}
     return sorted(names, key=lambda name: places.get(name, 0))
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 
 import relay_client.cli.watch  # noqa: F401
+from relay.protocol.kinds.registry import BOOK
 from relay.protocol.v1 import market_pb2
 from relay_client.cli.event_text import event_text
 from relay_client.values.feed_events import FeedState, StateChanged
@@ -37,3 +38,10 @@ def test_an_event_is_a_line_without_class_syntax() -> None:
     event = StateChanged("BTC/USDT.BINANCE", FeedState.UP, FeedState.CONNECTING, "first beat")
     line = event_text(event)
     assert line == "StateChanged  ticker BTC/USDT.BINANCE  state UP  before CONNECTING  first beat"
+
+
+def test_a_book_update_shows_its_best_levels_and_json_has_all() -> None:
+    message = BOOK.message(ticker="BTC/USDT.BINANCE", bid_prices=[5_000] + [-1] * 999, bid_amounts=[2] * 1_000)
+    update = BOOK.value(BOOK, message)
+    assert watch._as_text(update).endswith("bids 2 at 5000, 2 at 4999, 2 at 4998, 997 more  asks none")
+    assert len(watch._as_json(update)["bids"]) == 1_000

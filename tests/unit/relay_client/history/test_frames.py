@@ -14,10 +14,20 @@ import pyarrow.parquet as pq
 import pytest
 
 from relay.files.reader import MarketFile
+from relay.protocol.kinds.registry import QUOTE
 from relay.protocol.market_names import matches_search, suggestion
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1.market_pb2 import Market
-from relay_client import Histories, History, RequestStatus, StoredBatches, StoredTicks, Symbol, SymbolList
+from relay_client import (
+    Histories,
+    History,
+    RequestStatus,
+    StoredBatches,
+    StoredRecords,
+    StoredTicks,
+    Symbol,
+    SymbolList,
+)
 from relay_client.cli.output import write_file
 from relay_client.cli.tick_file import TickFile
 from relay_client.common.preview import Preview
@@ -205,6 +215,15 @@ def test_bars_show_their_close_in_a_narrow_terminal(result, monkeypatch):
     assert "close" in str(result).splitlines()[1].split()
     with pd.option_context("display.max_columns", 0):
         assert {"close", "volume"} <= set(str(result.to_df()).splitlines()[0].split())
+
+
+def test_a_frame_of_quotes_shows_both_prices_in_a_narrow_terminal(monkeypatch):
+    monkeypatch.setenv("COLUMNS", "80")
+    monkeypatch.setenv("LINES", "24")
+    quote = QUOTE.message(ticker=BTC, timestamp=SPAN.start_ns + 1_000, bid_price=64_400, ask_price=64_401)
+    quotes = StoredRecords(BTC, SPAN, None, QUOTE.storage.series_table([quote], [0], [0]), QUOTE)
+    with pd.option_context("display.max_columns", 0):
+        assert {"bid_price", "ask_price"} <= set(str(quotes.to_df()).splitlines()[0].split())
 
 
 def test_a_bar_is_one_short_line_with_every_digit():
