@@ -35,7 +35,7 @@ def safety(world):
         yield from _quotes(world, market)
         times = [book.time_ns for book in market.books]
         for time_ns, best in _stored_books(world, ticker, times):
-            if best != _book_at(market, time_ns).best and not _is_unrevealed_delta(market, time_ns):
+            if best != _book_at(market, time_ns).best and not _is_unrevealed_delta(world, market, time_ns):
                 yield f"safety: the stored book of {ticker} is wrong at {_at(time_ns)}"
 
 
@@ -147,8 +147,7 @@ class HealthAudit:
             due = _between(events, since, now - _REPORTED_WITHIN)
             if not due or world.tables.has_row(feed, due[-1].time_ns, 2**63):
                 continue
-            # Without ids, the trades of a mute channel cannot be fetched afterwards.
-            is_lost = not world.exchanges[ticker.split(".")[-1]].has_ids and _may_be_mute(world, feed, due[-1].time_ns)
+            is_lost = kind == "tick" and _is_lost_for_good(world, market, due[-1])
             if not is_lost and not _may_be_mute(world, feed, now) and not _awaits_poll(world, market, due):
                 self.violations.append(f"health: at {_at(now)}, {feed} stores nothing and has no problem")
                 self._healthy_since[feed] = now
@@ -293,10 +292,27 @@ def _awaits_listing(world, ticker):
     return is_delisted and world.scheduler.now < world.tables.changed_ns[ticker] + 2 * HOUR
 
 
-def _is_unrevealed_delta(market, time_ns):
-    """A lost delta shows only in the next one, and the connection may end before that."""
+def _is_unrevealed_delta(world, market, time_ns):
+    """A lost delta shows only in the next one. The connection may end before that, or the log refuse a row up to it."""
     sequence = _book_at(market, time_ns).sequence
-    return sequence in market.unrevealed_sequences
+    if sequence in market.unrevealed_sequences:
+        return True
+    if sequence not in market.lost_sequences:
+        return False
+    while sequence in market.lost_sequences:
+        sequence -= 1
+    refused = [row for row in world.log.refused_books if row.ticker == market.ticker and row.timestamp >= time_ns]
+    return any(row.sequence == sequence or f"between sequence {sequence} and" in row.reason for row in refused)
+
+
+def _is_lost_for_good(world, market, trade):
+    """Without ids, a trade cannot be fetched if its channel was mute, or if it came between two subscriptions."""
+    exchange = world.exchanges[market.ticker.split(".")[-1]]
+    if exchange.has_ids:
+        return False
+    if trade.serial > market.delivered and market.subscribed_ns > trade.time_ns:
+        return True
+    return _may_be_mute(world, market.ticker, trade.time_ns)
 
 
 def _awaits_poll(world, market, due):

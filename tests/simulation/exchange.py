@@ -52,7 +52,13 @@ class Book(NamedTuple):
 
 
 class Market:
-    """All trades and books that there ever were. ``served`` has the trades of the present listing."""
+    """All trades and books that there ever were.
+
+    Attributes:
+        served: the trades of the present listing.
+        delivered: the newest serial that an ingestor has read.
+        subscribed_ns: when its trades were last subscribed.
+    """
 
     def __init__(self, ticker, pause, first_id, now):
         self.ticker = ticker
@@ -62,6 +68,8 @@ class Market:
         self.listed_ns = now
         self.trades = []
         self.served = []
+        self.delivered = 0
+        self.subscribed_ns = 0
         self.unrevealed_trades = set()
         self.lost_sequences = set()
         self.unrevealed_sequences = set()
@@ -281,6 +289,8 @@ class Socket:
             self.push("snapshot", market.ticker, tuple(book))
         elif self.kind == "quote":
             self.push("quote", market.ticker, (book.sequence, book.time_ns, book.best))
+        elif self.kind == "tick":
+            market.subscribed_ns = self.process.scheduler.now
 
     def _receive(self, data):
         what, ticker, content = marshal.loads(data)
@@ -289,7 +299,10 @@ class Socket:
             self._exchange.markets[ticker].unrevealed_sequences -= revealed
         if what == "trade" and not self._is_closed:
             revealed = {one for one in self._lost.get(ticker, ()) if one < content}
-            self._exchange.markets[ticker].unrevealed_trades -= revealed
+            market = self._exchange.markets[ticker]
+            market.unrevealed_trades -= revealed
+            if not self.process.is_dead:
+                market.delivered = max(market.delivered, Trade(*content).serial)
         self._call_owner("socket_messages", [data], _wall_ns())
 
     def _on_pong(self, number):

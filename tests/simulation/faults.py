@@ -105,6 +105,9 @@ class Faults:
                 socket.skipped = 2
         yield exchange.name
         exchange.is_rest_refusing = False
+        for socket in exchange.sockets:
+            if socket.kind == "tick":
+                socket.skipped = 0
 
     def slow_rest(self):
         exchange = self._exchange()

@@ -31,12 +31,14 @@ class Log:
 
     Attributes:
         refused: topics whose records it refuses, as for a missing right.
+        refused_books: the rows of books in those records.
     """
 
     def __init__(self, scheduler):
         self.records = deque()
         self.is_away = False
         self.refused = set()
+        self.refused_books = []
         self.scheduler = scheduler
 
 
@@ -60,6 +62,8 @@ class LogClient:
 
     def _write(self, topic, key, value, done):
         if topic in self._log.refused:
+            if topic == KINDS["book"].log_topic:
+                self._log.refused_books += messages_of(RawRecord._make(_record_fields(key, value)))
             done(AccessError("not authorized for this topic"))
             return
         self._log.records.append((topic, key, value))
