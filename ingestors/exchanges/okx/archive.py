@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
@@ -21,6 +22,7 @@ from ingestors.exchanges.past.files.source import (
     days_of,
     months_of,
 )
+from ingestors.exchanges.past.funding import FundingPages
 from ingestors.exchanges.past.port import PastSource, PastTask
 from relay.config.public_data import switch_advice
 from relay.errors import PeerError
@@ -30,7 +32,7 @@ from relay.protocol.ranges import Range
 from relay.protocol.sources import archive_source
 from relay.protocol.times import parse_iso_ns
 
-__all__ = ["ARCHIVED", "open_funding_files", "trades_advice"]
+__all__ = ["ARCHIVED", "funding_sources", "trades_advice"]
 
 _SWITCH = "okx-archive"
 _SOURCE = archive_source("okx")
@@ -134,10 +136,11 @@ def _open_books(context: AdapterContext[Any], rest: RestSide) -> list[PastSource
     return [source("books", "books:BookFiles", files=_book_files, delay_ns=HOUR_NS, is_noted=True)]
 
 
-def open_funding_files(context: AdapterContext[Any], rest: RestSide) -> list[PastSource]:
-    """Return the source of the funding that the API has dropped, if the archive is switched on."""
+def funding_sources(context: AdapterContext[Any], rest: RestSide, api: FundingPages) -> list[PastSource]:
+    """Return the archive of funding before the API. If it is switched off, the API says how to switch it on."""
     if _SWITCH not in context.config.public_data:
-        return []
+        advice = switch_advice(_SWITCH, "OKX's API keeps three months of funding. Its public archive has the rest")
+        return [replace(api, kept_ns=_API_NS, advice=advice)]
     source = _source(context, rest, _FUNDING)(
         "settlements",
         "rows:FundingFiles",
@@ -147,7 +150,7 @@ def open_funding_files(context: AdapterContext[Any], rest: RestSide) -> list[Pas
         api_ns=_API_NS,
         worth_ns=15 * DAY_NS,
     )
-    return [source]
+    return [source, api]
 
 
 ARCHIVED: OpenSources = {TICK.name: _open_trades, BOOK.name: _open_books}

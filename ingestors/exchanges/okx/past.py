@@ -10,7 +10,7 @@ from ingestors.engine.values import Listing
 from ingestors.exchanges.ccxt.funding import CcxtFunding
 from ingestors.exchanges.definition import AdapterContext, OpenSources, RestSide
 from ingestors.exchanges.numbers import as_list, as_object
-from ingestors.exchanges.okx.archive import open_funding_files
+from ingestors.exchanges.okx.archive import funding_sources
 from ingestors.exchanges.past.contract_rows import open_interest, price_candle, read_page
 from ingestors.exchanges.past.grid import GridPages
 from ingestors.exchanges.past.port import PastSource
@@ -55,7 +55,8 @@ API_FUNDING = CcxtFunding(_PAGE_ROWS, end="after")
 
 
 def _open_funding(context: AdapterContext[Any], rest: RestSide) -> list[PastSource]:
-    return [*open_funding_files(context, rest), *API_FUNDING(context, rest)]
+    [api] = API_FUNDING(context, rest)
+    return funding_sources(context, rest, api)
 
 
 def _open_samples(_context: AdapterContext[Any], rest: RestSide) -> list[GridPages]:

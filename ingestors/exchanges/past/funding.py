@@ -8,11 +8,11 @@ from functools import partial
 
 from ingestors.engine.history.funding import INTERVAL_MAX_NS, Settlement, settlements_of
 from ingestors.engine.values import Listing
-from ingestors.exchanges.past.port import PastPlan, PastTask, counted, rows_record
+from ingestors.exchanges.past.port import Lack, PastPlan, PastTask, counted, rows_record
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
+from relay.protocol.ranges import Range, subtract
 from relay.protocol.sources import API
 
 __all__ = ["FundingPages"]
@@ -32,11 +32,14 @@ class FundingPages:
         page: returns the settlements of a range.
         page_rows: how many fit one answer.
         usual_hours: between two settlements, for the estimate.
+        kept_ns, advice: how long the API surely keeps settlements, and how to get older ones.
     """
 
     page: Callable[[Listing, Range], Awaitable[Sequence[Settlement]]]
     page_rows: int
     usual_hours: int = 8
+    kept_ns: int = 0
+    advice: str = ""
 
     @property
     def _window_ns(self) -> int:
@@ -55,7 +58,8 @@ class FundingPages:
         cost = f"about {counted(rows, 'settlement')} from {task.exchange.name}, in {counted(requests, 'request')}"
         return PastPlan(ranges, rows, cost, partial(self._run, task, ranges))
 
-    async def _run(self, task: PastTask, ranges: Sequence[Range]) -> None:
+    async def _run(self, task: PastTask, ranges: Sequence[Range]) -> Lack | None:
+        lack = None
         for within in reversed(ranges):
             until_ns = within.end_ns + INTERVAL_MAX_NS
             server_ns = await task.ask(partial(task.exchange.server_time_ns, enough_ns=until_ns))
@@ -65,6 +69,12 @@ class FundingPages:
                 await task.emit(rows_record(API, found[:_RECORD_ROWS_MAX], ()))
                 del found[:_RECORD_ROWS_MAX]
             await task.emit(rows_record(API, found, proved))
+            if self.advice and (missing := subtract(within, proved)):
+                # The time above may be an earlier reading that was enough for this range.
+                dropped_ns = missing[0].start_ns + self.kept_ns
+                if await task.ask(partial(task.exchange.server_time_ns, enough_ns=dropped_ns)) >= dropped_ns:
+                    lack = Lack(ErrorCode.NO_DATA, self.advice)
+        return lack
 
     async def _list(self, task: PastTask, around: Range) -> list[Settlement]:
         listed: list[Settlement] = []

@@ -53,20 +53,28 @@ def test_a_failed_call_for_bars_is_named_too():
     assert notices[-1] == ""
 
 
-def test_okxs_reason_for_dropped_trades_names_its_archive(monkeypatch):
-    async def no_trades(*_, **__):
+@pytest.mark.parametrize(
+    ("ticker", "kind", "words"),
+    [
+        ("BTC/USDT.OKX", "tick", "it keeps three months of trades"),
+        ("BTC/USDT:USDT.OKX", "funding", "three months of funding"),
+    ],
+)
+def test_okxs_reason_for_dropped_rows_names_its_archive(monkeypatch, ticker, kind, words):
+    async def no_rows(*_, **__):
         return []
 
     async def run():
         async with SimulatedExchange(limits=GENEROUS) as server:
             used = bench("OKX", simulation_url=server.url, public_data=())
             try:
-                return await used.runner.run(past_request("BTC/USDT.OKX", "tick"), lambda *_: None)
+                return await used.runner.run(past_request(ticker, kind), lambda *_: None)
             finally:
                 await used.exchange.close()
 
-    # The stand-in's API keeps all trades.
-    monkeypatch.setattr("ingestors.exchanges.okx.fills.OkxFiller._before", no_trades)
+    # The stand-in's API keeps all rows.
+    monkeypatch.setattr("ingestors.exchanges.okx.fills.OkxFiller._before", no_rows)
+    monkeypatch.setattr("ingestors.exchanges.ccxt.funding.CcxtFunding.page", no_rows)
     reason = asyncio.run(run()).message
-    assert "it keeps three months of trades" in reason
+    assert words in reason
     assert reason.endswith("RELAY_INGESTOR_PUBLIC_DATA=okx-archive")
