@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from ingestors.engine.values import Listing
-from ingestors.live.connections import EventConsumer, LiveConnections
+from ingestors.live.connections import EventConsumer, LiveConnections, ReachedId
 from ingestors.live.lanes import Lane
 
 __all__ = ["AliasedConnections"]
@@ -23,8 +23,8 @@ class AliasedConnections:
     def lane_of(self, listing: Listing) -> Lane | None:
         return self._placed(listing).lane_of(listing)
 
-    def add(self, listing: Listing, consumer: EventConsumer) -> None:
-        self._placed(listing).add(listing, consumer)
+    def add(self, listing: Listing, consumer: EventConsumer, reached: ReachedId | None = None) -> None:
+        self._placed(listing).add(listing, consumer, reached)
 
     def remove(self, ticker: str) -> None:
         self._of(ticker).remove(ticker)

@@ -44,7 +44,7 @@ from relay.errors import RelayError
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
 
-__all__ = ["EventConsumer", "FetchLatestId", "LiveConnections"]
+__all__ = ["EventConsumer", "FetchLatestId", "LiveConnections", "ReachedId"]
 
 FetchLatestId = Callable[[Listing], Awaitable[int | None]]
 """Returns the id of a market's newest trade as REST reports it; raises ``ExchangeError``."""
@@ -56,6 +56,8 @@ _POLL_BURST = 2
 
 EventConsumer = Callable[[SocketEvent], None]
 """Takes the events of one market and returns at once."""
+ReachedId = Callable[[], int | None]
+"""Returns what :data:`FetchLatestId` reports if a feed has missed nothing; None if the feed cannot tell."""
 
 
 class LiveConnections:
@@ -127,6 +129,7 @@ class LiveConnections:
         self._host = urlsplit(base_url).hostname or ""
         self._unexplained = 0
         self._consumers: dict[str, EventConsumer | None] = {}
+        self._reached: dict[str, ReachedId | None] = {}
         self._backlog = FrameBacklog(bytes_max=self._bounds.backlog_bytes_max, set_reading=self._set_reading)
         # Bound once, because every waiting frame refers to it.
         self._message_handler = self._on_messages
@@ -141,7 +144,7 @@ class LiveConnections:
         """Return the lane of a market that is about to be added, if the accelerator reads these messages."""
         return None if self.lanes is None else self.lanes.of(listing)
 
-    def add(self, listing: Listing, consumer: EventConsumer | None = None) -> None:
+    def add(self, listing: Listing, consumer: EventConsumer | None = None, reached: ReachedId | None = None) -> None:
         """Subscribe a market; its events come from now on."""
         ticker = str(listing.ticker)
         consumer = consumer or self._deliver
@@ -150,6 +153,7 @@ class LiveConnections:
                 consumer(Refused(ticker, ErrorCode.RATE_LIMITED, refusal))
             return
         self._consumers[ticker] = consumer
+        self._reached[ticker] = reached
         if self._raw is not None:
             self._raw.add(listing)
         self._plan.add(listing, self._clock.monotonic_ns())
@@ -160,6 +164,7 @@ class LiveConnections:
         """Unsubscribe a market."""
         self._to_poll.pop(ticker, None)
         self._consumers.pop(ticker, None)
+        self._reached.pop(ticker, None)
         if self._raw is not None:
             self._raw.remove(ticker)
         self._address.unsubscribe((self, ticker))
@@ -412,4 +417,5 @@ class LiveConnections:
                 self._counters.add(f"{self._prefix}.polls.failed")
                 self._plan.on_poll_failed(ticker)
             else:
-                self._plan.on_poll(ticker, number, self._clock.monotonic_ns())
+                reached = self._reached.get(ticker)
+                self._plan.on_poll(ticker, number, self._clock.monotonic_ns(), reached() if reached else None)

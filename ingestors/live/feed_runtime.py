@@ -98,6 +98,11 @@ class FeedRuntime(Feed):
     def is_logged(self) -> bool:
         return self._watermark.number == self._engine.last_number
 
+    def reached_id(self) -> int | None:
+        """Return the exchange's id of the last trade; None before the first one, and during an interruption."""
+        expected = self._engine.expected
+        return None if expected is None else self._engine.exchange_id(expected - 1)
+
     def has_reached(self, from_ns: int) -> bool:  # noqa: ARG002 - the successor finds its place by the ids
         return not self._engine.is_filling and self._dropped is None
 

@@ -104,6 +104,11 @@ class NumberedFeed(FeedRuntime):
         self._cancel_fetch()
         super().stop()
 
+    def reached_id(self) -> int | None:
+        """REST names the newest trade by its time in microseconds."""
+        time_ns, _ = self._engine.times_ns
+        return time_ns // 1_000 if time_ns and self._engine.expected is not None else None
+
     def has_reached(self, from_ns: int) -> bool:
         return super().has_reached(from_ns) and not self._numbering.is_holding
 

@@ -318,7 +318,10 @@ class LiveService:
             if not feed.is_shadow:
                 for topic in self._subscribed.get(name, ()):
                     feed.on_subscription(topic, is_on=True)
-            connections.add(listing, handover.on_event)
+            if proved is not None and isinstance(feed, FeedRuntime):
+                proved.add(listing, handover.on_event, feed.reached_id)
+            else:
+                connections.add(listing, handover.on_event)
             heartbeat()
             self._heartbeats.add(name, heartbeat, is_awaited, is_trades=isinstance(feed, FeedRuntime))
             ends: list[asyncio.Future[Any]] = [feed.refused, handover.ended]

@@ -257,11 +257,11 @@ class ConnectionPlan:
         connection = self._connections.get(number)
         return [] if connection is None else self._lost(connection, LostCause.DISCONNECT, text, now_ns)
 
-    def on_poll(self, ticker: str, last_number: int | None, now_ns: int) -> None:
+    def on_poll(self, ticker: str, last_number: int | None, now_ns: int, reached: int | None = None) -> None:
         """The exchange reported which trade is a silent market's newest; None if it has none."""
         watch = self._watches.get(ticker)
         if watch is not None and last_number is not None:
-            watch.on_poll(last_number, now_ns)
+            watch.on_poll(last_number, now_ns, reached)
 
     def on_poll_failed(self, ticker: str) -> None:
         """The exchange could not be asked for a silent market's newest trade."""

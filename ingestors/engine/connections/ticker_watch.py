@@ -23,7 +23,7 @@ class TickerWatch:
         serving: numbers of the connections on which it is confirmed.
         is_connected: its feed last got a Connected event.
         fault: why it cannot be subscribed; empty again once it is.
-        newest: highest trade id that a socket delivered, or the first that the exchange reported.
+        newest: highest trade id that a socket delivered; before that the feed's, or the exchange's first report.
         trade_ns: when it last rose.
         active_ns: when the exchange last reported its trades.
         evidence: highest trade id that the exchange is known to have.
@@ -70,11 +70,16 @@ class TickerWatch:
         if not self.serving:
             self.fault = text[:_FAULT_CHARACTERS_MAX]
 
-    def on_poll(self, number: int, now_ns: int) -> None:
-        """Record a silent market's newest trade id from REST. An id below ours may mean that it was relisted."""
+    def on_poll(self, number: int, now_ns: int, reached: int | None) -> None:
+        """Record a silent market's newest trade id from REST. An id below ours may mean that it was relisted.
+
+        Args:
+            reached: the feed's last id. It may have that from an earlier attempt or from REST.
+        """
         if self.newest is None:
-            # The first answer has nothing to be compared with, so it does not show that the market is quiet.
+            # The first answer may have nothing to be compared with, so it does not show that the market is quiet.
             self.polls = 0
+            self.newest = reached
         elif number < self.newest < LOCAL_NUMBERS.start:
             self.newest = number - 1
             self.evidence = 0
