@@ -8,6 +8,7 @@ from pathlib import Path
 
 import tomlkit
 
+from relay.supervisor.class_archive import class_archive
 from relay.supervisor.ingestors import local_ingestors
 from relay.supervisor.jars_store import ensure_jars
 from relay.supervisor.java import find_java
@@ -15,7 +16,7 @@ from relay.supervisor.kafka_server import KafkaServer
 from relay.supervisor.keys import apply_keys, log_logins, open_keys
 from relay.supervisor.notify_part import notify_part
 from relay.supervisor.part import Part
-from relay.supervisor.plan import class_archive, part_settings, platform_parts
+from relay.supervisor.plan import part_settings, platform_parts
 from relay.supervisor.settings import UpSettings
 from relay.supervisor.spark_cluster import LocalSparkCluster
 from relay.supervisor.web_part import web_part

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import os
 import sys
 from dataclasses import replace
@@ -11,14 +10,14 @@ from typing import Any
 
 from relay.protocol.tickers import parse_ticker
 from relay.supervisor.data_folder import market_model_of, tick_records_of
-from relay.supervisor.java import Java, cache_folder
+from relay.supervisor.java import Java
 from relay.supervisor.kafka_server import JAVA_ENVIRONMENT, KafkaServer
 from relay.supervisor.managers import cluster_environment, local_managers
 from relay.supervisor.part import Part, guarded
 from relay.supervisor.settings import UpSettings
 from relay.supervisor.spark_cluster import LocalSparkCluster
 
-__all__ = ["archive_part", "class_archive", "part_settings", "platform_parts"]
+__all__ = ["archive_part", "part_settings", "platform_parts"]
 
 RELAY = (sys.executable, "-c", "from relay.cli import main; main()")
 _BATCH_RECORDS_PER_CORE = 15_000
@@ -95,12 +94,6 @@ def platform_parts(
         # The simulation stands in for the exchanges, whose connections must survive a restart.
         parts.append(replace(part, is_kept=True))
     return parts
-
-
-def class_archive(jars: Path, java: Java) -> Path:
-    """Return where the archive of these jars' classes for this Java is kept."""
-    origin = hashlib.sha256(str(java.home.resolve()).encode()).hexdigest()[:8]
-    return cache_folder() / f"{jars.name}-java{java.version}-{origin}.jsa"
 
 
 def archive_part(config_file: Path) -> Part:

@@ -18,6 +18,7 @@ from relay.observability.disk import SAMPLE_EVERY_S, disk_state, note_free_space
 from relay.protocol.codes import ErrorCode
 from relay.supervisor.backup import remove_pins
 from relay.supervisor.children import Child, check_can_start, how_ended, is_ready, stop_all
+from relay.supervisor.class_archive import remove_old_archives
 from relay.supervisor.data_folder import RESTART_LEVEL, DataFolder
 from relay.supervisor.data_source import claim_source
 from relay.supervisor.event_log import choose_event_log
@@ -191,9 +192,10 @@ class Supervisor:
             self._is_state_due = True
 
     def archive_classes(self) -> None:
-        """Once for each machine: let a low-priority process write the archive that makes the next starts faster."""
+        """Once for each installation: let a low-priority process write the archive that speeds up later starts."""
         if not self._archive or Path(self._archive).exists():
             return
+        remove_old_archives()
         part = archive_part(self.config_file)
         self._archiving = Child(part, self._folder / "logs" / f"{part.name}.log")
         self._archiving.start(time.monotonic())

@@ -6,9 +6,9 @@ from pathlib import Path
 
 from pyspark.sql import SparkSession
 
+from relay.supervisor.class_archive import class_archive
 from relay.supervisor.jars_store import ensure_jars
 from relay.supervisor.java import find_java
-from relay.supervisor.plan import class_archive
 from relay.tables import TableSettings
 from spark_jobs.runtime.catalog import spark_catalog_properties
 from spark_jobs.runtime.session import open_session

@@ -1,0 +1,40 @@
+"""Where the class archive of Spark's driver is kept."""
+
+from __future__ import annotations
+
+import hashlib
+import importlib.util
+from contextlib import suppress
+from pathlib import Path
+
+from relay.supervisor.java import Java, cache_folder
+
+__all__ = ["class_archive", "remove_old_archives"]
+
+_KEPT = 3
+"""Each has about 160 MB, and a machine may have several installations."""
+
+
+def class_archive(jars: Path, java: Java) -> Path:
+    """Return the archive's path for this installation.
+
+    Java silently ignores an archive once its own build, or the path, size or time of a jar has changed.
+    """
+    files = [*java.home.resolve().glob("lib/server/classes.jsa"), *jars.glob("*.jar")]
+    spark = importlib.util.find_spec("pyspark")
+    if spark is not None and spark.origin is not None:
+        files += Path(spark.origin).resolve().parent.glob("jars/*.jar")
+    digest = hashlib.sha256()
+    for path in sorted(files):
+        with suppress(OSError):
+            state = path.stat()
+            digest.update(b"%b %d %d" % (bytes(path), state.st_size, state.st_mtime))
+    return cache_folder() / f"{jars.name}-java{java.version}-{digest.hexdigest()[:8]}.jsa"
+
+
+def remove_old_archives() -> None:
+    """Keep only the newest archives. A running Java keeps its own, and an installation writes a missing one again."""
+    with suppress(OSError):
+        archives = sorted(cache_folder().glob("spark-*.jsa"), key=lambda path: path.stat().st_mtime)
+        for path in archives[:-_KEPT]:
+            path.unlink()
