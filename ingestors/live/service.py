@@ -318,10 +318,7 @@ class LiveService:
             if not feed.is_shadow:
                 for topic in self._subscribed.get(name, ()):
                     feed.on_subscription(topic, is_on=True)
-            if proved is not None and isinstance(feed, FeedRuntime):
-                proved.add(listing, handover.on_event, feed.reached_id)
-            else:
-                connections.add(listing, handover.on_event)
+            _subscribe(market, listing, feed, handover)
             heartbeat()
             self._heartbeats.add(name, heartbeat, is_awaited, is_trades=isinstance(feed, FeedRuntime))
             ends: list[asyncio.Future[Any]] = [feed.refused, handover.ended]
@@ -533,3 +530,12 @@ class LiveService:
             else:
                 self._shared.forwarder.is_prepared = True
                 return
+
+
+def _subscribe(market: LiveMarket, listing: Listing, feed: Feed, handover: Handover) -> None:
+    """Only our own connections poll silent markets, and only for trades."""
+    connections = market.connections
+    if isinstance(connections, LiveConnections | AliasedConnections) and isinstance(feed, FeedRuntime):
+        connections.add(listing, handover.on_event, feed.reached_id)
+    else:
+        connections.add(listing, handover.on_event)
