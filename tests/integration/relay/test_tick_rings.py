@@ -13,6 +13,7 @@ import uuid
 from collections.abc import Iterator
 from pathlib import Path
 
+import psutil
 import pytest
 import zmq
 
@@ -311,8 +312,13 @@ def test_a_relay_that_cannot_look_into_its_folder_goes_on(context: Context, tmp_
         if trouble == "open to others":
             folder.chmod(0o755)
         elif trouble == "a file":
+            # The gateway makes a missing folder again, and could do so between these two steps.
+            process = psutil.Process(gateway.process.pid)
+            process.suspend()
+            wait_until(lambda: process.status() == psutil.STATUS_STOPPED, what="the gateway to be paused")
             folder.rename(tmp_path / "elsewhere")
             folder.write_text("no folder")
+            process.resume()
         else:
             used = len(list(Path(f"/proc/{gateway.process.pid}/fd").iterdir()))
             resource.prlimit(gateway.process.pid, resource.RLIMIT_NOFILE, (used + 3, used + 3))
