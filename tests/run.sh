@@ -11,13 +11,14 @@ trap 'rm -rf "$said"' EXIT
 # What a shell starts in the background ignores Ctrl-C, and so would all that it starts. A session of its own: told by the
 # terminal and by this script, a lane would hear it twice, and the second one cuts short how it ends its brokers.
 lane() { exec env --default-signal=INT setsid "$pytest" "$@"; }
-# Grouped so that the lanes end at about the same time. The lists are split into words on purpose.
-library="tests/integration/relay_accel"
-with_spark="tests/integration/relay_client tests/integration/spark_jobs"
-ignored=$(printf ' --ignore=%s' $library $with_spark)
-(lane "$@" tests/unit tests/tidy tests/conformance tests/simulation tests/security $library >"$said/pure" 2>&1) &
+# Grouped so that the lanes end at about the same time, and few of them start a Spark or a Kafka.
+# The lists are split into words on purpose.
+libraries="tests/integration/relay_accel tests/integration/relay_client"
+with_spark="tests/conformance tests/integration/spark_jobs"
+ignored=$(printf ' --ignore=%s' $libraries $with_spark)
+(lane "$@" tests/unit tests/tidy tests/security $libraries >"$said/pure" 2>&1) &
 lanes=$!
-(lane "$@" $with_spark >"$said/spark" 2>&1) &
+(lane "$@" tests/simulation $with_spark >"$said/spark" 2>&1) &
 lanes="$lanes $!"
 (lane "$@" tests/integration $ignored tests/released >"$said/parts" 2>&1) &
 lanes="$lanes $!"

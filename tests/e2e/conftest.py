@@ -15,10 +15,18 @@ BUSY_RATE, BUSY_SINCE_NS = 20, int(time.time()) * 10**9
 """These markets trade steadily, and the exchange serves the same trades after a restart."""
 
 
+def _rank(item):
+    """Tests with a platform of their own run first, because the shared one takes a quarter of a core once it is up.
+
+    The chaos test runs last: restarting the exchange resets the trade ids of markets that other tests drive.
+    """
+    is_sharing = "platform" in item.fixturenames and not hasattr(item.module, "platform")
+    return item.path.name == "test_chaos.py", is_sharing
+
+
 def pytest_collection_modifyitems(items):
-    """The chaos test runs last: restarting the exchange resets the trade ids of markets that other tests drive."""
     places = [index for index, item in enumerate(items) if item.path.parent.name == "e2e"]
-    ordered = sorted((items[index] for index in places), key=lambda item: item.path.name == "test_chaos.py")
+    ordered = sorted((items[index] for index in places), key=_rank)
     for index, item in zip(places, ordered, strict=True):
         items[index] = item
 

@@ -26,7 +26,7 @@ PAGES = (
 )
 
 
-@pytest.fixture(scope="module", autouse=True)
+@pytest.fixture(scope="module")
 def _busy_market(platform):
     platform.wait_ready()
     market = {"exchange": "binance", "symbols": ["BTC/USDT"]}
@@ -39,6 +39,7 @@ def _busy_market(platform):
             client.recordings.remove(recording.name)
 
 
+@pytest.mark.usefixtures("_busy_market")
 @pytest.mark.parametrize("page", PAGES)
 def test_the_code_runs_and_prints_what_the_page_shows(platform, page, tmp_path, monkeypatch, capsys):
     run_page(platform, page, tmp_path, monkeypatch, capsys)
