@@ -23,6 +23,7 @@ from relay.protocol.books.validity import STEP_NS, TimestampCheck
 
 __all__ = ["MessageEngine", "NextState"]
 
+_OVERLAP_NS = 10 * 10**9
 _WAITING = "waiting for the exchange's first message since the subscription"
 
 
@@ -231,6 +232,8 @@ class MessageEngine:
 
     def on_carried(self, proof: ConnectionProof) -> bool:
         """Follow this connection from now on. Return whether that discards the last state, which was in doubt."""
+        if self._proof is not None:
+            self.doubt = self.doubt or self._proof.doubt
         is_lost = bool(self.doubt) and proof is not self._proof
         if is_lost:
             self.on_interrupted(self._phase)
@@ -284,6 +287,8 @@ class MessageEngine:
     def _accepted(self, ordered: Sequence[Any], wall_ns: int) -> list[Any]:
         ready = []
         for one in ordered:
+            if self._is_waiting and self._is_outdated(one):
+                continue
             self._is_waiting = False
             if self._seam is not None:
                 if self._seam.is_behind(self._position(one), _identity(one)):
@@ -298,6 +303,13 @@ class MessageEngine:
             else:
                 ready.append(one)
         return ready
+
+    def _is_outdated(self, state: Any) -> bool:
+        """Return whether a state has waited for a replaced connection, which has delivered a newer one meanwhile."""
+        if self.last is None or not self.is_placed(state):
+            return False
+        has_waited = 0 <= self.last.received_at - state.received_at < _OVERLAP_NS
+        return has_waited and self._position(state) < self._position(self.last)
 
     def _events_after_seam(self, frame: Sequence[Any], wall_ns: int) -> list[Any]:
         """Accept those of a frame's events that the predecessor has not had."""
