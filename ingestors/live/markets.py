@@ -112,6 +112,7 @@ def open_live(
         url = config.url(parts.url_setting)
         stream = raw.stream(name, segment, kind, url, is_sequenced=parts.is_sequenced, is_cumulative=is_cumulative)
         parts = parts._replace(ordering=_keeping_answers(parts.ordering, stream))
+    rules = rules or PlanRules(tickers_max=tickers_max, needs_proof=KINDS[kind].has_state)
     connections = LiveConnections(
         name,
         lambda: tap(make_protocol()),
@@ -125,7 +126,7 @@ def open_live(
         jitter=jitter,
         deliver=deliver,
         fetch_latest=ids.filler.newest if ids else local.newest if local else None,
-        rules=rules or PlanRules(tickers_max=tickers_max, needs_proof=KINDS[kind].has_state),
+        rules=replace(rules, has_local_numbers=local is not None),
         bounds=bounds,
         headers=parts.headers,
         lanes=lanes,

@@ -406,7 +406,7 @@ class Ingestor:
             counters=self.counters,
             jitter=self._world.random.randrange,
             fetch_latest=newest,
-            rules=PlanRules(needs_proof=KINDS[kind].has_state),
+            rules=PlanRules(needs_proof=KINDS[kind].has_state, has_local_numbers=isinstance(ordering, LocalNumbers)),
         )
         return LiveMarket(connections, ordering, exchange.find)
 

@@ -68,6 +68,7 @@ class PlanRules:
         poll_ns, poll_max_ns: silence of a ticker after which the exchange is asked, doubled up to the bound.
         sweep_ns: how often tickers are checked.
         needs_proof: the connections carry a state, such as books, which is valid only while they are proved.
+        has_local_numbers: they carry trades without consecutive ids, so no id shows a loss.
     """
 
     tickers_max: int = 200
@@ -84,6 +85,7 @@ class PlanRules:
     poll_max_ns: int = 600 * _SECOND_NS
     sweep_ns: int = _SECOND_NS // 2
     needs_proof: bool = False
+    has_local_numbers: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -468,7 +468,7 @@ class ConnectionPlan:
         if not watch.is_connected:
             watch.is_connected = True
             commands.append(Connected(ticker))
-        elif is_new and watch.has_local_numbers:
+        elif is_new and self._rules.has_local_numbers:
             commands.append(Replaced(ticker))
         return commands
 

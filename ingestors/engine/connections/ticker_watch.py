@@ -23,7 +23,7 @@ class TickerWatch:
         serving: numbers of the connections on which it is confirmed.
         is_connected: its feed last got a Connected event.
         fault: why it cannot be subscribed; empty again once it is.
-        newest: highest trade id that a socket delivered; before that the feed's, or the exchange's first report.
+        newest: highest trade id that a socket delivered or the feed has, or the first that the exchange reported.
         trade_ns: when it last rose.
         active_ns: when the exchange last reported its trades.
         evidence: highest trade id that the exchange is known to have.
@@ -31,6 +31,7 @@ class TickerWatch:
         stalls: how often it was stalled since the last new trade.
         polls, polled_ns: REST polls since its last trade, and when the last one was.
         is_unanswered: the last poll has failed.
+        is_assumed: ``newest`` began with a poll while the feed had no id to compare it with, as a standby has none.
     """
 
     listing: Listing
@@ -46,11 +47,7 @@ class TickerWatch:
     polls: int = 0
     polled_ns: int = 0
     is_unanswered: bool = False
-
-    @property
-    def has_local_numbers(self) -> bool:
-        """Whether its trades have no consecutive ids that would show a loss."""
-        return self.newest is not None and self.newest in LOCAL_NUMBERS
+    is_assumed: bool = False
 
     def on_trades(self, number: int, now_ns: int, *, is_snapshot: bool = False) -> None:
         """The socket delivered trades up to this id."""
@@ -79,8 +76,12 @@ class TickerWatch:
         if self.newest is None:
             # The first answer may have nothing to be compared with, so it does not show that the market is quiet.
             self.polls = 0
+            self.is_assumed = True
+        if reached is not None and (self.is_assumed or reached == number):
             self.newest = reached
-        elif number < self.newest < LOCAL_NUMBERS.start:
+            self.evidence = 0
+            self.is_assumed = False
+        elif self.newest is not None and number < self.newest < LOCAL_NUMBERS.start:
             self.newest = number - 1
             self.evidence = 0
         self.on_evidence(number, now_ns)

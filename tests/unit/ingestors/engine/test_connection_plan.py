@@ -438,6 +438,23 @@ def test_a_silent_market_without_proof_is_looked_after_less_and_less_often() -> 
     assert exchange.told[-1] == Stalled(A0)
 
 
+@pytest.mark.parametrize(("reached", "stalls"), [(7, [Stalled(A0)]), (8, [])])
+def test_a_standbys_first_poll_is_compared_again_once_it_has_taken_over(reached, stalls) -> None:
+    exchange, _ = _connected(0)
+    exchange.plan.on_poll(A0, 8, exchange.now_ns)
+    exchange.plan.on_poll(A0, 8, exchange.now_ns, reached)
+    exchange.tick(11)
+    assert exchange.told == [Connected(A0), *stalls]
+
+
+def test_a_trade_that_the_feed_has_fetched_is_no_sign_of_a_mute_channel() -> None:
+    exchange, connection = _connected(0)
+    exchange.say(connection, trades(A0, 7))
+    exchange.plan.on_poll(A0, 8, exchange.now_ns, 8)
+    exchange.tick(30)
+    assert Stalled(A0) not in exchange.told
+
+
 def test_without_any_trade_two_looks_that_differ_are_needed() -> None:
     exchange, _ = _connected(0)
     exchange.plan.on_poll(A0, 7, exchange.now_ns)

@@ -5,7 +5,8 @@ from msgspec.structs import replace
 
 from ingestors.engine.connections.commands import PlanRules
 from ingestors.engine.feeds.messages import MessageEngine
-from ingestors.engine.feeds.ordering import Distinct
+from ingestors.engine.feeds.ordering import Distinct, Latest, Rising
+from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.values import (
     BadTrade,
     Carried,
@@ -14,6 +15,7 @@ from ingestors.engine.feeds.values import (
     Leave,
     LostCause,
     Messages,
+    Replaced,
     Subscribed,
     Trades,
 )
@@ -193,3 +195,41 @@ def test_an_ingestor_that_stays_behind_holds_a_bounded_number_of_events():
     exchange.do(exchange.plan.on_timer(exchange.now_ns, is_behind=True))
     assert exchange.told[:3] == [*GAP, event]
     assert len(exchange.told) == 100_002
+
+
+def test_a_feed_hears_of_a_replacement_before_its_socket_has_had_a_trade():
+    exchange, _, _ = replacing(rules=PlanRules(has_local_numbers=True))
+    exchange.tick()
+    assert exchange.told == [Replaced(A0)]
+
+
+def following_quotes(ordering, proof):
+    engine = MessageEngine(ordering, quiet_ns=SECOND_NS)
+    engine.follow_state()
+    engine.on_carried(proof)
+    engine.on_connected()
+    return engine
+
+
+def published(engine, *sequences):
+    times = {one: 100 * SECOND_NS + one * 10**8 for one in sequences}
+    quotes = [KINDS["quote"].message(sequence=one, timestamp=at, received_at=at + 1) for one, at in times.items()]
+    return [quote.sequence for quote in engine.on_messages(quotes, 200 * SECOND_NS)[0]]
+
+
+def test_a_doubt_that_begins_as_the_successor_joins_ends_the_run():
+    old = ConnectionProof(0, 1)
+    engine = following_quotes(Rising, old)
+    published(engine, 1)
+    assert old.check(3 * SECOND_NS)
+    assert engine.on_carried(ConnectionProof(3 * SECOND_NS, 2))
+    assert (published(engine, 9), engine.gap_count) == ([9], 1)
+
+
+@pytest.mark.parametrize("ordering", [Rising, Latest])
+def test_held_quotes_do_not_step_back_behind_the_last_one_of_the_old_connection(ordering):
+    engine = following_quotes(ordering, ConnectionProof(0, 1))
+    published(engine, 1, 2, 3)
+    engine.on_interrupted()
+    engine.on_connected()
+    assert published(engine, 1, 2, 3, 4) == [3, 4]
