@@ -10,11 +10,10 @@ from pathlib import Path
 from typing import Any
 
 import click
-from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from relay.observability.console import table_console
+from relay.observability.console import table_console, updating
 from relay.observability.counters import shown_name
 
 __all__ = ["command"]
@@ -166,7 +165,9 @@ def _asked(url: str, token: str) -> Values | None:
 
 def _watch(source: _Source, before: dict[str, Values], interval_s: float, *, as_json: bool) -> None:
     at_s = time.monotonic()
-    with Live(_table(before, {}, 0.0), auto_refresh=False, screen=not as_json) as live:
+    with updating(screen=not as_json) as show:
+        if not as_json:
+            show(_table(before, {}, 0.0))
         while True:
             time.sleep(interval_s)
             now = source.read()
@@ -174,7 +175,7 @@ def _watch(source: _Source, before: dict[str, Values], interval_s: float, *, as_
             if as_json:
                 click.echo(json.dumps({"at": time.time(), "parts": now, "rates": _rates(now, before, now_s - at_s)}))
             else:
-                live.update(_table(now, before, now_s - at_s), refresh=True)
+                show(_table(now, before, now_s - at_s))
             before = now
             at_s = now_s
 

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from copy import copy
 from dataclasses import replace
+from functools import partial
 from typing import Any, NamedTuple
 
-from rich.console import Console
+from rich.console import Console, RenderableType
 from rich.measure import measure_renderables
 from rich.table import Column, Table
 
-__all__ = ["table_console"]
+__all__ = ["table_console", "updating"]
 
 _WIDTH_MAX = 10_000
 _WRAPPED_WIDTH_MIN = 20
@@ -91,3 +94,20 @@ def table_console() -> Console:
     if sys.stdout.isatty() or os.environ.get("COLUMNS"):
         return _TerminalConsole()
     return Console(width=_WIDTH_MAX)
+
+
+@contextmanager
+def updating(*, screen: bool = False) -> Iterator[Callable[[RenderableType], None]]:
+    """Yield a function that replaces what a terminal shows. Into a pipe it prints each, where Rich would print none.
+
+    Args:
+        screen: fill the terminal, and draw at each call instead of ten times a second.
+    """
+    from rich.live import Live
+
+    console = table_console()
+    if not console.is_interactive:
+        yield console.print
+        return
+    with Live(console=console, auto_refresh=not screen, refresh_per_second=10, screen=screen) as live:
+        yield partial(live.update, refresh=screen)

@@ -28,8 +28,8 @@ from relay_client import (
     when,
 )
 from tests.support.books import levels_of, model_levels, played
-from tests.support.platform import Platform
-from tests.support.processes import wait_until
+from tests.support.platform import RELAY, Platform
+from tests.support.processes import Process, wait_until
 
 BINANCE, KRAKEN, COINBASE = TICKERS = ("BTC/USDT.BINANCE", "ETH/USD.KRAKEN", "BTC/USD.COINBASE")
 SECOND_NS = 10**9
@@ -177,6 +177,18 @@ def test_stored_books_are_read_at_a_time_as_samples_as_updates_and_in_a_replay(p
 
         with pytest.raises(BookUnavailableError, match="the stored book begins at"):
             client.book(BINANCE, at=start - 3_600 * SECOND_NS, unit="ns")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "word"), [(["book", KRAKEN, "--follow"], "spread"), (["stat", "--watch"], "counter ")]
+)
+def test_a_command_that_updates_its_table_prints_each_one_without_a_terminal(platform, tmp_path, arguments, word):
+    environment = platform.environment | {"RELAY_CONFIG": str(platform.folder / "run" / "relay.toml")}
+    process = Process([*RELAY, *arguments], log=tmp_path / "printed", environment=environment)
+    try:
+        wait_until(lambda: process.log.read_text().count(word) >= 3, what="three tables")
+    finally:
+        process.kill()
 
 
 def test_the_command_the_api_and_the_async_client_show_books(platform):

@@ -69,9 +69,7 @@ def command(
 
 
 def _follow(client: Client, ticker: str, depth: int, timeout: int | None, *, as_json: bool) -> None:
-    from rich.live import Live
-
-    from relay.observability.console import table_console
+    from relay.observability.console import updating
 
     with client.books(ticker, depth=depth, timeout=timeout) as books:
         note_simulation(client)
@@ -83,9 +81,9 @@ def _follow(client: Client, ticker: str, depth: int, timeout: int | None, *, as_
                 )
                 click.echo(json.dumps(shown))
             return
-        with Live(console=table_console(), refresh_per_second=10) as live:
+        with updating() as show:
             for item in items:
-                live.update(_shown(item), refresh=not live.console.is_terminal)
+                show(_shown(item))
 
 
 def _shown(book: Book | BookUnavailable) -> RenderableType:
