@@ -62,7 +62,7 @@ def command(
     as_json: bool,
     **options: Any,
 ) -> None:
-    """Watch the live trades of TICKERS: a table in a terminal, or one JSON line per tick.
+    """Watch the live trades of TICKERS: a table in a terminal, and one line per tick in a pipe or with --json.
 
     \b
     relay watch BTC/USDT.BINANCE ETH/USDT.BINANCE
@@ -214,7 +214,7 @@ def _as_text(item: Any) -> str:
 
 def _levels_text(levels: list[Level]) -> str:
     """A snapshot has thousands of levels, and ``--json`` prints them all."""
-    shown = [f"{plain_text(level.amount)} at {plain_text(level.price)}" for level in levels[:_LEVELS_SHOWN]]
+    shown = [f"{plain_text(level.price)} x {plain_text(level.amount)}" for level in levels[:_LEVELS_SHOWN]]
     if len(levels) > _LEVELS_SHOWN:
         shown.append(f"{len(levels) - _LEVELS_SHOWN:,} more")
     return ", ".join(shown) or "none"

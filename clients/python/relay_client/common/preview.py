@@ -49,6 +49,8 @@ def frame_order(columns: pa.Schema) -> list[str]:
         places = {"close": -1, "quote_volume": 1, "volume": 2}
     elif names[:1] == ["bid_price"]:
         places = {"ask_amount": 1, "ask_price": 2}
+    elif names[:1] == ["price"]:
+        places = {"quote_amount": 1, "taker_buy": 2}
     return sorted(names, key=lambda name: places.get(name, 0))
 
 

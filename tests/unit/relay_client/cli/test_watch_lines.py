@@ -43,5 +43,5 @@ def test_an_event_is_a_line_without_class_syntax() -> None:
 def test_a_book_update_shows_its_best_levels_and_json_has_all() -> None:
     message = BOOK.message(ticker="BTC/USDT.BINANCE", bid_prices=[5_000] + [-1] * 999, bid_amounts=[2] * 1_000)
     update = BOOK.value(BOOK, message)
-    assert watch._as_text(update).endswith("bids 2 at 5000, 2 at 4999, 2 at 4998, 997 more  asks none")
+    assert watch._as_text(update).endswith("bids 5000 x 2, 4999 x 2, 4998 x 2, 997 more  asks none")
     assert len(watch._as_json(update)["bids"]) == 1_000

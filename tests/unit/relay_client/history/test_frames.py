@@ -226,6 +226,13 @@ def test_a_frame_of_quotes_shows_both_prices_in_a_narrow_terminal(monkeypatch):
         assert {"bid_price", "ask_price"} <= set(str(quotes.to_df()).splitlines()[0].split())
 
 
+def test_a_frame_of_trades_shows_their_side_in_a_narrow_terminal(monkeypatch):
+    monkeypatch.setenv("COLUMNS", "80")
+    monkeypatch.setenv("LINES", "24")
+    with pd.option_context("display.max_columns", 0):
+        assert {"price", "amount", "taker_buy"} <= set(str(TICKS.to_df()).splitlines()[0].split())
+
+
 def test_a_bar_is_one_short_line_with_every_digit():
     bar = replace(BARS[0], open=Decimal(2), high=Decimal("3.5"), low=Decimal("1E-9"), close=Decimal(3), volume=None)
     assert repr(bar).startswith(f"Bar({BTC} 1m {bar.start:%Y-%m-%dT%H:%M:%SZ}: ")
