@@ -152,3 +152,10 @@ def test_an_alert_names_its_pattern_and_simulated_prices():
     firing = {"trigger_id": "t", "pattern": "A/B.OKX crosses 5", "ticker": "A/B.OKX", "fired_at": "12:00Z"}
     notice = notice_of(event(EventType.ALERT_TRIGGERED, firing), simulates="A/B.OKX".__eq__)
     assert notice == Notice("Alert on A/B.OKX (simulated prices)", "A/B.OKX crosses 5. Fired at 12:00Z (trigger t).")
+
+
+def test_a_summary_of_few_alerts_keeps_their_whole_text():
+    digest = Digest()
+    for name in "ab":
+        digest.add(Notice(name, name * 400))
+    assert all(name * 400 in digest.message().body for name in "ab")
