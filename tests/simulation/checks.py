@@ -310,7 +310,7 @@ def _is_lost_for_good(world, market, trade):
     exchange = world.exchanges[market.ticker.split(".")[-1]]
     if exchange.has_ids:
         return False
-    if trade.serial > market.delivered and market.subscribed_ns > trade.time_ns:
+    if trade.serial not in market.delivered and market.subscribed_ns > trade.time_ns:
         return True
     return _may_be_mute(world, market.ticker, trade.time_ns)
 

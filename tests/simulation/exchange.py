@@ -56,7 +56,7 @@ class Market:
 
     Attributes:
         served: the trades of the present listing.
-        delivered: the newest serial that an ingestor has read.
+        delivered: the serials that an ingestor has read from a socket.
         subscribed_ns: when its trades were last subscribed.
     """
 
@@ -68,7 +68,7 @@ class Market:
         self.listed_ns = now
         self.trades = []
         self.served = []
-        self.delivered = 0
+        self.delivered = set()
         self.subscribed_ns = 0
         self.unrevealed_trades = set()
         self.lost_sequences = set()
@@ -302,7 +302,7 @@ class Socket:
             market = self._exchange.markets[ticker]
             market.unrevealed_trades -= revealed
             if not self.process.is_dead:
-                market.delivered = max(market.delivered, Trade(*content).serial)
+                market.delivered.add(Trade(*content).serial)
         self._call_owner("socket_messages", [data], _wall_ns())
 
     def _on_pong(self, number):

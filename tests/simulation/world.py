@@ -124,6 +124,9 @@ class World:
         watched_until = self.scheduler.now
         fetching = set(checks.fetching(self, watched_from))
         self.scheduler.run(15 * SECOND)
+        if fetching.intersection(checks.fetching(self, watched_from)):
+            # A retry that finds nothing takes 17 s.
+            self.scheduler.run(5 * SECOND)
         # The manager reads a changed list of markets within a minute, and looks for a new market's holes in the next.
         late = {ticker for ticker, at in self.tables.changed_ns.items() if at + 2 * MINUTE > watched_until}
         violations = [
