@@ -265,7 +265,11 @@ def _is_last_row_lost(world, problem, from_ns, end_ns):
     market = world.markets[problem.place.ticker]
     if _between(market.trades if problem.place.kind == "tick" else market.books, from_ns - MINUTE, end_ns - MINUTE):
         return False
-    return not world.tables.has_row(feed_name(*problem.place[:2]), parse_iso_ns(found[1]), end_ns - MINUTE)
+    since_ns = parse_iso_ns(found[1])
+    rows = world.tables.rows[feed_name(*problem.place[:2])].values()
+    later = [row for row in rows if since_ns <= row.timestamp < end_ns - MINUTE]
+    # A snapshot without a time waits for the exchange's clock, and of it only the row that ends it may be stored.
+    return all(isinstance(row, BookUpdate) and row.kind == BookUpdate.INVALID for row in later)
 
 
 def _is_unrevealed(world, market, trade):
