@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import os
 import threading
 from collections.abc import Callable
 from pathlib import Path
@@ -110,6 +111,8 @@ def command(
     configure_logging(process=f"job-{'-'.join(names)}", level=log_level)
     config = config or written_config(data, is_batch=names[0] in _BATCH)
     settings = load_settings(JobSettings, overrides={"master": master}, config_file=config)
+    stopping = threading.Event()
+    watch_parent(parent_pid, end_group if names[0] in _ALONE else stopping.set)
     if names[0] in _BATCH:
         from spark_jobs.batch.command import BatchOptions, run_batch_job
 
@@ -117,9 +120,10 @@ def command(
     if names[0] in ("class-archive", "archive"):
         from spark_jobs.runtime.class_archive import write_archive
 
+        if parent_pid is not None:
+            # Yields to the platform. On Linux, the thread that watches the parent keeps its priority.
+            os.nice(19)
         raise SystemExit(write_archive(settings))
-    stopping = threading.Event()
-    watch_parent(parent_pid, stopping.set)
 
     def run(work: Callable[[], int]) -> int:
         return run_with_lease(settings, names, work, stopping=stopping) if standby else work()

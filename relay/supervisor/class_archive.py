@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import importlib.util
+import time
 from contextlib import suppress
 from pathlib import Path
 
@@ -11,8 +12,10 @@ from relay.supervisor.java import Java, cache_folder
 
 __all__ = ["class_archive", "remove_old_archives"]
 
-_KEPT = 3
+_KEPT = 4
 """Each has about 160 MB, and a machine may have several installations."""
+_DRAFT_AGE_S = 600
+"""A draft is renamed seconds after it was written, unless its writer failed or was killed."""
 
 
 def class_archive(jars: Path, java: Java) -> Path:
@@ -33,8 +36,14 @@ def class_archive(jars: Path, java: Java) -> Path:
 
 
 def remove_old_archives() -> None:
-    """Keep only the newest archives. A running Java keeps its own, and an installation writes a missing one again."""
+    """Remove abandoned drafts and all but the newest archives.
+
+    A running Java keeps its own, and an installation writes a missing one again.
+    """
     with suppress(OSError):
+        for path in cache_folder().glob("spark-*.*"):
+            if path.suffix[1:].isdigit() and time.time() - path.stat().st_mtime > _DRAFT_AGE_S:
+                path.unlink()
         archives = sorted(cache_folder().glob("spark-*.jsa"), key=lambda path: path.stat().st_mtime)
         for path in archives[:-_KEPT]:
             path.unlink()

@@ -99,7 +99,8 @@ def platform_parts(
 def archive_part(config_file: Path) -> Part:
     """Return the process that writes the class archive; it yields to everything else."""
     environment = {"RELAY_CONFIG": str(config_file), **JAVA_ENVIRONMENT}
-    return Part("archive", ("nice", "-n", "19", *RELAY, "job", "class-archive"), environment=environment)
+    command = (*RELAY, "job", "class-archive", "--parent-pid", str(os.getpid()))
+    return Part("archive", command, environment=environment)
 
 
 def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[str, dict[str, Any]]:

@@ -193,9 +193,9 @@ class Supervisor:
 
     def archive_classes(self) -> None:
         """Once for each installation: let a low-priority process write the archive that speeds up later starts."""
+        remove_old_archives()
         if not self._archive or Path(self._archive).exists():
             return
-        remove_old_archives()
         part = archive_part(self.config_file)
         self._archiving = Child(part, self._folder / "logs" / f"{part.name}.log")
         self._archiving.start(time.monotonic())

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from relay.protocol.times import format_ns
+from tests.support.class_archive import ensure_class_archive
 from tests.support.platform import Platform
 
 BUSY_TICKERS = ("POL/USDT.BINANCE", "ETH/USD.KRAKEN", "SOL/USD.COINBASE")
@@ -29,6 +30,11 @@ def pytest_collection_modifyitems(items):
     ordered = sorted((items[index] for index in places), key=_rank)
     for index, item in zip(places, ordered, strict=True):
         items[index] = item
+
+
+@pytest.fixture(scope="package", autouse=True)
+def _class_archive(tmp_path_factory: pytest.TempPathFactory) -> None:
+    ensure_class_archive(tmp_path_factory.mktemp("class-archive"))
 
 
 @pytest.fixture(scope="package")

@@ -6,6 +6,8 @@ import json
 import os
 import signal
 import socket
+import sys
+from contextlib import suppress
 from pathlib import Path
 
 import psutil
@@ -100,3 +102,37 @@ def test_wrong_arguments_are_told_before_anything_starts(tmp_path: Path, argumen
     wait_until(lambda: process.returncode is not None, what="relay up to give up")
     assert process.returncode == 2
     assert words in process.tail()
+
+
+ARCHIVING_PARENT = """
+import signal, sys
+from pathlib import Path
+from relay.supervisor.plan import archive_part
+from relay.supervisor.children import Child
+
+config = Path(sys.argv[1])
+Child(archive_part(config), config.with_name("archive.log")).start(0)
+signal.pause()
+"""
+
+
+def test_the_writer_of_the_class_archive_ends_with_a_killed_supervisor(tmp_path: Path):
+    config = tmp_path / "relay.toml"
+    config.write_text(f'[job]\nmaster = "local[1]"\nclass_archive = "{tmp_path}/spark.jsa"\n')
+    parent = Process([sys.executable, "-c", ARCHIVING_PARENT, str(config)], log=tmp_path / "parent.log")
+    try:
+        [writer] = wait_until(psutil.Process(parent.pid).children, what="the writer")
+
+        def held_child():
+            """Stop what the writer waits for, so that it cannot end by finishing."""
+            for child in writer.children():
+                with suppress(psutil.NoSuchProcess):
+                    if child.nice() == 19 and child.exe() != writer.exe():
+                        child.suspend()
+                        return child
+            return None
+
+        child = wait_until(held_child, what="Java at the lowest priority", deadline_s=240)
+    finally:
+        os.kill(parent.pid, signal.SIGKILL)
+    wait_until(lambda: not alive([writer.pid, child.pid]), what="orphans to end", deadline_s=240)

@@ -40,10 +40,12 @@ def test_a_moved_installation_needs_another_archive(tmp_path, archive):
     assert archive("moved") != before
 
 
-def test_only_the_oldest_archives_are_removed(tmp_path, monkeypatch):
+def test_only_the_oldest_archives_and_abandoned_drafts_are_removed(tmp_path, monkeypatch):
     monkeypatch.setenv("RELAY_CACHE", str(tmp_path))
-    for second, name in enumerate(["spark.lock", "spark-d.jsa", "spark-c.jsa", "spark-b.jsa", "spark-a.jsa"]):
+    newest = ["spark-d.jsa", "spark-c.jsa", "spark-b.jsa", "spark-a.jsa"]
+    for second, name in enumerate(["spark.lock", "spark-e.jsa", *newest, "spark-a.4711"]):
         (tmp_path / name).touch()
         os.utime(tmp_path / name, (second, second))
+    (tmp_path / "spark-f.4712").touch()
     remove_old_archives()
-    assert {path.name for path in tmp_path.iterdir()} == {"spark.lock", "spark-a.jsa", "spark-b.jsa", "spark-c.jsa"}
+    assert {path.name for path in tmp_path.iterdir()} == {"spark.lock", *newest, "spark-f.4712"}
