@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from decimal import Decimal
 from functools import cached_property
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from google.protobuf.message import Message
+
+from relay.protocol.times import format_ns
 
 if TYPE_CHECKING:
     from relay.protocol.kinds.storage import Storage
@@ -57,7 +60,12 @@ class Record:
         return hash((self.kind.name, self.ticker, self.time_ns))
 
     def __repr__(self) -> str:
-        return f"Record({self.kind.name}: {', '.join(f'{name}={value}' for name, value in self.as_dict().items())})"
+        shown = ", ".join(
+            f"{name}={value:f}" if isinstance(value, Decimal) else f"{name}={value}"
+            for name, value in self.as_dict().items()
+            if name not in ("ticker", "time_ns")
+        )
+        return f"Record({self.kind.name} {self.ticker} {format_ns(self.time_ns)}: {shown})"
 
 
 @dataclass(frozen=True)

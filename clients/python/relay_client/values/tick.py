@@ -132,9 +132,9 @@ class Tick:
         return plain_text(from_scaled(self._message.amount, self._message.amount_decimals))
 
     def __repr__(self) -> str:
-        return (
-            f"Tick({self.ticker} {self.trade_id}: {self.amount_text} at {self.price_text}, {self.time}, {self.origin})"
-        )
+        side = "buy" if self.taker_buy else "sell"
+        trade = f"{side} {self.amount_text} at {self.price_text}"
+        return f"Tick({self.ticker} {self.trade_id}: {trade}, {self.time}, {self.origin})"
 
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Tick):
