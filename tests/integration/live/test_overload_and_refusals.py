@@ -13,7 +13,7 @@ import pytest
 from relay.errors import RelayError
 from relay.protocol.v1 import market_pb2
 from relay.supervisor.status_page import describe_part, tickers_table
-from relay_client import CaughtUp, Lagging, StateChanged
+from relay_client import CaughtUp, Gap, Lagging, StateChanged
 from tests.integration.live.test_kill_while_ticks_flow import TICKERS, drive, received, sent
 from tests.integration.live.world import LivePath, Watcher, control, simulated_path, watching
 from tests.support.kafka import RunningKafka
@@ -99,7 +99,13 @@ def test_a_burst_is_reported_keeps_the_leases_and_loses_nothing(path: LivePath, 
             rate = max(1_000, round(3 * trade(rate)))
         drive(path, 0)
         wanted = sent(path, watcher)
-        wait_until(lambda: len(watcher.ticks) >= sum(map(len, wanted.values())), what="every tick", deadline_s=600)
+
+        def has_every_tick() -> bool:
+            gaps = [event for event in list(watcher.events) if isinstance(event, Gap)]
+            assert not gaps, "the exchange may have cut the ingestor off as a slow consumer"
+            return len(watcher.ticks) >= sum(map(len, wanted.values()))
+
+        wait_until(has_every_tick, what="every tick", deadline_s=600)
         wait_until(lambda: not lagging(), what="the feeds to catch up")
         assert any(isinstance(event, Lagging) and event.age_ms >= LAGGING_MS for event in watcher.events)
         for ticker, numbers in wanted.items():
