@@ -39,7 +39,7 @@ class ChannelSession(PlainSession):
     def __init__(self, feeds: Mapping[str, MarketFeed], *, limits: SessionLimits) -> None:
         super().__init__(feeds, limits=limits)
         self._followed: set[tuple[str, str]] = set()
-        self._second = 0
+        self._state_seconds: dict[str, int] = {}
         self._shown: dict[tuple[str, str], BookStep] = {}
 
     def opened(self, moment: Moment) -> Sequence[ToSend]:  # noqa: ARG002 - the port's signature
@@ -48,10 +48,11 @@ class ChannelSession(PlainSession):
 
     def turned(self, moment: Moment) -> Sequence[ToSend]:
         """Return the contracts' states once a second."""
-        second = self._second
-        self._second = moment.now_ns // 10**9
-        names = sorted(name for kind, name in self._followed if kind == "derivative" and second != self._second)
-        return [text for name in names for text in self._state(name, state_of(self._feeds[name].source, moment.now_ns))]
+        second = moment.now_ns // 10**9
+        due = sorted(
+            name for kind, name in self._followed if kind == "derivative" and self._state_seconds[name] != second
+        )
+        return [text for name in due for text in self._current_state(self._feeds[name], moment)]
 
     def traded(self, feed: MarketFeed, trades: Sequence[SimulatedTrade], moment: Moment) -> Sequence[bytes]:
         """Return the trades, and the liquidations among them, as far as they are subscribed."""
@@ -77,7 +78,7 @@ class ChannelSession(PlainSession):
         """Begin or end a subscription, and return what it starts with."""
         (self._followed.add if is_on else self._followed.discard)((kind, feed.name))
         if kind == "derivative":
-            return self._state(feed.name, state_of(feed.source, moment.now_ns)) if is_on else []
+            return self._current_state(feed, moment) if is_on else []
         if kind in ("tick", "liquidation"):
             is_wanted = self._followed & {("tick", feed.name), ("liquidation", feed.name)}
             feed.join(self, now_ns=moment.now_ns) if is_wanted else feed.leave(self)
@@ -89,6 +90,10 @@ class ChannelSession(PlainSession):
         if not any(name == feed.name for _, name in self._shown):
             feed.book.leave(self)
         return []
+
+    def _current_state(self, feed: MarketFeed, moment: Moment) -> list[bytes]:
+        self._state_seconds[feed.name] = moment.now_ns // 10**9
+        return self._state(feed.name, state_of(feed.source, moment.now_ns))
 
     def _changed(self, kind: str, stream: BookStream, *, is_new: bool) -> list[bytes]:
         before = self._shown.get((kind, stream.name))

@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 from ingestors.exchanges.binance.stand_in.socket import BinanceSession
 from ingestors.exchanges.coinbase.advanced.stand_in.socket import CoinbaseAdvancedSession
 from ingestors.exchanges.coinbase.stand_in.socket import CoinbaseSession
+from ingestors.exchanges.hyperliquid.stand_in.socket import HyperliquidSession
 from ingestors.exchanges.kraken.stand_in.socket import KrakenSession
 from ingestors.simulation.market_feed import MarketFeed, SocketSession
 from ingestors.simulation.number_text import fixed_text, shortest_text
@@ -101,3 +102,12 @@ def test_frames_say_their_length_in_the_shortest_way(length: int) -> None:
     if head > 2:
         assert int.from_bytes(data[2:head], "big") == length
     assert frame(PING, b"ab") == b"\x89\x02ab"
+
+
+def test_the_state_that_answers_a_subscription_is_not_repeated_in_its_second():
+    session = HyperliquidSession(feeds(), limits=LIMITS)
+    asked = {"method": "subscribe", "subscription": {"type": "activeAssetCtx", "coin": "BTC-USD"}}
+    answers = session.received(json.dumps(asked).encode(), MOMENT)
+    assert json.loads(answers[-1])["channel"] == "activeAssetCtx"
+    later = Moment(NOW_NS + 10**9, NOW_NS + 10**9)
+    assert [len(session.turned(moment)) for moment in (MOMENT, later, later)] == [0, 1, 0]
