@@ -13,8 +13,8 @@ from relay.gateway.settings import GatewaySettings
 from relay.supervisor.backup import Server, back_up
 from relay.supervisor.data_folder import check_data_folder
 from relay.supervisor.restore import restore_server
-from relay.supervisor.settings import UpSettings
-from relay.tables.settings import folder_tables
+from relay.tables.settings import TableSettings, folder_tables
+from spark_jobs.runtime.data_folder import data_folder_of
 from spark_jobs.runtime.settings import JobSettings
 
 __all__ = ["backup", "rebuild", "restore"]
@@ -47,7 +47,8 @@ def backup(folder: Path, data: Path | None, config: Path | None) -> None:
         signal.signal(signal.SIGTERM, before)
     size = sum(file.stat().st_size for file in target.rglob("*") if file.is_file())
     advice = f"restore it with: relay restore {target}" if server else f"open it with: relay up --data {target}"
-    click.echo(f"copied {copied / 1e6:,.1f} MB to {target}, which holds {size / 1e6:,.1f} MB; {advice}")
+    origin = f"the server's tables and {source}" if server else source
+    click.echo(f"copied {copied / 1e6:,.1f} MB to {target}, which holds {size / 1e6:,.1f} MB of {origin}; {advice}")
     if server is not None and not any(target.glob("manager*/jobs.*")):
         click.echo(
             f"warning: found no job table in {source / 'manager'}, so the backup has no recordings and triggers; "
@@ -84,10 +85,7 @@ def rebuild(data: Path | None, config: Path | None, *, dry_run: bool) -> None:
     from relay.tables.rebuild import rebuild_catalog
 
     server = _server(config) if config is not None or data is None else None
-    lake = _data_folder(data) / "lake"
-    if server is None and not lake.is_dir():
-        raise SettingsError(f"expected a data folder with tables at {lake.parent}, found none; check --data")
-    repairs = rebuild_catalog(server.tables if server else folder_tables(lake), dry_run=dry_run)
+    repairs = rebuild_catalog(server.tables if server else _folder_tables(data), dry_run=dry_run)
     for repair in repairs:
         state = "outdated" if repair.was else "missing"
         click.echo(f"{repair.table}: {state}; {'would use' if dry_run else 'now at'} version {repair.version.number}")
@@ -102,7 +100,14 @@ def rebuild(data: Path | None, config: Path | None, *, dry_run: bool) -> None:
 
 
 def _data_folder(data: Path | None) -> Path:
-    return check_data_folder(load_settings(UpSettings, overrides={"data_folder": data}).data_folder)
+    return check_data_folder(data_folder_of(data))
+
+
+def _folder_tables(data: Path | None) -> TableSettings:
+    lake = _data_folder(data) / "lake"
+    if not lake.is_dir():
+        raise SettingsError(f"expected a data folder with tables at {lake.parent}, found none; check --data")
+    return folder_tables(lake)
 
 
 def _server(config: Path | None) -> Server | None:

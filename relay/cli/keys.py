@@ -10,7 +10,9 @@ import secrets
 import sys
 import time
 from collections import deque
+from collections.abc import Callable
 from dataclasses import replace
+from functools import partial, wraps
 from pathlib import Path
 
 import click
@@ -23,6 +25,7 @@ from relay.access.folder import KeysFolder
 from relay.access.key_file import default_key_path
 from relay.access.table import Limits, Role
 from relay.config import load_settings
+from relay.config.default_folder import chosen_folder
 from relay.errors import SettingsError
 from relay.observability import configure_logging
 from relay.observability.console import table_console
@@ -46,12 +49,28 @@ _TOPIC = click.option("--topic", help="Apply the flags to this topic of the even
 def command(context: click.Context, folder: Path | None, data: Path | None) -> None:
     """Manage who may use the platform. Running processes apply a change within a second."""
     configure_logging(process="keys", level="WARNING")
+    context.obj = partial(_admin, folder, data)
+
+
+def _admin(folder: Path | None, data: Path | None) -> Admin:
     settings = load_settings(UpSettings, overrides={"keys_folder": folder, "data_folder": data})
+    if not (settings.keys_folder or os.environ.get("RELAY_KEYS")):
+        chosen_folder(settings, data)
     try:
         login = getpass.getuser()
     except (KeyError, OSError):
         login = str(os.getuid())
-    context.obj = Admin(KeysFolder(settings.keys_path()), f"shell:{login}")
+    return Admin(KeysFolder(settings.keys_path()), f"shell:{login}")
+
+
+def _pass_admin(function: Callable[..., None]) -> Callable[..., None]:
+    """Open the keys only when a command runs: ``--help`` and ``request`` need no data folder."""
+
+    @wraps(function)
+    def run(**arguments: object) -> None:
+        function(click.get_current_context().obj(), **arguments)
+
+    return run
 
 
 @command.command()
@@ -59,7 +78,7 @@ def command(context: click.Context, folder: Path | None, data: Path | None) -> N
 @click.option("--password-file", type=_PATH, help="File with root's password.  [default: a random one]")
 @click.option("--if-missing", is_flag=True, help="If the keys exist, only allow the ingestor new log topics.")
 @click.option("--no-install", is_flag=True, help="Do not make root's key this account's default key.")
-@click.pass_obj
+@_pass_admin
 def init(admin: Admin, host: str, password_file: Path | None, *, if_missing: bool, no_install: bool) -> None:
     """Create keys for the processes and the user root. From the next start on, every port requires a key."""
     if if_missing and admin.folder.table_path.exists():
@@ -86,7 +105,7 @@ def init(admin: Admin, host: str, password_file: Path | None, *, if_missing: boo
 @_DAYS
 @_OUTPUT
 @click.option("--public", help="Public key from `relay keys request`; prints the rest of that key file.")
-@click.pass_obj
+@_pass_admin
 def add(admin: Admin, /, name: str, days: int, output: Path | None, public: str | None, **rights: str | None) -> None:
     """Add a key, and its user if that is new, and write the key file. `--output -` prints it."""
     pair = (public, "") if public else new_key_pair()
@@ -121,7 +140,7 @@ def request(name: str, output: Path | None) -> None:
 @command.command("list")
 @click.option("--parts", is_flag=True, help="Include the platform's own users.")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON, including limits and permission flags.")
-@click.pass_obj
+@_pass_admin
 def list_users(admin: Admin, *, parts: bool, as_json: bool) -> None:
     """List users with their roles, tickers, keys and tokens."""
     users = {name: user for name, user in admin.folder.table().users.items() if parts or name not in PARTS}
@@ -145,7 +164,7 @@ def list_users(admin: Admin, *, parts: bool, as_json: bool) -> None:
 
 @command.command()
 @click.argument("name", metavar="USER[/NAME]")
-@click.pass_obj
+@_pass_admin
 def revoke(admin: Admin, name: str) -> None:
     """Remove a key or token, or a whole user with their triggers, and drop its connections."""
     admin.revoke(name)
@@ -154,7 +173,7 @@ def revoke(admin: Admin, name: str) -> None:
 
 @command.command()
 @click.argument("user")
-@click.pass_obj
+@_pass_admin
 def release(admin: Admin, user: str) -> None:
     """Allow a removed user's name again. Its next holder gets the remaining events and trigger notifications."""
     admin.release(user)
@@ -167,7 +186,7 @@ def release(admin: Admin, user: str) -> None:
 @click.option("--recipients", help="The other users that this one may send events to.")
 @_STREAM
 @_TOPIC
-@click.pass_obj
+@_pass_admin
 def allow(admin: Admin, /, user: str, rights: tuple[str, ...], stream: str, topic: str, **lists: str | None) -> None:
     """Grant roles or permission flags, or replace a user's ticker list."""
     fields = _lists(lists)
@@ -183,7 +202,7 @@ def allow(admin: Admin, /, user: str, rights: tuple[str, ...], stream: str, topi
 @click.argument("rights", nargs=-1, required=True)
 @_STREAM
 @_TOPIC
-@click.pass_obj
+@_pass_admin
 def deny(admin: Admin, user: str, rights: tuple[str, ...], stream: str, topic: str) -> None:
     """Remove roles or permission flags."""
     admin.withdraw(user, _split(",".join(rights)), stream=stream, topic=topic)
@@ -192,7 +211,7 @@ def deny(admin: Admin, user: str, rights: tuple[str, ...], stream: str, topic: s
 @command.command()
 @click.argument("user")
 @click.argument("limits", nargs=-1, metavar="[NAME=VALUE]...")
-@click.pass_obj
+@_pass_admin
 def limit(admin: Admin, user: str, limits: tuple[str, ...]) -> None:
     """Show or change a user's limits."""
     changes = dict(one.partition("=")[::2] for one in limits)
@@ -208,7 +227,7 @@ def limit(admin: Admin, user: str, limits: tuple[str, ...]) -> None:
 @command.command()
 @click.argument("user")
 @click.option("--create", is_flag=True, help="Create the user, without roles.")
-@click.pass_obj
+@_pass_admin
 def password(admin: Admin, user: str, *, create: bool) -> None:
     """Set a password for the web page and the log server; prompts, or reads standard input."""
     is_typed = sys.stdin.isatty()
@@ -223,7 +242,7 @@ def password(admin: Admin, user: str, *, create: bool) -> None:
 @click.argument("name", metavar="USER[/NAME]")
 @_DAYS
 @click.option("--monitor", is_flag=True, help="Create the user, allowed to read status pages and metrics only.")
-@click.pass_obj
+@_pass_admin
 def token(admin: Admin, name: str, days: int, *, monitor: bool) -> None:
     """Print a new personal access token, for HTTP and the log server."""
     user, _, label = name.partition("/")
@@ -233,7 +252,7 @@ def token(admin: Admin, name: str, days: int, *, monitor: bool) -> None:
 
 @command.command()
 @click.option("--last", type=click.IntRange(0, 10**9), default=50, show_default=True, help="Entries to print.")
-@click.pass_obj
+@_pass_admin
 def audit(admin: Admin, last: int) -> None:
     """Verify the audit log's hash chain, and print its end. Exit code 1 if it was altered."""
     admin.folder.table()

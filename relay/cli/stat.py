@@ -85,9 +85,13 @@ class _Source:
         self, data_folder: Path | None, urls: tuple[str, ...], wanted: tuple[str, ...], match: str | None
     ) -> None:
         from relay.config import load_settings
+        from relay.config.default_folder import chosen_folder
+        from relay.supervisor.data_folder import read_state
         from relay.supervisor.settings import UpSettings
 
         self._settings = load_settings(UpSettings, overrides={"data_folder": data_folder})
+        if not urls or read_state(self._settings.data_folder) is not None:
+            chosen_folder(self._settings, data_folder)
         self._urls = urls
         self._wanted = wanted
         self._match = match

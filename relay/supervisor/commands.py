@@ -23,6 +23,7 @@ from rich.markup import escape
 
 from relay.access.folder import KeysFolder
 from relay.config import load_settings
+from relay.config.default_folder import DEFAULT_FOLDER, chosen_folder
 from relay.errors import RelayError, RetryableError, SettingsError
 from relay.files.captures import captured_tickers, is_capture
 from relay.files.options import ReadOptions, read_options
@@ -40,16 +41,7 @@ from relay.supervisor.replan import NEEDS_A_STOP
 from relay.supervisor.restart_requests import ask_for_restart
 from relay.supervisor.service import unit_text
 from relay.supervisor.settings import UpSettings, unread_tables_notice
-from relay.supervisor.status_page import (
-    describe_parts,
-    is_working,
-    managers_table,
-    parts_table,
-    queries_table,
-    recordings_table,
-    tickers_table,
-    verdict,
-)
+from relay.supervisor.status_page import describe_parts, is_working, tables_of, verdict
 from relay.supervisor.supervise import Supervisor
 
 __all__ = ["down", "restart", "service", "status", "up"]
@@ -98,7 +90,7 @@ def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: 
     4 not ready in time.
     """
     overrides["replay_options"] = {name: text for name, text in asdict(ReadOptions.take(overrides)).items() if text}
-    settings = load_settings(UpSettings, overrides=overrides, config_file=config)
+    settings = _settings(overrides, config, is_quiet=False)
     if config is not None and (notice := unread_tables_notice(config)):
         click.echo(notice, err=True)
     _check_replay(settings)
@@ -141,7 +133,7 @@ def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: 
 @_CONFIG
 def down(*, config: Path | None, **overrides: Any) -> None:
     """Stop a running ``relay up`` and wait until all its processes have exited."""
-    settings = load_settings(UpSettings, overrides=overrides, config_file=config)
+    settings = _settings(overrides, config, is_quiet=True)
     state = read_state(settings.data_folder)
     if state is None:
         click.echo(f"the platform is not running in {settings.data_folder.resolve()} (--data names another folder)")
@@ -156,7 +148,7 @@ def down(*, config: Path | None, **overrides: Any) -> None:
         if time.monotonic() > deadline_s:
             raise RetryableError(f"relay up (pid {state['pid']}) has not ended yet; check its terminal")
         time.sleep(0.1)
-    click.echo("stopped")
+    click.echo(f"stopped the platform in {settings.data_folder.resolve()}")
     if killed := killed_parts(settings.data_folder):
         text = f"had to kill {', '.join(killed)}, which did not stop in time (the setting up.stop_seconds)"
         click.echo(f"{text}; nothing is lost, but the next start has more to recover", err=True)
@@ -174,7 +166,7 @@ def restart(*, config: Path | None, **overrides: Any) -> None:
     \b
     Exit codes: 0 all replaced, 1 a new part failed or the platform is not running, 2 refused before any change.
     """
-    settings = load_settings(UpSettings, overrides=overrides, config_file=config)
+    settings = _settings(overrides, config, is_quiet=False)
     folder = settings.data_folder.resolve()
     state = read_state(folder)
     if state is None:
@@ -211,54 +203,58 @@ def service(*, config: Path | None, is_user: bool, options: tuple[str, ...], **o
     up.make_context("up", list(options))
     if config is None and os.environ.get("RELAY_CONFIG"):
         config = Path(os.environ["RELAY_CONFIG"])
-    settings = load_settings(UpSettings, overrides=overrides, config_file=config)
+    settings = _settings(overrides, config, is_quiet=True)
     click.echo(unit_text(settings, config, options, is_user=is_user), nl=False)
 
 
 @click.command("status")
 @_DATA
 @_CONFIG
-@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
-def status(*, config: Path | None, as_json: bool, **overrides: Any) -> None:
-    """Show each process's health, memory and restarts, each job's rate and lag, and how long the disk will last.
+@click.option("--all", "shows_all", is_flag=True, help="Also list every part, job and live feed that works.")
+@click.option("--json", "as_json", is_flag=True, help="Print everything as JSON.")
+def status(*, config: Path | None, shows_all: bool, as_json: bool, **overrides: Any) -> None:
+    """Say whether the platform works, list what does not, and show how long the disk will last.
+
+    --all adds each process's memory and restarts, each job's rate and lag, and the age of each feed's data.
 
     If no platform runs here and no data folder is named, it describes the relay that the client is set to use.
 
     Exit codes: 0 all ready, 1 something is not ready, a live feed or a recording fails, or the platform is not running.
     """
-    settings = load_settings(UpSettings, overrides=overrides, config_file=config)
-    state = read_state(settings.data_folder)
-    if state is None and settings.data_folder == Path(".data") and overrides.get("data_folder") is None:
+    settings = _settings(overrides, config, is_quiet=True)
+    folder = settings.data_folder.resolve()
+    state = read_state(folder)
+    if state is None and settings.data_folder == DEFAULT_FOLDER and overrides.get("data_folder") is None:
         for point in entry_points(group="relay.status"):
             if (code := point.load()(config, as_json=as_json)) is not None:
                 raise SystemExit(code)
     parts = [] if state is None else describe_parts(state.get("parts", []), status_token(settings))
-    disk = None if state is None else disk_state(settings.data_folder, time.time())
-    sizes = {} if state is None else folder_sizes(settings.data_folder)
+    disk = None if state is None else disk_state(folder, time.time())
+    sizes = {} if state is None else folder_sizes(folder)
     if as_json:
         usage = {} if disk is None else {"disk": asdict(disk) | {"folders": sizes, "warning": disk.warning}}
-        click.echo(json.dumps({"running": state is not None, "parts": parts, **usage}))
+        click.echo(json.dumps({"running": state is not None, "data_folder": str(folder), "parts": parts, **usage}))
     elif disk is None:
         click.echo(
-            f"the platform is not running in {settings.data_folder.resolve()} (--data names another folder); "
+            f"not ok: the platform is not running in {folder} (--data names another folder); "
             f"start it with: {own_command()} up"
         )
     else:
-        table_console().print(parts_table(parts))
-        if (managers := managers_table(parts)) is not None:
-            table_console().print(managers)
-        if (queries := queries_table(parts)) is not None:
-            table_console().print(queries)
-        if (tickers := tickers_table(parts)) is not None:
-            table_console().print(tickers)
-        if (recordings := recordings_table(parts)) is not None:
-            table_console().print(recordings)
-        largest = ", ".join(f"{name} {decimal(size)}" for name, size in list(sizes.items())[:3])
-        click.echo(f"data: {decimal(sum(sizes.values()))} ({largest}); disk: {disk}")
-        for warning in filter(None, (disk.warning, *(text for part in parts for text in part.get("warnings", ())))):
+        warnings = list(filter(None, (disk.warning, *(text for part in parts for text in part.get("warnings", ())))))
+        click.echo(verdict(parts, warnings))
+        for warning in warnings:
             click.echo(f"warning: {warning}")
-        click.echo(verdict(parts))
+        for table in tables_of(parts, shows_all=shows_all):
+            table_console().print(table)
+        largest = ", ".join(f"{name} {decimal(size)}" for name, size in list(sizes.items())[:3])
+        click.echo(f"data: {decimal(sum(sizes.values()))} in {folder} ({largest}); disk: {disk}")
     raise SystemExit(0 if parts and all(map(is_working, parts)) else 1)
+
+
+def _settings(overrides: dict[str, Any], config: Path | None, *, is_quiet: bool) -> UpSettings:
+    settings = load_settings(UpSettings, overrides=overrides, config_file=config)
+    chosen_folder(settings, overrides["data_folder"], is_quiet=is_quiet)
+    return settings
 
 
 def _read_replay_file(path: Path, settings: UpSettings) -> None:
@@ -349,7 +345,7 @@ def _access_lines(settings: UpSettings) -> list[str]:
     opened = (
         f"{ports.request} (requests), {ports.subscribe} (live data), {ports.events} (events), {ports.reader} (tables)"
     )
-    data = "" if settings.data_folder == Path(".data") else f" --data {shlex.quote(str(settings.data_folder))}"
+    data = "" if settings.data_folder == DEFAULT_FOLDER else f" --data {shlex.quote(str(settings.data_folder))}"
     return [
         f"\nEvery port needs a key. Open on {settings.listen or settings.host}: {opened}.",
         f"  On this machine: export RELAY_CLIENT_KEY={keys.root_key_path}",
@@ -359,7 +355,7 @@ def _access_lines(settings: UpSettings) -> list[str]:
 
 
 def _print_next_steps(settings: UpSettings, console: Console) -> None:
-    data = "" if settings.data_folder == Path(".data") else f" --data {shlex.quote(str(settings.data_folder))}"
+    data = "" if settings.data_folder == DEFAULT_FOLDER else f" --data {shlex.quote(str(settings.data_folder))}"
     relay = own_command()
     tickers = _example_tickers(settings)
     commands = [

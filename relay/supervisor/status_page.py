@@ -18,11 +18,8 @@ __all__ = [
     "describe_part",
     "describe_parts",
     "is_working",
-    "managers_table",
-    "parts_table",
-    "queries_table",
     "query_errors",
-    "recordings_table",
+    "tables_of",
     "tickers_table",
     "verdict",
 ]
@@ -30,6 +27,7 @@ __all__ = [
 _STATUS_FIELDS = ("queries", "tickers", "cluster", "warnings", "failing_recordings")
 _NO_STATUS_PAGE = (403, 404)
 """The simulation and the web server have none. Behind a proxy, the web server refuses all but its health check."""
+_SECONDS_SHOWN_MAX = 120
 _ANSWER_WAIT_S = 15
 """A healthy part can take seconds to answer on a busy machine."""
 
@@ -62,13 +60,25 @@ def describe_part(part: Mapping[str, Any], token: str = "") -> dict[str, Any]:
     return described
 
 
-def parts_table(parts: Iterable[Mapping[str, Any]]) -> Table:
-    """Return one row a part, and the sum of their memory."""
-    parts = list(parts)
+def tables_of(parts: Sequence[Mapping[str, Any]], *, shows_all: bool) -> list[Table]:
+    """Return the tables that have a row: of what is wrong, or of everything."""
+    tables = (
+        _parts_table(parts, shows_all=shows_all),
+        _managers_table(parts) if shows_all else None,
+        _queries_table(parts, shows_all=shows_all),
+        tickers_table(parts, shows_all=shows_all),
+        _recordings_table(parts),
+    )
+    return [table for table in tables if table is not None]
+
+
+def _parts_table(parts: Sequence[Mapping[str, Any]], *, shows_all: bool) -> Table | None:
     table = Table()
     for title in ("part", "health", "pid", "memory", "restarts", "log"):
         table.add_column(title, justify="right" if title in ("pid", "memory", "restarts") else "left")
     for part in parts:
+        if part["health"] == "ready" and not shows_all:
+            continue
         color = "green" if part["health"] == "ready" else "red"
         memory = f"{part['memory_bytes'] / 2**20:.0f} MiB"
         table.add_row(
@@ -79,11 +89,12 @@ def parts_table(parts: Iterable[Mapping[str, Any]]) -> Table:
             str(part["deaths"]),
             part["log"],
         )
-    table.add_row("total", "", "", f"{sum(p['memory_bytes'] for p in parts) / 2**20:.0f} MiB", "", "")
-    return table
+    if shows_all:
+        table.add_row("total", "", "", f"{sum(p['memory_bytes'] for p in parts) / 2**20:.0f} MiB", "", "")
+    return table if table.row_count else None
 
 
-def managers_table(parts: Iterable[Mapping[str, Any]]) -> Table | None:
+def _managers_table(parts: Iterable[Mapping[str, Any]]) -> Table | None:
     """Return one row for each manager of a cluster that answers, or None without a cluster."""
     views = {part["name"]: part["cluster"] for part in parts if "cluster" in part}
     table = Table("manager", "role", "term", "applied", "lag (entries)")
@@ -93,14 +104,14 @@ def managers_table(parts: Iterable[Mapping[str, Any]]) -> Table | None:
     return table if views else None
 
 
-def queries_table(parts: Iterable[Mapping[str, Any]]) -> Table | None:
-    """Return one row a streaming query, or None when no part runs any."""
+def _queries_table(parts: Iterable[Mapping[str, Any]], *, shows_all: bool) -> Table | None:
     table = Table()
-    for title in ("query", "state", "failures", "rows/s", "batch ms", "batches ran", "lag (records behind the log)"):
+    for title in ("job", "state", "failures", "rows/s", "batch ms", "batches ran", "lag (age of newest row)"):
         table.add_column(title, justify="right" if title in ("failures", "rows/s", "batch ms") else "left")
     for part in parts:
         for name, query in part.get("queries", {}).items():
-            lag = ", ".join(f"{topic} {records:,}" for topic, records in query.get("lag", {}).items())
+            if query["running"] and not query.get("is_behind") and not shows_all:
+                continue
             table.add_row(
                 name,
                 "[green]running[/green]"
@@ -112,18 +123,40 @@ def queries_table(parts: Iterable[Mapping[str, Any]]) -> Table | None:
                 "{in_driver:,} in driver, {in_executors:,} on executors".format(**query["batches"])
                 if "batches" in query
                 else "",
-                lag,
+                _lag(query),
             )
     return table if table.row_count else None
 
 
-def tickers_table(parts: Iterable[Mapping[str, Any]]) -> Table | None:
-    """Return one row for each live ticker, or None when there is none."""
+def _lag(query: Mapping[str, Any]) -> str:
+    """Return the age of a job's newest stored row, and whether newer ones wait: in a quiet topic, age is no delay."""
+    age_s = query.get("newest_age_seconds")
+    age = "unknown" if age_s is None else _duration(age_s)
+    waiting = query.get("waiting")
+    if waiting is None:
+        return age
+    if not waiting:
+        return "nothing waits" if age_s is None else f"{age}; nothing waits"
+    text = f"{age}; {waiting:,} records wait"
+    return f"[red]{text}[/red]" if query.get("is_behind") else text
+
+
+def _duration(seconds: int) -> str:
+    if seconds < _SECONDS_SHOWN_MAX:
+        return f"{seconds} s"
+    hours, minutes = divmod(seconds // 60, 60)
+    return f"{hours} h {minutes} min" if hours else f"{minutes} min"
+
+
+def tickers_table(parts: Iterable[Mapping[str, Any]], *, shows_all: bool = True) -> Table | None:
+    """Return one row for each live ticker, or for each that fails or lags; None when there is none."""
     table = Table("live ticker", "state")
     table.add_column("data age", justify="right")
     table.add_column("reason")
     for part in parts:
         for ticker, feed in part.get("tickers", {}).items():
+            if not (shows_all or feed["lagging"] or feed.get("reason")):
+                continue
             state = feed["state"] + (" [red]lagging[/red]" if feed["lagging"] else "")
             if feed.get("is_shadow"):
                 state += f", standby on {part['name']}"
@@ -131,7 +164,7 @@ def tickers_table(parts: Iterable[Mapping[str, Any]]) -> Table | None:
     return table if table.row_count else None
 
 
-def recordings_table(parts: Iterable[Mapping[str, Any]]) -> Table | None:
+def _recordings_table(parts: Iterable[Mapping[str, Any]]) -> Table | None:
     """Return one row for each recording that fails, or None when there is none."""
     table = Table("failing recording", "feed", "since", "reason")
     for part in parts:
@@ -149,13 +182,20 @@ def is_working(part: Mapping[str, Any]) -> bool:
     return not _faults(part)
 
 
-def verdict(parts: Sequence[Mapping[str, Any]]) -> str:
-    """Return the line that explains the exit code."""
+def verdict(parts: Sequence[Mapping[str, Any]], warnings: Sequence[str] = ()) -> str:
+    """Return the line that explains the exit code, and says if something needs a look although that is 0."""
     if not parts:
         return "not ok: no part has started yet"
     if faults := [f"{part['name']} ({fault})" for part in parts for fault in _faults(part)]:
         return f"not ok: {', '.join(faults)}"
-    return "ok: every part is ready, and reports no failing feed or recording"
+    counts = {
+        "warnings": len(warnings),
+        "jobs behind": sum(bool(one.get("is_behind")) for part in parts for one in part.get("queries", {}).values()),
+        "lagging feeds": sum(bool(one.get("lagging")) for part in parts for one in part.get("tickers", {}).values()),
+    }
+    concerns = ", ".join(f"{name}: {count}" for name, count in counts.items() if count)
+    text = "ok: every part is ready, and reports no failing feed or recording"
+    return f"{text}; but see below ({concerns})" if concerns else text
 
 
 def _faults(part: Mapping[str, Any]) -> list[str]:

@@ -56,12 +56,13 @@ def run_raw(
     """Import the raw messages, or write them as a capture."""
     from spark_jobs.deletion.cli import finish_deletions
     from spark_jobs.imports.raw import RawRequest, import_raw, save_capture
+    from spark_jobs.runtime.data_folder import data_folder_of
 
     if is_fill + request.replace + (options.output is not None) != 1:
         raise click.UsageError("--raw needs one of --fill, --replace and --output")
     if options.output is not None and is_dry_run:
         raise click.UsageError("--output stores nothing in the tables; leave --dry-run out")
-    folder = options.raw_folder or (data or Path(".data")) / "ingestor" / "raw"
+    folder = options.raw_folder or data_folder_of(data) / "ingestor" / "raw"
     try:
         raw = RawRequest(folder, typed_ticker(options.raw or ""), _range_of(options), _kind_of(request))
         if options.output is not None:

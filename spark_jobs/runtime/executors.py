@@ -14,7 +14,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 
-from spark_jobs.runtime.records import RECORD_SCHEMA, OffsetRange, offset_ranges, ticks_in
+from spark_jobs.runtime.records import RECORD_SCHEMA, OffsetRange, newest_ms, offset_ranges, ticks_in
 from spark_jobs.runtime.session import projections
 from spark_jobs.runtime.stream_job import StepFunction, StreamJob, encoded
 
@@ -33,6 +33,7 @@ class ShardOutput(NamedTuple):
     ranges: list[OffsetRange]
     records: int
     ticks: int
+    newest_ms: int
 
 
 class SparkBatch:
@@ -119,7 +120,9 @@ def _without_placeholders(rows: pa.Table) -> pa.Table:
 def run_shard(step: StepFunction[Any, Any], state: bytes, parameters: object, records: pa.Table) -> ShardOutput:
     """Do a task's work for one shard."""
     after, result = step(state, parameters, records)
-    return ShardOutput(encoded(after), result, offset_ranges(records), len(records), ticks_in(records))
+    return ShardOutput(
+        encoded(after), result, offset_ranges(records), len(records), ticks_in(records), newest_ms(records)
+    )
 
 
 def _tune_worker() -> None:

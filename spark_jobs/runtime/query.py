@@ -87,6 +87,11 @@ class JobQuery:
         """Unprocessed records by topic."""
         return self._runner.lag
 
+    @property
+    def newest_ms(self) -> int:
+        """When the newest processed record was appended to the log; 0 if unknown."""
+        return self._runner.newest_ms
+
     def close(self) -> None:
         """Stop the query and save the job."""
         self._closing.set()
@@ -145,12 +150,23 @@ class JobQuery:
                 self._runner.on_timer()
                 if turn % _VERIFY_EVERY == 0:
                     self._verify()
+                if turn == _VERIFY_EVERY:
+                    self._find_newest()
         except LogChangedError as error:
             self.error = self.error or error
         except Exception as error:  # noqa: BLE001 - no record may come for long that would run into the same failure
             if self.error is None and not self._closing.is_set():
                 self.error = error
                 _LOG.exception(_TIMER_FAILED.get(self._name, "timer_failed"))
+
+    def _find_newest(self) -> None:
+        """Date the lag of a job whose first micro-batch takes long. Other jobs are spared these reads."""
+        if self._runner.newest_ms or not any(self._runner.lag.values()):
+            return
+        try:
+            self._runner.find_newest()
+        except RelayError as error:
+            _LOG.debug("newest_record_not_read", job=self._name, error=str(error))
 
     def _verify(self) -> None:
         """Check for a replaced topic or a stuck consumer, neither of which wakes the loop that waits for records."""

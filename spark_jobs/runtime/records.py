@@ -21,6 +21,7 @@ __all__ = [
     "OffsetRange",
     "RawRecord",
     "in_log_order",
+    "newest_ms",
     "offset_ranges",
     "quarantine_row",
     "record_tables",
@@ -96,6 +97,11 @@ def record_tables(found: Iterator[LogRecord]) -> Iterator[pa.Table]:
                 "time_ms": pa.array([one.timestamp_ns // 1_000_000 for one in part], pa.int64()),
             }
         )
+
+
+def newest_ms(records: pa.Table) -> int:
+    """Return when the newest of the records was appended; 0 if there is none."""
+    return int(pc.max(records["time_ms"]).as_py() or 0)
 
 
 def offset_ranges(records: pa.Table) -> list[OffsetRange]:

@@ -27,7 +27,7 @@ from relay.eventlog.access import read_range
 from relay.eventlog.cursor import LogCursor
 from spark_jobs.runtime.executors import SparkBatch
 from spark_jobs.runtime.progress import QueryProgress
-from spark_jobs.runtime.records import NO_RECORDS, offset_ranges, record_tables, ticks_in
+from spark_jobs.runtime.records import NO_RECORDS, newest_ms, offset_ranges, record_tables, ticks_in
 from spark_jobs.runtime.stream_job import BatchEnd, StreamJob
 from spark_jobs.runtime.topic_reader import BROKER_RESTART_S, TopicReader
 
@@ -49,6 +49,7 @@ class StreamRunner:
         progress: of the last micro-batch.
         records: how many it has processed, those of the control topic included.
         needs_spark: whether the last micro-batch was too large for the driver to read.
+        newest_ms: when the newest record that it has processed was appended to the log; 0 if unknown.
     """
 
     def __init__(self, job: StreamJob[Any, Any]) -> None:
@@ -65,6 +66,8 @@ class StreamRunner:
         self.progress: QueryProgress | None = None
         self.records = 0
         self.needs_spark = False
+        self.newest_ms = 0
+        self._stepped_ms = 0
         self._ticks_a_record = 1.0
 
     @property
@@ -166,11 +169,17 @@ class StreamRunner:
                 before = reader.pending
                 reader.cursor = end.cursors[reader.topic]
                 self._counters.add(f"{name}.records", before - reader.pending)
+            self.newest_ms = max(self.newest_ms, self._stepped_ms)
             self._is_saved = False
         self._counters.add(f"{name}.batches.{'in_driver' if end.frame is None else 'in_executors'}")
         self._counters.set(f"{name}.batch.last_ms", round((time.monotonic() - started) * 1000))
         self._report(batch_id, pending - sum(reader.pending for reader in self._inputs), started, refreshed)
         return True
+
+    def find_newest(self) -> None:
+        """Set :attr:`newest_ms` from the log, for a job that has restarted and has finished no micro-batch yet."""
+        found_ms = max(reader.newest_processed_ms() for reader in self._inputs)
+        self.newest_ms = self.newest_ms or found_ms
 
     def verify(self) -> None:
         """Check all topics; see :meth:`TopicReader.verify`."""
@@ -239,6 +248,7 @@ class StreamRunner:
             records = self._follow(pending) if spec.driver_records_max else None
         if records is not None:
             self._count_ticks("in_driver", len(records), ticks_in(records))
+            self._stepped_ms = newest_ms(records)
             results = job.step_in_driver(job.parameters(self._read_control(), 0), records)
             return results, BatchEnd(batch_id, {reader.topic: reader.end for reader in self._inputs})
         self.needs_spark = True
@@ -252,6 +262,7 @@ class StreamRunner:
             records = batch.collect()
             self._count_ticks("in_driver", len(records), ticks_in(records))
             results = job.step_in_driver(job.parameters(control, 0), records)
+            self._stepped_ms = newest_ms(records)
             ranges = offset_ranges(records)
             frame = None
         else:
@@ -259,6 +270,7 @@ class StreamRunner:
             self._count_ticks("in_executors", sum(one.records for one in outputs), sum(one.ticks for one in outputs))
             job.states = [output.state for output in outputs]
             results = [output.result for output in outputs]
+            self._stepped_ms = max(output.newest_ms for output in outputs)
             frame = batch.frame
             ranges = [one for output in outputs for one in output.ranges]
         return results, BatchEnd(
@@ -274,6 +286,7 @@ class StreamRunner:
             return None
         for reader in self._inputs:
             reader.close()
+        self._stepped_ms = max(reader.end.before_ms for reader in self._inputs)
         return results, BatchEnd(batch_id, {reader.topic: reader.end for reader in self._inputs})
 
     def _count_ticks(self, where: str, records: int, ticks: int) -> None:

@@ -23,6 +23,7 @@ _RETRY_S = (0.2, 1.0, 2.0, 5.0)
 _FAILURES_MAX = 20
 _FIRST_START_FAILURES_MAX = 4
 _ASK_SPARK_S = 1.0
+_BEHIND_S = 60
 _ERROR_CHARACTERS_MAX = 2_000
 
 
@@ -45,6 +46,8 @@ class SupervisedQuery:
         self._retry_at = self._polled_at = 0.0
         self._progress: QueryProgress | None = None
         self._lag: dict[str, int] = {}
+        self._waiting: int | None = None
+        self._newest_ms = 0
         self._cause = ""
         self._worked_at = time.monotonic()
         # Create the counters now: a rate query misses the first increase of a counter that did not exist.
@@ -77,6 +80,9 @@ class SupervisedQuery:
             **({} if self.error is None else {"error": root_cause(self.error)}),
             **({} if self._progress is None else self._progress.described()),
             **({"lag": self._lag} if self._lag else {}),
+            "waiting": self._waiting if self.is_running else None,
+            "newest_age_seconds": self._newest_age_s(),
+            "is_behind": self._is_behind(),
         }
 
     def warnings(self) -> list[str]:
@@ -137,6 +143,8 @@ class SupervisedQuery:
         now_s = time.monotonic()
         if (running := self._running) is not None:
             lag = running.lag
+            self._waiting = sum(lag.values())
+            self._newest_ms = running.newest_ms or self._newest_ms
             for topic, records in lag.items():
                 self._counters.set(f"{self.name}.lag.{topic}", records)
             # A job that has just restarted knows of no lag until it has looked at the log.
@@ -144,6 +152,19 @@ class SupervisedQuery:
             if has_ended_a_batch or not (any(lag.values()) or self._cause):
                 self._worked_at = now_s
         self._counters.set(f"{self.name}.stuck_seconds", int(now_s - self._worked_at))
+
+    def _newest_age_s(self) -> int | None:
+        return max(0, int(time.time() - self._newest_ms / 1_000)) if self._newest_ms else None
+
+    def _is_behind(self) -> bool:
+        """Return whether records have waited long. Old rows alone do not show it: the topic may have been quiet."""
+        age_s = self._newest_age_s()
+        if not self._waiting or (age_s is not None and age_s <= _BEHIND_S):
+            return False
+        if time.monotonic() - self._worked_at > _BEHIND_S:
+            return True
+        last = self._progress
+        return last is not None and (any(last.lag.values()) or last.batch_ms > _BEHIND_S * 1_000)
 
     def _is_active(self, running: JobQuery) -> bool:
         if time.monotonic() - self._polled_at < _ASK_SPARK_S:

@@ -79,6 +79,13 @@ class TopicReader:
         """Return whether the read-ahead holds something, waiting at most this long."""
         return self._following().has_news(timeout_s)
 
+    def newest_processed_ms(self) -> int:
+        """Ask the log when the newest record before the cursor was appended; 0 if it holds none."""
+        starts = self._log.start_offsets(self.topic)
+        lasts = [(p, offset - 1) for p, offset in self.cursor.offsets.items() if offset > starts[p]]
+        times_ns = [one.timestamp_ns for p, last in lasts for one in self._sample(p, last, last + 1)]
+        return max(times_ns, default=0) // 1_000_000
+
     def has_moved_keys(self) -> bool:
         """Return whether samples of the pending records have a key that belongs to another partition by now."""
         partitions = self._identity.partitions

@@ -29,7 +29,7 @@ def test_ingestor_jobs_and_client_follow_the_leader(tmp_path):
 
     with closing(Platform(tmp_path, "--managers", "3")) as platform, platform.client() as client:
         assert bars(1) == 60
-        assert "lag (entries)" in platform.command("status").stdout
+        assert "lag (entries)" in platform.command("status", "--all").stdout
         with platform.stopped(wait_until(leaders, what="a leader")[0]):
             assert bars(2) == 60
         platform.kill(wait_until(leaders, what="a leader")[0])

@@ -43,7 +43,7 @@ def test_live_ticks_are_processed_by_the_workers_also_after_a_restart_of_the_mas
         parts = {part["name"]: part for part in json.loads(platform.command("status", "--json").stdout)["parts"]}
         assert {"spark-master", "spark-worker-1", "spark-worker-2"} < set(parts)
         assert parts["history"]["queries"]["ticks"]["batches"]["in_driver"] == 0
-        assert "on executors" in platform.command("status").stdout
+        assert "on executors" in platform.command("status", "--all").stdout
         started = psutil.Process(platform.process.pid).children(recursive=True)
     finally:
         assert platform.close() == 0

@@ -1,5 +1,6 @@
 """`relay status` for parts that answer late, or only in part."""
 
+import json
 import os
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -8,19 +9,22 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from types import SimpleNamespace
 
 import pytest
+from click.testing import CliRunner
 
+from relay.supervisor import commands
 from relay.supervisor.children import is_ready
+from relay.supervisor.data_folder import DataFolder
 from relay.supervisor.status_page import describe_parts, is_working, verdict
 
 
 @contextmanager
-def part_that_answers(should_answer, status_code=200):
+def part_that_answers(should_answer, status_code=200, page=None):
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self):
             if should_answer(self.path):
                 self.send_response(status_code if self.path == "/status" else 200)
                 self.end_headers()
-                self.wfile.write(b"{}")
+                self.wfile.write(json.dumps(page or {}).encode())
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         threading.Thread(target=server.serve_forever, args=(0.01,)).start()
@@ -74,3 +78,40 @@ def test_the_verdict_names_each_part_that_makes_the_command_fail():
     assert verdict(parts) == "not ok: history (dead), manager (failing recordings: 1), ingestor (failing feeds: 1)"
     assert verdict(parts[:1]).startswith("ok: ")
     assert verdict([]).startswith("not ok: ")
+
+
+def test_status_opens_with_its_verdict_and_lists_what_works_only_when_asked(tmp_path, monkeypatch):
+    def status(*options):
+        return CliRunner().invoke(commands.status, ["--data", str(tmp_path), *options]).stdout
+
+    monkeypatch.setenv("COLUMNS", "200")
+    job = {"running": True, "failures": 0, "lag": {"topic": 0}}
+    feed = {"state": "UP", "lagging": False, "data_age_ms": 5}
+    page = {
+        "queries": {
+            "quotes": job | {"newest_age_seconds": 197, "waiting": 9_000, "is_behind": True},
+            "books": job | {"newest_age_seconds": 7_500, "waiting": 0, "is_behind": False},
+        },
+        "tickers": {"GOOD": feed, "FAILING": feed | {"reason": "refused"}},
+        "warnings": ["take care"],
+    }
+    folder = DataFolder(tmp_path)
+    with part_that_answers(lambda _: True, page=page) as part:
+        folder.write_state([part | {"name": "healthy"}, part | {"name": "killed", "pid": None}])
+        short = status()
+        whole = status("--all")
+        report = json.loads(status("--json"))
+    folder.release()
+    assert short.startswith("not ok: healthy (failing feeds: 1), killed (dead)\n")
+    for text in ("warning: take care", "3 min; 9,000 records wait", "FAILING", str(tmp_path)):
+        assert text in short
+    for text in ("2 h 5 min; nothing waits", "GOOD", "total"):
+        assert text in whole
+        assert text not in short
+    assert report.keys() == {"running", "data_folder", "parts", "disk"}
+    assert report["parts"][0]["queries"] == page["queries"]
+
+
+def test_a_good_verdict_points_to_warnings_and_to_jobs_that_are_behind():
+    parts = [{"name": "history", "health": "ready", "queries": {"quotes": {"is_behind": True}}}]
+    assert verdict(parts, ["the disk fills"]).endswith("; but see below (warnings: 1, jobs behind: 1)")

@@ -74,6 +74,22 @@ def test_with_rare_commits_a_small_rest_waits_for_the_next_one(trigger_ms, left,
     assert not driven.runner.has_backlog
 
 
+@pytest.mark.parametrize("count", [5, 45], ids=["in the driver", "on executors"])
+def test_the_newest_processed_record_is_dated_also_after_a_restart(count):
+    clock = iter(range(10**9, 10**15, 10**9))
+    context = JobContext(JobSettings(topic_partitions=1), MemoryEventLog(clock=clock.__next__), None, Counters())
+    seen = []
+    driven = DrivenJob(lambda: OffsetsJob(context, seen))
+    append(driven, count)
+    driven.turn(cut=lambda start, end: min(start + 20, end))
+    [newest] = context.log.read(TICK_TOPIC, partition=0, from_offset=seen[-1], limit=1)
+    assert driven.runner.newest_ms == newest.timestamp_ns // 1_000_000
+    append(driven, 3)
+    restarted = DrivenJob(lambda: OffsetsJob(context, seen)).runner
+    restarted.find_newest()
+    assert restarted.newest_ms == newest.timestamp_ns // 1_000_000
+
+
 def test_spark_reads_a_small_micro_batch_that_the_driver_cannot(driven, monkeypatch):
     def refuse(_, **_options):
         raise RetryableError("the log is unavailable")
