@@ -9,6 +9,6 @@
     <dependency org="org.apache.commons" name="commons-pool2" rev="2.12.1" transitive="false"/>
     <dependency org="org.apache.iceberg" name="iceberg-spark-runtime-4.1_2.13" rev="1.12.0" transitive="false"/>
     <dependency org="org.xerial" name="sqlite-jdbc" rev="3.53.4.0" transitive="false"/>
-    <dependency org="org.postgresql" name="postgresql" rev="42.7.8" transitive="false"/>
+    <dependency org="org.postgresql" name="postgresql" rev="42.7.11" transitive="false"/>
   </dependencies>
 </ivy-module>
