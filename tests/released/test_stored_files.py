@@ -1,0 +1,31 @@
+"""The tables and the job table of every released data folder are read whole, without a platform."""
+
+from contextlib import closing
+
+import pytest
+
+from relay.manager.store_sqlite import SqliteJobStore
+from relay.tables.relocation import relocate_tables
+from tests.released.folders import FOLDERS, TABLE_CHECKS, unpack
+from tests.support.client_world import ready_world
+from tests.support.lake import lake_in
+
+
+@pytest.mark.parametrize("name", FOLDERS)
+def test_the_tables_hold_what_the_release_read(name, tmp_path):
+    folder, expected = unpack(name, tmp_path)
+    relocate_tables(lake_in(folder / "lake"))
+    with ready_world(folder / "lake") as world, world.client() as client:
+        for check in TABLE_CHECKS:
+            check(client, expected)
+        assert world.manager.submits == []
+
+
+# A cluster's job table is in its Raft log, which only a platform opens.
+@pytest.mark.parametrize("name", [name for name in FOLDERS if name != "v3-embedded"])
+def test_the_job_table_holds_the_triggers_and_recordings(name, tmp_path):
+    folder, expected = unpack(name, tmp_path)
+    with closing(SqliteJobStore(folder / "manager" / "jobs.sqlite")) as store:
+        state = store.load()
+    assert {trigger.trigger_id for trigger in state.triggers} == set(expected.triggers)
+    assert sorted(one.name for one in state.recordings) == sorted(expected.recordings + expected.standby)
