@@ -5,6 +5,7 @@ from __future__ import annotations
 import atexit
 import gc
 import os
+import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -25,6 +26,10 @@ settings.load_profile("random" if os.environ.get("MARKET_RELAY_RANDOM_EXAMPLES")
 _CONFIG_HOME = tempfile.TemporaryDirectory()
 atexit.register(_CONFIG_HOME.cleanup)
 os.environ["XDG_CONFIG_HOME"] = _CONFIG_HOME.name
+
+# uv installs no bytecode. Without a cache, every process that a test starts would compile its imports again.
+os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+sys.dont_write_bytecode = False
 
 REPOSITORY = Path(__file__).resolve().parent.parent
 _NO_RECORDED_DATA = "no recorded market data"
