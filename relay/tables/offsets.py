@@ -6,6 +6,7 @@ nothing. Offsets count only for the log they came from: another cluster or topic
 
 from __future__ import annotations
 
+import hashlib
 import json
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
@@ -33,6 +34,7 @@ _OFFSETS = "market-relay.offsets"
 _COVERED = "market-relay.covered-offsets"
 _BATCH = "market-relay.batch-id"
 _BEFORE = "market-relay.appended-before-ms"
+_IDLE = "market-relay.idle-tables"
 _SOURCES_MAX = 4
 
 
@@ -45,6 +47,8 @@ class SourceOffsets:
         cluster_id, topic_id: which log these offsets belong to.
         end_offsets: by partition.
         before_ms: see :class:`relay.eventlog.cursor.LogCursor`.
+        idle: the job's other tables that have nothing to store between their own offsets and these, each with the
+            :attr:`digest` of its own. That spares them a commit, and stops counting if one of them is rolled back.
     """
 
     job: str
@@ -52,6 +56,12 @@ class SourceOffsets:
     topic_id: str
     end_offsets: Mapping[int, int] = field(default_factory=dict)
     before_ms: int = field(default=0, compare=False)
+    idle: Mapping[str, str] = field(default_factory=dict, compare=False)
+
+    @property
+    def digest(self) -> str:
+        """A short hash of the offsets. Every snapshot repeats it, and every commit rewrites all snapshots."""
+        return hashlib.sha256(_text_of(self.end_offsets).encode()).hexdigest()[:16]
 
     def summary(self, *, batch_id: int, covered: SourceOffsets | None = None) -> dict[str, str]:
         """Return the snapshot properties that keep these offsets.
@@ -67,12 +77,18 @@ class SourceOffsets:
             _BATCH: str(batch_id),
             _BEFORE: str(self.before_ms),
         }
+        if self.idle:
+            kept[_IDLE] = json.dumps(dict(self.idle))
         return kept if covered is None else kept | {_COVERED: _text_of(covered.end_offsets)}
 
     def advanced(self, end_offsets: Mapping[int, int], before_ms: int = 0) -> SourceOffsets:
         """Return these offsets moved forward; never back."""
         merged = {p: max(o, self.end_offsets.get(p, 0)) for p, o in {**self.end_offsets, **end_offsets}.items()}
         return SourceOffsets(self.job, self.cluster_id, self.topic_id, merged, before_ms)
+
+    def behind(self, end_offsets: Mapping[int, int]) -> int:
+        """Return how many records before other offsets come after these."""
+        return sum(max(0, offset - self.end_offsets.get(p, 0)) for p, offset in end_offsets.items())
 
     def fresh(self, rows: pa.Table, *, partition: str = "log_partition", offset: str = "log_offset") -> pa.Table:
         """Return the rows at or after these offsets.
@@ -142,7 +158,8 @@ def _newest(table: Table, name: str, job: str, cluster_id: str, topic_id: str) -
         kept = _properties(snapshot)
         if name in kept and kept.get(_JOB) == job and kept.get(_SOURCE) == f"{cluster_id}/{topic_id}":
             offsets = {int(p): int(o) for p, o in json.loads(kept[name]).items()}
-            return SourceOffsets(job, cluster_id, topic_id, offsets, int(kept.get(_BEFORE, 0)))
+            idle = json.loads(kept.get(_IDLE, "{}")) if name == _OFFSETS else {}
+            return SourceOffsets(job, cluster_id, topic_id, offsets, int(kept.get(_BEFORE, 0)), idle)
     return SourceOffsets(job, cluster_id, topic_id)
 
 

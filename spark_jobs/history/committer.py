@@ -36,11 +36,14 @@ from relay.tables.schema import (
 from relay.tables.writer import IcebergTables
 from spark_jobs.history.batch import MicroBatch
 from spark_jobs.history.writers import BarsWriter
+from spark_jobs.runtime.stream_job import BatchEnd
 from spark_jobs.runtime.table_sink import TableSink
 
 __all__ = ["Committed", "HistoryCommitter"]
 
 _LOG = logging.getLogger(__name__)
+_REREAD_MAX = 10
+"""Records that changed no row, such as a repeated list of markets, that a killed job may have to read again."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +86,7 @@ class HistoryCommitter:
         history = self._history
         symbols = self._symbols
         return {
-            history.topic: history.least(history.stored(OHLC_TABLE), self._coverage_complete()),
+            history.topic: history.least(history.complete(OHLC_TABLE), self._coverage_complete()),
             symbols.topic: symbols.least(symbols.stored(SYMBOL_TABLE)),
         }
 
@@ -97,18 +100,26 @@ class HistoryCommitter:
             history.committed(OHLC_TABLE, end)
             if end.frame is not None:
                 self._tables.sync(OHLC_TABLE)
+        if not len(rows.quarantine):
+            history.passed((OHLC_TABLE,), end)
         self._counters.add("history.coverage.rows", history.append(COVERAGE_TABLE, rows.coverage, end))
         markets = self._symbols.fresh(SYMBOL_TABLE, rows.markets)
         changed, snapshot_id = self._merge_markets(batch, markets) if len(markets) else (0, 0)
         for sink in (history, self._symbols):
             bad = rows.quarantine.filter(pc.equal(rows.quarantine["topic"], sink.topic))
             self._counters.add("history.records.quarantined", sink.append(QUARANTINE_TABLE, bad, end))
+        self.keep_up(end, behind_max=_REREAD_MAX)
         self._counters.add("history.batches.committed")
         self._counters.set("history.commit.last_ms", (time.monotonic_ns() - started) // 1_000_000)
         # A replayed batch is notified again: the first notifications may have died with the job.
         jobs = zip(rows.coverage["job_id"].to_pylist(), rows.coverage["attempt"].to_pylist(), strict=True)
         exchanges = frozenset(markets["exchange"].to_pylist()) if snapshot_id else frozenset()
         return Committed(frozenset(jobs), exchanges, changed, snapshot_id)
+
+    def keep_up(self, end: BatchEnd, *, behind_max: int) -> None:
+        """Save the progress over records that have changed no bar and no market; see :meth:`TableSink.keep_up`."""
+        self._history.keep_up((OHLC_TABLE,), end, behind_max=behind_max)
+        self._symbols.keep_up((SYMBOL_TABLE,), end, behind_max=behind_max)
 
     def _coverage_complete(self) -> SourceOffsets:
         """Return the offsets before which coverage is complete. Its table's offsets stall if only tick bars arrive."""

@@ -79,8 +79,9 @@ class HistoryJob(StreamJob[HistoryParameters, Decoded]):
         if self._buffer.is_due(now=time.monotonic()):
             self._flush()
 
-    def save(self, cursors: Mapping[str, LogCursor]) -> None:  # noqa: ARG002
+    def save(self, cursors: Mapping[str, LogCursor]) -> None:
         self._flush()
+        self._committer.keep_up(BatchEnd(0, cursors), behind_max=0)
 
     def _flush(self) -> None:
         if (buffered := self._buffer.take()) is not None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 import pyarrow as pa
@@ -20,7 +20,10 @@ __all__ = ["TableSink"]
 
 
 class TableSink:
-    """The offsets that a job's tables have reached in one topic."""
+    """The offsets that a job's tables have reached in one topic.
+
+    A table that gets no rows makes no commit. The commits of the others say how far it is (decision 0001).
+    """
 
     def __init__(self, tables: IcebergTables, job: str, topic: str, identity: LogIdentity, counters: Counters) -> None:
         self._tables = tables
@@ -29,6 +32,7 @@ class TableSink:
         self._identity = identity
         self._counters = counters
         self._stored: dict[str, SourceOffsets] = {}
+        self._passed: dict[str, SourceOffsets] = {}
 
     def stored(self, name: str) -> SourceOffsets:
         """Return a table's offsets."""
@@ -38,9 +42,32 @@ class TableSink:
             self._stored[name] = self._tables.offsets(name, job=self._job, cluster_id=cluster_id, topic_id=topic_id)
         return self._stored[name]
 
+    def complete(self, name: str) -> SourceOffsets:
+        """Return the offsets before which a table lacks no row, by its own commits and those of the other tables."""
+        found = self.stored(name)
+        digest = found.digest
+        for other in self._stored.values():
+            if other.idle.get(name) == digest:
+                found = found.advanced(other.end_offsets)
+        return found
+
+    def passed(self, names: Iterable[str], end: BatchEnd) -> None:
+        """Note that tables have nothing more to store of a micro-batch, so that the next commit can say so.
+
+        A restart may then skip the micro-batch, so whatever has no part in the job's start offsets must be stored.
+        """
+        for name in names:
+            self._passed[name] = self.complete(name).advanced(end.cursors[self.topic].offsets)
+
     def reached(self, name: str, end: BatchEnd) -> SourceOffsets:
         """Return the offsets that a table has once a micro-batch is committed to it."""
-        return self.stored(name).advanced(*end.cursors[self.topic])
+        reached = self.stored(name).advanced(*end.cursors[self.topic])
+        idle = {
+            other: self.stored(other).digest
+            for other, passed in self._passed.items()
+            if other != name and not passed.behind(reached.end_offsets)
+        }
+        return replace(reached, idle=idle)
 
     def committed(self, name: str, end: BatchEnd) -> None:
         """Record that a micro-batch was committed to a table."""
@@ -60,13 +87,17 @@ class TableSink:
                 self._tables.move_offsets(name, known=stored, reached=self._stored[name])
                 self._counters.add(f"{self._job}.tables.rewound")
 
-    def keep_up(self, name: str, end: BatchEnd, *, behind_max: int) -> None:
-        """Advance the offsets of a table that seldom gets rows, so that a restart rereads a bounded part of the log."""
-        known = self.stored(name)
-        reached = self.reached(name, end)
-        if sum(reached.end_offsets.values()) - sum(known.end_offsets.values()) > behind_max:
-            self._tables.move_offsets(name, known=known, reached=reached)
-            self.committed(name, end)
+    def keep_up(self, names: Sequence[str], end: BatchEnd, *, behind_max: int) -> None:
+        """After all commits of a micro-batch: save the progress over records that have led to no commit.
+
+        Args:
+            behind_max: so many records may be left for a restart to read again.
+        """
+        self.passed(names, end)
+        for name in names:
+            if self.complete(name).behind(end.cursors[self.topic].offsets) > behind_max:
+                self._tables.move_offsets(name, known=self.stored(name), reached=self.reached(name, end))
+                self.committed(name, end)
 
     def fresh(self, name: str, rows: pa.Table) -> pa.Table:
         """Return the rows of records that a table does not hold yet."""

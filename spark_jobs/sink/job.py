@@ -8,6 +8,7 @@ import pyarrow as pa
 from pyspark.sql import DataFrame
 
 from relay.eventlog import LogIdentity
+from relay.eventlog.cursor import LogCursor
 from relay.protocol.kinds.registry import KINDS, LOG_TOPICS
 from relay.tables.catalog import TICKER_BUCKETS
 from relay.tables.schema import GAPS_TABLE, QUARANTINE_TABLE, TICKS_TABLE
@@ -28,7 +29,8 @@ SINKS = {
 }
 """The kinds of each log topic, by the name of its query: the table of its first kind."""
 _BUSY_ROWS = 100_000
-_REREAD_MAX = 500_000
+_REREAD_MAX = 1_000
+"""Records without a row, such as repeats and spans, that a killed job may have to read again."""
 _RECENT_MS = 600_000
 """After a restart, lost trades are noticed for the tickers that traded this long before the last commit."""
 
@@ -67,7 +69,7 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
                 stored_ms = min(self._tables.newest_live_ns(), self.context.clock()) // 1_000_000
             self._holes = SinkHoles(self._tables.newest_ticks(since_ns=(stored_ms - _RECENT_MS) * 1_000_000))
         # The small tables too, although they are committed first: one may have been rolled back.
-        return {topic: self._sink.least(*map(self._sink.stored, (*self._series, *self._small)))}
+        return {topic: self._sink.least(*map(self._sink.complete, (*self._series, *self._small)))}
 
     def parameters(self, control: pa.Table, executor_cores: int) -> Sequence[SinkParameters]:  # noqa: ARG002
         # On one machine the sinks of all kinds run at once, beside the ingestor and the log.
@@ -99,10 +101,14 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
         spans = pa.concat_tables([result.spans for result in results])
         if len(spans):
             self._tables.merge_spans(spans)
-        for name in self._series:
-            written = [result.written[name][0] for result in results]
+        files = {name: [result.written[name][0] for result in results] for name in self._series}
+        busy = [name for name, written in files.items() if any(part.highest for part in written)]
+        sink.passed((name for name in (*self._small, *self._series) if name not in busy), end)
+        # The table with the oldest commit first: after a crash in between, it has no later one to speak for it.
+        for name in sorted(self._series, key=lambda name: sum(sink.stored(name).end_offsets.values())):
+            written = files[name]
             added = 0
-            if any(part.highest for part in written):
+            if name in busy:
                 known = sink.stored(name)
                 reached = sink.reached(name, end)
                 added = self._tables.commit_series(name, written, reached=reached, batch_id=end.batch_id, known=known)
@@ -111,11 +117,13 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
                 self.context.on_busy()
             counters.add(f"{name}.rows", added)
             counters.add(f"{name}.repeats_dropped", sum(result.written[name][1] for result in results) - added)
-        for name in (*self._small, *self._series):
-            sink.keep_up(name, end, behind_max=_REREAD_MAX)
+        sink.keep_up((*self._series, *self._small), end, behind_max=_REREAD_MAX)
         if TICKS_TABLE in self._series:
             gaps = pa.concat_tables([result.rows[GAPS_TABLE] for result in results])
             self._refetch.update(self._holes.take((run for result in results for run in result.runs), gaps))
+
+    def save(self, cursors: Mapping[str, LogCursor]) -> None:
+        self._sink.keep_up((*self._series, *self._small), BatchEnd(0, cursors), behind_max=0)
 
 
 ArchiveJob = SinkJob
