@@ -98,11 +98,11 @@ Result = Answered | SymbolsFound | Failed
 
 
 class TableLookups:
-    """Reads on the worker pool.
+    """Reads on the worker pool. Symbol queries have their own thread and connection: a check of jobs can take minutes.
 
     Args:
         open_tables: opens the tables on first use, and again after a failure to open them.
-        found: receives each result and the time, in the order of the questions.
+        found: receives each result and the time, in the order of the questions of each type.
     """
 
     def __init__(
@@ -111,10 +111,11 @@ class TableLookups:
         open_tables: Callable[[], TableReader],
         found: Callable[[Result, int], Iterable[Command]],
     ) -> None:
-        self._lane = pool.lane("table_read_failed", is_reserved=True)
+        self._jobs_lane = pool.lane("table_read_failed", is_reserved=True)
+        self._symbols_lane = pool.lane("table_read_failed", is_reserved=True)
         self._open_tables = open_tables
         self._found = found
-        self._tables: TableReader | None = None
+        self._tables: dict[type[Question], TableReader] = {}
         self._rested_at = 0.0
         self._unread: LogEnds | None = None
         self._asking: dict[bytes, dict[Route, SymbolsQuestion]] = {}
@@ -123,7 +124,7 @@ class TableLookups:
     def ask(self, question: Question) -> None:
         """Start a read. Past the bound, a symbol query is dropped and its client retries."""
         if isinstance(question, JobsQuestion):
-            self._lane.submit(partial(self._answer, question), partial(self._deliver, question))
+            self._jobs_lane.submit(partial(self._answer, question), partial(self._deliver, question))
             return
         # Clients ask again within seconds. If each repeat were a scan, a slow table would never catch up.
         key = question.query.SerializeToString(deterministic=True)
@@ -131,7 +132,7 @@ class TableLookups:
             return
         if key not in self._asking:
             self._asking[key] = {}
-            self._lane.submit(partial(self._answer, question), partial(self._deliver_to_all, key))
+            self._symbols_lane.submit(partial(self._answer, question), partial(self._deliver_to_all, key))
         self._asking[key][question.routing] = question
         self._asking_count += 1
 
@@ -150,14 +151,15 @@ class TableLookups:
     @property
     def catalog_changes(self) -> int:
         """How often the catalog's file was found deleted or replaced."""
-        return self._tables.catalog_changes if self._tables is not None else 0
+        return max((tables.catalog_changes for tables in self._tables.copy().values()), default=0)
 
     def _answer(self, question: Question) -> Result:
-        if self._tables is None:
-            self._tables = self._open_tables()
+        if type(question) not in self._tables:
+            self._tables[type(question)] = self._open_tables()
+        tables = self._tables[type(question)]
         if isinstance(question, JobsQuestion):
-            return self._evaluate(self._tables, question)
-        return _find_symbols(self._tables, question)
+            return self._evaluate(tables, question)
+        return _find_symbols(tables, question)
 
     def _evaluate(self, tables: TableReader, question: JobsQuestion) -> Answered:
         """Gather the evidence. Also keep older unread log ends: under steady load the tables never reach the newest."""

@@ -20,7 +20,7 @@ __all__ = ["Lane", "WorkerPool"]
 T = TypeVar("T")
 _Done = Callable[[T | RelayError, int], Iterable[Command] | None]
 _log = structlog.get_logger(__name__)
-_THREADS = 4
+_SHARED_THREADS = 3
 _CLOSE_S = 2.0
 
 
@@ -56,12 +56,12 @@ class WorkerPool:
         self._log: EventLog | None = None
         self._log_lock = threading.Lock()
         self._waiting: deque[Lane] = deque()
-        self._shared_free = _THREADS - 1
+        self._shared_free = _SHARED_THREADS
         self._started: queue.SimpleQueue[Lane | None] = queue.SimpleQueue()
         self._finished: queue.SimpleQueue[tuple[Lane, object]] = queue.SimpleQueue()
-        self._threads = [threading.Thread(target=self._run, name=f"worker-{n}", daemon=True) for n in range(_THREADS)]
-        for thread in self._threads:
-            thread.start()
+        self._threads: list[threading.Thread] = []
+        for _ in range(_SHARED_THREADS):
+            self._add_thread()
 
     @property
     def has_log(self) -> bool:
@@ -82,8 +82,11 @@ class WorkerPool:
 
         Args:
             crash_event: logged with the traceback when a task raises anything but a ``RelayError``.
-            is_reserved: one thread is kept for this lane, so that requests still end while the log is unreachable.
+            is_reserved: the lane gets a thread of its own, so that neither an unreachable log nor a long read of
+                another lane holds it up.
         """
+        if is_reserved:
+            self._add_thread()
         return Lane(crash_event, self._start, is_reserved=is_reserved)
 
     def collect(self, *, now_ns: int) -> list[Command]:
@@ -111,6 +114,11 @@ class WorkerPool:
             closing = threading.Thread(target=self._log.close, name="log-close", daemon=True)
             closing.start()
             closing.join(_CLOSE_S)
+
+    def _add_thread(self) -> None:
+        thread = threading.Thread(target=self._run, name=f"worker-{len(self._threads)}", daemon=True)
+        self._threads.append(thread)
+        thread.start()
 
     def _start(self, lane: Lane) -> None:
         if lane.is_reserved or self._shared_free:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
+from cachetools import LRUCache
 from pyiceberg.expressions import AlwaysTrue, And
 from pyiceberg.manifest import ManifestContent, ManifestFile
 from pyiceberg.table import FileScanTask, Table
@@ -20,6 +22,15 @@ from relay.tables.scan_cache import head_manifests, matching_manifests, plan_fil
 from relay.tables.summaries import SUMMARY_COLUMNS, source_columns, summarize, totals_of
 
 __all__ = ["Question", "read_summaries", "summary_of"]
+
+_KEPT_BYTES_MAX = 64 << 20
+_ENTRY_BYTES = 600
+_KEPT = LRUCache[tuple[str, int], bytes](_KEPT_BYTES_MAX, lambda data: len(data) + _ENTRY_BYTES)
+"""Summaries that were made from rows, by file and cut, until maintenance has put them into the manifests.
+
+They are encoded, because a table of a few rows takes many times their size.
+"""
+_KEPT_LOCK = threading.Lock()
 
 
 class Question(NamedTuple):
@@ -77,13 +88,49 @@ def summary_of(table: Table, question: Question) -> tuple[pa.Table, pa.Table]:
 
 
 def read_summaries(table: Table, tasks: Sequence[FileScanTask], *, cut_ns: int = 0) -> Iterator[pa.Table]:
-    """Yield the summary of each file, from its rows."""
-    names = source_columns(table.schema().column_names)
+    """Yield the summary of each file. Its rows are read once, and again only for a cut that divides one of its runs."""
     for at in range(0, len(tasks), REQUESTS_MAX):
         some = tasks[at : at + REQUESTS_MAX]
-        prefetch(table.io, [task.file.file_path for task in some])
-        for task in some:
-            yield summarize(file_rows(table, [task], names), task.file.file_size_in_bytes, cut_ns=cut_ns)
+        kept = [_kept(task, cut_ns) for task in some]
+        prefetch(table.io, [task.file.file_path for task, one in zip(some, kept, strict=True) if one is None])
+        for task, summary in zip(some, kept, strict=True):
+            yield _from_rows(table, task, cut_ns) if summary is None else summary
+
+
+def _kept(task: FileScanTask, cut_ns: int) -> pa.Table | None:
+    if task.delete_files:
+        return None
+    with _KEPT_LOCK:
+        cut = _KEPT.get((task.file.file_path, cut_ns))
+        data = cut or _KEPT.get((task.file.file_path, 0))
+    if data is None:
+        return None
+    summary = pa.table(pa.ipc.read_record_batch(pa.py_buffer(data), SUMMARY_COLUMNS))
+    return summary if cut or not _is_divided(summary, cut_ns) else None
+
+
+def _from_rows(table: Table, task: FileScanTask, cut_ns: int) -> pa.Table:
+    rows = file_rows(table, [task], source_columns(table.schema().column_names))
+    summary = summarize(rows, task.file.file_size_in_bytes)
+    _keep(task, 0, summary)
+    if _is_divided(summary, cut_ns):
+        summary = summarize(rows, task.file.file_size_in_bytes, cut_ns=cut_ns)
+        _keep(task, cut_ns, summary)
+    return summary
+
+
+def _keep(task: FileScanTask, cut_ns: int, summary: pa.Table) -> None:
+    # Another engine's delete files change what a data file holds.
+    if task.delete_files or not len(summary):
+        return
+    data = summary.combine_chunks().to_batches()[0].serialize().to_pybytes()
+    if len(data) + _ENTRY_BYTES <= _KEPT_BYTES_MAX:
+        with _KEPT_LOCK:
+            _KEPT[task.file.file_path, cut_ns] = data
+
+
+def _is_divided(summary: pa.Table, time_ns: int) -> bool:
+    return bool(((summary["min_ns"].to_numpy() < time_ns) & (summary["max_ns"].to_numpy() >= time_ns)).any())
 
 
 def _of_manifest(table: Table, manifest: ManifestFile, question: Question) -> _Found:

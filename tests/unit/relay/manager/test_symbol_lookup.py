@@ -6,7 +6,7 @@ import threading
 from contextlib import closing
 
 from relay.manager import lookups
-from relay.manager.lookups import SymbolsQuestion
+from relay.manager.lookups import JobsQuestion, SymbolsQuestion
 from relay.manager.workers import WorkerPool
 from relay.protocol.v1 import market_pb2, request_pb2
 from tests.support.processes import wait_until
@@ -69,3 +69,18 @@ def test_queries_that_repeat_while_a_read_waits_share_it_and_each_client_is_answ
         ask(b"a", BTC)
         collect(4)
     assert reads == [BTC.market_id, PEPE.market_id, BTC.market_id]
+
+
+def test_a_lookup_is_answered_while_a_check_of_jobs_and_every_shared_thread_hang(monkeypatch):
+    answered = []
+    is_over = threading.Event()
+    monkeypatch.setattr(lookups, "gather_evidence", lambda *_, **__: is_over.wait() and [])
+    with closing(WorkerPool(None, lambda: None)) as pool:
+        tables = lookups.TableLookups(pool, lambda: GrowingTables([BTC]), lambda found, _: answered.append(found) or [])
+        for _ in range(10):
+            pool.lane("background").submit(is_over.wait, lambda *_: None)
+        tables.ask(JobsQuestion(()))
+        tables.ask(SymbolsQuestion(request_pb2.SymbolQuery(ticker=BTC.market_id), "BINANCE", ()))
+        wait_until(lambda: pool.collect(now_ns=0) or answered, what="the answer")
+        is_over.set()
+    assert [result.markets for result in answered] == [(BTC,)]
