@@ -14,7 +14,7 @@ import pytest
 
 from relay.errors import PeerError, RelayError, RetryableError, SettingsError
 from relay.protocol.v1 import market_pb2, request_pb2
-from relay_client import AsyncClient, CallbackFailed, Gap, HistoryJoined, Loss, Overrun, StateChanged, Tick
+from relay_client import AsyncClient, CallbackFailed, Client, Gap, HistoryJoined, Loss, Overrun, StateChanged, Tick
 from tests.support.client_world import BTC
 from tests.support.live_world import BTC_TICK, gap
 from tests.support.processes import wait_until
@@ -94,6 +94,24 @@ def test_what_the_log_does_not_have_is_reported_as_lost(world, live):
         (loss,) = events(subscription, Loss)
         assert (loss.topic, loss.count, loss.from_trade_id, loss.to_trade_id) == (BTC_TICK, 2, "2", "3")
         assert subscription.counters()["lost"] == 2
+
+
+def test_a_repair_of_either_client_outlasts_a_manager_that_does_not_answer(world, live):
+    async def use():
+        settings = world.settings(repair_timeout_ms=3_000)
+        with Client(settings=settings) as client, client.subscribe(BTC) as plain:
+            async with AsyncClient(settings=settings) as other, other.subscribe(BTC) as awaited:
+                await asyncio.to_thread(live.until_subscribed, *WITH_TICKS)
+                world.manager.repairs = lambda _: None
+                live.trade([1])
+                live.trade([2, 3], is_lost=True)
+                live.trade([4])
+                for one in (client, other):
+                    wait_until(lambda one=one: one.counters().get("replays.asked", 0) > 1, what="a second attempt")
+                world.manager.repairs = live.log.answer
+                return numbers(plain, 4), [int((await anext(awaited)).trade_id) for _ in range(4)]
+
+    assert asyncio.run(use()) == ([1, 4, 2, 3], [1, 4, 2, 3])
 
 
 def test_cases_78_and_84_after_a_killed_relay_all_topics_go_on_and_nothing_is_missing(world, live):

@@ -127,7 +127,8 @@ def test_a_log_that_is_away_is_asked_again_and_told_after_a_while() -> None:
         feed.on_failed(question, "away", follower.now_ns, is_final=False)
         assert not follower.is_asking(), "it backs off"
         follower.now_ns += 11 * SECOND
-        assert follower.now_ns < 60 * SECOND
+        assert follower.now_ns < 360 * SECOND
+    assert follower.now_ns > 300 * SECOND, "a restart of the manager is no loss"
     follower.answer(bar(2))
     assert follower.got()[-1] == (2, 0, True)
 

@@ -63,8 +63,34 @@ def test_a_loss_is_not_given_up_while_it_waits_behind_another():
     feed.on_records(first, [tick(2)], 0, 20 * SECOND)
     [(feed, second)] = group.questions(21 * SECOND)
     assert (second.first, second.last) == (4, 4)
-    feed.on_failed(second, "no answer", 40 * SECOND, is_final=False)
+    feed.on_records(second, [], 0, 40 * SECOND)
     assert [one.count for one in group.out if isinstance(one, Loss)] == [1]
+
+
+def without_a_manager(group, seconds):
+    for second in range(0, seconds, 5):
+        group.on_timer(second * SECOND)
+        for feed, question in list(group.questions(second * SECOND)):
+            feed.on_failed(question, "no answer", (second + 4) * SECOND, is_final=False)
+    return [one for one in group.out if isinstance(one, Loss)]
+
+
+@pytest.mark.parametrize("is_probe", [False, True])
+def test_a_repair_outlasts_a_restart_of_the_manager(is_probe):
+    receive(group := subscribed(), *([1] if is_probe else [1, 3]))
+    group.on_in_force(0, was_cut=is_probe)
+    assert without_a_manager(group, 240) == []
+    [(feed, question)] = group.questions(245 * SECOND)
+    feed.on_records(question, [], 0, 245 * SECOND)
+    [(feed, question)] = group.questions(250 * SECOND)
+    feed.on_records(question, [tick(2)], 0, 250 * SECOND)
+    assert [one.trade_id for one in group.out if getattr(one, "repaired", False)] == ["2"]
+    assert not [one for one in group.out if isinstance(one, Loss)]
+
+
+def test_a_manager_that_stays_away_ends_in_a_loss():
+    receive(group := subscribed(), 1, 3)
+    assert [(one.count, one.reason) for one in without_a_manager(group, 330)] == [(1, "no answer")]
 
 
 def test_the_timeout_of_a_replay_covers_those_that_are_asked_with_it():

@@ -115,7 +115,7 @@ def test_a_start_asks_page_by_page_and_a_cut_meanwhile_begins_anew() -> None:
 
 def test_a_replay_that_fails_is_asked_again_later_and_told_once() -> None:
     follower = Follower(start_ns=0)
-    for _ in range(12):
+    for _ in range(40):
         feed, question = follower.asked(after_s=10)
         assert question.first == 1
         feed.on_failed(question, "the log is away", follower.now_ns, is_final=False)

@@ -159,7 +159,8 @@ class Join:
         self._failures += 1
         wait_ns = backoff_ns(self._rules.backoff_ns, self._failures - 1, max_ns=self._rules.backoff_max_ns)
         self._due_ns = now_ns + wait_ns
-        if is_final or now_ns - self._failing_ns >= self._rules.repair_ns:
+        # Live ticks are held meanwhile, so this wait is no longer than any other for which they are.
+        if is_final or now_ns - self._failing_ns >= min(self._rules.outage_ns, self._rules.order_wait_ns):
             self.text = text
             self._close(now_ns)
 

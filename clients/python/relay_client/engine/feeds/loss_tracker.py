@@ -61,6 +61,7 @@ class _Gap:
     unseen: int = 0
     method: int = 0
     failures: int = 0
+    unanswered: int = 0
     cursor: int = 0
     was_asked: bool = False
     reason: str = ""
@@ -87,7 +88,7 @@ class LossTracker:
 
     A replay by sequences repairs whole runs of losses; what it does not bring is asked for by trade ids. A message may
     not have reached the log yet, so both are repeated with back-off for a bounded time. Only the records that arrive
-    count, not an answer's status.
+    count, not an answer's status. Time without any answer, as while the manager restarts, has a longer bound.
 
     Args:
         ledger, ids: say what is still missing; ``ids`` of ticks only.
@@ -114,6 +115,7 @@ class LossTracker:
         self._gaps: list[_Gap] = []
         self._asked: _Asked | None = None
         self._heartbeats_ns: deque[int] = deque([0], maxlen=_HEARTBEATS_KEPT)
+        self._is_unanswered = False
         self.is_away = False
         self.lost_ids: list[Span] = []
 
@@ -204,6 +206,11 @@ class LossTracker:
         self._asked = None
         if asked is None:
             return
+        if self._is_unanswered:
+            self._is_unanswered = False
+            for gap in self._gaps:
+                gap.renewed_ns = now_ns
+                gap.reason = ""
         has_progressed = sum(map(self._left, asked.gaps)) < asked.left
         for gap in asked.gaps:
             if has_progressed:
@@ -220,14 +227,16 @@ class LossTracker:
         asked = self._asked
         self._asked = None
         if asked is not None:
+            self._is_unanswered = not is_final
             for gap in asked.gaps:
                 gap.reason = text
-                if is_final:
+                if is_final or (gap.is_probe and now_ns - gap.renewed_ns >= self._rules.outage_ns):
                     self._drop(gap)
                 else:
-                    gap.method = len(gap.methods) - 1
+                    gap.method = 0
                     gap.cursor = 0
-                    self._end_method(gap, now_ns)
+                    gap.unanswered += 1
+                    gap.due_ns = now_ns + self._backoff_ns(gap.unanswered)
 
     def on_resync(self, now_ns: int) -> None:
         """The relay is back: time without it does not count."""
@@ -240,6 +249,7 @@ class LossTracker:
     def sweep(self, now_ns: int) -> None:
         """Close what has come, and report what has been looked for long enough."""
         repaired = 0
+        patience_ns = self._rules.outage_ns if self._is_unanswered else self._rules.repair_ns
         for gap in list(self._gaps):
             if gap.is_probe or (self._asked is not None and gap in self._asked.gaps):
                 continue
@@ -248,7 +258,7 @@ class LossTracker:
                 repaired += gap.size if gap.was_asked else 0
             elif not gap.was_asked:
                 continue  # It waits for its turn.
-            elif now_ns - gap.renewed_ns >= self._rules.repair_ns and not self.is_away:
+            elif now_ns - gap.renewed_ns >= patience_ns and not self.is_away:
                 self._drop(gap)
         if repaired:
             self._out.append(Repaired(self._topic, repaired))
@@ -309,7 +319,10 @@ class LossTracker:
         gap.failures += 1
         if gap.is_probe and gap.failures >= _PROBES_MAX and gap in self._gaps:
             self._gaps.remove(gap)
-        gap.due_ns = now_ns + backoff_ns(self._rules.backoff_ns, gap.failures - 1, max_ns=self._rules.backoff_max_ns)
+        gap.due_ns = now_ns + self._backoff_ns(gap.failures)
+
+    def _backoff_ns(self, failures: int) -> int:
+        return backoff_ns(self._rules.backoff_ns, failures - 1, max_ns=self._rules.backoff_max_ns)
 
     def _drop(self, gap: _Gap) -> None:
         """Give up: report what is left of a gap."""

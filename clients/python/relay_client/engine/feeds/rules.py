@@ -9,6 +9,7 @@ from relay.protocol.v1 import request_pb2
 __all__ = ["FeedRules", "RepairQuestion"]
 
 _MS = 1_000_000
+_OUTAGE_FACTOR = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +61,7 @@ class FeedRules:
     Attributes:
         settle_ns: wait before the first replay of a loss; the log is a moment behind.
         backoff_ns, backoff_max_ns: wait after a replay that brought nothing, doubled each time.
-        repair_ns: how long after its discovery a loss is reported.
+        repair_ns: how long a loss is looked for without progress, while replays are answered.
         repair_max: a bigger loss is reported at once, not repaired.
         tail_ns: how long a heartbeat may name a newer trade than the newest received.
         silence_ns: time without a heartbeat until a feed is NO_BEATS.
@@ -86,3 +87,8 @@ class FeedRules:
     spans_max: int = 4_096
     is_repairing: bool = True
     log_delay_ns: int = 1_200 * _MS
+
+    @property
+    def outage_ns(self) -> int:
+        """How long a loss waits for a manager or a log that does not answer; by default, longer than a restart."""
+        return _OUTAGE_FACTOR * self.repair_ns

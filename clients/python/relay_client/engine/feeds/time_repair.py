@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from relay.protocol.backoff import backoff_ns
-from relay_client.engine.feeds.rules import RepairQuestion
+from relay_client.engine.feeds.rules import FeedRules, RepairQuestion
 
 __all__ = ["TimeReplay"]
 
 _BACKOFF_NS = 200_000_000
 _BACKOFF_MAX_NS = 10_000_000_000
-_REPORT_AFTER_NS = 15_000_000_000
+_REPORT_AFTER_NS = FeedRules().outage_ns
 _BEGIN = 1
 """Start of a replay of everything; on the wire 0 means that there is no start."""
 
