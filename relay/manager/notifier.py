@@ -48,6 +48,11 @@ class TriggerNotifier:
         self._due_ns = 0
         self._events: list[UserEvent] = []
 
+    @property
+    def has_unstored_events(self) -> bool:
+        """Whether events of the manager's own still wait for the inbox."""
+        return bool(self._events)
+
     def on_firing(self, firing: CEPTriggerEvent) -> None:
         self._firings.append(firing)
 

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 
 import structlog
 
 from relay.errors import PeerError, RelayError
-from relay.manager.engine.commands import Command, EndJob, SendReply
+from relay.manager.engine.commands import Command, EndJob, SaveRecording, SendReply
+from relay.manager.engine.lost_time import LostTime
 from relay.manager.engine.model import JobKind, Route
 from relay.manager.engine.promises import Promise, Series, promises_of
 from relay.manager.engine.reconciler import Reconciler
-from relay.manager.engine.recording_health import FeedStates, RecordingHealth, restart_event
+from relay.manager.engine.recording_events import restart_event
+from relay.manager.engine.recording_health import FeedStates, RecordingHealth
 from relay.manager.engine.recordings import ActiveMarkets, EndedMarkets, Entry, RecordingList
 from relay.manager.engine.sink_watch import SinkWatch
 from relay.manager.workers import Lane
@@ -32,6 +35,11 @@ _READ_SOON_NS = 2 * NANOSECONDS
 _CHECK_EVERY_NS = 5 * NANOSECONDS
 _COMPARE_EVERY_NS = 20 * NANOSECONDS
 _LISTINGS_EVERY_NS = 3_600 * NANOSECONDS
+_LOGGED_AS = {
+    "stalled_recording": "recording_stalled",
+    "recovered_recording": "recording_recovered",
+    "incomplete_recording": "recording_lost_time",
+}
 _MARKETS_MAX = 1_000_000
 _REPLY_BYTES_MAX = 200_000
 """A page ends with the entry that passes this. One entry stays below 840 kB, and a frame holds a megabyte."""
@@ -107,6 +115,9 @@ class Recorder:
         self._compare_due_ns = 0
         self._is_comparing = False
         self.health = RecordingHealth(feeds, self._sink, reconciler.failures)
+        self._lost_time = LostTime(reconciler.interruptions)
+        self._losses_due_ns = 0
+        self._unsaved: set[str] = set()
         self._fetch_symbols = fetch_symbols
         self._markets: ActiveMarkets | None = None
         self._ended: EndedMarkets = {}
@@ -168,15 +179,30 @@ class Recorder:
                 commands += self._fetch_symbols(exchange, now_ns)
         return commands
 
-    def stalls(self, now_ns: int) -> list[UserEvent]:
-        """Return an event for each recording that has just stalled."""
+    def news(self, now_ns: int) -> list[UserEvent]:
+        """Return an event for each recording that has just stalled, recovered or lost time."""
         if now_ns < self._check_due_ns <= now_ns + _CHECK_EVERY_NS:
             return []
         self._check_due_ns = now_ns + _CHECK_EVERY_NS
-        events = self.health.check(self.recordings.entries.values(), now_ns)
+        entries = self.recordings.entries
+        before = {key: _told(entry) for key, entry in entries.items()}
+        events = self.health.check(entries.values(), now_ns)
+        if not now_ns < self._losses_due_ns <= now_ns + _COMPARE_EVERY_NS:
+            self._losses_due_ns = now_ns + _COMPARE_EVERY_NS
+            events += self._lost_time.check(entries, now_ns)
+        self._unsaved |= {key for key, entry in entries.items() if _told(entry) != before[key]}
         for event in events:
-            _log.warning("recording_stalled", details=event.payload.decode())
+            details = event.payload.decode()
+            name = next(name for key, name in _LOGGED_AS.items() if key in json.loads(details))
+            _log.warning(name, details=details)
         return events
+
+    def take_unsaved(self) -> list[SaveRecording]:
+        """Return the commands that store what the owners have been told since the last call."""
+        entries = self.recordings.entries
+        unsaved = [entries[key].saved() for key in sorted(self._unsaved) if key in entries]
+        self._unsaved.clear()
+        return unsaved
 
     def restarts(self, new_series: Mapping[str, str], now_ns: int) -> list[UserEvent]:
         """Return an event for each recording of a ticker whose trade ids have started again."""
@@ -255,3 +281,7 @@ class Recorder:
             _log.warning("tables_not_read", error_code=result.code, error=str(result))
         elif version == self._version:
             self._reconciler.compare(promises, questions, result, now_ns=now_ns)
+
+
+def _told(entry: Entry) -> tuple[int, int]:
+    return entry.recording.stalled_since, entry.recording.losses_told_until

@@ -350,10 +350,11 @@ class ManagerService:
         self._run_periodic(now_ns=now_ns)
         self._control.tick(now_ns)
         self._inbox.tick(now_ns)
-        self._notifier.on_events(self._recorder.stalls(now_ns))
+        self._notifier.on_events(self._recorder.news(now_ns))
         self._notifier.on_events(self._recorder.restarts(self._realtime.new_series, now_ns))
         self._realtime.new_series.clear()
         self._notifier.tick(self._triggers.notified, now_ns)
+        self._save_what_was_told()
         for read in self._startup_reads.values():
             read.tick(now_ns)
 
@@ -405,6 +406,15 @@ class ManagerService:
             ("manager.periods.unpublished", self._control.refused_count),
             ("manager.catalog.changed", self._lookups.catalog_changes),
         ]
+
+    def _save_what_was_told(self) -> None:
+        """After the events, so that a crash loses none. A failure only repeats one later, and restarts no engine."""
+        if self._notifier.has_unstored_events or not (unsaved := self._recorder.take_unsaved()):
+            return
+        try:
+            self._store.commit(unsaved)
+        except StorageError as error:
+            _log.warning("commit_failed", error=str(error))
 
     def _prune(self, *, now_ns: int) -> None:
         try:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.feeds import market_fault
@@ -12,7 +14,16 @@ from relay.protocol.times import check_time_ns, format_ns
 from relay.protocol.user_events import check_user
 from relay.protocol.v1.recording_pb2 import Recording
 
-__all__ = ["BARS", "FEED_STARTING", "FROM_SETTINGS", "checked_recording", "has_fetched_series", "live_kinds"]
+__all__ = [
+    "BARS",
+    "FEED_STARTING",
+    "FROM_SETTINGS",
+    "checked_recording",
+    "has_fetched_series",
+    "live_kinds",
+    "planned_wait_seconds",
+    "snapshot_wait_notice",
+]
 
 BARS = "ohlc"
 """Stands for bars where a data kind is expected."""
@@ -20,6 +31,19 @@ FEED_STARTING = "starting"
 """The problem of a feed until its attempt has said whether it works."""
 FROM_SETTINGS = "settings"
 """The owner of the entries in the manager's settings."""
+_SNAPSHOT_WAIT = "no book: waiting for a snapshot; the exchange's rate limit allows the rest in about {} min"
+_SNAPSHOT_WAIT_PATTERN = re.compile(_SNAPSHOT_WAIT.format(r"(\d{1,4})"))
+
+
+def snapshot_wait_notice(minutes: int) -> str:
+    """Return the notice of a book that waits for its turn in the request budget."""
+    return _SNAPSHOT_WAIT.format(minutes)
+
+
+def planned_wait_seconds(notice: str) -> int:
+    """Return how long a feed expects to wait for its turn; 0 if its notice is of anything else."""
+    found = _SNAPSHOT_WAIT_PATTERN.match(notice)
+    return 60 * int(found[1]) if found else 0
 
 
 def checked_recording(entry: Recording, *, now_ns: int) -> Recording:

@@ -13,7 +13,7 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -128,6 +128,7 @@ class SeriesHoles:
         self._fetches: dict[str, Fetch] = {}
         self._pause: _Answer | None = None
         self._summaries: dict[int, Mapping[HoleState, HoleSummary]] = {}
+        self._interruptions: dict[int, Sequence[Hole]] = {}
         self._idle_until_ns = 0
 
     @property
@@ -189,6 +190,25 @@ class SeriesHoles:
                     found[hole.state].append(hole._replace(span=span))
             self._summaries[start_ns] = {state: _summary(holes) for state, holes in found.items()}
         return self._summaries[start_ns]
+
+    def interruptions(self, start_ns: int, *, after_ns: int) -> Sequence[Hole]:
+        """Return the holes that end after a time, and lie between proved time of a feed that was started at another.
+
+        The wait for a feed's first rows is no interruption, and missing time at the end may still be on its way.
+        """
+        first = bisect_right(self._missing, start_ns, key=lambda one: one.start_ns)
+        end = bisect_left(self._missing, self.compared_ns, key=lambda one: one.end_ns)
+        if first >= end:
+            return ()
+        from_ns = self._missing[first].start_ns
+        if from_ns not in self._interruptions:
+            self._interruptions[from_ns] = [one for one in _joined(self._sort()) if one.span.start_ns >= from_ns]
+        holes = self._interruptions[from_ns]
+        low, high = (
+            bisect_right(holes, time_ns, key=lambda one: one.span.end_ns)
+            for time_ns in (after_ns, self._missing[end - 1].end_ns)
+        )
+        return holes[low:high]
 
     def started(self, job_id: str, span: Range) -> None:
         """Record that a job has started."""
@@ -309,6 +329,7 @@ class SeriesHoles:
 
     def _changed(self) -> None:
         self._summaries.clear()
+        self._interruptions.clear()
         self._idle_until_ns = 0
 
     def _sort(self) -> Iterable[Hole]:

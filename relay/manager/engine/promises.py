@@ -12,7 +12,7 @@ from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
 from relay.protocol.ranges import Range
 from relay.protocol.recordings import BARS
 
-__all__ = ["Promise", "Series", "promises_of", "series_of", "start_of"]
+__all__ = ["Promise", "Series", "feed_start_of", "promises_of", "series_of", "start_of"]
 
 _STARTING_NS = 30 * NANOSECONDS
 """A new feed proves nothing before its first record, and that wait is not worth a day's file."""
@@ -83,11 +83,16 @@ def series_of(entry: Entry) -> Iterator[Series]:
             yield Series(ticker, BARS, period)
 
 
+def feed_start_of(entry: Entry) -> int:
+    """Return from when an entry's feeds should have brought rows."""
+    return entry.recording.added_at + _STARTING_NS
+
+
 def start_of(entry: Entry, series: Series) -> int:
     """Return from when an entry promises one of its series."""
     recording = entry.recording
     if series.is_live:
-        return recording.since or recording.added_at + _STARTING_NS
+        return recording.since or feed_start_of(entry)
     if not series.period_seconds:
         return recording.since or recording.added_at
     if recording.since:

@@ -10,10 +10,10 @@ from relay.access.owners import user_id
 from relay.access.table import Caller
 from relay.manager.engine.commands import Command
 from relay.manager.engine.evidence import Evidence
-from relay.manager.engine.holes import LISTED_MAX, Fetch, HoleState, Outcome, SeriesHoles
+from relay.manager.engine.holes import LISTED_MAX, Fetch, Hole, HoleState, Outcome, SeriesHoles
 from relay.manager.engine.jobs import JobTable
 from relay.manager.engine.model import Job, JobKind
-from relay.manager.engine.promises import Promise, Series, series_of, start_of
+from relay.manager.engine.promises import Promise, Series, feed_start_of, series_of, start_of
 from relay.manager.engine.quotas import Quotas
 from relay.manager.engine.recordings import Entry
 from relay.protocol.kinds.registry import TICK
@@ -173,6 +173,11 @@ class Reconciler:
                 listed.end = hole.span.end_ns
                 listed.expected_at = hole.expected_ns
         return report
+
+    def interruptions(self, entry: Entry, after_ns: int) -> dict[Series, Sequence[Hole]]:
+        """Return the holes of an entry's feeds; see :meth:`SeriesHoles.interruptions`."""
+        known = (self._series[series] for series in series_of(entry) if series.is_live and series in self._series)
+        return {holes.series: holes.interruptions(feed_start_of(entry), after_ns=after_ns) for holes in known}
 
     def _renewed(self, series: Series, promise: Promise) -> SeriesHoles:
         holes = self._series.get(series) or SeriesHoles(series, promise)

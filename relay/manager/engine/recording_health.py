@@ -2,27 +2,30 @@
 
 from __future__ import annotations
 
-import json
-import uuid
 from collections.abc import Iterable, Iterator, Mapping
 from enum import StrEnum
 from typing import NamedTuple, Protocol
 
 from relay.manager.engine.promises import Series
+from relay.manager.engine.recording_events import recording_event
 from relay.manager.engine.recordings import Entry
 from relay.manager.engine.sink_watch import SinkWatch
+from relay.protocol.alarms import Alarm
 from relay.protocol.periods import NANOSECONDS
-from relay.protocol.recordings import BARS, has_fetched_series, live_kinds
+from relay.protocol.recordings import BARS, has_fetched_series, live_kinds, planned_wait_seconds
 from relay.protocol.times import format_ns
 from relay.protocol.topics import feed_name
-from relay.protocol.user_events import LOCAL_USER
 from relay.protocol.v1.recording_pb2 import RecordingProblem, RecordingState
-from relay.protocol.v1.user_event_pb2 import EVENT_ERROR, DeliverySpec, UserEvent
+from relay.protocol.v1.user_event_pb2 import CUSTOM, UserEvent
 
-__all__ = ["STALL_NS", "Cause", "FeedStates", "Problem", "RecordingHealth", "restart_event"]
+__all__ = ["STALL_NS", "Cause", "FeedStates", "Problem", "RecordingHealth"]
 
 STALL_NS = 120 * NANOSECONDS
 """Longer than a restart of the platform or a reconnect takes."""
+_CALM_NS = 180 * NANOSECONDS
+"""Longer than a new manager takes to find a stall again."""
+_PLAN_FACTOR = 2
+"""A planned wait may take so many times its estimate: other requests share the budget."""
 _PROBLEMS_MAX = 100
 _REASON_MAX = 500
 
@@ -49,16 +52,21 @@ class _Place(NamedTuple):
 
 
 class Problem(NamedTuple):
-    """One thing that is wrong with a recording."""
+    """One thing that is wrong with a recording. From ``overdue_ns`` on, it is not a wait that was planned."""
 
     place: _Place
     cause: Cause
     reason: str
     since_ns: int
+    overdue_ns: int = 0
+
+    def is_stall(self, now_ns: int) -> bool:
+        """Return whether it has lasted too long."""
+        return now_ns - self.overdue_ns >= STALL_NS
 
     def is_failure(self, now_ns: int) -> bool:
         """Return whether it is more than the wait that a start or a reconnect brings."""
-        return self.cause in (Cause.REFUSED, Cause.BEHIND) or now_ns - self.since_ns >= STALL_NS
+        return self.cause in (Cause.REFUSED, Cause.BEHIND) or self.is_stall(now_ns)
 
 
 class FeedStates(Protocol):
@@ -78,14 +86,14 @@ class FeedStates(Protocol):
 
 
 class RecordingHealth:
-    """Times each problem, and reports each stall once. Every view of a recording's health comes from here.
+    """Times each problem, and reports each stall and its end once. Every view of a recording's health comes from here.
 
     Args:
         fetch_failures: why a series cannot be fetched.
 
     Attributes:
         problems: of each entry at the last :meth:`check`, by its key, oldest first.
-        stalled: the keys of the entries with a problem that is older than ``STALL_NS``.
+        stalled: the keys of the entries with a problem that has been overdue for ``STALL_NS``.
         read_error: why the tables could not tell what is to be fetched; empty if they could.
     """
 
@@ -96,22 +104,18 @@ class RecordingHealth:
         self.problems: dict[str, list[Problem]] = {}
         self.stalled: set[str] = set()
         self.read_error = ""
+        self._alarms: dict[str, Alarm] = {}
 
     def check(self, entries: Iterable[Entry], now_ns: int) -> list[UserEvent]:
-        """Return an event for each entry that has stalled since the last call."""
-        events: list[UserEvent] = []
-        stalled: set[str] = set()
-        found: dict[str, list[Problem]] = {}
-        for entry in entries:
-            problems = found[entry.key] = self._problems(entry, now_ns)
-            if not _is_stalled(problems, now_ns):
-                continue
-            stalled.add(entry.key)
-            if entry.key not in self.stalled:
-                events.append(_stall_event(entry, problems, now_ns))
-        self.problems = found
-        self.stalled = stalled
-        return events
+        """Return an event for each entry that has stalled or recovered since the last call; set ``stalled_since``."""
+        listed = {entry.key: entry for entry in entries}
+        self.problems = {key: self._problems(entry, now_ns) for key, entry in listed.items()}
+        self.stalled = {key for key, found in self.problems.items() if any(one.is_stall(now_ns) for one in found)}
+        self._alarms = {
+            key: self._alarms.get(key) or Alarm(_CALM_NS, is_raised=entry.recording.stalled_since > 0)
+            for key, entry in listed.items()
+        }
+        return [event for entry in listed.values() if (event := self._news(entry, now_ns)) is not None]
 
     def state(self, entry: Entry, now_ns: int) -> RecordingState:
         """Return an entry as clients see it."""
@@ -126,17 +130,30 @@ class RecordingHealth:
             tickers=entry.tickers,
             problems=shown,
             problem_count=len(problems),
-            is_stalled=_is_stalled(problems, now_ns),
+            is_stalled=any(one.is_stall(now_ns) for one in problems),
             feeds_without_standby=sum(not self._feeds.has_standby(feed) for feed in wanted),
         )
 
+    def _news(self, entry: Entry, now_ns: int) -> UserEvent | None:
+        alarm = self._alarms[entry.key]
+        problems = self.problems[entry.key]
+        first = next((one for one in problems if one.is_stall(now_ns)), None)
+        if first is not None and alarm.sound(now_ns):
+            entry.recording.stalled_since = first.since_ns
+            return _stall_event(entry, first, len(problems), now_ns)
+        if any(one.is_failure(now_ns) or now_ns - one.since_ns >= STALL_NS for one in problems):
+            alarm.disturb()
+            return None
+        if (until_ns := alarm.rest(now_ns, may_clear=not problems)) is None:
+            return None
+        since_ns = entry.recording.stalled_since
+        entry.recording.stalled_since = 0
+        return _recovery_event(entry, since_ns, until_ns, now_ns)
+
     def _problems(self, entry: Entry, now_ns: int) -> list[Problem]:
-        """Return an entry's problems, oldest first. A problem keeps its start time when only its cause changes."""
-        known_ns = {one.place: one.since_ns for one in self.problems.get(entry.key, ())}
-        problems = [
-            one._replace(reason=one.reason[:_REASON_MAX], since_ns=min(one.since_ns, known_ns.get(one.place, now_ns)))
-            for one in self._present(entry, now_ns)
-        ]
+        """Return an entry's problems, oldest first."""
+        known = {one.place: one for one in self.problems.get(entry.key, ())}
+        problems = [_continued(one, known.get(one.place), now_ns) for one in self._present(entry, now_ns)]
         return sorted(problems, key=lambda problem: problem.since_ns)
 
     def _present(self, entry: Entry, now_ns: int) -> Iterator[Problem]:
@@ -170,40 +187,29 @@ class RecordingHealth:
         return None if unstored is None else Problem(place, Cause.BEHIND, unstored.reason, since_ns)
 
 
-def restart_event(entry: Entry, ticker: str, number: str, now_ns: int) -> UserEvent:
-    """Return the event that tells a recording's owner that a market's trade ids have started again."""
-    payload = {
-        "recording": entry.recording.name,
-        "ticker": ticker,
-        "reason": "the exchange's trade ids have started again; the time between the old and the new ones is missing",
-        "trade_number": number,
-    }
-    return _event(entry, f"{entry.key} {ticker} {number}", payload, now_ns)
+def _continued(new: Problem, old: Problem | None, now_ns: int) -> Problem:
+    """Return a problem with what is known of its past. It keeps its start time when only its cause changes."""
+    since_ns = min(new.since_ns, now_ns if old is None else old.since_ns)
+    overdue_ns = since_ns if old is None else old.overdue_ns
+    if planned_seconds := planned_wait_seconds(new.reason):
+        overdue_ns = max(overdue_ns, since_ns + _PLAN_FACTOR * planned_seconds * NANOSECONDS)
+    else:
+        overdue_ns = min(overdue_ns, new.since_ns)
+    return new._replace(reason=new.reason[:_REASON_MAX], since_ns=since_ns, overdue_ns=overdue_ns)
 
 
-def _is_stalled(problems: list[Problem], now_ns: int) -> bool:
-    return bool(problems) and now_ns - problems[0].since_ns >= STALL_NS
-
-
-def _stall_event(entry: Entry, problems: list[Problem], now_ns: int) -> UserEvent:
-    first = problems[0]
+def _stall_event(entry: Entry, first: Problem, count: int, now_ns: int) -> UserEvent:
     payload = {
         "stalled_recording": entry.recording.name,
         "since": format_ns(first.since_ns),
         "ticker": first.place.ticker or None,
         "kind": first.place.kind or None,
         "reason": first.reason,
-        "problems": len(problems),
+        "problems": count,
     }
-    return _event(entry, f"{entry.key} {first.since_ns}", payload, now_ns)
+    return recording_event(entry, f"{first.since_ns}", payload, now_ns)
 
 
-def _event(entry: Entry, name: str, payload: Mapping[str, object], now_ns: int) -> UserEvent:
-    return UserEvent(
-        user_id=entry.recording.notify_user or LOCAL_USER,
-        event_id=str(uuid.uuid5(uuid.NAMESPACE_OID, name)),
-        timestamp=now_ns // 1_000_000,
-        event_type=EVENT_ERROR,
-        payload=json.dumps(payload).encode(),
-        delivery=DeliverySpec(priority=DeliverySpec.CRITICAL),
-    )
+def _recovery_event(entry: Entry, since_ns: int, until_ns: int, now_ns: int) -> UserEvent:
+    payload = {"recovered_recording": entry.recording.name, "since": format_ns(since_ns), "until": format_ns(until_ns)}
+    return recording_event(entry, f"{since_ns} ended", payload, now_ns, kind=CUSTOM)

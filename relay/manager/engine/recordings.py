@@ -61,6 +61,10 @@ class Entry:
         live = live_kinds(self.recording)
         return [feed_name(ticker, kind) for ticker in self.tickers for kind in self.kinds_of(ticker) if kind in live]
 
+    def saved(self) -> SaveRecording:
+        """Return the command that stores it."""
+        return SaveRecording(self.key, self.recording.SerializeToString())
+
     def kinds_of(self, ticker: str) -> list[str]:
         """Return the kinds that are recorded of one of its tickers."""
         return [kind for kind in self.recording.kinds if (ticker, kind) not in self.unserved]
@@ -90,14 +94,14 @@ class RecordingList:
         for recording in wanted:
             entry = self._merged(checked_recording(recording, now_ns=now_ns))
             if entry.key in before:
-                entry.recording.added_at = before[entry.key].recording.added_at
+                _continue(entry.recording, before[entry.key].recording)
             self.entries[entry.key] = entry
         changed = [
             entry
             for key, entry in self.entries.items()
             if _is_configured(entry) and (key not in before or before[key].recording != entry.recording)
         ]
-        return [*map(DropRecording, sorted(before.keys() - self.entries.keys())), *map(_saved, changed)]
+        return [*map(DropRecording, sorted(before.keys() - self.entries.keys())), *map(Entry.saved, changed)]
 
     def add(self, recording: Recording, *, now_ns: int) -> tuple[Entry, Command]:
         """Add an entry, or extend the owner's entry of that name.
@@ -116,7 +120,7 @@ class RecordingList:
         if _key(new) not in self.entries:
             self._check_room(new)
         entry = self.entries[_key(new)] = self._merged(new)
-        return entry, _saved(entry)
+        return entry, entry.saved()
 
     def remove(self, name: str, owner_mark: str) -> tuple[list[Entry], list[Command]]:
         """Remove the entries of a name; of every owner if ``owner_mark`` is empty.
@@ -188,7 +192,7 @@ class RecordingList:
             new.since = min(filter(None, (old.since, new.since)), default=0)
             new.standby |= old.standby
             new = checked_recording(new, now_ns=new.added_at)
-            new.added_at = old.added_at
+            _continue(new, old)
         return Entry(new)
 
     def _check_room(self, new: Recording) -> None:
@@ -272,9 +276,12 @@ def _key(recording: Recording) -> str:
     return f"{recording.name} {recording.owner_mark}"
 
 
+def _continue(new: Recording, old: Recording) -> None:
+    """Give a changed recording what the manager keeps of it."""
+    new.added_at = old.added_at
+    new.stalled_since = old.stalled_since
+    new.losses_told_until = old.losses_told_until
+
+
 def _is_configured(entry: Entry) -> bool:
     return entry.recording.owner_mark == FROM_SETTINGS
-
-
-def _saved(entry: Entry) -> Command:
-    return SaveRecording(entry.key, entry.recording.SerializeToString())

@@ -42,6 +42,19 @@ def test_the_platforms_events_are_sentences():
     assert notice_of(event(EventType.EVENT_ERROR, stall)) == Notice(
         "Recording *.OKX is stalled", "Since 12:00Z: no slot. See `relay record list`.", True
     )
+    recovery = {"recovered_recording": "*.OKX", "since": "12:00Z", "until": "12:09Z"}
+    assert notice_of(event(EventType.CUSTOM, recovery)) == Notice(
+        "Recording *.OKX runs again", "It was stalled from 12:00Z until 12:09Z."
+    )
+    loss = {"incomplete_recording": "*.OKX", "start": "12:00Z", "end": "12:09Z", "ticker": "A/B.OKX", "kind": "book"}
+    assert notice_of(
+        event(EventType.EVENT_ERROR, loss | {"feeds": 3, "seconds": 42.0, "total_seconds": 90.5})
+    ) == Notice(
+        "Recording *.OKX has lost data",
+        "Between 12:00Z and 12:09Z, A/B.OKX book lacks 42.0 s that no source has. "
+        "In all, 3 feeds lack 90.5 s. See `relay record list`.",
+        True,
+    )
 
 
 @pytest.mark.parametrize("payload", [None, [], {"ticker": 1}, b"\xff\x00", b"[" * 60_000, "a\r\nBcc: x\x1b[2J"])
@@ -104,19 +117,23 @@ def test_a_dead_destination_silences_no_other(monkeypatch, failing, has_room):
 
 def test_an_outage_is_reported_once_after_a_minute_and_a_restart_is_not():
     conditions = Conditions("tcp://relay:5559")
-    seen = {0: "no answer", 59: "no answer", 61: "", 100: "no answer", 160: "no answer", 900: "no answer", 1_000: ""}
+    away = "no answer"
+    seen = {0: away, 59: away, 61: "", 100: away, 160: away, 200: "", 205: away, 900: away, 1_000: "", 1_020: ""}
     news = {second: conditions.on_relay(trouble, second * S) for second, trouble in seen.items()}
     assert {second: one.title for second, one in news.items() if one} == {
         160: "The relay is down",
-        1_000: "The relay is back",
+        1_020: "The relay is back",
     }
-    assert "after 900 s" in news[1_000].body
+    assert "after 900 s" in news[1_020].body
 
 
-def test_a_disk_is_reported_once_a_day():
+def test_a_disk_is_reported_once_a_day_when_it_is_full_and_when_it_has_room_again():
     conditions = Conditions("")
-    seen = {0: "", 1: "filling", 2: "", 3: "filling", 86_401: "filling"}
-    assert [second for second, text in seen.items() if conditions.on_disk(text, second * S)] == [1, 86_401]
+    seen = {0: "", 1: "filling", 2: "", 3: "filling", 86_401: "filling", 86_500: "full", 86_501: "filling"}
+    seen |= {86_502: "full", 90_000: "", 90_180: "", 99_000: ""}
+    news = {second: conditions.on_disk(text, second * S, is_full=text == "full") for second, text in seen.items()}
+    told = {second: one.is_problem for second, one in news.items() if one}
+    assert told == {1: True, 86_401: True, 86_500: True, 90_180: False}
 
 
 @pytest.mark.parametrize("url", ["hunter2", "nothing://hunter2", "tgram://hunter2"])

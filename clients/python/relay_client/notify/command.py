@@ -49,7 +49,7 @@ def command(
 ) -> None:
     """Send your alerts to a chat, by mail or to a webhook.
 
-    Sends trigger events, stalled recordings and your other events to each Apprise URL, and says when the relay is
+    Sends trigger events, news of recordings and your other events to each Apprise URL, and says when the relay is
     down. Other users of this machine can see arguments, so prefer RELAY_NOTIFY_URLS for a URL with a token.
 
     \b

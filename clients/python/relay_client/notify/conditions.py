@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from relay.protocol.alarms import Alarm
 from relay_client.notify.notices import Notice
 
 __all__ = ["Conditions"]
@@ -9,6 +10,8 @@ __all__ = ["Conditions"]
 _SECOND_NS = 10**9
 _PATIENCE_NS = 60 * _SECOND_NS
 """Longer than the restart of a part."""
+_RELAY_CALM_NS = 20 * _SECOND_NS
+_DISK_CALM_NS = 180 * _SECOND_NS
 _DISK_EVERY_NS = 86_400 * _SECOND_NS
 
 
@@ -17,31 +20,42 @@ class Conditions:
 
     def __init__(self, address: str) -> None:
         self._address = address
+        self._relay = Alarm(_RELAY_CALM_NS)
         self._away_ns: int | None = None
-        self._is_reported = False
-        self._disk_ns: int | None = None
+        self._down_ns = 0
+        self._disk = Alarm(_DISK_CALM_NS)
+        self._disk_ns = 0
+        self._was_full = False
 
     def on_relay(self, trouble: str, now_ns: int) -> Notice | None:
         """Take why the relay does not work, or an empty text if it does."""
-        if self._away_ns is None:
-            self._away_ns = now_ns if trouble else None
-            return None
-        seconds = (now_ns - self._away_ns) // _SECOND_NS
         if not trouble:
-            was_reported = self._is_reported
             self._away_ns = None
-            self._is_reported = False
+            if (back_ns := self._relay.rest(now_ns)) is None:
+                return None
+            seconds = (back_ns - self._down_ns) // _SECOND_NS
             body = f"{self._address} answers again after {seconds:,} s. `relay record list` shows what was missed."
-            return Notice.of_text("The relay is back", body) if was_reported else None
-        if self._is_reported or now_ns - self._away_ns < _PATIENCE_NS:
+            return Notice.of_text("The relay is back", body)
+        self._relay.disturb()
+        if self._away_ns is None:
+            self._away_ns = now_ns
+        if now_ns - self._away_ns < _PATIENCE_NS or not self._relay.sound(now_ns):
             return None
-        self._is_reported = True
+        self._down_ns = self._away_ns
+        seconds = (now_ns - self._away_ns) // _SECOND_NS
         body = f"{self._address}: {trouble}, for {seconds:,} s. No alert arrives until it is back."
         return Notice.of_text("The relay is down", body, is_problem=True)
 
-    def on_disk(self, warning: str, now_ns: int) -> Notice | None:
-        """Take the disk's warning, or an empty text."""
-        if not warning or (self._disk_ns is not None and now_ns - self._disk_ns < _DISK_EVERY_NS):
+    def on_disk(self, warning: str, now_ns: int, *, is_full: bool = False) -> Notice | None:
+        """Take the disk's warning, or an empty text. It is repeated daily, and at once when the disk has filled up."""
+        if not warning:
+            if self._disk.rest(now_ns) is None:
+                return None
+            self._was_full = False
+            return Notice.of_text("The relay's disk has room again", "`relay status` shows how long it will last.")
+        is_news = self._disk.sound(now_ns) or (is_full and not self._was_full)
+        if not is_news and now_ns - self._disk_ns < _DISK_EVERY_NS:
             return None
         self._disk_ns = now_ns
+        self._was_full = is_full
         return Notice.of_text("The relay's disk", warning, is_problem=True)

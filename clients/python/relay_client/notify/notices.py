@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from relay_client.events.values import EventType, UserEvent
@@ -93,13 +93,31 @@ def notice_of(event: UserEvent, *, simulates: Callable[[str], bool] = lambda _: 
             body = f"{_cut(str(pattern), _PATTERN_MAX)}. {body}"
         simulated = " (simulated prices)" if simulates(str(fields["ticker"])) else ""
         return Notice.of_text(f"Alert on {fields['ticker']}{simulated}", body)
-    if event.type is EventType.EVENT_ERROR and {"stalled_recording", "since", "reason"} <= fields.keys():
-        place = " ".join(str(fields[name]) for name in ("ticker", "kind") if fields.get(name))
-        body = f"Since {fields['since']}{place and ', '}{place}: {fields['reason']}. See `relay record list`."
-        return Notice.of_text(f"Recording {fields['stalled_recording']} is stalled", body, is_problem=True)
+    if event.type in (EventType.EVENT_ERROR, EventType.CUSTOM) and (notice := _of_recording(fields)) is not None:
+        return notice
     text = payload if isinstance(payload, str) else shown["payload"]
     is_problem = event.type in (EventType.EVENT_ERROR, EventType.STRATEGY_ERROR, EventType.POSITION_LIQUIDATED)
     return Notice.of_text(shown["type"], f"{shown['time']} {text}", is_problem=is_problem)
+
+
+def _of_recording(fields: Mapping[str, object]) -> Notice | None:
+    place = " ".join(str(fields[name]) for name in ("ticker", "kind") if fields.get(name))
+    if {"stalled_recording", "since", "reason"} <= fields.keys():
+        body = f"Since {fields['since']}{place and ', '}{place}: {fields['reason']}. See `relay record list`."
+        return Notice.of_text(f"Recording {fields['stalled_recording']} is stalled", body, is_problem=True)
+    if {"recovered_recording", "since", "until"} <= fields.keys():
+        body = f"It was stalled from {fields['since']} until {fields['until']}."
+        return Notice.of_text(f"Recording {fields['recovered_recording']} runs again", body)
+    if {"incomplete_recording", "start", "end", "feeds", "seconds", "total_seconds"} <= fields.keys():
+        body = f"Between {fields['start']} and {fields['end']}, {place} lacks {fields['seconds']} s that no source has."
+        if fields["feeds"] != 1:
+            body += f" In all, {fields['feeds']} feeds lack {fields['total_seconds']} s."
+        title = f"Recording {fields['incomplete_recording']} has lost data"
+        return Notice.of_text(title, f"{body} See `relay record list`.", is_problem=True)
+    if {"recording", "ticker", "reason", "trade_number"} <= fields.keys():
+        title = f"Recording {fields['recording']} has a gap"
+        return Notice.of_text(title, f"{place}: {fields['reason']}.", is_problem=True)
+    return None
 
 
 def _inert(text: str, length_max: int) -> str:

@@ -142,7 +142,7 @@ class Notifier:
         trouble = self._trouble()
         now_ns = time.monotonic_ns()
         self._look_ns = now_ns + _LOOK_EVERY_NS
-        news = (self._conditions.on_relay(trouble, now_ns), self._conditions.on_disk(self._disk_warning(), now_ns))
+        news = (self._conditions.on_relay(trouble, now_ns), self._disk_news(now_ns))
         for notice in filter(None, news):
             self._pacer.add(notice)
 
@@ -153,13 +153,14 @@ class Notifier:
             return "no answer"
         return "" if self._relay.manager_available else "its manager is unavailable"
 
-    def _disk_warning(self) -> str:
+    def _disk_news(self, now_ns: int) -> Notice | None:
         if self._data_folder is None:
-            return ""
+            return None
         try:
-            return disk_state(self._data_folder, time.time()).warning
+            disk = disk_state(self._data_folder, time.time())
         except OSError as error:
-            return f"the disk of {self._data_folder} cannot be read: {error.strerror}"
+            return self._conditions.on_disk(f"the disk of {self._data_folder} cannot be read: {error.strerror}", now_ns)
+        return self._conditions.on_disk(disk.warning, now_ns, is_full=disk.is_full)
 
     def _start(self, last_for: Collection[int] = ()) -> set[int]:
         """Send what is due, and return to whom. Each message has a thread, so that one that hangs delays no other."""

@@ -87,7 +87,8 @@ class Desk(LiveWorld):
         self.run(self.recorder.tick(self.now_ns))
         if self.recorder.take_demand_change():
             self.want(*self.list.feeds)
-        self.events += self.recorder.stalls(self.now_ns)
+        self.events += self.recorder.news(self.now_ns)
+        self.run(self.recorder.take_unsaved())
 
     def fetch_all(self, code=""):
         """Let an ingestor answer every job that is due; return their ranges in the order in which they ran."""
@@ -262,7 +263,8 @@ def test_what_waits_is_named_and_each_stall_is_reported_once():
     desk.tell(WorkHeartbeat(job_id=running.job_id, attempt=running.attempt, notice="no connection"))
     desk.turn(5)
     desk.turn(120)
-    assert [json.loads(one.payload)["reason"] for one in desk.events[1:]] == ["no connection"]
+    assert desk.recorder.health.stalled
+    assert desk.events == [event], "its end has not been told"
 
 
 def test_entries_of_the_settings_follow_the_settings():
