@@ -160,8 +160,8 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
     )
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop)
-    # The supervisor sends these two during relay restart.
-    loop.add_signal_handler(signal.SIGUSR1, engine.keep_leases)
+    # The supervisor sends these during relay restart. Only that of 0.4.0 sends the first, which would end the process.
+    loop.add_signal_handler(signal.SIGUSR1, lambda: None)
     loop.add_signal_handler(signal.SIGUSR2, partial(stop, may_stay=True))
     sharing = asyncio.create_task(share_address(settings.address_folder, ingestor_id, exchanges, clock=clock))
     _LOG.info("ingestor_started", ingestor_id=ingestor_id, exchanges=list(exchanges), status_port=status.port)
@@ -215,4 +215,5 @@ def _open_log(settings: IngestorSettings) -> EventLog:
         buffer_bytes_max=settings.log_buffer_bytes_max,
         # A flush of a thousand feeds takes this long, and Kafka's work grows with the requests, not their size.
         linger_ms=25,
+        disk=settings.log_disk_path,
     )

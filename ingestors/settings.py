@@ -89,6 +89,8 @@ class IngestorSettings(_Base):
     """Folder for live records while the event log is unreachable, and for downloads; each ingestor needs its own."""
     spill_bytes_max: int = Field(default=1024 * 1024 * 1024, ge=1024 * 1024)
     """Size limit of the spill; trades beyond it are fetched again later."""
+    log_disk_path: Path | None = None
+    """A folder on the event log's disk, if that is on this machine. Nothing is logged while it is nearly full."""
     raw_days: float | None = Field(default=None, ge=0, le=3_650)
     """How long raw messages are kept, for ``relay import --raw``; 0 keeps none. Default: 3, or 0 with a simulation."""
     raw_disk_percent: float = Field(default=5, gt=0, le=90)

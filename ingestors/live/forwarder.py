@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from itertools import islice, repeat
 
 from ingestors.live.spill import LogEntry, Spill
-from relay.errors import RelayError, RetryableError, StorageError
+from relay.errors import RelayError, RetryableError
 from relay.eventlog import EventLog
 from relay.observability import Counters
 from relay.protocol.kinds.registry import TICK
@@ -15,7 +16,11 @@ from relay.protocol.kinds.registry import TICK
 __all__ = ["LogForwarder"]
 
 _TURN_MAX = 2_000
-"""Spilled records that are forwarded in one turn, so that sockets are served in between."""
+_RECORDS_MIN = 20
+_ANSWERS_MIN = 1_000
+"""An answer costs far less than a record."""
+_STEP_NS = 2_000_000
+"""How long a turn spends on old acknowledgements, and as long on old records. It runs on the feeds' thread."""
 _REFUSAL_CHARACTERS_MAX = 400
 _SILENCE_NS = 5_000_000_000
 """After this long without an answer, records go to disk. The producer would hold minutes of them in memory."""
@@ -52,6 +57,10 @@ class LogForwarder:
         self._with_holes: set[tuple[str, bytes]] = set()
         self._spent_at: deque[int] = deque()
         """For each spent segment of the spill, a value of :attr:`appended` that includes all its records."""
+        self._has_refused_spill = False
+        """Whether a record was given up since the spill was last empty."""
+        self._arrived = 0
+        """Records since the last turn. A turn does at least as much, or a busy feed would outrun it."""
         self._oldest = 0
         self.appended = 0
         """How many records were handed to the log."""
@@ -93,44 +102,22 @@ class LogForwarder:
 
     def append(self, entry: LogEntry, *, is_kept: bool = False) -> bool:
         """Append an entry; return False when it could be kept nowhere."""
+        self._arrived += 1
         if self.is_straight and self._append(entry):
             return True
-        try:
-            kept = self._spill.append(entry, is_kept=is_kept)
-        except StorageError:
-            self._counters.add("live.spill.failed")
-            # Memory is the only place left.
-            self._is_silent = False
-            if self.is_straight and self._append(entry):
-                return True
-            kept = False
+        kept = self._spill.append(entry, is_kept=is_kept)
         self._counters.add("live.spill.kept" if kept else "live.spill.dropped")
         return kept
 
     def turn(self) -> None:
         """Hand out acknowledgements, and forward what waits."""
         may_forward = self._watch_silence()
-        for _ in range(len(self._done)):
-            index, entry, error = self._done.popleft()
-            self._unacknowledged.discard(index)
-            if error is None:
-                if self._refusals:
-                    self._refusals.pop((entry.topic, entry.key), None)
-                self._acknowledged(entry)
-            elif not self._gives_up(entry, error):
-                # The log refused it although it was reachable: it goes again, in front of everything newer.
-                self._refused.append(entry)
-        while self._oldest < self.appended and self._oldest not in self._unacknowledged:
-            self._oldest += 1
-        while self._refused and self._append(self._refused[0]):
-            self._refused.popleft()
-            self._spent_at.clear()
-        for _ in range(_TURN_MAX if may_forward else 0):
-            waiting = self._spill.peek() if self.is_prepared and not self._refused else None
-            if waiting is None or not self._append(waiting):
-                break
-            self._spill.take()
-        self._remove_logged_segments()
+        self._take_answers()
+        self._forward_refused()
+        if may_forward and self.is_prepared and not self._refused:
+            self._forward_spilled()
+        self._arrived = 0
+        self._remove_logged_segment()
         self._counters.set("live.log.outstanding", self.outstanding)
         self._counters.set("live.spill.bytes", self._spill.waiting_bytes)
         self._counters.set("live.spill.damaged", self._spill.damaged)
@@ -150,11 +137,53 @@ class LogForwarder:
         self._waiting_since_ns = now_ns
         return True
 
-    def _remove_logged_segments(self) -> None:
+    def _allowance(self, at_least: int = _RECORDS_MIN) -> Iterator[None]:
+        """Yield once for each record that one step of a turn may handle."""
+        until_ns = self._monotonic_ns() + _STEP_NS
+        yield from repeat(None, self._arrived + at_least)
+        for _ in range(_TURN_MAX):
+            if self._monotonic_ns() >= until_ns:
+                return
+            yield
+
+    def _take_answers(self) -> None:
+        for _ in islice(self._allowance(_ANSWERS_MIN), len(self._done)):
+            index, entry, error = self._done.popleft()
+            self._unacknowledged.discard(index)
+            if error is None:
+                if self._refusals:
+                    self._refusals.pop((entry.topic, entry.key), None)
+                self._acknowledged(entry)
+            elif not self._gives_up(entry, error):
+                # The log refused it although it was reachable: it goes again, in front of everything newer.
+                self._refused.append(entry)
+        while self._oldest < self.appended and self._oldest not in self._unacknowledged:
+            self._oldest += 1
+
+    def _forward_refused(self) -> None:
+        for _ in islice(self._allowance(), len(self._refused)):
+            if not self._append(self._refused[0]):
+                return
+            self._refused.popleft()
+            self._spent_at.clear()
+
+    def _forward_spilled(self) -> None:
+        for _ in self._allowance():
+            waiting = self._spill.peek()
+            if waiting is None or not self._append(waiting):
+                return
+            self._spill.take()
+
+    def _remove_logged_segment(self) -> None:
         self._spent_at.extend([self.appended] * (self._spill.spent - len(self._spent_at)))
-        while self._spent_at and self._spent_at[0] <= self._oldest and not self._refused:
+        if self._spent_at and self._spent_at[0] <= self._oldest and not self._refused:
             self._spent_at.popleft()
-            self._spill.remove_spent()
+            if self._has_refused_spill:
+                self._spill.keep_spent()
+            else:
+                self._spill.remove_spent()
+        if not self._spill and not self._spent_at:
+            self._has_refused_spill = False
 
     def _append(self, entry: LogEntry) -> bool:
         note = self._done.append
@@ -173,10 +202,14 @@ class LogForwarder:
         return True
 
     def _gives_up(self, refused: LogEntry, error: BaseException) -> bool:
-        """Count a refusal; return whether the record is dropped. Only trades are retried, so nothing holds them up."""
+        """Count a refusal; return whether the record is dropped.
+
+        What may pass is retried. Of a lasting refusal only trades are, so that nothing holds them up.
+        """
         self._counters.add("live.log.refused")
         self._refusals[refused.topic, refused.key] = str(error)[:_REFUSAL_CHARACTERS_MAX]
-        if refused.topic.endswith(TICK.log_topic):
+        if isinstance(error, RetryableError) or refused.topic.endswith(TICK.log_topic):
             return False
+        self._has_refused_spill = True
         self._with_holes.add((refused.topic, refused.key))
         return True

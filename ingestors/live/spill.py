@@ -7,6 +7,8 @@ A segment is a file of frames; the newest is appended to, the oldest read, and d
 
 ``first`` and ``last`` are the trade ids that the record settles (0 and -1 for none). A frame that is cut short or
 damaged ends its segment: what was written behind it is counted as lost, never read as something else.
+
+While the disk is nearly full, the newest records wait in memory instead, and go to the disk when it has room again.
 """
 
 from __future__ import annotations
@@ -23,13 +25,17 @@ from typing import BinaryIO
 
 import msgspec
 
-from relay.errors import SettingsError, StorageError
+from relay.errors import SettingsError
+from relay.observability.room import Need, RoomWatch, has_room
 
 __all__ = ["LogEntry", "Spill"]
 
 _FRAME = struct.Struct("<II")
 _HEAD = struct.Struct("<qqHH")
 _SUFFIX = ".spill"
+_ENTRY_OVERHEAD_BYTES = 256
+_MOVES_AN_APPEND = 8
+"""Memory empties faster than it fills, but never in one long step."""
 
 
 class LogEntry(msgspec.Struct, frozen=True, gc=False):
@@ -70,21 +76,29 @@ class Spill:
 
     Args:
         folder: made when it does not exist.
-        bytes_max: bound of everything that waits.
-        segment_bytes: size at which the next segment begins.
+        bytes_max: bound of everything that waits on disk.
+        segment_bytes: size at which the next segment begins. Small, because deleting one blocks the feeds' thread.
+        memory_bytes_max: bound of what waits in memory.
 
     Raises:
         SettingsError: the folder cannot be used, or another process uses it.
     """
 
-    def __init__(self, folder: Path, *, bytes_max: int, segment_bytes: int = 16 * 1024 * 1024) -> None:
+    def __init__(
+        self, folder: Path, *, bytes_max: int, segment_bytes: int = 2 * 2**20, memory_bytes_max: int = 128 * 2**20
+    ) -> None:
         self._folder = folder
         self._bytes_max = bytes_max
         self._segment_bytes = segment_bytes
+        self._memory_bytes_max = min(memory_bytes_max, bytes_max)
         self._lock = _locked(folder)
+        self._has_room = RoomWatch(folder, Need.SPILL)
         self._segments: deque[Path] = deque(sorted(folder.glob(f"*{_SUFFIX}")))
         self._spent: deque[Path] = deque()
         self._sizes = {path: path.stat().st_size for path in self._segments}
+        self._disk_bytes = sum(self._sizes.values())
+        self._memory: deque[LogEntry] = deque()
+        self._memory_bytes = 0
         self._number = int(self._segments[-1].stem) if self._segments else 0
         self._writer: BinaryIO | None = None
         self._reading: Iterator[LogEntry] | None = None
@@ -93,8 +107,8 @@ class Spill:
 
     @property
     def waiting_bytes(self) -> int:
-        """Bytes on disk, spent segments included."""
-        return sum(self._sizes.values())
+        """Bytes on disk and in memory, spent segments included."""
+        return self._disk_bytes + self._memory_bytes
 
     def claim(self, epoch: int) -> int:
         """Record this process's epoch and return the previous holder's, or 0. The lock proves that it has ended."""
@@ -107,54 +121,54 @@ class Spill:
         return 0
 
     def __bool__(self) -> bool:
-        return bool(self._segments)
+        return bool(self._segments or self._memory)
 
     @property
     def is_half_full(self) -> bool:
-        """Whether more than half of the bound is used."""
-        return 2 * self.waiting_bytes > self._bytes_max
+        """Whether more than half of a bound is used."""
+        return 2 * self.waiting_bytes > self._bytes_max or 2 * self._memory_bytes > self._memory_bytes_max
 
     def append(self, entry: LogEntry, *, is_kept: bool = False) -> bool:
         """Keep an entry; return False when the bound is reached.
 
         Args:
             is_kept: the entry may exceed the bound by a tenth. It is for gap records.
-
-        Raises:
-            StorageError: the disk is full or broken.
         """
-        payload = entry.encode()
-        frame = _FRAME.pack(len(payload), zlib.crc32(payload)) + payload
-        bound = self._bytes_max + (self._bytes_max // 10 if is_kept else 0)
-        if self.waiting_bytes + len(frame) > bound:
+        frame = _frame(entry)
+        slack = 1.1 if is_kept else 1
+        if self.waiting_bytes + len(frame) > slack * self._bytes_max:
             return False
-        writer = self._segment()
-        try:
-            writer.write(frame)
-            writer.flush()
-        except OSError as error:
-            self._abandon_segment()
-            raise StorageError(f"cannot keep records in {self._folder}: {error}; make room there") from error
-        self._sizes[self._segments[-1]] += len(frame)
-        if self._sizes[self._segments[-1]] >= self._segment_bytes:
-            self._end_segment()
+        if self._has_room():
+            for _ in range(_MOVES_AN_APPEND):
+                if not self._move_to_disk():
+                    break
+            if not self._memory and self._write(frame):
+                return True
+        if self._memory_bytes + _memory_bytes_of(entry) > slack * self._memory_bytes_max:
+            return False
+        self._memory.append(entry)
+        self._memory_bytes += _memory_bytes_of(entry)
         return True
 
     def peek(self) -> LogEntry | None:
         """Return the oldest entry without taking it; None when nothing waits."""
         while self._next is None and self._segments:
             if self._reading is None:
-                if self._writer is not None and len(self._segments) == 1:
+                if len(self._segments) == 1:
                     self._end_segment()
                 self._reading = self._read(self._segments[0])
             self._next = next(self._reading, None)
             if self._next is None:
                 self._spent.append(self._segments.popleft())
                 self._reading = None
+        if self._next is None and self._memory:
+            return self._memory[0]
         return self._next
 
     def take(self) -> None:
-        """Take the entry that was peeked at."""
+        """Take the entry that was just peeked at."""
+        if self._next is None and self._memory:
+            self._memory_bytes -= _memory_bytes_of(self._memory.popleft())
         self._next = None
 
     @property
@@ -165,60 +179,103 @@ class Spill:
     def remove_spent(self) -> None:
         """Delete the oldest spent segment."""
         path = self._spent.popleft()
-        del self._sizes[path]
+        self._disk_bytes -= self._sizes.pop(path)
         path.unlink(missing_ok=True)
+
+    def keep_spent(self) -> None:
+        """Leave the oldest spent segment for the next start."""
+        self._spent.popleft()
 
     def close(self) -> None:
         """Close; what waits stays for the next start, from the beginning of its segment."""
+        while has_room(self._folder, Need.LAST_SPILL) and self._move_to_disk():
+            pass
         self._end_segment()
         self._lock.close()
+
+    def _move_to_disk(self) -> bool:
+        """Move the oldest entry in memory; return whether one was moved."""
+        if not self._memory or not self._write(_frame(self._memory[0])):
+            return False
+        self._memory_bytes -= _memory_bytes_of(self._memory.popleft())
+        return True
+
+    def _write(self, frame: bytes) -> bool:
+        try:
+            writer = self._segment()
+            writer.write(frame)
+            writer.flush()
+        except OSError:
+            # The frame may be cut short, and the reader stops there.
+            self._end_segment()
+            return False
+        self._disk_bytes += len(frame)
+        self._sizes[self._segments[-1]] += len(frame)
+        if self._sizes[self._segments[-1]] >= self._segment_bytes:
+            self._end_segment()
+        return True
 
     def _segment(self) -> BinaryIO:
         if self._writer is None:
             self._number += 1
             path = self._folder / f"{self._number:012}{_SUFFIX}"
-            try:
-                self._writer = path.open("ab")
-            except OSError as error:
-                raise StorageError(f"cannot open {path}: {error}") from error
+            self._writer = path.open("ab")
             self._segments.append(path)
             self._sizes[path] = 0
         return self._writer
 
-    def _abandon_segment(self) -> None:
-        """End a segment whose last frame may be cut short; the reader stops there."""
-        with contextlib.suppress(OSError):
-            self._end_segment()
-
     def _end_segment(self) -> None:
         writer = self._writer
         self._writer = None
-        if writer is not None:
+        if writer is None:
+            return
+        with contextlib.suppress(OSError):
             writer.close()
+        # A disk that refuses every write must not collect a file for each record.
+        if not self._sizes[self._segments[-1]]:
+            path = self._segments.pop()
+            del self._sizes[path]
+            with contextlib.suppress(OSError):
+                path.unlink()
 
     def _read(self, path: Path) -> Iterator[LogEntry]:
-        data = path.read_bytes()
-        at = 0
-        while at < len(data):
-            payload = _payload(data, at)
-            if payload is None:
-                self.damaged += 1
-                return
-            try:
-                entry = LogEntry.decode(payload)
-            except ValueError:
-                self.damaged += 1
-                return
-            yield entry
-            at += _FRAME.size + len(payload)
+        """Yield a segment's entries, reading no further ahead than a buffer."""
+        with path.open("rb") as file:
+            left_bytes = os.fstat(file.fileno()).st_size
+            while left_bytes:
+                try:
+                    payload = _payload(file, left_bytes)
+                    entry = LogEntry.decode(payload)
+                except ValueError:
+                    self.damaged += 1
+                    return
+                left_bytes -= _FRAME.size + len(payload)
+                yield entry
 
 
-def _payload(data: bytes, at: int) -> bytes | None:
-    if len(data) - at < _FRAME.size:
-        return None
-    length, crc = _FRAME.unpack_from(data, at)
-    payload = data[at + _FRAME.size : at + _FRAME.size + length]
-    return payload if len(payload) == length and zlib.crc32(payload) == crc else None
+def _frame(entry: LogEntry) -> bytes:
+    payload = entry.encode()
+    return _FRAME.pack(len(payload), zlib.crc32(payload)) + payload
+
+
+def _memory_bytes_of(entry: LogEntry) -> int:
+    return len(entry.value) + _ENTRY_OVERHEAD_BYTES
+
+
+def _payload(file: BinaryIO, left_bytes: int) -> bytes:
+    """Read the next frame.
+
+    Raises:
+        ValueError: it is cut short or damaged.
+    """
+    head = file.read(_FRAME.size)
+    if len(head) < _FRAME.size:
+        raise ValueError("expected the head of a frame")
+    length, crc = _FRAME.unpack(head)
+    payload = file.read(min(length, left_bytes))
+    if len(payload) != length or zlib.crc32(payload) != crc:
+        raise ValueError("expected a frame that fits its length and checksum")
+    return payload
 
 
 def _locked(folder: Path) -> BinaryIO:

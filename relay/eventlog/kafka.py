@@ -5,8 +5,9 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import Future
+from pathlib import Path
 
 from confluent_kafka import (
     OFFSET_BEGINNING,
@@ -26,7 +27,8 @@ from relay.eventlog.damage import is_damage, step_over
 from relay.eventlog.kafka_follower import CONSUMER_CONFIG, KafkaFollower
 from relay.eventlog.kafka_producer import OnDelivery, RecoveringProducer
 from relay.eventlog.port import RECORD_BYTES_MAX, LogIdentity, LogPosition, LogRecord, TopicSpec, partition_of
-from relay.eventlog.retention import update_retention
+from relay.eventlog.retention import read_retention, retention_config, update_retention, wanted_ms
+from relay.observability.room import Need, RoomWatch
 from relay.protocol.codes import ErrorCode
 
 __all__ = ["KafkaEventLog"]
@@ -55,6 +57,8 @@ class KafkaEventLog:
         buffer_bytes_max: bound of what waits for acknowledgement; over it ``append`` refuses.
         options: further librdkafka options for every connection, such as SASL and TLS.
         linger_ms: how long a record waits for others to share its request.
+        held_topics: those that this process stores. The broker keeps their records until :meth:`trim` deletes them.
+        disk: a folder on the log's disk. While that is nearly full, ``append`` refuses.
     """
 
     def __init__(
@@ -65,7 +69,11 @@ class KafkaEventLog:
         buffer_bytes_max: int = 64 * 1024 * 1024,
         options: Mapping[str, str] | None = None,
         linger_ms: int = 5,
+        held_topics: Collection[str] = (),
+        disk: Path | None = None,
     ) -> None:
+        self._held_topics = held_topics
+        self._has_room = None if disk is None else RoomWatch(disk, Need.FEEDS)
         self._connection = {
             **(options or {}),
             "bootstrap.servers": bootstrap_servers,
@@ -113,7 +121,7 @@ class KafkaEventLog:
             self._partitions.pop(spec.name, None)
             if found is None:
                 config = {
-                    "retention.ms": str(spec.retention_ms),
+                    **retention_config(spec.retention_ms, holds=spec.name in self._held_topics),
                     "max.message.bytes": "1048588",
                     "message.timestamp.type": "LogAppendTime",
                 }
@@ -123,8 +131,8 @@ class KafkaEventLog:
                     f"topic {spec.name} has {len(found.partitions)} partitions, settings say {spec.partitions}; "
                     f"set topic_partitions to {len(found.partitions)}, or grow the topic to {spec.partitions}"
                 )
-        stated = [spec for spec in topics if spec.updates_retention and spec.name in existing]
-        update_retention(admin, stated, timeout_s=_ADMIN_TIMEOUT_S)
+        present = [spec for spec in topics if spec.name in existing]
+        update_retention(admin, present, held=self._held_topics, timeout_s=_ADMIN_TIMEOUT_S)
         if not wanted:
             return
         for name, created in admin.create_topics(wanted, operation_timeout=_ADMIN_TIMEOUT_S).items():
@@ -148,6 +156,38 @@ class KafkaEventLog:
                 raise RetryableError(f"topics {', '.join(sorted(missing))} do not show up", code=ErrorCode.UNAVAILABLE)
             if missing:
                 time.sleep(0.02)
+
+    def trim(self, topic: str, stored: Callable[[], Mapping[int, int]], *, now_ns: int) -> int:
+        """Delete the records of a held topic that are both stored and past its retention; return how many.
+
+        Args:
+            stored: returns, by partition, the offset before which every record is stored. Called only if one is old.
+
+        Raises:
+            RetryableError: the log refuses, or does not answer.
+        """
+        admin = self._admin_client()
+        try:
+            found_ms = read_retention(admin, [topic], timeout_s=_ADMIN_TIMEOUT_S)[topic]
+            keep_ms = wanted_ms(found_ms)
+            if keep_ms == found_ms:
+                # The topic is not held, as after a change with the broker's own tools.
+                update_retention(admin, [TopicSpec(topic, 0, keep_ms)], held=[topic], timeout_s=_ADMIN_TIMEOUT_S)
+                return 0
+            # The ends come first: a record that is appended in between is young.
+            expired = dict(enumerate(self.end_offsets(topic)))
+            expired.update(self.offsets_at(topic, now_ns - keep_ms * 1_000_000))
+            starts = self.start_offsets(topic)
+            if all(offset <= starts[partition] for partition, offset in expired.items()):
+                return 0
+            limits = {partition: min(offset, expired.get(partition, 0)) for partition, offset in stored().items()}
+            due = [TopicPartition(topic, p, limit) for p, limit in limits.items() if limit > starts[p]]
+            if due:
+                for done in admin.delete_records(due, request_timeout=_ADMIN_TIMEOUT_S).values():
+                    done.result()
+        except KafkaException as error:
+            raise _unavailable(f"deleting old records of {topic}", error) from error
+        return sum(one.offset - starts[one.partition] for one in due)
 
     def prepare(self, topic: str) -> int:
         return self._partition_count(topic, timeout_s=_PREPARE_TIMEOUT_S)
@@ -176,6 +216,10 @@ class KafkaEventLog:
         self._produce(topic, key, value, on_delivery)
 
     def _produce(self, topic: str, key: bytes, value: bytes, on_delivery: OnDelivery) -> None:
+        if self._has_room is not None and not self._has_room():
+            raise RetryableError(
+                "the event log's disk is full; make room there", code=ErrorCode.OVERLOADED, retry_after_ms=500
+            )
         try:
             self._producer.produce(topic, self._partition(topic, key), key, value, on_delivery)
         except BufferError as error:

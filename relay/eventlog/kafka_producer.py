@@ -2,6 +2,7 @@
 
 librdkafka gives a producer up for good when the broker's sequence numbers no longer match its own, which happens when
 a broker loses its newest records. The producer is then replaced, and unacknowledged records are sent again in order.
+The same keeps the records of a topic that the log lacks, until the jobs have created it again.
 """
 
 from __future__ import annotations
@@ -31,6 +32,14 @@ _PRODUCER_ERRORS = (
     KafkaError.UNKNOWN_PRODUCER_ID,
 )
 """Delivery errors that are the producer's fault, not the record's."""
+_NO_TOPIC = (
+    # For what was queued when the topic came back with another id.
+    KafkaError._DESTROY,
+    KafkaError._UNKNOWN_TOPIC,
+    KafkaError._UNKNOWN_PARTITION,
+    KafkaError.UNKNOWN_TOPIC_OR_PART,
+    KafkaError.UNKNOWN_TOPIC_ID,
+)
 
 
 class RecoveringProducer:
@@ -54,6 +63,9 @@ class RecoveringProducer:
             BufferError: the queue is full, or the producer is being replaced.
             KafkaException: the record is refused.
         """
+        # Asked before the lock too, which a replacement holds while it sends everything again.
+        if self._failure is not None:
+            raise BufferError
         with self._lock:
             if self._failure is not None:
                 raise BufferError
@@ -64,6 +76,10 @@ class RecoveringProducer:
             except BaseException as error:
                 del self._unacknowledged[number]
                 if isinstance(error, KafkaException) and error.args[0].code() == KafkaError._FATAL:
+                    raise BufferError from error
+                if isinstance(error, KafkaException) and error.args[0].code() in _NO_TOPIC:
+                    # This producer would not ask for the topic again for minutes.
+                    self._fail(self.client, error)
                     raise BufferError from error
                 raise
 
@@ -91,7 +107,7 @@ class RecoveringProducer:
         self.client.produce(topic, value, key, partition=partition, on_delivery=report)
 
     def _delivered(self, client: Producer, number: int, error: KafkaError | None, message: Message) -> None:
-        if error is not None and error.code() in _PRODUCER_ERRORS:
+        if error is not None and error.code() in (*_PRODUCER_ERRORS, *_NO_TOPIC):
             self._fail(client, error)
         elif (record := self._unacknowledged.pop(number, None)) is not None:
             record[-1](error, message)

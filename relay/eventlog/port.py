@@ -13,6 +13,7 @@ from relay.protocol.kinds.registry import BOOK, LOG_TOPICS, QUOTE, TICK
 __all__ = [
     "BOOK_TOPICS",
     "CONTROL_TOPIC",
+    "HELD_MS",
     "HISTORY_TOPIC",
     "PAST_TOPIC",
     "RECORD_BYTES_MAX",
@@ -27,12 +28,15 @@ __all__ = [
     "LogPosition",
     "LogRecord",
     "TopicSpec",
+    "is_held",
     "partition_of",
     "platform_topics",
 ]
 
 RECORD_BYTES_MAX = 1_000_000
 """A record of more bytes, key and value, is refused: the log's batches are bounded."""
+HELD_MS = 10**15
+"""Added to the ``retention.ms`` of a topic whose records a job deletes itself, once it has stored them."""
 HISTORY_TOPIC = "market-ohlc"
 """OHLCBatch (and final bars made from ticks), key = ticker."""
 SYMBOL_TOPIC = "symbol-metadata"
@@ -217,6 +221,11 @@ class EventLog(Protocol):
 
     def close(self) -> None:
         """Flush briefly and release all resources."""
+
+
+def is_held(retention_ms: int) -> bool:
+    """Return whether a ``retention.ms`` includes :data:`HELD_MS`."""
+    return HELD_MS <= retention_ms < 2 * HELD_MS
 
 
 def partition_of(key: bytes, partitions: int) -> int:

@@ -1,37 +1,75 @@
-"""Changes the retention of existing topics."""
+"""The retention of topics, and how a job holds it back for the records that it has yet to store.
+
+A broker deletes by age alone. So a job that stores a topic *holds* it: it adds ``HELD_MS`` to the topic's
+``retention.ms``, and deletes the records itself. The wanted retention stays readable in the sum, whoever has set it.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 import structlog
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
 
-from relay.eventlog.port import TopicSpec
+from relay.eventlog.port import HELD_MS, TopicSpec, is_held
 
-__all__ = ["update_retention"]
+__all__ = ["read_retention", "retention_config", "update_retention", "wanted_ms"]
 
+_SEGMENTS_A_RETENTION = 7
+_SEGMENT_MS_MIN = 600_000
 _LOG = structlog.get_logger(__name__)
 
 
-def update_retention(admin: AdminClient, topics: Sequence[TopicSpec], *, timeout_s: float) -> None:
-    """Set ``retention.ms``. A refusal is logged, because the jobs work with any retention."""
-    changes = [
-        ConfigResource(
-            ResourceType.TOPIC,
-            topic.name,
-            incremental_configs=[
-                ConfigEntry("retention.ms", str(topic.retention_ms), incremental_operation=AlterConfigOpType.SET)
-            ],
-        )
-        for topic in topics
-    ]
-    if not changes:
+def wanted_ms(retention_ms: int) -> int:
+    """Return how long a topic with this ``retention.ms`` keeps stored records; -1 is forever."""
+    return retention_ms - HELD_MS if is_held(retention_ms) else retention_ms
+
+
+def retention_config(keep_ms: int, *, holds: bool) -> dict[str, str]:
+    """Return a topic's settings."""
+    if not (holds and 0 <= keep_ms < HELD_MS):
+        return {"retention.ms": str(keep_ms)}
+    # Deleting records frees only closed segments.
+    segment_ms = max(keep_ms // _SEGMENTS_A_RETENTION, _SEGMENT_MS_MIN)
+    return {"retention.ms": str(HELD_MS + keep_ms), "segment.ms": str(segment_ms)}
+
+
+def read_retention(admin: AdminClient, names: Sequence[str], *, timeout_s: float) -> dict[str, int]:
+    """Return the ``retention.ms`` of topics.
+
+    Raises:
+        KafkaException: the broker refuses, or does not answer.
+    """
+    resources = [ConfigResource(ResourceType.TOPIC, name) for name in names]
+    described = admin.describe_configs(resources, request_timeout=timeout_s)
+    return {resource.name: int(done.result()["retention.ms"].value) for resource, done in described.items()}
+
+
+def update_retention(
+    admin: AdminClient, topics: Sequence[TopicSpec], *, held: Collection[str], timeout_s: float
+) -> None:
+    """Apply the retention that was set, and hold topics. A refusal is logged, because the jobs work without it."""
+    concerned = {topic.name: topic for topic in topics if topic.updates_retention or topic.name in held}
+    if not concerned:
         return
-    for resource, done in admin.incremental_alter_configs(changes, request_timeout=timeout_s).items():
-        try:
-            done.result()
-        except KafkaException as error:
-            advice = "topic_retention_hours is not in effect; set retention.ms with the broker's own tools"
-            _LOG.error("retention_not_set", topic=resource.name, error=f"{error.args[0].str()}; {advice}")
+    try:
+        changes = []
+        for name, found_ms in read_retention(admin, list(concerned), timeout_s=timeout_s).items():
+            topic = concerned[name]
+            keep_ms = topic.retention_ms if topic.updates_retention else wanted_ms(found_ms)
+            # A job of another process may hold it.
+            config = retention_config(keep_ms, holds=name in held or is_held(found_ms))
+            if config["retention.ms"] != str(found_ms):
+                changes.append(_change(name, config))
+        if changes:
+            for done in admin.incremental_alter_configs(changes, request_timeout=timeout_s).values():
+                done.result()
+    except KafkaException as error:
+        advice = "the broker deletes by its own retention.ms, also what is not stored; allow the jobs to change it"
+        _LOG.error("retention_not_set", topics=sorted(concerned), error=f"{error.args[0].str()}; {advice}")
+
+
+def _change(name: str, config: Mapping[str, str]) -> ConfigResource:
+    entries = [ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET) for key, value in config.items()]
+    return ConfigResource(ResourceType.TOPIC, name, incremental_configs=entries)

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import itertools
 import threading
+import time
 import uuid
 from collections.abc import Iterator
 from concurrent.futures import Future
+from contextlib import closing, suppress
+from functools import partial
 
 import pytest
 from confluent_kafka.admin import AdminClient, ConfigResource
@@ -14,7 +17,7 @@ from confluent_kafka.admin import AdminClient, ConfigResource
 from relay.errors import RetryableError, SettingsError, StorageError
 from relay.eventlog.kafka import KafkaEventLog
 from relay.eventlog.memory import MemoryEventLog
-from relay.eventlog.port import RECORD_BYTES_MAX, EventLog, TopicSpec
+from relay.eventlog.port import HELD_MS, RECORD_BYTES_MAX, EventLog, TopicSpec
 from tests.support.processes import wait_until
 
 HOUR_MS = 3_600_000
@@ -232,3 +235,73 @@ def test_only_a_stated_retention_changes_an_existing_topic(name, request):
     log.ensure_topics([TopicSpec(topic, 1, 3 * HOUR_MS, updates_retention=True)])
     log.close()
     wait_until(lambda: retention_ms() == 3 * HOUR_MS, what="the new retention")
+
+
+@pytest.fixture(params=["embedded", pytest.param("kafka", marks=pytest.mark.kafka)])
+def servers(request):
+    return request.getfixturevalue(request.param).bootstrap_servers
+
+
+def _retention_ms(servers, topic):
+    admin = AdminClient({"bootstrap.servers": servers})
+    [described] = admin.describe_configs([ConfigResource("topic", topic)]).values()
+    return int(described.result()["retention.ms"].value)
+
+
+def test_a_held_topic_loses_only_records_that_are_both_stored_and_old(servers):
+    topic = f"t-{uuid.uuid4()}"
+    other = KafkaEventLog(servers, client_id="another job")
+    sink = KafkaEventLog(servers, client_id="sink", held_topics=[topic])
+    with closing(other), closing(sink):
+        other.ensure_topics([TopicSpec(topic, 1, 5 * HOUR_MS)])
+        sink.ensure_topics([TopicSpec(topic, 1, 9 * HOUR_MS)])
+        wait_until(lambda: _retention_ms(servers, topic) == HELD_MS + 5 * HOUR_MS, what="the topic to be held")
+        other.ensure_topics([TopicSpec(topic, 1, HOUR_MS, updates_retention=True)])
+        wait_until(lambda: _retention_ms(servers, topic) == HELD_MS + HOUR_MS, what="the lower retention")
+        for number in range(10):
+            sink.append(topic, key=b"k", value=b"%d" % number).result(30)
+        later_ns = time.time_ns() + 2 * HOUR_MS * 10**6
+        assert sink.trim(topic, lambda: {0: 10}, now_ns=time.time_ns()) == 0
+        assert sink.trim(topic, dict, now_ns=later_ns) == 0
+        assert sink.trim(topic, lambda: {0: 4}, now_ns=later_ns) == 4
+        assert [int(record.value) for record in sink.read(topic, partition=0)] == list(range(4, 10))
+
+
+def test_a_topic_that_its_operator_keeps_forever_is_never_trimmed(servers):
+    topic = f"t-{uuid.uuid4()}"
+    with closing(KafkaEventLog(servers, client_id="sink", held_topics=[topic])) as sink:
+        sink.ensure_topics([TopicSpec(topic, 1, -1)])
+        sink.ensure_topics([TopicSpec(topic, 1, HOUR_MS)])
+        sink.append(topic, key=b"k", value=b"1").result(30)
+        assert sink.trim(topic, lambda: {0: 1}, now_ns=2 * time.time_ns()) == 0
+        assert _retention_ms(servers, topic) == -1
+
+
+def test_records_wait_in_order_while_the_log_lacks_their_topic(servers, monkeypatch):
+    replaced = threading.Event()
+    monkeypatch.setattr("relay.eventlog.kafka_producer._LOG.error", lambda *_: replaced.set())
+    spec = TopicSpec(f"t-{uuid.uuid4()}", 1, HOUR_MS)
+    admin = AdminClient({"bootstrap.servers": servers, "log_level": 0})
+    # librdkafka would fail the records only after half a minute.
+    options = {"topic.metadata.propagation.max.ms": "500"}
+    with closing(KafkaEventLog(servers, client_id="ingestor", options=options)) as log:
+        log.ensure_topics([spec])
+        log.append(spec.name, key=b"k", value=b"old").result(30)
+        admin.delete_topics([spec.name])[spec.name].result()
+        wait_until(lambda: spec.name not in admin.list_topics(timeout=30).topics, what="the topic to go")
+        answers = []
+
+        def appended(value):
+            with suppress(RetryableError):
+                log.append_then(spec.name, key=b"k", value=value, done=answers.append)
+                return True
+            return False
+
+        for number in range(5):
+            wait_until(partial(appended, b"%d" % number), what="the producer to take a record")
+        wait_until(lambda: replaced.is_set() or answers, what="the producer to notice")
+        with closing(KafkaEventLog(servers, client_id="jobs")) as jobs:
+            jobs.ensure_topics([spec])
+            wait_until(lambda: len(answers) == 5, what="the answers")
+            assert answers == [None] * 5
+            assert [int(record.value) for record in jobs.read(spec.name, partition=0)] == list(range(5))

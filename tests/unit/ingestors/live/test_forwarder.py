@@ -211,11 +211,52 @@ def test_one_silent_partition_does_not_hold_up_the_others(world):
 
 
 def test_records_wait_in_memory_when_the_disk_is_full_and_the_log_silent(world, monkeypatch):
-    def full(*_, **__):
-        raise StorageError("no space left")
-
-    monkeypatch.setattr(world.spill, "append", full)
     world.log.late = []
-    _put_one_a_second(world, range(20))
-    assert world.logged() == list(range(20))
+    _put_one_a_second(world, range(8))
+    monkeypatch.setattr(world.spill, "_has_room", lambda: False)
+    _put_one_a_second(world, range(8, 20))
+    world.log.late = None
+    _put_one_a_second(world, range(20, 30))
+    assert world.logged() == list(range(30))
     assert world.counters.get("live.spill.dropped") == 0
+
+
+def test_a_quote_is_retried_after_a_refusal_that_may_pass(world):
+    world.log.late = []
+    world.forwarder.append(LogEntry("market-quote", b"k", b"7"))
+    world.log.late.pop().set_exception(RetryableError("no such topic"))
+    world.forwarder.turn()
+    assert world.logged() == [7, 7]
+
+
+def test_a_spilled_quote_that_the_log_refuses_stays_for_the_next_start(world, tmp_path):
+    world.log.is_away = True
+    world.forwarder.append(LogEntry("market-quote", b"k", b"7"))
+    world.log.is_away = False
+    world.log.refusals = 1
+    for _ in range(3):
+        world.forwarder.turn()
+    assert (world.logged(), world.forwarder.is_straight) == ([], True)
+    world.forwarder.close()
+    successor = World(tmp_path)
+    for _ in range(3):
+        successor.forwarder.turn()
+    assert successor.logged() == [7]
+    assert not list(tmp_path.glob("*.spill"))
+
+
+def test_on_a_slow_machine_a_turn_forwards_little_more_than_has_arrived(world, monkeypatch):
+    world.log.is_away = True
+    world.put(range(1_000))
+    world.forwarder.turn()
+    world.log.is_away = False
+    append = world.log.append
+
+    def slowly(*arguments, **options):
+        world.seconds += 0.001
+        return append(*arguments, **options)
+
+    monkeypatch.setattr(world.log, "append", slowly)
+    world.put(range(1_000, 1_100))
+    world.forwarder.turn()
+    assert world.logged() == list(range(120))

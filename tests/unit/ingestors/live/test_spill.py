@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ingestors.live.spill import LogEntry, Spill
-from relay.errors import SettingsError, StorageError
+from relay.errors import SettingsError
 
 
 def entry(number: int, size: int = 20) -> LogEntry:
@@ -81,9 +81,7 @@ def test_the_bound_holds_and_leaves_room_for_what_explains_the_rest(tmp_path: Pa
     assert spill.append(entry(0))
 
 
-def test_a_full_disk_is_an_error_and_what_was_kept_stays_readable(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_after_a_failed_write_records_wait_in_memory_and_keep_their_order(tmp_path, monkeypatch):
     spill = Spill(tmp_path, bytes_max=1 << 20)
     spill.append(entry(1))
 
@@ -95,10 +93,34 @@ def test_a_full_disk_is_an_error_and_what_was_kept_stays_readable(
             return None
 
     monkeypatch.setattr(spill, "_writer", Full())
-    with pytest.raises(StorageError, match="make room"):
-        spill.append(entry(2))
+    assert spill.append(entry(2))
     spill.append(entry(3))
-    assert drained(spill) == [1, 3]
+    assert drained(spill) == [1, 2, 3]
+
+
+def test_a_nearly_full_disk_gets_no_record_and_half_of_the_memory_is_left_to_trades(tmp_path, monkeypatch):
+    spill = Spill(tmp_path, bytes_max=1 << 20, memory_bytes_max=10_000)
+    spill.append(entry(0))
+    written = sum(path.stat().st_size for path in tmp_path.glob("*.spill"))
+    monkeypatch.setattr(spill, "_has_room", lambda: False)
+    kept = 1
+    crowded_at = 0
+    while spill.append(entry(kept)):
+        kept += 1
+        crowded_at = crowded_at or (kept if spill.is_half_full else 0)
+    assert abs(2 * crowded_at - kept) <= 4
+    assert sum(path.stat().st_size for path in tmp_path.glob("*.spill")) == written
+    assert drained(spill) == list(range(kept))
+    assert (bool(spill), spill.waiting_bytes) == (False, 0)
+
+
+def test_what_waits_in_memory_goes_to_the_disk_at_a_stop(tmp_path, monkeypatch):
+    spill = Spill(tmp_path, bytes_max=1 << 20)
+    monkeypatch.setattr(spill, "_has_room", lambda: False)
+    for number in range(50):
+        spill.append(entry(number))
+    spill.close()
+    assert drained(Spill(tmp_path, bytes_max=1 << 20)) == list(range(50))
 
 
 @settings(max_examples=150, deadline=None)

@@ -1,0 +1,128 @@
+"""Who may still write on a disk that is nearly full, and the reserve file.
+
+Every limit is a number of steps, and a step is 1/64 of the disk, at most 64 MiB::
+
+    free steps   below them
+    7            the spill keeps records in memory; no compaction
+    6            ingestors write nothing to the log; the jobs still store what it holds
+    3            an ingestor that stops gives up the records in its memory
+    2            no log server is started
+    1            Kafka is ended
+
+The reserve is four steps, and is given up only below two. So it lets the log, the jobs and a deletion work, but never
+the feeds. Only an operator's command gives it up: whatever has filled the disk would take it too.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import time
+from contextlib import suppress
+from enum import IntEnum
+from pathlib import Path
+
+from rich.filesize import decimal
+
+__all__ = [
+    "FREE_BY_HAND",
+    "Need",
+    "RoomWatch",
+    "give_up_reserve",
+    "has_room",
+    "keep_reserve",
+    "lack_of_room",
+    "remove_reserve",
+]
+
+FREE_BY_HAND = "remove other files from that disk first (docs/operations.md#a-full-disk)"
+_STEPS_A_DISK = 64
+_STEP_BYTES_MAX = 64 * 2**20
+_RESERVE_STEPS = 4
+_RESERVE_FILE = "reserve"
+_LOOK_EVERY_S = 0.05
+
+
+class Need(IntEnum):
+    """The free steps that an activity needs."""
+
+    LOG_RUNNING = 1
+    LOG_START = 2
+    LAST_SPILL = 3
+    FEEDS = 6
+    SPILL = 7
+    NEW_RESERVE = 12
+
+    def bytes_on(self, total_bytes: int) -> int:
+        """Return the free bytes that it needs on a disk of this size."""
+        return self * _step_bytes(total_bytes)
+
+
+class RoomWatch:
+    """:func:`has_room` for a caller that asks with every record."""
+
+    def __init__(self, folder: Path, need: Need) -> None:
+        self._folder = folder
+        self._need = need
+        self._look_at_s = float("-inf")
+        self._has_room = True
+
+    def __call__(self) -> bool:
+        if (now_s := time.monotonic()) >= self._look_at_s:
+            self._look_at_s = now_s + _LOOK_EVERY_S
+            self._has_room = has_room(self._folder, self._need)
+        return self._has_room
+
+
+def has_room(folder: Path, need: Need) -> bool:
+    """Return whether the disk of a folder, which need not exist yet, has room for an activity."""
+    return not lack_of_room(folder, need)
+
+
+def lack_of_room(folder: Path, need: Need) -> str:
+    """Return how much room is expected and how much there is; empty if it suffices."""
+    free_bytes, total_bytes = _usage(folder)
+    needed_bytes = need.bytes_on(total_bytes)
+    if free_bytes >= needed_bytes:
+        return ""
+    return f"expected {decimal(needed_bytes)} free on the disk of {folder}, found {decimal(free_bytes)}"
+
+
+def keep_reserve(folder: Path) -> None:
+    """Create the reserve, if it is missing and the feeds would still have room."""
+    path = folder / _RESERVE_FILE
+    size_bytes = _RESERVE_STEPS * _step_bytes(_usage(folder)[1])
+    with suppress(OSError):
+        is_whole = path.exists() and path.stat().st_size >= size_bytes
+        if is_whole or not has_room(folder, Need.NEW_RESERVE):
+            return
+        with path.open("wb") as file:
+            if hasattr(os, "posix_fallocate"):
+                os.posix_fallocate(file.fileno(), 0, size_bytes)
+            else:
+                file.write(os.urandom(size_bytes))
+
+
+def give_up_reserve(folder: Path) -> None:
+    """Free the reserve if the disk is full."""
+    if not has_room(folder, Need.LOG_START):
+        remove_reserve(folder)
+
+
+def remove_reserve(folder: Path) -> None:
+    """Free the reserve."""
+    with suppress(OSError):
+        (folder / _RESERVE_FILE).unlink()
+
+
+def _step_bytes(total_bytes: int) -> int:
+    return min(total_bytes // _STEPS_A_DISK, _STEP_BYTES_MAX)
+
+
+def _usage(folder: Path) -> tuple[int, int]:
+    """Return the free and the total bytes. A disk that cannot be measured sets no limit."""
+    for place in (folder, *folder.parents):
+        with suppress(OSError):
+            usage = shutil.disk_usage(place)
+            return usage.free, usage.total
+    return 0, 0
