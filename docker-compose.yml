@@ -62,6 +62,8 @@ x-ingestor: &ingestor
     RELAY_INGESTOR_LOG_BOOTSTRAP_SERVERS: kafka:9092
     RELAY_INGESTOR_RELAY_ENDPOINTS: '["tcp://gateway:5556"]'
     RELAY_INGESTOR_SPILL_PATH: /var/lib/relay/ingestor/spill
+    # All volumes are on one disk, unless the engine is told otherwise.
+    RELAY_INGESTOR_LOG_DISK_PATH: /var/lib/relay/ingestor
     TICK_RECORDS: ${TICK_RECORDS:-}
     RELAY_INGESTOR_EXCHANGES: ${EXCHANGES:-BINANCE,KRAKEN,COINBASE}
     # Passed on only if they are set.
@@ -89,6 +91,7 @@ services:
     <<: *restart
     image: apache/kafka:4.4.0
     user: appuser
+    command: [bash, /mnt/shared/config/with-room.sh, /var/lib/kafka/data, /etc/kafka/docker/run]
     environment:
       CLUSTER_ID: Zm9yLXRoaXMtcmVsYXktMQ
       KAFKA_HEAP_OPTS: -Xms64m -Xmx512m
@@ -238,8 +241,10 @@ services:
     environment:
       RELAY_JOB_MASTER: ${SPARK_MASTER:-local[2]}
       RELAY_JOB_LOG_BOOTSTRAP_SERVERS: kafka:9092
-      # Without a value, it is passed on only if .env sets it.
+      # Without a value, these are passed on only if .env sets them.
       RELAY_JOB_KEEP_DAYS:
+      RELAY_JOB_TOPIC_RETENTION_HOURS:
+      RELAY_JOB_BOOK_TOPIC_RETENTION_HOURS:
       RELAY_JOB_CATALOG_URI: &writer-catalog postgresql+psycopg2://relay:${CATALOG_PASSWORD:-local-only-catalog}@catalog:5432/lake
       RELAY_JOB_CATALOG_PROPERTIES: *catalog-properties
       RELAY_JOB_WAREHOUSE: s3://lake/warehouse

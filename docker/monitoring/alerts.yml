@@ -108,6 +108,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "keep_days would delete many days at once, and waits. Check the clock, then run `relay data expire`."
+      - alert: RelayLogReplaced
+        expr: market_log_replaced > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The event log was replaced. Check what is missing, then run `relay log acknowledge`."
       - alert: RelayDiskLow
         expr: market_disk_free_bytes / market_disk_total_bytes < 0.1
         for: 5m

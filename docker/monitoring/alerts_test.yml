@@ -72,6 +72,7 @@ tests:
       - {series: market_books_records_lost_to_retention, values: 0+0x4 7+0x25 0+0x29}
       - {series: market_past_records_lost_to_retention, values: 0+0x60}
       - {series: market_maintenance_failures, values: 0+0x4 1+1x25 26+0x29}
+      - {series: market_log_replaced, values: 0+0x4 1+0x25 0+0x29}
       - {series: market_maintenance_retention_held, values: 0+0x4 1+0x25 0+0x29}
     promql_expr_test:
       - {expr: ALERTS, eval_time: 4m, exp_samples: []}
@@ -84,4 +85,5 @@ tests:
           - {labels: '{alertname="RelayJobRestarts", consumer="books"}', value: 1}
           - {labels: '{alertname="RelayRecordsExpiredUnread", consumer="books"}', value: 1}
           - {labels: '{alertname="RelayMaintenanceFails"}', value: 1}
+          - {labels: '{alertname="RelayLogReplaced"}', value: 1}
           - {labels: '{alertname="RelayRetentionWaits"}', value: 1}

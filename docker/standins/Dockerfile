@@ -8,9 +8,11 @@ RUN apt-get update -qq \
  && rm -rf /var/lib/apt/lists/*
 RUN useradd --create-home --shell /bin/bash appuser && install -d -o appuser /var/lib/kafka/data
 COPY kafka-jars /opt/kafka/libs
-COPY kafka-entrypoint.sh kafka-log4j2.properties /opt/kafka/
+COPY kafka-log4j2.properties /opt/kafka/
+COPY kafka-entrypoint.sh /etc/kafka/docker/run
+RUN chmod 755 /etc/kafka/docker/run
 USER appuser
-CMD ["sh", "/opt/kafka/kafka-entrypoint.sh"]
+CMD ["/etc/kafka/docker/run"]
 
 FROM ${BASE_IMAGE} AS catalog
 RUN apt-get update -qq \

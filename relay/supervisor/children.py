@@ -11,16 +11,17 @@ import socket
 import subprocess
 import time
 import urllib.request
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
 import psutil
 
 from relay.errors import RelayError, SettingsError
-from relay.supervisor.failure_reason import failure_reason
+from relay.supervisor.failure_reason import error_count, failure_reason
 from relay.supervisor.part import Part
 from relay.supervisor.restarts import RestartPolicy
+from relay.supervisor.start_watch import Effort, StartWatch
 
 __all__ = ["Child", "check_can_start", "get_json", "how_ended", "is_ready", "stop_all"]
 
@@ -35,16 +36,20 @@ class Child:
 
     Attributes:
         is_retiring: it was told to end, and is not started again.
+        inherited: the environment to which the part's own is added.
     """
 
     def __init__(self, part: Part, log: Path) -> None:
         self.part = part
+        self.inherited: Mapping[str, str] = os.environ
         self.log = log
         self.policy = RestartPolicy()
         self.start_at_s: float | None = 0.0
         self.ready = False
         self.is_retiring = False
         self._log_start = 0
+        self._counted_to = 0
+        self._errors = 0
         self._process: subprocess.Popen[bytes] | None = None
 
     @property
@@ -63,7 +68,7 @@ class Child:
                 stdout=output,
                 stderr=subprocess.STDOUT,
                 start_new_session=True,
-                env={**os.environ, **self.part.environment},
+                env={**self.inherited, **self.part.environment},
             )
         self.policy.started(now_s)
         self.start_at_s = None
@@ -106,6 +111,31 @@ class Child:
                 return f"{failure_reason(log.read().decode(errors='replace'))} (log: {self.log})"
         except OSError as error:
             return f"its log cannot be read: {error}"
+
+    def is_late(self, watch: StartWatch, now_s: float) -> bool:
+        """Return whether to give up waiting for it to be ready."""
+        if watch.is_due(now_s):
+            self._count_errors()
+            watch.look(Effort(self._cpu_s(), self.policy.deaths + self._errors), now_s)
+        return watch.is_late(now_s)
+
+    def _count_errors(self) -> None:
+        with contextlib.suppress(OSError), self.log.open("rb") as log:
+            size = self.log.stat().st_size
+            log.seek(max(self._log_start, min(self._counted_to, size), size - _TAIL_BYTES))
+            self._errors += error_count(log.read().decode(errors="replace"))
+            self._counted_to = log.tell()
+
+    def _cpu_s(self) -> float:
+        """Return the time that the process and its descendants have calculated, or have waited for the disk."""
+        total_s = 0.0
+        if (pid := self.pid) is None:
+            return total_s
+        with contextlib.suppress(psutil.Error):
+            root = psutil.Process(pid)
+            for process in (root, *root.children(recursive=True)):
+                total_s += sum(process.cpu_times())
+        return total_s
 
     def signal(self, number: int, *, group: bool = False) -> None:
         """Send a signal to the process, or to its whole group."""

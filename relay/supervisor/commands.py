@@ -39,7 +39,7 @@ from relay.supervisor.own_command import own_command
 from relay.supervisor.plan import RELAY
 from relay.supervisor.replan import NEEDS_A_STOP
 from relay.supervisor.restart_requests import ask_for_restart
-from relay.supervisor.service import unit_text
+from relay.supervisor.service import unit_text, variables_notice
 from relay.supervisor.settings import UpSettings, unread_tables_notice
 from relay.supervisor.status_page import describe_parts, is_working, tables_of, verdict
 from relay.supervisor.supervise import Supervisor
@@ -160,8 +160,8 @@ def down(*, config: Path | None, **overrides: Any) -> None:
 def restart(*, config: Path | None, **overrides: Any) -> None:
     """Replace the parts of a running ``relay up`` with the installed code and the current settings.
 
-    They are replaced one at a time, and feeds go on meanwhile. The options of ``relay up`` stay, its settings file is
-    read again, and the RELAY_ variables of this command are added to its own.
+    They are replaced one at a time, and feeds go on meanwhile. The options of ``relay up`` stay, its settings file and
+    the data folder's file ``environment`` are read again, and the RELAY_ variables of this command are added.
 
     \b
     Exit codes: 0 all replaced, 1 a new part failed or the platform is not running, 2 refused before any change.
@@ -205,6 +205,8 @@ def service(*, config: Path | None, is_user: bool, options: tuple[str, ...], **o
         config = Path(os.environ["RELAY_CONFIG"])
     settings = _settings(overrides, config, is_quiet=True)
     click.echo(unit_text(settings, config, options, is_user=is_user), nl=False)
+    if notice := variables_notice(settings, os.environ):
+        click.echo(notice, err=True)
 
 
 @click.command("status")

@@ -5,6 +5,7 @@
     run/lock         held (flock, exclusive) while a supervisor runs; text: its pid and when it started; empty after a
                      clean stop
     run/state.json   the parts, as the holder knows them
+    reserve          disk space for the commands that make room; see relay.observability.room
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ import psutil
 
 from relay.access.locks import lock_file
 from relay.errors import SettingsError
+from relay.observability.room import remove_reserve
 
 __all__ = [
     "RESTART_LEVEL",
@@ -43,6 +45,8 @@ _KILLED_FILE = Path("run") / "killed"
 _LOCK_S = 1.0
 """Readers hold the lock for an instant, shared; a start tries as long as that can take."""
 _SAME_START_S = 2
+_STATE_BYTES = 16_384
+"""The state is padded to this size, so that a full disk has the blocks for every later one."""
 _UNSAFE = '#?%,\\*[]{}"'
 """Characters that are special in a URL, a path list, a properties file or a pattern in which the path is used."""
 
@@ -102,14 +106,25 @@ class DataFolder:
         """Replace the state file.
 
         Raises:
-            OSError: the disk is full or broken; readers still see the former text.
+            OSError: the disk is broken, or has been full since the start.
         """
+        state = {"pid": os.getpid(), "restart_level": RESTART_LEVEL, "parts": parts}
+        text = json.dumps(state, indent=1).ljust(_STATE_BYTES)
         draft = (self.path / STATE_FILE).with_suffix(".draft")
-        draft.write_text(json.dumps({"pid": os.getpid(), "restart_level": RESTART_LEVEL, "parts": parts}, indent=1))
-        draft.replace(self.path / STATE_FILE)
+        try:
+            draft.write_text(text)
+            draft.replace(self.path / STATE_FILE)
+        except OSError:
+            draft.unlink(missing_ok=True)
+            if not (self.path / STATE_FILE).exists():
+                raise
+            with (self.path / STATE_FILE).open("r+") as file:
+                file.write(text)
+                file.truncate()
 
     def release(self, killed: Sequence[str] = ()) -> None:
         """Unlock the folder, mark the stop as clean, and record which parts had to be killed."""
+        remove_reserve(self.path)
         with suppress(OSError):
             (self.path / _KILLED_FILE).write_text(" ".join(killed))
         with suppress(OSError):

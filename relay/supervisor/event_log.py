@@ -1,14 +1,31 @@
-"""Which event log a data folder uses."""
+"""Which event log a data folder uses, and where it lies."""
 
 from __future__ import annotations
+
+import shutil
+from pathlib import Path
 
 from relay.errors import SettingsError
 from relay.logserver.cli import require_accelerator
 from relay.supervisor.settings import UpSettings
 
-__all__ = ["choose_event_log"]
+__all__ = ["LOG_PARTS", "choose_event_log", "log_folder", "segment_bytes"]
 
 _FOLDERS = {"kafka": "kafka", "embedded": "eventlog"}
+LOG_PARTS = tuple(_FOLDERS.values())
+"""The names of the parts that are log servers, and of their folders."""
+_SEGMENTS_A_DISK = 512
+
+
+def log_folder(settings: UpSettings) -> Path:
+    """Return the folder of the event log."""
+    return settings.data_folder.resolve() / _FOLDERS[settings.event_log or "kafka"]
+
+
+def segment_bytes(folder: Path) -> int:
+    """Return the size of the log's segments. Retention frees whole ones, so a small disk gets small ones."""
+    existing = next(place for place in (folder, *folder.parents) if place.exists())
+    return min(max(shutil.disk_usage(existing).total // _SEGMENTS_A_DISK, 2 * 2**20), 128 * 2**20)
 
 
 def choose_event_log(settings: UpSettings) -> str:

@@ -5,17 +5,28 @@ from __future__ import annotations
 import json
 import re
 
-__all__ = ["failure_reason"]
+__all__ = ["error_count", "failure_reason"]
 
 _ERROR = re.compile(r"^(relay: |error\b|Caused by: |[\w.$]*(Error|Exception)\b)| (ERROR|FATAL) ", re.IGNORECASE)
 _CHARACTERS_MAX = 1_000
 
 
 def failure_reason(output: str) -> str:
-    """Return the last error in the output of a Python or Java process, or else its last line."""
-    lines = [line for line in output.splitlines() if line.strip()]
+    """Return the last error in the output of a Python or Java process, or else say that there is none."""
+    lines = _lines(output)
+    if not lines:
+        return "it printed nothing"
     errors = (error for line in reversed(lines) if (error := _error_in(line)))
-    return next(errors, lines[-1] if lines else "it printed nothing")[:_CHARACTERS_MAX]
+    return next(errors, f"it reported no error; its last line was: {lines[-1]}")[:_CHARACTERS_MAX]
+
+
+def error_count(output: str) -> int:
+    """Return how many lines of such an output are errors."""
+    return sum(1 for line in _lines(output) if _error_in(line))
+
+
+def _lines(output: str) -> list[str]:
+    return [line for line in output.splitlines() if line.strip()]
 
 
 def _error_in(line: str) -> str:

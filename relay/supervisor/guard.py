@@ -1,26 +1,41 @@
 """Runs a program that does not watch its parent (Java) and ends it when the parent is gone.
 
-``python -m relay.supervisor.guard PARENT_PID COMMAND …``; SIGTERM is passed on, the exit code too.
+``python -m relay.supervisor.guard [--disk FOLDER] PARENT_PID COMMAND …``; SIGTERM is passed on, the exit code too.
+
+``--disk`` is for Kafka, whose recovery takes a failed write for a damaged segment, and empties it. So it is killed as
+soon as its disk is about to be full. A kill loses nothing that it has written.
 """
 
 from __future__ import annotations
 
 import contextlib
 import ctypes
+import os
 import signal
 import subprocess
 import sys
 import threading
+import time
+from pathlib import Path
 
 from relay.observability.orphan import watch_parent
+from relay.observability.room import Need, lack_of_room
 
 __all__ = ["main"]
 
 _PR_SET_PDEATHSIG = 1
+_LOOK_EVERY_S = 0.02
 
 
 def main(arguments: list[str]) -> int:
     """Run the command until it ends, a signal comes, or the parent dies."""
+    disk = None
+    if arguments[0] == "--disk":
+        disk = Path(arguments[1])
+        arguments = arguments[2:]
+        if lack := lack_of_room(disk, Need.LOG_START):
+            _complain(f"not started: {lack}")
+            return 1
     parent_pid = int(arguments[0])
     command = arguments[1:]
     started: list[subprocess.Popen[bytes]] = []
@@ -40,8 +55,22 @@ def main(arguments: list[str]) -> int:
     if stopping.is_set():
         child.terminate()
     watch_parent(parent_pid, child.terminate)
+    if disk is not None:
+        threading.Thread(target=_kill_when_full, args=(child, disk), daemon=True).start()
     code = child.wait()
     return 128 - code if code < 0 else code
+
+
+def _kill_when_full(child: subprocess.Popen[bytes], disk: Path) -> None:
+    while not (lack := lack_of_room(disk, Need.LOG_RUNNING)):
+        time.sleep(_LOOK_EVERY_S)
+    child.kill()
+    _complain(f"ended: {lack}")
+
+
+def _complain(text: str) -> None:
+    with contextlib.suppress(OSError):
+        os.write(sys.stderr.fileno(), f"relay: {text}\n".encode())
 
 
 def _die_with_parent() -> None:

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from relay.access.files import write_private
 from relay.errors import StorageError
+from relay.supervisor.event_log import segment_bytes
 from relay.supervisor.java import Java
 
 __all__ = ["JAVA_ENVIRONMENT", "KafkaServer", "property_text"]
@@ -44,7 +45,11 @@ group.initial.rebalance.delay.ms=0
 num.network.threads=2
 num.io.threads=4
 log.cleaner.dedupe.buffer.size=8388608
-log.segment.bytes=134217728
+log.segment.bytes={segment_bytes}
+# Deleted records leave the disk within seconds.
+log.retention.check.interval.ms=5000
+log.initial.task.delay.ms=5000
+log.segment.delete.delay.ms=1000
 # After a kill the old registration must expire before the node may register again.
 broker.session.timeout.ms=3000
 broker.heartbeat.interval.ms=500
@@ -126,6 +131,7 @@ class KafkaServer:
                 host=self.host,
                 port=self.port,
                 controller_port=self.controller_port,
+                segment_bytes=segment_bytes(self.folder),
                 data=property_text(str(self.folder / "data")),
             )
             + (_sasl_properties(logins) if logins else ""),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 import tomlkit
@@ -38,13 +38,6 @@ class Layout:
     spare: Part
     config: str
     class_archive: str = ""
-
-    def with_environment(self, variables: Mapping[str, str]) -> Layout:
-        """Return the layout with further variables for each part, below the part's own."""
-        *parts, spare = (
-            replace(one, environment={**variables, **one.environment}) for one in (*self.parts, self.spare)
-        )
-        return replace(self, parts=parts, spare=spare)
 
 
 def config_file_of(settings: UpSettings) -> Path:

@@ -6,6 +6,7 @@ import os
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 
 __all__ = ["Part", "guarded"]
 
@@ -34,6 +35,11 @@ class Part:
     is_kept: bool = False
 
 
-def guarded(*command: str, parent_pid: int | None = None) -> tuple[str, ...]:
-    """Return a command line that ends the program when its parent, by default this process, dies."""
-    return (sys.executable, "-m", "relay.supervisor.guard", str(parent_pid or os.getpid()), *command)
+def guarded(*command: str, parent_pid: int | None = None, disk: Path | None = None) -> tuple[str, ...]:
+    """Return a command line that ends the program when its parent, by default this process, dies.
+
+    Args:
+        disk: the program never runs while this folder's disk is full.
+    """
+    options = () if disk is None else ("--disk", str(disk))
+    return (sys.executable, "-m", "relay.supervisor.guard", *options, str(parent_pid or os.getpid()), *command)

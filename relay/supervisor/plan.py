@@ -10,6 +10,7 @@ from typing import Any
 
 from relay.protocol.tickers import parse_ticker
 from relay.supervisor.data_folder import market_model_of, tick_records_of
+from relay.supervisor.event_log import log_folder, segment_bytes
 from relay.supervisor.java import Java
 from relay.supervisor.kafka_server import JAVA_ENVIRONMENT, KafkaServer
 from relay.supervisor.managers import cluster_environment, local_managers
@@ -61,7 +62,7 @@ def platform_parts(
     parts = [
         Part(
             "kafka",
-            guarded(*kafka.command(), parent_pid=parent_pid),
+            guarded(*kafka.command(), parent_pid=parent_pid, disk=log_folder(settings)),
             ready_port=ports.kafka,
             environment=JAVA_ENVIRONMENT,
             stop_rank=2,
@@ -165,6 +166,7 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
             "relay_endpoints": [at(ports.fast_path)],
             "tick_records": tick_records_of(data),
             "spill_path": str(data / "ingestor" / "spill"),
+            "log_disk_path": str(log_folder(settings)),
             "address_folder": str(data / "run" / "address"),
             "log_bootstrap_servers": bootstrap,
             "status_address": host,
@@ -191,12 +193,12 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
     }
     if settings.event_log == "embedded":
         tables["eventlog"] = {
-            "folder": str(data / "eventlog"),
+            "folder": str(log_folder(settings)),
             "host": host,
             "port": ports.kafka,
             "auto_create_topics": False,
             # Retention removes whole segments.
-            "topic_defaults": {"segment.bytes": str(128 << 20)},
+            "topic_defaults": {"segment.bytes": str(segment_bytes(data))},
             "status_address": host,
             "status_port": ports.eventlog_status,
         }

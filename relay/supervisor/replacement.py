@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import signal
 import subprocess
 import sys
@@ -20,11 +21,10 @@ from relay.supervisor.ingestors import SPARE
 from relay.supervisor.layout import Layout
 from relay.supervisor.part import Part
 from relay.supervisor.settings import UpSettings
+from relay.supervisor.start_watch import StartWatch
 
 __all__ = ["Replacement", "new_layout"]
 
-_KEEP_FEEDS = signal.SIGUSR1
-"""Tells an ingestor that its only manager is being replaced, so that no other can be given its feeds."""
 _HAND_OVER_OR_STAY = signal.SIGUSR2
 _PROGRESS_S = 5.0
 _STARTING_S = 15.0
@@ -68,6 +68,7 @@ class Replacement:
     Args:
         children: the supervisor's list, which it goes on polling.
         token: for the parts' status pages.
+        environment: which the new parts inherit.
     """
 
     def __init__(
@@ -78,7 +79,9 @@ class Replacement:
         config_file: Path,
         token: str,
         report: Callable[[str], None],
+        environment: Mapping[str, str] = os.environ,
     ) -> None:
+        self._environment = environment
         self._children = children
         self._settings = settings
         self._config_file = config_file
@@ -111,17 +114,15 @@ class Replacement:
         if child is None:
             yield from self._add(part)
             return
-        if part.name == "manager" and self._settings.managers == 1:
-            for other in self._children:
-                if other.part.hands_over and other.ready:
-                    other.signal(_KEEP_FEEDS)
         yield from self._stop(child)
         former = child.part
+        formerly_inherited = child.inherited
         try:
             yield from self._start(child, part)
         except RelayError:
             child.signal(signal.SIGKILL, group=True)
             child.part = former
+            child.inherited = formerly_inherited
             raise
 
     def _replace_ingestors(self, parts: list[Part], spare: Part) -> Iterator[None]:
@@ -159,17 +160,18 @@ class Replacement:
     def _start(self, child: Child, part: Part) -> Iterator[None]:
         self._report(f"starting {part.name}")
         child.renew(part)
-        seconds = self._settings.ready_seconds
+        child.inherited = self._environment
         began_s = time.monotonic()
+        watch = StartWatch(self._settings.ready_seconds, began_s)
         report_at_s = _STARTING_S
         while not child.ready:
             check_can_start(child)
             waited_s = time.monotonic() - began_s
-            if waited_s > seconds:
-                raise RelayError(f"{part.name} is not ready after {seconds} s: {child.failure_reason()}")
+            if child.is_late(watch, time.monotonic()):
+                raise RelayError(f"{part.name} is not ready after {waited_s:.0f} s: {child.failure_reason()}")
             if waited_s >= report_at_s:
                 report_at_s = waited_s + _STARTING_S
-                self._report(f"{part.name} is not ready yet, after {waited_s:.0f} of at most {seconds} s")
+                self._report(f"{part.name} is not ready yet, after {waited_s:.0f} s")
             yield
 
     def _stop(self, child: Child) -> Iterator[None]:

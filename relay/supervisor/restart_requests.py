@@ -15,7 +15,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from relay.access.files import write_private
-from relay.errors import RelayError
+from relay.errors import RelayError, RetryableError
+from relay.observability.room import FREE_BY_HAND, Need, give_up_reserve, lack_of_room
 from relay.supervisor.data_folder import read_state
 
 __all__ = ["RestartRequest", "ask_for_restart", "forget_requests", "next_request"]
@@ -60,9 +61,13 @@ def ask_for_restart(folder: Path, pid: int, environment: Mapping[str, str]) -> G
 
     Raises:
         RelayError: the supervisor has ended meanwhile.
+        RetryableError: the disk is full, and its reserve is used up.
     """
     request = folder / "run" / f"restart-{time.time_ns()}.request"
     progress = request.with_suffix(".progress")
+    give_up_reserve(folder)
+    if lack := lack_of_room(folder, Need.LOG_START):
+        raise RetryableError(f"nothing was changed, because the disk is full: {lack}; {FREE_BY_HAND}")
     try:
         progress.touch()
         write_private(request, json.dumps({"environment": environment}))

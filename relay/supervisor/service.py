@@ -5,12 +5,15 @@ from __future__ import annotations
 import getpass
 import json
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from relay.errors import SettingsError
+from relay.supervisor.data_folder import check_data_folder
+from relay.supervisor.environment_file import ENVIRONMENT_FILE, read_environment_file
 from relay.supervisor.settings import UpSettings
 
-__all__ = ["unit_text"]
+__all__ = ["unit_text", "variables_notice"]
 
 _STOP_MARGIN_S = 20
 
@@ -21,8 +24,11 @@ def unit_text(settings: UpSettings, config: Path | None, options: Sequence[str],
     Args:
         options: further ones of ``relay up``.
         is_user: for the user's own service manager, which must not be told a user.
+
+    Raises:
+        SettingsError: ``relay up`` would refuse the data folder, or a unit cannot name the current folder.
     """
-    folder = settings.data_folder.resolve()
+    folder = check_data_folder(settings.data_folder)
     relay = str(Path(sys.executable).with_name("relay"))
     place = ["--data", str(folder), *(["--config", str(config.resolve())] if config else [])]
     lines = [
@@ -35,13 +41,15 @@ def unit_text(settings: UpSettings, config: Path | None, options: Sequence[str],
         *([] if is_user else [f"User={getpass.getuser()}"]),
         f"WorkingDirectory={_literal(str(Path.cwd()))}",
         "# Settings as RELAY_… variables, and JAVA_HOME if Java is not on the system's PATH.",
-        f"EnvironmentFile=-{_literal(str(folder / 'environment'))}",
+        f"EnvironmentFile=-{_literal(str(folder / ENVIRONMENT_FILE))}",
         f"ExecStart={_command(relay, 'up', '--no-first-request', *place, *options)}",
         f"ExecReload={_command(relay, 'restart', *place)}",
         "# This also limits a reload, which takes as long as the handover of all books.",
         "TimeoutStartSec=infinity",
         "# Only the supervisor gets SIGTERM, so that it stops the parts in their order.",
         "KillMode=mixed",
+        "# The supervisor starts a part again that the kernel has killed for memory.",
+        "OOMPolicy=continue",
         f"TimeoutStopSec={settings.stop_seconds + _STOP_MARGIN_S}",
         "Restart=on-failure",
         "RestartSec=5",
@@ -55,7 +63,27 @@ def unit_text(settings: UpSettings, config: Path | None, options: Sequence[str],
     return "\n".join(lines) + "\n"
 
 
+def variables_notice(settings: UpSettings, environment: Mapping[str, str]) -> str:
+    """Return a warning if this shell has settings that the service will not get."""
+    folder = settings.data_folder.resolve()
+    in_file = read_environment_file(folder) or {}
+    passed_on = ("RELAY_CONFIG", "RELAY_UP_DATA_FOLDER", "RELAY_CLIENT_")
+    names = [
+        name
+        for name, value in sorted(environment.items())
+        if name.startswith("RELAY_") and not name.startswith(passed_on) and in_file.get(name) != value
+    ]
+    if not names:
+        return ""
+    return (
+        f"warning: the service does not get this shell's {', '.join(names)}; put them into {folder / ENVIRONMENT_FILE}"
+    )
+
+
 def _literal(text: str) -> str:
+    # A backslash at its end would join the next line to it.
+    if not text.isprintable() or text.endswith("\\"):
+        raise SettingsError(f"expected a path that fits one line of a unit, got {text!r}; use another folder")
     return text.replace("%", "%%")
 
 

@@ -14,14 +14,16 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from relay.errors import RelayError, RetryableError, SettingsError
-from relay.observability.disk import SAMPLE_EVERY_S, disk_state, note_free_space
+from relay.observability.disk import MAKE_ROOM, SAMPLE_EVERY_S, disk_state, note_free_space
+from relay.observability.room import FREE_BY_HAND, Need, give_up_reserve, keep_reserve, lack_of_room
 from relay.protocol.codes import ErrorCode
 from relay.supervisor.backup import remove_pins
 from relay.supervisor.children import Child, check_can_start, how_ended, is_ready, stop_all
 from relay.supervisor.class_archive import remove_old_archives
-from relay.supervisor.data_folder import RESTART_LEVEL, DataFolder
+from relay.supervisor.data_folder import RESTART_LEVEL, DataFolder, check_data_folder
 from relay.supervisor.data_source import claim_source
-from relay.supervisor.event_log import choose_event_log
+from relay.supervisor.environment_file import ENVIRONMENT_FILE, edited_environment, read_environment_file
+from relay.supervisor.event_log import LOG_PARTS, choose_event_log
 from relay.supervisor.ingestors import adopt_spills
 from relay.supervisor.keys import open_keys, status_token
 from relay.supervisor.layout import config_file_of, lay_out
@@ -33,6 +35,7 @@ from relay.supervisor.replacement import Replacement, new_layout
 from relay.supervisor.replan import fixed_settings
 from relay.supervisor.restart_requests import RestartRequest, forget_requests, next_request
 from relay.supervisor.settings import UpSettings
+from relay.supervisor.start_watch import StartWatch
 from relay.supervisor.status_page import query_errors
 from relay.transport.ports import port_holder
 
@@ -41,6 +44,8 @@ __all__ = ["Supervisor"]
 Reporter = Callable[[str], None]
 _LEFTOVERS_S = 15.0
 """Parts notice that their supervisor was killed, and end within this time."""
+_STEADY_ROOM_S = 2.0
+"""Room that has just appeared may be taken again by whatever has filled the disk."""
 
 
 class Supervisor:
@@ -53,6 +58,7 @@ class Supervisor:
 
     Raises:
         SettingsError: another supervisor holds the folder, a port is taken, or Java is missing.
+        RetryableError: the disk is full.
     """
 
     def __init__(
@@ -65,15 +71,21 @@ class Supervisor:
     ) -> None:
         self._overrides = overrides or {}
         self._config = config
-        self._environment: dict[str, str] = {}
+        self._environment: Mapping[str, str] = os.environ
         self._fixed: dict[str, str] = {}
         self._request: RestartRequest | None = None
         self._restart: Generator[None] | None = None
         self._settings = settings
         self._reporter = report
         self._stopping = threading.Event()
-        self._data = DataFolder(settings.data_folder)
-        self._folder = self._data.path
+        self._folder = check_data_folder(settings.data_folder)
+        give_up_reserve(self._folder)
+        if lack := lack_of_room(self._folder, Need.LOG_START):
+            raise RetryableError(f"nothing was started, because the disk is full: {lack}; {FREE_BY_HAND}")
+        self._data = DataFolder(self._folder)
+        self._file_variables = read_environment_file(self._folder) or {}
+        self._is_full = False
+        self._is_log_waiting = False
         self._is_state_due = False
         self._disk_trouble = ""
         self._children: list[Child] = []
@@ -131,8 +143,10 @@ class Supervisor:
             RelayError: a part keeps failing; carries that part's own reason.
         """
         self._is_state_due = True
+        self._watch_disk()
         self.poll()
-        deadline_s = time.monotonic() + self._settings.ready_seconds
+        watches = {child: StartWatch(self._settings.ready_seconds, time.monotonic()) for child in self._children}
+        jobs_due_s = time.monotonic() + self._settings.ready_seconds
         while not self._stopping.is_set():
             self.poll()
             waiting = [child for child in self._children if not child.ready]
@@ -140,10 +154,13 @@ class Supervisor:
                 check_can_start(child)
             if not waiting:
                 return
-            if time.monotonic() > deadline_s:
-                if not needs_jobs and [child.part.name for child in waiting] == ["history"]:
-                    self._report(f"the jobs are still starting (log: {waiting[0].log}); feeds are recorded meanwhile")
-                    return
+            now_s = time.monotonic()
+            if now_s > jobs_due_s and not needs_jobs and [child.part.name for child in waiting] == ["history"]:
+                self._report(f"the jobs are still starting (log: {waiting[0].log}); feeds are recorded meanwhile")
+                return
+            late = [child for child in waiting if child.is_late(watches[child], now_s)]
+            # The others may be waiting for one that is still at work, such as a log that checks its files.
+            if len(late) == len(waiting):
                 logs = "; ".join(f"{child.part.name}: {child.failure_reason()}" for child in waiting)
                 raise RetryableError(
                     f"not ready after {self._settings.ready_seconds} s (the setting up.ready_seconds): {logs}",
@@ -173,6 +190,8 @@ class Supervisor:
         if child.is_retiring:
             return
         if child.start_at_s is not None:
+            if child.part.name in LOG_PARTS:
+                self._hold_log(child, now_s)
             if now_s >= child.start_at_s:
                 child.start(now_s)
                 self._is_state_due = True
@@ -191,6 +210,23 @@ class Supervisor:
                 self._report(error)
             self._is_state_due = True
 
+    def _hold_log(self, child: Child, now_s: float) -> None:
+        """Put a log server's start off while there is no room for its recovery."""
+        lack = lack_of_room(self._folder / child.part.name, Need.LOG_START)
+        if lack:
+            child.start_at_s = now_s + _STEADY_ROOM_S
+        if lack and not self._is_log_waiting:
+            self._report(f"{child.part.name} waits for room: {lack}")
+        self._is_log_waiting = bool(lack)
+
+    def _watch_disk(self) -> None:
+        is_full = bool(lack_of_room(self._folder, Need.SPILL if self._is_full else Need.FEEDS))
+        if is_full != self._is_full:
+            full = f"warning: the disk of {self._folder} is full, so nothing new is stored; {MAKE_ROOM}"
+            self._report(full if is_full else "the disk has room again")
+        self._is_full = is_full
+        keep_reserve(self._folder)
+
     def archive_classes(self) -> None:
         """Once for each installation: let a low-priority process write the archive that speeds up later starts."""
         remove_old_archives()
@@ -206,6 +242,7 @@ class Supervisor:
         while not self._stopping.wait(0.25 if self._restart is None else 0.05):
             self._continue_restart()
             self.poll()
+            self._watch_disk()
             for child in self._children:
                 child.rotate_log()
             if (now_s := time.monotonic()) - sampled_s >= SAMPLE_EVERY_S:
@@ -243,21 +280,42 @@ class Supervisor:
             "ports": settings.ports.model_dump(),
             "running": {name: urlsplit(url).port for name, url in urls.items() if url},
         }
-        added = {**self._environment, **variables}
+        in_file = read_environment_file(self._folder)
+        edited = self._file_variables if in_file is None else in_file
+        environment = edited_environment(self._environment, self._file_variables, edited) | dict(variables)
         try:
-            layout, own = yield from new_layout(request, {**os.environ, **added})
+            layout, own = yield from new_layout(request, environment)
         except SettingsError as error:
             raise _RefusedError(str(error)) from error
-        if changed := [
-            name for name, value in variables.items() if {**os.environ, **self._environment}.get(name) != value
-        ]:
-            self._report(f"from the command's environment: {', '.join(sorted(changed))}")
+        self._report_variables(environment, variables, is_file_read=in_file is not None)
         self._settings = settings = settings.model_copy(update=own)
         replacement = Replacement(
-            self._children, settings, config_file=self.config_file, token=status_token(settings), report=self._report
+            self._children,
+            settings,
+            config_file=self.config_file,
+            token=status_token(settings),
+            report=self._report,
+            environment=environment,
         )
-        yield from replacement.run(layout.with_environment(added))
-        self._environment = added
+        yield from replacement.run(layout)
+        self._environment = environment
+        self._file_variables = edited
+
+    def _report_variables(self, new: Mapping[str, str], given: Mapping[str, str], *, is_file_read: bool) -> None:
+        """Name the variables that a restart changes, but not their values, which may be secrets."""
+        old = self._environment
+        path = self._folder / ENVIRONMENT_FILE
+        changed = {name for name, value in new.items() if old.get(name) != value}
+        unknown = set() if is_file_read else {name for name in new if name.startswith("RELAY_")} - given.keys()
+        lines = {
+            "from the command's environment": changed & given.keys(),
+            f"from {path}": changed - given.keys(),
+            "removed": old.keys() - new.keys(),
+            f"warning: {path} cannot be read, so these stay in force until the platform stops": unknown,
+        }
+        for text, names in lines.items():
+            if names:
+                self._report(f"{text}: {', '.join(sorted(names))}")
 
     def _end_restart(self, text: str, exit_code: int) -> None:
         request = self._request

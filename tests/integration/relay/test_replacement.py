@@ -2,8 +2,10 @@
 
 import json
 import os
+import signal
 import sys
 
+import psutil
 import pytest
 from click.testing import CliRunner
 
@@ -18,12 +20,12 @@ from relay.supervisor.part import Part
 from relay.supervisor.replacement import Replacement
 from relay.supervisor.replan import replan
 from relay.supervisor.settings import UpSettings
+from relay.supervisor.start_watch import StartWatch
 from relay.supervisor.supervise import Supervisor
 from tests.support.processes import free_port, wait_until
 
 _SERVING = """
-import signal, socket, sys
-signal.signal(signal.SIGUSR1, signal.SIG_IGN)
+import socket, sys
 listener = socket.create_server(("127.0.0.1", int(sys.argv[1])))
 while True:
     listener.accept()[0].close()
@@ -74,6 +76,50 @@ def test_a_part_that_takes_long_to_start_is_reported_meanwhile(supervisor, monke
     lines = []
     _restart(supervisor, report=lines.append)
     assert lines[lines.index("starting manager") + 1].startswith("manager is not ready yet, after ")
+
+
+def test_a_part_that_is_still_at_work_is_not_late_and_its_last_line_is_no_reason(tmp_path):
+    child = Child(_part("history", "print('query_started', flush=True)\nwhile True: pass"), tmp_path / "log")
+    child.start(0)
+    try:
+        wait_until(lambda: child.log.read_text() and child._cpu_s() > 0.1, what="the part to work")
+        assert not child.is_late(StartWatch(1, 0), 2)
+        assert child.failure_reason().startswith("it reported no error")
+        with child.log.open("a") as log:
+            log.write("Error: no catalog\n")
+        assert child.is_late(StartWatch(1, 0), 2)
+    finally:
+        child.signal(signal.SIGKILL, group=True)
+
+
+def test_a_reload_applies_the_edits_of_the_environment_file(tmp_path, monkeypatch):
+    def planned(_request, environment):
+        yield
+        seen.append(environment)
+        return Layout([_part("manager"), _part("ingestor")], _part(SPARE), "new"), {}
+
+    def write(**variables):
+        (tmp_path / "environment").write_text("".join(f"{name}='{value}'\n" for name, value in variables.items()))
+
+    seen = []
+    said = []
+    monkeypatch.setattr("relay.supervisor.supervise.new_layout", planned)
+    before = {"RELAY_UP_KEEP_DAYS": '{"ohlc": 30}', "RELAY_UP_WEB": "false", "SOME_PROXY": "old"}
+    write(**before)
+    for name, value in (before | {"RELAY_UP_SEED": "1"}).items():
+        monkeypatch.setenv(name, value)
+    running = Supervisor(UpSettings(data_folder=tmp_path), said.append)
+    running.config_file.write_text("old")
+    write(RELAY_UP_WEB="false", SOME_PROXY="new")
+    try:
+        steps = running._restart_steps({"RELAY_UP_WEB": "false"})
+        wait_until(lambda: running.poll() or next(steps, True), what="the restart to end")
+        environments = [*seen, *(psutil.Process(pid).environ() for pid in _pids(running).values())]
+    finally:
+        running.stop()
+    names = ("RELAY_UP_KEEP_DAYS", "RELAY_UP_WEB", "SOME_PROXY", "RELAY_UP_SEED")
+    assert [[one.get(name) for name in names] for one in environments] == [[None, "false", "new", "1"]] * 3
+    assert "removed: RELAY_UP_KEEP_DAYS" in said
 
 
 @pytest.mark.parametrize("failing", ["manager", SPARE])
@@ -131,3 +177,21 @@ def test_the_unit_starts_and_reloads_this_folder(tmp_path):
     assert unit["ExecStart"].endswith(f"relay up --no-first-request {place} --live --ingestors 2")
     assert unit["ExecReload"].endswith(f"relay restart {place}")
     assert CliRunner().invoke(service, ["--no-such-option"]).exit_code == 2
+    assert unit["OOMPolicy"] == "continue"
+
+
+def test_no_unit_is_printed_for_a_path_that_would_add_a_line(tmp_path, monkeypatch):
+    folder = tmp_path / "data\nNice=19"
+    folder.mkdir()
+    named = CliRunner().invoke(service, ["--data", str(folder)])
+    monkeypatch.chdir(folder)
+    current = CliRunner().invoke(service, ["--data", str(tmp_path)])
+    assert [(type(done.exception), done.stdout) for done in (named, current)] == [(SettingsError, "")] * 2
+
+
+def test_settings_of_the_shell_that_the_service_will_lack_are_named(tmp_path):
+    (tmp_path / "environment").write_text("RELAY_UP_WEB=false\n")
+    variables = {"RELAY_UP_LIVE": "true", "RELAY_UP_WEB": "false"}
+    warning = CliRunner().invoke(service, ["--data", str(tmp_path)], env=variables).stderr
+    assert "RELAY_UP_LIVE" in warning
+    assert "RELAY_UP_WEB" not in warning

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import signal
 import socket
 import subprocess
@@ -22,6 +21,7 @@ from relay.supervisor.kafka_server import KafkaServer
 from relay.supervisor.part import Part
 from relay.supervisor.settings import UpSettings
 from relay.supervisor.supervise import Supervisor
+from tests.support.disks import memory_disk
 from tests.support.processes import free_port, is_alive, wait_until
 
 WAITING = (sys.executable, "-c", "import threading; threading.Event().wait()")
@@ -42,40 +42,23 @@ def supervise(folder: Path, command: tuple[str, ...], said: list[str]) -> tuple[
 
 @pytest.fixture
 def small_disk(tmp_path: Path):
-    if os.geteuid() != 0:
-        pytest.skip("mounting a small disk needs root")
-    mounted = subprocess.run(
-        ["mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", str(tmp_path)], capture_output=True, check=False
-    )
-    if mounted.returncode != 0:
-        pytest.skip("this machine lets nobody mount a small disk")
-    yield tmp_path
-    subprocess.run(["umount", "-l", str(tmp_path)], check=False)
-
-
-def fill(folder: Path) -> Path:
-    filler = folder / "filler"
-    with filler.open("wb", buffering=0) as file:
-        try:
-            while True:
-                file.write(b"\0" * 4096)
-        except OSError:
-            pass
-    assert shutil.disk_usage(folder).free == 0
-    return filler
+    with memory_disk(tmp_path, 1) as disk:
+        yield disk
 
 
 def test_a_full_disk_is_said_once_and_the_parts_start_when_there_is_space_again(small_disk):
     said: list[str] = []
-    supervisor, child = supervise(small_disk / "data", WAITING, said)
+    supervisor, child = supervise(small_disk.folder / "data", WAITING, said)
     supervisor._is_state_due = True
-    child.log = small_disk / "data" / "logs" / "new" / "part.log"  # not there: as good as a disk without an inode
-    filler = fill(small_disk)
+    child.log = (
+        small_disk.folder / "data" / "logs" / "new" / "part.log"
+    )  # not there: as good as a disk without an inode
+    small_disk.fill()
     for _ in range(3):
         supervisor.poll()
     assert child.pid is None
     assert any("disk full at" in text for text in said)
-    filler.unlink()
+    small_disk.make_room()
     child.log.parent.mkdir()
     wait_until(lambda: supervisor.poll() or child.pid, what="the part to start")
     supervisor.stop()

@@ -1,0 +1,22 @@
+import pytest
+
+from relay.supervisor.start_watch import Effort, StartWatch
+
+
+@pytest.mark.parametrize(
+    ("effort_at", "given_up_s"),
+    [
+        pytest.param(lambda s: Effort(min(s, 20) + s / 200), 181, id="waits for something"),
+        pytest.param(lambda s: Effort(min(s, 400) / 20), 480, id="works slowly, then hangs"),
+        pytest.param(lambda s: Effort(s, failures=s // 5), 181, id="keeps failing"),
+        pytest.param(Effort, 1_801, id="spins"),
+    ],
+)
+def test_a_part_is_waited_for_while_it_works_without_failing(effort_at, given_up_s):
+    watch = StartWatch(180, 0)
+    now_s = 0
+    while not watch.is_late(now_s):
+        now_s += 1
+        if watch.is_due(now_s):
+            watch.look(effort_at(now_s), now_s)
+    assert now_s == given_up_s
