@@ -22,7 +22,9 @@ from relay.tables.writer import open_writable_tables
 from relay.transport import new_context
 from spark_jobs.bars.job import BarsJob
 from spark_jobs.history.job import HistoryJob
+from spark_jobs.maintenance.log_keeper import LogKeeper
 from spark_jobs.maintenance.service import MAINTENANCE, MaintenanceThread
+from spark_jobs.maintenance.stored_offsets import StoredOffsets, stored_topics
 from spark_jobs.past.job import PAST, PastJob
 from spark_jobs.runtime.causes import is_damage
 from spark_jobs.runtime.checkpoints import lock_checkpoints
@@ -89,11 +91,11 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
         master = str(session.sparkContext.master)
         is_cluster = not master.startswith("local")
         _LOG.info("session_opened", seconds=round(time.monotonic() - started, 2), master=master)
-        log = opened.enter_context(
-            closing(
-                KafkaEventLog(settings.log_bootstrap_servers, options=settings.log_options(), client_id="spark-jobs")
-            )
+        topics = stored_topics(settings, names)
+        log = KafkaEventLog(
+            settings.log_bootstrap_servers, options=settings.log_options(), client_id="spark-jobs", held_topics=topics
         )
+        opened.callback(log.close)
         sockets = new_context(key=settings.own_key())
         # libzmq's thread blocks in name lookups, for a minute when the manager's container has stopped first.
         opened.callback(threading.Thread(target=sockets.term, name="sockets-close", daemon=True).start)
@@ -112,7 +114,12 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
             opened.callback(queries[-1].stop)
         opened.callback(_stop_together, queries)
         opened.callback(lambda: state.update(ready=False))
-        failed = keep_running(queries, state, stopping, maintenance)
+        stored = StoredOffsets(settings, names, log, lambda: all(one.has_run or one.is_blocked for one in queries))
+        keeper = LogKeeper(log, topics, stored, checkpoint_folder=settings.checkpoint_folder, counters=counters)
+        opened.callback(keeper.close)
+        keeper.start()
+        warners = [one.warnings for one in (keeper, maintenance) if one is not None]
+        failed = keep_running(queries, state, stopping, warners)
     if failed is not None:
         _LOG.error("job_gave_up", job=failed.name, error=failed.describe()["error"])
     return int(failed is not None)
@@ -141,7 +148,7 @@ def keep_running(
     queries: Sequence[SupervisedQuery],
     state: dict[str, object],
     stopping: threading.Event,
-    maintenance: MaintenanceThread | None = None,
+    warners: Sequence[Callable[[], list[str]]] = (),
 ) -> SupervisedQuery | None:
     """Poll the queries until a stop is requested, or return the one that ends the driver."""
     while not stopping.is_set():
@@ -153,7 +160,7 @@ def keep_running(
                 return query
         state["queries"] = {query.name: query.describe() for query in queries}
         warnings = [line for query in queries for line in query.warnings()]
-        state["warnings"] = warnings if maintenance is None else [*warnings, *maintenance.warnings()]
+        state["warnings"] = [*warnings, *(line for warner in warners for line in warner())]
         state["ready"] = all(query.is_running or query.is_blocked for query in queries)
         stopping.wait(_POLL_S)
     return None

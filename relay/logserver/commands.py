@@ -18,6 +18,8 @@ import click
 
 from relay.config.descriptors import allow_descriptors
 from relay.errors import PeerError, RetryableError, SettingsError, StorageError
+from relay.eventlog.port import HELD_MS, is_held
+from relay.logserver.acknowledge import acknowledge
 from relay.logserver.cli import require_accelerator
 
 if TYPE_CHECKING:
@@ -40,7 +42,10 @@ _folder = click.option(
 
 @click.group("log")
 def command() -> None:
-    """Create, fill, read, change and repair topics of the embedded event log."""
+    """Create, fill, read, change and repair topics of the embedded event log, and acknowledge a replaced log."""
+
+
+command.add_command(acknowledge)
 
 
 @contextmanager
@@ -275,6 +280,10 @@ def alter(log: Log | RemoteLog, topic: str, partitions: int | None, settings: di
     if partitions is not None and not current <= partitions <= current + 1000:
         reason = "partitions cannot be removed" if partitions < current else "add at most 1,000 at a time"
         raise click.UsageError(f"expected --partitions from {current} to {current + 1000}, got {partitions}; {reason}")
+    wanted = settings.get("retention.ms", "")
+    if wanted.isdecimal() and int(wanted) < HELD_MS and is_held(int(log.topic(topic).settings.get("retention.ms", 0))):
+        # A job applies it, to the records that it has stored.
+        settings["retention.ms"] = str(HELD_MS + int(wanted))
     log.update_topic(topic, partitions=None if partitions == current else partitions, settings=settings)
 
 

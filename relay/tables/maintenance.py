@@ -23,6 +23,7 @@ from relay.tables.compaction import (
 from relay.tables.dead_files import DeadFiles
 from relay.tables.expiry import expirable_snapshots, expire_snapshots
 from relay.tables.orphans import find_orphans, remove_orphans
+from relay.tables.reclaim import reclaim
 from relay.tables.schema import COVERAGE_TABLE, SPANS_TABLE, TABLE_COLUMNS
 from relay.tables.tidying import merge_coverage, merge_spans, tidy_manifests
 
@@ -140,6 +141,10 @@ class TableMaintenance:
         with storage_errors(f"removing dead files of market.{name}"):
             table = open_table(self._catalog, name) if self._dead[name].is_due(now) else None
             return 0 if table is None else self._dead[name].remove(table, now)
+
+    def reclaim(self, name: str) -> int:
+        """See :func:`relay.tables.reclaim.reclaim`."""
+        return reclaim(self._catalog, name, self._dead[name])
 
     def remove_orphans(self, name: str, *, older_than: datetime) -> RemovedFiles:
         """Remove what no snapshot names; see :func:`relay.tables.orphans.find_orphans`."""

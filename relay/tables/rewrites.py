@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import uuid
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 import pyarrow as pa
@@ -15,8 +16,10 @@ from pyiceberg.table import FileScanTask, Table
 from relay.errors import RetryableError
 from relay.tables.bulk import BULK_WRITE_PROPERTY
 from relay.tables.catalog import TableSettings, ensure_tables, existing_table, open_catalog, storage_errors
+from relay.tables.dead_files import DeadFiles
 from relay.tables.file_changes import FileChange, FilesGoneError
 from relay.tables.file_rewrites import rewritten
+from relay.tables.reclaim import reclaim
 from relay.tables.scan_cache import plan_files
 from relay.tables.schema import COVERAGE_TABLE, SPANS_TABLE
 from relay.tables.transaction import commit
@@ -43,9 +46,16 @@ class Removal(NamedTuple):
 
 
 class TableRewriter:
-    """Opens the catalog, and creates or upgrades the tables."""
+    """Opens the catalog, and creates or upgrades the tables.
 
-    def __init__(self, settings: TableSettings) -> None:
+    Args:
+        room_bytes: for a disk that is running out. About so much is rewritten at a time, and the replaced files are
+            freed before the next part, together with the table's earlier snapshots.
+    """
+
+    def __init__(self, settings: TableSettings, *, room_bytes: int | None = None) -> None:
+        self._room_bytes = room_bytes
+        self._dead = defaultdict[str, DeadFiles](DeadFiles)
         self._catalog = open_catalog(settings)
         with storage_errors("creating the tables"):
             ensure_tables(self._catalog)
@@ -69,11 +79,18 @@ class TableRewriter:
             return [task for task in plan_files(table.scan(removal.matching)) if task.file.file_path not in clean]
 
         def replace(table: Table, tasks: Sequence[FileScanTask]) -> bool:
-            for at in range(0, len(tasks), _FILES_PER_COMMIT):
-                part = tasks[at : at + _FILES_PER_COMMIT]
-                old, new = rewritten(table, part, removal.keep, removal.is_gone)
+            for part in self._parts(tasks, removal):
+                try:
+                    old, new = rewritten(table, part, removal.keep, removal.is_gone)
+                except FileNotFoundError:
+                    if self._room_bytes is None:
+                        raise
+                    # A job has replaced the file since the plan, and it was freed with an earlier part.
+                    return False
                 if old and not self._commit(name, old=old, new=new, is_due=is_due):
                     return False
+                if old and self._room_bytes is not None:
+                    reclaim(self._catalog, name, self._dead[name])
                 clean.update(file.file_path for file in (*new, *(task.file for task in part)))
             return True
 
@@ -92,6 +109,23 @@ class TableRewriter:
                 if replace(table, [task for task in tasks if task.file.file_path not in newest]):
                     return
         raise RetryableError(f"other writers kept changing market.{name}; try again, or stop the platform first")
+
+    def _parts(self, tasks: Sequence[FileScanTask], removal: Removal) -> Iterator[list[FileScanTask]]:
+        """Yield the files of one commit at a time."""
+        part: list[FileScanTask] = []
+        part_bytes = 0
+        for task in tasks:
+            written_bytes = (
+                0 if self._room_bytes is None or removal.is_gone(task.file) else task.file.file_size_in_bytes
+            )
+            if len(part) == _FILES_PER_COMMIT or (part and part_bytes + written_bytes > (self._room_bytes or 0)):
+                yield part
+                part = []
+                part_bytes = 0
+            part.append(task)
+            part_bytes += written_bytes
+        if part:
+            yield part
 
     def _commit(
         self,

@@ -38,7 +38,6 @@ if TYPE_CHECKING:
 
 __all__ = ["command", "expire", "finish_deletions", "list_deletions", "undo_import"]
 
-_SPACE = "maintenance frees their disk space when the table snapshots expire"
 _data_option = click.option(
     "--data", type=click.Path(path_type=Path), help="Data folder of `relay up`.  [default: .data]"
 )
@@ -146,7 +145,8 @@ def expire(data: Path | None, config: Path | None, *, dry_run: bool, yes: bool) 
     if not settings.keep_days:
         raise SettingsError("expected the setting keep_days, but it is empty, so nothing expires")
     audit, who = _administrator(settings)
-    with closing(TableDeleter(settings.tables())) as tables:
+    room_bytes = _make_room(settings)
+    with closing(TableDeleter(settings.tables(), room_bytes=room_bytes)) as tables:
         now_ns = time.time_ns()
         cuts = due_cuts(tables, settings.keep_days, now_ns=now_ns)
         if not cuts:
@@ -161,7 +161,7 @@ def expire(data: Path | None, config: Path | None, *, dry_run: bool, yes: bool) 
         _audit(audit, "data_expired", who, "; ".join(lines))
         for cut in cuts:
             tables.delete(cut.name, cut.deletion)
-    click.echo(f"deleted them; {_SPACE}")
+    click.echo(f"deleted them; {_about_space(room_bytes)}")
 
 
 def finish_deletions(settings: TableSettings) -> None:
@@ -209,7 +209,8 @@ def _run(settings: JobSettings, deletion: Deletion, *, dry_run: bool, yes: bool)
     from relay.tables.deletion import TableDeleter
 
     audit, who = _administrator(settings)
-    with closing(TableDeleter(settings.tables())) as tables:
+    room_bytes = _make_room(settings)
+    with closing(TableDeleter(settings.tables(), room_bytes=room_bytes)) as tables:
         finished = [] if dry_run else tables.finish(lambda one: deletion.ticker in ("", one.ticker))
         for earlier in finished:
             click.echo(f"finished the earlier deletion of {_described(earlier)}")
@@ -243,7 +244,25 @@ def _run(settings: JobSettings, deletion: Deletion, *, dry_run: bool, yes: bool)
         action = "import_undone" if deletion.imported_from else "data_deleted"
         _audit(audit, action, who, "; ".join(map(_line, plan)))
         tables.order(_id_of(deletion), replace(deletion, at_ns=time.time_ns()))
-    click.echo(f"deleted {sum(one.rows for one in plan):,} rows; {_SPACE}")
+    click.echo(f"deleted {sum(one.rows for one in plan):,} rows; {_about_space(room_bytes)}")
+
+
+def _make_room(settings: JobSettings) -> int | None:
+    """Give up the reserve of a full disk; return how much may be written at a time, if room is scarce."""
+    from relay.observability.room import FREE_BY_HAND, Need, give_up_reserve, lack_of_room
+    from spark_jobs.deletion.room import home_of, scarce_room_bytes
+
+    folder = home_of(settings)
+    give_up_reserve(folder)
+    if lack := lack_of_room(folder, Need.LOG_RUNNING):
+        raise StorageError(f"nothing was deleted, because the disk is full: {lack}; {FREE_BY_HAND}")
+    return scarce_room_bytes(settings)
+
+
+def _about_space(room_bytes: int | None) -> str:
+    if room_bytes is None:
+        return "maintenance frees their disk space when the table snapshots expire"
+    return "their disk space is free, and the tables' earlier snapshots are gone"
 
 
 def _id_of(deletion: Deletion) -> str:

@@ -18,11 +18,13 @@ import structlog
 
 from relay.errors import RelayError
 from relay.observability import Counters
+from relay.observability.room import Need, has_room
 from relay.protocol.periods import NANOSECONDS
 from relay.tables.deletion import TableDeleter
 from relay.tables.maintenance import CompactionRules, MaintenancePlan, TableMaintenance, checked_names
 from spark_jobs.deletion.promises import ask_recordings
 from spark_jobs.deletion.retention import expire_rows
+from spark_jobs.deletion.room import home_of, scarce_room_bytes
 from spark_jobs.deletion.upkeep import tend_deletions
 from spark_jobs.runtime.settings import JobSettings
 
@@ -90,6 +92,9 @@ class MaintenanceRunner:
             "expiry": self._expire,
             "orphans": self._remove_orphans,
         }
+        if self.is_disk_full():
+            # The other steps need room first.
+            steps = {"reclaiming": self._reclaim}
         for name in self._names:
             for label, step in steps.items():
                 if stopping.is_set():
@@ -106,6 +111,10 @@ class MaintenanceRunner:
         self._counters.add("maintenance.turns")
         self._counters.set("maintenance.turn.last_ms", (time.monotonic_ns() - started) // 1_000_000)
         return is_whole
+
+    def is_disk_full(self) -> bool:
+        """Return whether the feeds have stopped writing, or are about to."""
+        return not has_room(home_of(self._settings), Need.SPILL)
 
     def plans(self) -> Iterator[MaintenancePlan]:
         """Yield what a run would do to each table, without changing anything.
@@ -137,8 +146,9 @@ class MaintenanceRunner:
 
     def _delete(self) -> bool:
         now_ns = int(self._now().timestamp()) * NANOSECONDS
+        room_bytes = scarce_room_bytes(self._settings) if self.is_disk_full() else None
         try:
-            with closing(TableDeleter(self._settings.tables())) as tables:
+            with closing(TableDeleter(self._settings.tables(), room_bytes=room_bytes)) as tables:
                 tend_deletions(tables, partial(ask_recordings, self._settings), now_ns=now_ns)
                 self.warnings = expire_rows(tables, self._settings.keep_days, now_ns=now_ns)
                 self._counters.set("maintenance.retention.held", len(self.warnings))
@@ -198,6 +208,11 @@ class MaintenanceRunner:
         if expired:
             self._counters.add("maintenance.snapshots.expired", expired)
             _LOG.info("snapshots_expired", table=name, count=expired)
+
+    def _reclaim(self, name: str, _work: MaintenanceWork) -> None:
+        if removed := self._opened().reclaim(name):
+            self._counters.add("maintenance.files.removed", removed)
+            _LOG.info("space_reclaimed", table=name, files=removed)
 
     def _remove_orphans(self, name: str, work: MaintenanceWork) -> None:
         if not work.is_removing_orphans:

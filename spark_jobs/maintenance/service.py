@@ -18,6 +18,8 @@ __all__ = ["MAINTENANCE", "MaintenanceThread", "WorkSchedule", "keep_maintaining
 
 MAINTENANCE = "maintenance"
 _LOG = structlog.get_logger(__name__)
+_LOOK_EVERY_S = 5.0
+_FULL_DISK_EVERY_S = 60.0
 
 
 class WorkSchedule:
@@ -42,7 +44,10 @@ class WorkSchedule:
 
 
 class MaintenanceThread:
-    """Runs maintenance on a schedule. The first run waits one interval, to keep the start fast."""
+    """Runs maintenance on a schedule. The first run waits one interval, to keep the start fast.
+
+    A full disk brings the next run forward.
+    """
 
     def __init__(self, settings: JobSettings, counters: Counters) -> None:
         self._settings = settings
@@ -63,12 +68,20 @@ class MaintenanceThread:
         self._thread.join(timeout=10.0)
 
     def _run(self) -> None:
-        while not self._closing.wait(self._settings.maintenance_expiry_seconds):
+        interval_s = self._settings.maintenance_expiry_seconds
+        due_s = time.monotonic() + interval_s
+        urgent_s = 0.0
+        while not self._closing.wait(min(interval_s, _LOOK_EVERY_S)):
+            now_s = time.monotonic()
+            if now_s < due_s and not (now_s >= urgent_s and self._turns.is_disk_full()):
+                continue
             try:
                 self._turns.run(self._schedule.due(time.monotonic()), stopping=self._closing)
             except Exception:  # noqa: BLE001 - a dead thread would let files and snapshots grow unnoticed
                 self._counters.add("maintenance.failures")
                 _LOG.exception("maintenance_turn_failed")
+            due_s = time.monotonic() + interval_s
+            urgent_s = time.monotonic() + _FULL_DISK_EVERY_S
         self._turns.close()
 
 

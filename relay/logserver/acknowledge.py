@@ -1,0 +1,43 @@
+"""``relay log acknowledge``."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import click
+
+from relay.config.default_folder import DEFAULT_FOLDER, refuse_if_another_runs
+from relay.errors import SettingsError, StorageError
+from relay.observability.replaced_log import CHECKPOINTS, acknowledge_replacement
+
+__all__ = ["acknowledge"]
+
+
+@click.command()
+@click.option("--data", type=click.Path(path_type=Path), help="Data folder of `relay up`.  [default: .data]")
+def acknowledge(data: Path | None) -> None:
+    """End the warning that the event log was replaced, for Kafka too. Run it on the server.
+
+    Without --data, RELAY_JOB_CHECKPOINT_FOLDER names the jobs' folder, as in the containers.
+    """
+    checkpoints = _checkpoints(data).resolve()
+    if not checkpoints.is_dir():
+        raise SettingsError(f"expected the jobs' folder {checkpoints}, but there is none; check --data")
+    try:
+        topics = acknowledge_replacement(checkpoints)
+    except OSError as error:
+        raise StorageError(f"cannot change {error.filename}: {error.strerror}; run this as the jobs' user") from error
+    outcome = f"acknowledged the replacement of {', '.join(topics)}" if topics else "no replacement is on record"
+    click.echo(f"{outcome} in {checkpoints}")
+
+
+def _checkpoints(data: Path | None) -> Path:
+    if data is not None:
+        return data / CHECKPOINTS
+    if own := os.environ.get("RELAY_JOB_CHECKPOINT_FOLDER"):
+        return Path(own)
+    if named := os.environ.get("RELAY_UP_DATA_FOLDER"):
+        return Path(named, CHECKPOINTS)
+    refuse_if_another_runs()
+    return DEFAULT_FOLDER / CHECKPOINTS

@@ -1,0 +1,108 @@
+"""Keeps the topics that this process stores: applies their retention, and notices when one was replaced."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Collection, Mapping
+from functools import partial
+from pathlib import Path
+
+import structlog
+
+from relay.errors import RelayError
+from relay.eventlog import LogIdentity
+from relay.eventlog.kafka import KafkaEventLog
+from relay.observability import Counters
+from relay.observability.replaced_log import note_topic, replacement_warning
+from relay.protocol.times import format_ns
+
+__all__ = ["LogKeeper"]
+
+_LOG = structlog.get_logger(__name__)
+_EVERY_S = 15.0
+
+
+class LogKeeper:
+    """A thread of the driver.
+
+    Args:
+        stored: returns a topic's offsets, before which no job needs a record again.
+    """
+
+    def __init__(
+        self,
+        log: KafkaEventLog,
+        topics: Collection[str],
+        stored: Callable[[str], Mapping[int, int]],
+        *,
+        checkpoint_folder: str,
+        counters: Counters,
+    ) -> None:
+        self._log = log
+        self._topics = topics
+        self._stored = stored
+        # Checkpoints on an object store have no place for the notes.
+        self._notes = None if "://" in checkpoint_folder else Path(checkpoint_folder)
+        self._counters = counters
+        self._closing = threading.Event()
+        self._thread = threading.Thread(target=self._run, name="log-keeper", daemon=True)
+        self._failures: dict[str, str] = {}
+
+    def start(self) -> None:
+        """Take a turn every few seconds from now on."""
+        self._thread.start()
+
+    def close(self) -> None:
+        """Stop the thread."""
+        self._closing.set()
+        if self._thread.is_alive():
+            self._thread.join(timeout=1.0)
+
+    def warnings(self) -> list[str]:
+        """Return its lines for ``relay status``."""
+        replaced = "" if self._notes is None else replacement_warning(self._notes)
+        self._counters.set("log.replaced", int(bool(replaced)))
+        failure = next(iter(self._failures.copy().values()), "")
+        return [line for line in (replaced, failure) if line]
+
+    def turn(self, now_ns: int) -> None:
+        """Look at each topic once."""
+        for topic in self._topics:
+            if self._closing.is_set():
+                return
+            try:
+                identity = self._log.identity(topic)
+            except RelayError:
+                # The jobs report a log that is away, and create a topic that is missing.
+                continue
+            # Each fails alone: a full disk refuses the note, and a damaged table hides the offsets.
+            self._try(f"the identity of {topic} cannot be noted", partial(self._note, topic, identity, now_ns))
+            self._try(f"the retention of {topic} cannot be applied", partial(self._trim, topic, now_ns))
+
+    def _try(self, failure: str, step: Callable[[], None]) -> None:
+        try:
+            step()
+        except (RelayError, OSError) as error:
+            if failure not in self._failures:
+                _LOG.warning("log_not_kept", error=f"{failure}: {error}")
+            self._failures[failure] = f"{failure}: {error}"
+        else:
+            self._failures.pop(failure, None)
+
+    def _trim(self, topic: str, now_ns: int) -> None:
+        self._counters.add("log.records.trimmed", self._log.trim(topic, partial(self._stored, topic), now_ns=now_ns))
+
+    def _note(self, topic: str, identity: LogIdentity, now_ns: int) -> None:
+        at = format_ns(now_ns - now_ns % 10**9)
+        ids = f"{identity.cluster_id}/{identity.topic_id}"
+        if self._notes is not None and note_topic(self._notes, topic, ids, at=at):
+            _LOG.error("log_replaced", topic=topic)
+
+    def _run(self) -> None:
+        while not self._closing.is_set():
+            try:
+                self.turn(time.time_ns())
+            except Exception:  # noqa: BLE001 - a dead thread would let the log grow unnoticed
+                _LOG.exception("log_turn_failed")
+            self._closing.wait(_EVERY_S)

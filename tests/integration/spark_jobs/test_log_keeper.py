@@ -1,0 +1,94 @@
+"""The jobs' care of the log: retention behind the slowest reader, and a lasting warning about a replaced log."""
+
+import time
+import uuid
+from contextlib import closing
+
+import pytest
+from click.testing import CliRunner
+from confluent_kafka.admin import AdminClient
+
+from relay.eventlog import TICK_TOPIC, TopicSpec, platform_topics
+from relay.eventlog.cursor import LogCursor
+from relay.eventlog.kafka import KafkaEventLog
+from relay.eventlog.memory import MemoryEventLog
+from relay.logserver.commands import command
+from relay.observability import Counters
+from relay.tables.writer import open_writable_tables
+from spark_jobs.maintenance.log_keeper import LogKeeper
+from spark_jobs.maintenance.stored_offsets import StoredOffsets, stored_topics
+from spark_jobs.runtime.settings import JobSettings
+from spark_jobs.runtime.snapshot import JobSnapshot
+from spark_jobs.runtime.state_store import StateStore
+from spark_jobs.sink.job import SINKS
+from tests.support.lake import lake_in
+
+HOUR_NS = 3_600 * 10**9
+
+
+@pytest.fixture
+def spec():
+    return TopicSpec(f"t-{uuid.uuid4()}", 1, 3_600_000)
+
+
+@pytest.fixture
+def log(embedded, spec):
+    with closing(KafkaEventLog(embedded.bootstrap_servers, client_id="jobs", held_topics=[spec.name])) as opened:
+        opened.ensure_topics([spec])
+        yield opened
+
+
+def _keeper(log, spec, folder, stored=None):
+    return LogKeeper(
+        log, [spec.name], lambda _: stored or {}, checkpoint_folder=str(folder / "checkpoints"), counters=Counters()
+    )
+
+
+def test_a_lower_retention_stops_where_the_jobs_are(embedded, log, spec, tmp_path):
+    for _ in range(10):
+        log.append(spec.name, key=b"k", value=b"v").result(30)
+    lower = ["alter", spec.name, "--set", "retention.ms=1000", "--server", f"tcp://{embedded.bootstrap_servers}"]
+    assert CliRunner().invoke(command, lower, catch_exceptions=False).exit_code == 0
+    keeper = _keeper(log, spec, tmp_path, {0: 6})
+    keeper.turn(time.time_ns() + HOUR_NS // 2)
+    assert (log.start_offsets(spec.name), keeper.warnings()) == ([6], [])
+
+
+def test_a_replaced_log_is_reported_across_restarts_until_it_is_acknowledged(embedded, log, spec, tmp_path):
+    def warnings_of_a_new_process():
+        keeper = _keeper(log, spec, tmp_path)
+        keeper.turn(time.time_ns())
+        return keeper.warnings()
+
+    assert warnings_of_a_new_process() == []
+    admin = AdminClient({"bootstrap.servers": embedded.bootstrap_servers})
+    admin.delete_topics([spec.name])[spec.name].result()
+    log.ensure_topics([spec])
+    [warning] = warnings_of_a_new_process()
+    assert f"the event log was replaced ({spec.name};" in warning
+    assert warnings_of_a_new_process() == [warning]
+    assert spec.name in CliRunner().invoke(command, ["acknowledge", "--data", str(tmp_path)]).output
+    assert warnings_of_a_new_process() == []
+
+
+def test_the_jobs_are_where_the_slowest_table_or_snapshot_is(tmp_path):
+    def commit(table, job, offset):
+        known = tables.offsets(table, job=job, cluster_id=identity.cluster_id, topic_id=identity.topic_id)
+        tables.move_offsets(table, known=known, reached=known.advanced({0: offset}))
+
+    lake = lake_in(tmp_path)
+    settings = JobSettings(catalog_uri=lake.catalog_uri, warehouse=lake.warehouse, checkpoint_folder=str(tmp_path))
+    tables = open_writable_tables(lake)
+    memory = MemoryEventLog()
+    memory.ensure_topics(platform_topics(prefix="", partitions=1, retention_hours=1))
+    identity = memory.identity(TICK_TOPIC)
+    jobs = ["history", "ticks", "bars"]
+    stored = StoredOffsets(settings, jobs, memory, lambda: True)
+    assert [stored(topic) for topic in stored_topics(settings, jobs)] == [{0: 0}] * 6
+    for kind in SINKS["ticks"]:
+        commit(kind.storage.table, "ticks", 9 if kind.name == "tick" else 7)
+    assert stored(TICK_TOPIC) == {0: 7}
+    snapshot = JobSnapshot(identity.cluster_id, identity.topic_id, {TICK_TOPIC: LogCursor({0: 5})}, [])
+    StateStore(str(tmp_path), job="bars").save(snapshot)
+    assert stored(TICK_TOPIC) == {0: 5}
+    assert StoredOffsets(settings, jobs, memory, lambda: False)(TICK_TOPIC) == {}
