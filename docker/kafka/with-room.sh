@@ -11,9 +11,9 @@ is_stopping=
 
 # Succeeds if so many steps are free. A step is 1/64 of the disk, at most 64 MiB.
 has_room() {
-    read -r free total block < <(stat -f -c '%a %b %S' "$folder")
+    read -r free total block free_inodes inodes < <(stat -f -c '%a %b %S %d %c' "$folder")
     step=$((total * block / 64 < 67108864 ? total * block / 64 : 67108864))
-    ((free * block >= $1 * step))
+    ((free * block >= $1 * step && free_inodes >= $1 * (inodes / 64 < 256 ? inodes / 64 : 256)))
 }
 
 stop() {

@@ -1,6 +1,6 @@
 """Who may still write on a disk that is nearly full, and the reserve file.
 
-Every limit is a number of steps, and a step is 1/64 of the disk, at most 64 MiB::
+Every limit is a number of steps, and a step is 1/64 of the disk, at most 64 MiB. Inodes are counted too::
 
     free steps   below them
     7            the spill keeps records in memory; no compaction
@@ -38,6 +38,7 @@ __all__ = [
 FREE_BY_HAND = "remove other files from that disk first (docs/operations.md#a-full-disk)"
 _STEPS_A_DISK = 64
 _STEP_BYTES_MAX = 64 * 2**20
+_STEP_INODES_MAX = 256
 _RESERVE_STEPS = 4
 _RESERVE_FILE = "reserve"
 _LOOK_EVERY_S = 0.05
@@ -83,9 +84,13 @@ def lack_of_room(folder: Path, need: Need) -> str:
     """Return how much room is expected and how much there is; empty if it suffices."""
     free_bytes, total_bytes = _usage(folder)
     needed_bytes = need.bytes_on(total_bytes)
-    if free_bytes >= needed_bytes:
-        return ""
-    return f"expected {decimal(needed_bytes)} free on the disk of {folder}, found {decimal(free_bytes)}"
+    if free_bytes < needed_bytes:
+        return f"expected {decimal(needed_bytes)} free on the disk of {folder}, found {decimal(free_bytes)}"
+    free_inodes, total_inodes = _inodes(folder)
+    needed_inodes = need * min(total_inodes // _STEPS_A_DISK, _STEP_INODES_MAX)
+    if free_inodes < needed_inodes:
+        return f"expected room for {needed_inodes:,} more files on the disk of {folder}, found {free_inodes:,} inodes"
+    return ""
 
 
 def keep_reserve(folder: Path) -> None:
@@ -125,4 +130,15 @@ def _usage(folder: Path) -> tuple[int, int]:
         with suppress(OSError):
             usage = shutil.disk_usage(place)
             return usage.free, usage.total
+    return 0, 0
+
+
+def _inodes(folder: Path) -> tuple[int, int]:
+    """Return the free and the total inodes; 0 of 0 where they are not limited."""
+    if not hasattr(os, "statvfs"):
+        return 0, 0
+    for place in (folder, *folder.parents):
+        with suppress(OSError):
+            state = os.statvfs(place)
+            return state.f_favail, state.f_files
     return 0, 0

@@ -83,6 +83,10 @@ class StoredOffsets:
         found = []
         for job in jobs:
             snapshot = StateStore(settings.checkpoint_folder, job=job, properties=settings.catalog_properties).load()
-            if snapshot is not None and snapshot.topic_id == ticks.topic_id and name in snapshot.cursors:
-                found.append(snapshot.cursors[name].offsets)
+            cursors = snapshot.cursors if snapshot is not None and snapshot.topic_id == ticks.topic_id else {}
+            if name in cursors:
+                found.append(cursors[name].offsets)
+            elif name == TICK_TOPIC:
+                # The job is rebuilding its state, perhaps from the oldest record.
+                found.append({})
         return found

@@ -55,8 +55,8 @@ class Disk:
         self.mount()
 
 
-def memory_disk(folder, mebibytes):
-    return _mounted(Disk(folder, ("-t", "tmpfs", "-o", f"size={mebibytes}m", "tmpfs")))
+def memory_disk(folder, mebibytes, inodes=4_096):
+    return _mounted(Disk(folder, ("-t", "tmpfs", "-o", f"size={mebibytes}m,nr_inodes={inodes}", "tmpfs")))
 
 
 def image_disk(folder, mebibytes):

@@ -13,7 +13,7 @@ import pytest
 from relay.errors import RetryableError
 from relay.eventlog.kafka import KafkaEventLog
 from relay.observability.disk import disk_state
-from relay.observability.room import Need, has_room, keep_reserve
+from relay.observability.room import Need, has_room, keep_reserve, lack_of_room
 from relay.supervisor.children import Child
 from relay.supervisor.data_folder import read_state
 from relay.supervisor.part import Part, guarded
@@ -86,6 +86,13 @@ def test_a_restart_frees_the_reserve_for_the_log_but_not_for_the_feeds(disk):
     disk.fill()
     with pytest.raises(RetryableError, match="nothing was changed"):
         next(ask_for_restart(disk.folder, 1, {}))
+
+
+def test_a_disk_without_inodes_has_no_room(tmp_path):
+    with memory_disk(tmp_path, 64, inodes=128):
+        for number in range(124):
+            (tmp_path / str(number)).touch()
+        assert "inodes" in lack_of_room(tmp_path / "kafka", Need.LOG_START)
 
 
 def test_an_ingestor_writes_nothing_to_a_log_whose_disk_is_nearly_full(disk):

@@ -87,7 +87,8 @@ def test_the_jobs_are_where_the_slowest_table_or_snapshot_is(tmp_path):
     assert [stored(topic) for topic in stored_topics(settings, jobs)] == [{0: 0}] * 6
     for kind in SINKS["ticks"]:
         commit(kind.storage.table, "ticks", 9 if kind.name == "tick" else 7)
-    assert stored(TICK_TOPIC) == {0: 7}
+    assert StoredOffsets(settings, ["ticks"], memory, lambda: True)(TICK_TOPIC) == {0: 7}
+    assert stored(TICK_TOPIC) == {0: 0}
     snapshot = JobSnapshot(identity.cluster_id, identity.topic_id, {TICK_TOPIC: LogCursor({0: 5})}, [])
     StateStore(str(tmp_path), job="bars").save(snapshot)
     assert stored(TICK_TOPIC) == {0: 5}
