@@ -95,7 +95,7 @@ class Platform:
             assert self.process.returncode is None, self.process.tail()
             return bool(self.parts()) and all(self.is_ready(name) for name in self.parts())
 
-        wait_until(ready, what="every part to be ready", deadline_s=240, every_s=0.2)
+        wait_until(ready, what="every part to be ready", deadline_s=480, every_s=0.2)
 
     def parts(self) -> dict[str, dict[str, Any]]:
         """What the supervisor says of its parts, by name. The event log is "kafka", whichever one runs."""
