@@ -167,7 +167,7 @@ def proved(runs: Sequence[Run], spans: Iterable[Span], *, may_overlap: bool = Fa
         if after is not None and may_overlap and after.first_ns <= run.last_ns:
             end_ns = max(end_ns, after.first_ns + 1)
         elif after is not None:
-            holes.append((run.last_ns, after.first_ns))
+            holes.append((min(run.last_ns, after.last_ns) if is_local else run.last_ns, after.first_ns))
         known.add_span(start_ns, end_ns - 1)
     for first_ns, last_ns in holes:
         if not known.absent(first_ns, last_ns):

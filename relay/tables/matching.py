@@ -16,7 +16,7 @@ from relay.protocol.kinds.form import identity_of, own_columns
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import BOOK, TICK
 
-__all__ = ["Matches", "count_differences", "has_exchange_ids", "is_local", "match_rows"]
+__all__ = ["Matches", "contents_of", "count_differences", "has_exchange_ids", "is_local", "match_rows"]
 
 _MILLISECOND_NS = 10**6
 _TRADE_VALUES = ("price", "amount", "taker_buy")
@@ -63,6 +63,17 @@ def count_differences(kind: Kind, offered: pa.Table, stored: pa.Table) -> tuple[
     theirs = _contents(kind, offered)
     ours = _contents(kind, stored)
     return pc.is_in(theirs, ours).false_count, pc.is_in(ours, theirs).false_count
+
+
+def contents_of(kind: Kind, rows: pa.Table) -> pa.Array:
+    """Return for each row of a feed a text that only the same message has; null if an equal one may be another."""
+    if kind is TICK:
+        columns = (rows[name].cast(pa.string()) for name in ("time_ns", "exchange_trade_id", *_TRADE_VALUES))
+        return pc.binary_join_element_wise(*columns, " ", null_handling="replace").combine_chunks()
+    is_placed = pc.not_equal(rows["time_ns"], rows["received_ns"]).fill_null(True)
+    if "sequence" in rows.column_names:
+        is_placed = pc.or_(is_placed, rows["sequence"].is_valid())
+    return pc.if_else(is_placed.combine_chunks(), _contents(kind, rows), None)
 
 
 def _contents(kind: Kind, rows: pa.Table) -> pa.Array:

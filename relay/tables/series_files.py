@@ -6,7 +6,7 @@ This is where rows are deduplicated: a number above its ticker's highest stored 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import NamedTuple
 
@@ -28,6 +28,7 @@ from relay.tables.catalog import storage_errors
 from relay.tables.data_files import write_files
 from relay.tables.deleted import KIND_OF_TABLE, admitted
 from relay.tables.late_rows import without_twins
+from relay.tables.rival_runs import without_rivals
 from relay.tables.schema import SERIES_TABLES, TABLE_COLUMNS, TICKS_TABLE, fitted
 from relay.tables.series_snapshot import SeriesSnapshot
 
@@ -38,11 +39,16 @@ _DISORDER_NS = 60_000_000_000
 
 
 class SeriesFiles(NamedTuple):
-    """Files that wait for their commit, and the highest number that each of their tickers has after it."""
+    """Files that wait for their commit, and the highest number that each of their tickers has after it.
+
+    Attributes:
+        contested: see :class:`~relay.tables.rival_runs.Unrivaled`.
+    """
 
     files: list[DataFile]
     highest: dict[str, int]
     fetched_ns: int = 0
+    contested: tuple[tuple[str, int], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +60,7 @@ class SeriesFileWriter:
         properties: give access to the warehouse.
         highest: the highest stored number of the tickers for which it is known.
         fetched_ns: when the rows were fetched on request, which undoes earlier deletions; 0 for those of a feed.
+        contested: of the files that were committed.
     """
 
     metadata: TableMetadata
@@ -62,6 +69,7 @@ class SeriesFileWriter:
     number: str
     name: str = TICKS_TABLE
     fetched_ns: int = 0
+    contested: Mapping[str, int] = field(default_factory=dict)
 
     @property
     def _key(self) -> tuple[str, str]:
@@ -76,17 +84,20 @@ class SeriesFileWriter:
         """Write the rows that the table does not hold, each once.
 
         Args:
-            late_before_ns: a file may have given a feed's earlier rows under other numbers.
+            late_before_ns: the rows are a feed's, and a file may have given the earlier ones under other numbers.
 
         Raises:
             RetryableError: the warehouse is unavailable.
         """
         rows = admitted(self.name, rows, self.metadata.properties, fetched_ns=self.fetched_ns)
+        contested: dict[str, int] = {}
         if late_before_ns:
             kind = KINDS[KIND_OF_TABLE[self.name]]
             rows = without_twins(rows, kind, partial(self.snapshot, kind.storage), before_ns=late_before_ns)
+            read = partial(self._read_stored, kind.storage)
+            rows, contested = without_rivals(rows, kind, read, highest=self.highest, contested=self.contested)
         if len(rows) == 0:
-            return SeriesFiles([], {})
+            return SeriesFiles([], {}, contested=tuple(contested.items()))
         with storage_errors(f"writing files into {self.metadata.location}"):
             io = load_file_io(self.properties, self.metadata.location)
             rows = rows.combine_chunks()
@@ -103,7 +114,7 @@ class SeriesFileWriter:
             pa.concat_tables([keys, stored.cast(keys.schema)]).group_by("ticker").aggregate([(self._key[1], "max")])
         )
         numbers = {row["ticker"]: row[f"{self.number}_max"] for row in highest.to_pylist()}
-        return SeriesFiles(files, numbers, self.fetched_ns)
+        return SeriesFiles(files, numbers, self.fetched_ns, tuple(contested.items()))
 
     def write_again(self, written: SeriesFiles) -> SeriesFiles:
         """Return what this version of the table takes of files that were written against an earlier one.
@@ -119,6 +130,9 @@ class SeriesFileWriter:
         unknown = dict.fromkeys(written.highest, INT64_MAX)
         again = replace(self, highest=unknown, fetched_ns=written.fetched_ns)
         return again.write(pa.concat_tables(parts), late_before_ns=0 if written.fetched_ns else TIME_NS_MAX)
+
+    def _read_stored(self, storage: Storage, tickers: list[str], within: Range) -> pa.Table:
+        return self.snapshot(storage).read_many(tickers, within)
 
     def _stored_keys(self, rows: pa.Table) -> pa.Table:
         """Return the stored keys that the rows may repeat.

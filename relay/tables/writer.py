@@ -65,6 +65,7 @@ class IcebergTables:
         self._catalog = catalog
         self._bulk_write: dict[str, str | None] = {}
         self._highest: dict[str, dict[str, int]] = {}
+        self._contested: dict[str, dict[str, int]] = {}
 
     def offsets(self, name: str, *, job: str, cluster_id: str, topic_id: str) -> SourceOffsets:
         """Return how far a table has come in a topic."""
@@ -199,7 +200,12 @@ class IcebergTables:
             self._bulk_write[name] = bulk_write
             self._highest[name] = {}
         return SeriesFileWriter(
-            table.metadata, warehouse_properties(table), self._highest[name], SERIES_TABLES[name].number, name
+            table.metadata,
+            warehouse_properties(table),
+            self._highest[name],
+            SERIES_TABLES[name].number,
+            name,
+            contested=self._contested.setdefault(name, {}),
         )
 
     def newest_live_ns(self) -> int:
@@ -237,6 +243,8 @@ class IcebergTables:
             FileChange(file for part in parts for file in part.files).commit(table, kept)
 
         self._commit(name, commit)
+        for part in parts:
+            self._contested.setdefault(name, {}).update(part.contested)
         if not is_stale:
             for part in parts:
                 for ticker, number in part.highest.items():

@@ -13,6 +13,7 @@ import msgspec
 from relay.protocol.periods import NANOSECONDS
 from spark_jobs.bars.engine.accumulator import Accumulator, TradeRun
 from spark_jobs.bars.engine.gaps import GapTimeline, OpenGap
+from spark_jobs.bars.engine.rival_trades import RivalTrades
 from spark_jobs.bars.engine.series import Series
 from spark_jobs.bars.engine.trade_numbers import TradeNumbers
 from spark_jobs.bars.engine.values import (
@@ -52,6 +53,7 @@ class TickerBars(msgspec.Struct):
     finder: HoleFinder = msgspec.field(default_factory=HoleFinder)
     overtaken: int = 0
     """Heartbeats in a row that have reported trades after the beginning of an interruption."""
+    rivals: RivalTrades = msgspec.field(default_factory=RivalTrades)
 
     def want(self, periods: Iterable[int]) -> None:
         """Make these periods, and no others; a new one begins with the next heartbeat."""
@@ -64,15 +66,18 @@ class TickerBars(msgspec.Struct):
     def on_trade(self, trade: BarTrade, rules: BarRules) -> None:
         """Take a trade; a repeat is dropped by its number."""
         self.trade_offset = trade.offset
-        if not self.numbers.take(trade.number, spans_max=rules.spans_max):
+        is_new = self.numbers.take(trade.number, spans_max=rules.spans_max)
+        if not (is_new and self.rivals.take(trade.number, trade.time_ns)):
             self.repeats += 1
             return
         self._add(Accumulator.of(trade), rules)
 
     def on_run(self, run: TradeRun, rules: BarRules) -> None:
         """Take several trades: at once if they follow the highest id, else one by one."""
-        _, last, self.trade_offset = run.sums.last
-        if self.numbers.extend(run.sums.first[1], last):
+        first_ns, first, _ = run.sums.first
+        last_ns, last, self.trade_offset = run.sums.last
+        if self.rivals.is_clear(first, first_ns) and self.numbers.extend(first, last):
+            self.rivals.extend(first_ns, last, last_ns)
             self._add(run.sums, rules)
         else:
             for trade in run.trades():

@@ -9,6 +9,7 @@ import msgspec
 
 from relay.patterns.series import SERIES, split_series
 from relay.patterns.values import EXACT_DECIMALS, Condition, Cross, Direction, Move, Reference, Silence, TickSurge
+from spark_jobs.bars.engine.rival_trades import RivalTrades
 from spark_jobs.triggers.engine.levels import CrossIndex, RatioSeries, series_of
 from spark_jobs.triggers.engine.listeners import Hits, SourceListener, SourceListeners
 from spark_jobs.triggers.engine.reorder import EventReorderBuffer
@@ -44,6 +45,7 @@ class TickState(msgspec.Struct, omit_defaults=True):
     window: TickWindow = msgspec.field(default_factory=TickWindow)
     trail: list[int] = msgspec.field(default_factory=list)
     last_number: int = 0
+    rivals: RivalTrades = msgspec.field(default_factory=RivalTrades)
 
 
 class TickEventSource:
@@ -66,6 +68,7 @@ class TickEventSource:
         self._silences = SilenceTimers()
         self._reach = Reach()
         series = SERIES.get(split_series(state.ticker)[1])
+        self._is_trades = series is None
         self._forgets_at_gaps = series is not None and not series.is_slow
 
     def is_whole(self, from_ns: int, before_ns: int) -> bool:
@@ -133,6 +136,9 @@ class TickEventSource:
         """
         if not (0 <= tick.price_decimals <= EXACT_DECIMALS and 0 <= tick.amount_decimals <= EXACT_DECIMALS):
             self._counts["unreadable"] += 1
+            return
+        if self._is_trades and not self.state.rivals.take(tick.number, tick.time_ns):
+            self._counts["repeats"] += 1
             return
         buffer = self.state.buffer
         from_ns = min(buffer.frontier_ns, self.state.last_ns) if is_awaited else buffer.frontier_ns

@@ -354,3 +354,15 @@ def test_a_late_trade_is_never_dropped_however_far_another_ticker_is_ahead_case_
     world.read([trade(3, 62, 999), heartbeat(121)])
     assert told(world.said)[-1] == (60, 1, False)
     assert world.said[-1].trades == 2
+
+
+@pytest.mark.parametrize("order", ["old first", "new first", "old late"])
+def test_trades_that_two_ingestors_have_numbered_differently_count_once(order) -> None:
+    seconds = [61, 62, 62, 63, 64, 65]
+    old = [trade(10**15 + index, second) for index, second in enumerate(seconds)]
+    new = [trade(2 * 10**15 + index, second) for index, second in enumerate(seconds[1:])]
+    pairs = zip(old[1:], new, strict=True) if order == "old first" else zip(new, old[1:], strict=True)
+    world = warm()
+    world.read([*new, *old] if order == "old late" else [old[0], *(one for pair in pairs for one in pair)])
+    world.read([heartbeat(120), heartbeat(1_000)])
+    assert world.said[-1].trades == len(seconds)
