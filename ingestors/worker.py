@@ -50,6 +50,8 @@ _LOG = structlog.get_logger(__name__)
 _TICK_SECONDS = 0.25
 _OFFERS_UNSENT_MAX = 200
 """Offers are dropped above this many unsent ones: the broker is unreachable, and they are repeated anyway."""
+_ROUNDS_UNSENT_MAX = 2
+"""The same for heartbeats, for each job. A returning broker should not have to read hours of them first."""
 _UNSENT_MAX = 50_000
 """Every message is dropped above this; the broker recovers a job whose result is lost when its lease ends."""
 _ORDERS_AT_ONCE = 64
@@ -299,7 +301,10 @@ class Worker:
 
     def _post(self, message: Message) -> None:
         is_offer = isinstance(message, work_pb2.WorkerReady)
-        if self._outbox.full() or (is_offer and self._unsent_offers >= _OFFERS_UNSENT_MAX):
+        is_surplus = is_offer and self._unsent_offers >= _OFFERS_UNSENT_MAX
+        if isinstance(message, work_pb2.WorkHeartbeat) and self._engine.is_broker_away(self._clock.monotonic_ns()):
+            is_surplus = self._outbox.qsize() >= _OFFERS_UNSENT_MAX + _ROUNDS_UNSENT_MAX * len(self._jobs)
+        if self._outbox.full() or is_surplus:
             self._counters.add("broker.unsent")
             return
         self._unsent_offers += is_offer

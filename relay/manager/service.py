@@ -60,6 +60,8 @@ from relay.tables.port import PrematureRange, TableReader
 __all__ = ["Leadership", "ManagerService", "ManagerSockets"]
 
 _log = structlog.get_logger(__name__)
+_TURN_MAX_NS = NANOSECONDS
+"""Beyond this, the time between two turns is a pause of the manager, in which no lease runs out."""
 _CLOCK_STEP_NS = 3 * NANOSECONDS
 _PRUNE_EVERY_NS = 3_600 * NANOSECONDS
 
@@ -142,6 +144,7 @@ class ManagerService:
         self._next_heartbeat_ns = self._next_prune_ns = 0
         self._failing_recordings: list[dict[str, object]] = []
         self._clock_offset_ns: int | None = None
+        self._turned_ns = now_ns
         self._exchanges = set(settings.exchanges)
         self._symbol_schedule = ExchangeSchedule(settings.symbols_every_seconds * NANOSECONDS, now_ns=now_ns)
         self._statistics = StatisticsService(
@@ -237,7 +240,11 @@ class ManagerService:
         """Begin a new epoch after a step of the wall clock, which would end all leases at once or stop every timer."""
         before_ns = self._clock_offset_ns
         self._clock_offset_ns = now_ns - monotonic_ns
+        pause_ns = now_ns - self._turned_ns - _TURN_MAX_NS
+        self._turned_ns = now_ns
         if before_ns is None or abs(self._clock_offset_ns - before_ns) < _CLOCK_STEP_NS:
+            if pause_ns > 0:
+                self._broker.extend_leases(pause_ns)
             return
         step_ns = self._clock_offset_ns - before_ns
         self._counters.add("manager.clock_steps")

@@ -90,7 +90,9 @@ class RunningJob:
     """One attempt in progress.
 
     Attributes:
-        lease_until_ns: when writing stops unless the broker answers.
+        lease_until_ns: until when the broker is known to count on it.
+        awake_until_ns: of a realtime job, when it ends if the process has been paused until then.
+        request: of a realtime job, with which it was started.
         heartbeat_ns, previous_heartbeat_ns: the newest heartbeat, and the one before it.
         rows, covered: what the log has acknowledged.
         logged: of a realtime job, up to where everything is logged or given up.
@@ -125,6 +127,13 @@ class RunningJob:
     holds_from: int | None = None
     standby: int = 0
     mark: work_pb2.FeedCut | None = None
+    awake_until_ns: int = 0
+    request: work_pb2.DataRequest | None = None
+
+    @property
+    def end_ns(self) -> int:
+        """When writing stops. A feed outlives its lease, so that it does not depend on the manager."""
+        return max(self.lease_until_ns, self.awake_until_ns)
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,6 +9,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from copy import copy
 from dataclasses import dataclass
 
 from google.protobuf.message import Message
@@ -53,8 +54,8 @@ _PAUSE_NS = 2 * NANOSECONDS
 """The timer fires several times a second, so a longer interval means that the process was paused."""
 _ANSWER_NS = 5 * NANOSECONDS
 """Without a manager that answers within this time, a handover cannot begin."""
-_KEPT_LEASE_NS = 8 * NANOSECONDS
-"""Well below the lease that a new manager gives to the attempts that it finds in its table."""
+_AWAY_NS = NANOSECONDS
+"""A feed does not wait for a standby's takeover, which needs the manager, once that has not answered for so long."""
 _PULSE_NS = NANOSECONDS * 2 // 5
 """The manager lets the standbys take over from an ingestor that is silent for two seconds."""
 _Control = work_pb2.IngestorControl
@@ -110,12 +111,17 @@ class SlotEngine:
         self._ingestor_epoch = ingestor_epoch
         self._slots = SlotTable(slots)
         self._jobs: dict[JobKey, RunningJob] = {}
+        self._newest: dict[str, JobKey] = {}
+        """Of each live job, the running attempt that was started last."""
         self._unanswered: dict[JobKey, RunningJob] = {}
         self._ended: dict[JobKey, Message] = {}
         self._broker_epoch: int | None = None
         self._names_leases = False
         self._hands_over = False
-        self._is_broker_replaced = False
+        self._awaited_ns: int | None = None
+        """Since when a heartbeat waits for an answer."""
+        self._at_cuts: dict[JobKey, tuple[RunningJob, work_pb2.FeedCut]] = {}
+        """The feeds that have ended for their standbys since the broker's last answer."""
         self._drain: _Drain | None = None
         self._leaving: _Leaving | None = None
         self._awake_ns: int | None = None
@@ -143,6 +149,10 @@ class SlotEngine:
         """Whether no new job is taken."""
         return self._drain is not None
 
+    def is_broker_away(self, now_ns: int) -> bool:
+        """Return whether the broker has left heartbeats unanswered for the length of a lease."""
+        return self._awaited_ns is not None and now_ns - self._awaited_ns >= _LEASE_DEFAULT_MS * _MILLISECOND_NS
+
     def handover(self, now_ns: int) -> tuple[int, int] | None:
         """Return how many feeds wait for a successor and for how long at most; None if none does."""
         leaving = self._leaving
@@ -151,8 +161,8 @@ class SlotEngine:
         return sum(job.is_leaving for job in self._jobs.copy().values()), max(0, leaving.until_ns - now_ns)
 
     def lease_end_ns(self, key: JobKey) -> int:
-        """Return when an attempt's lease ends unless it is renewed. Once it has ended, it never is."""
-        return 0 if (job := self._jobs.get(key)) is None else job.lease_until_ns
+        """Return when an attempt ends unless the timer or the broker extends that. Once it has ended, none does."""
+        return 0 if (job := self._jobs.get(key)) is None else job.end_ns
 
     def is_confirmed(self, key: JobKey) -> bool:
         """Return whether the broker is known to count an attempt's lease at least as long as this process does."""
@@ -161,11 +171,9 @@ class SlotEngine:
     def on_timer(self, now_ns: int) -> list[SlotCommand]:
         """Do what is due: lost leases, heartbeats, offers, the end of a drain."""
         self._arrived_ns(now_ns)
-        if self._is_broker_replaced:
-            for job in self._jobs.values():
-                if job.is_realtime and now_ns < job.lease_until_ns:
-                    job.lease_until_ns = max(job.lease_until_ns, now_ns + _KEPT_LEASE_NS)
         commands = self._lose_leases(now_ns)
+        if self._awaited_ns is not None and now_ns - self._awaited_ns >= _AWAY_NS:
+            commands += self._without_standbys(now_ns)
         commands += self._check_leaving(now_ns)
         self._pulse(now_ns)
         commands += self._heartbeats(now_ns, every_ns=HEARTBEAT_INTERVAL_NS)
@@ -207,10 +215,6 @@ class SlotEngine:
             job.standby = attempt
             job.mark = mark
 
-    def keep_leases(self) -> None:
-        """The only manager, on this host, is being replaced: feeds go on until a new one answers."""
-        self._is_broker_replaced = self._broker_epoch is not None
-
     def on_progress(
         self, key: JobKey, *, rows: int, covered: Iterable[Range] = (), last_event_ns: int, logged: Logged = NOT_LOGGED
     ) -> None:
@@ -234,6 +238,7 @@ class SlotEngine:
             if result.cut is not None:
                 reject.cut.CopyFrom(result.cut)
                 self.counts.handed_over += 1
+                self._at_cuts[key] = job, result.cut
             return [*heartbeat, *self._end(key, reject, now_ns)]
         message = work_pb2.WorkComplete(
             job_id=key.job_id,
@@ -296,6 +301,19 @@ class SlotEngine:
         if watched:
             min(watched, key=lambda job: job.heartbeat_ns).has_news = True
 
+    def _without_standbys(self, now_ns: int) -> list[SlotCommand]:
+        """Let feeds recover from interruptions by themselves, also those that have just ended for their standbys."""
+        commands: list[SlotCommand] = [SetStandby(key) for key, job in self._jobs.items() if job.standby]
+        for key, (job, cut) in self._at_cuts.items():
+            slot = self._slots.get(job.slot_id)
+            if self._drain is None and job.request is not None and slot is not None and slot.job is None:
+                self._ended.pop(key, None)
+                commands += self._start(key, _resumed(job.request, job.logged, cut), slot, now_ns)
+                self._jobs[key].lease_until_ns = now_ns
+                self._jobs[key].is_confirmed = True
+        self._at_cuts.clear()
+        return commands
+
     def _end_leaving(self) -> list[JobKey]:
         self._leaving = None
         keys = [key for key, job in self._jobs.items() if job.is_leaving]
@@ -333,6 +351,10 @@ class SlotEngine:
             # The broker has missed the job's result, or repeated the request before the result arrived.
             self.counts.repeated_requests += 1
             return [SendToBroker(self._ended[key])]
+        if (kept := self._kept_attempt(request, now_ns)) is not None:
+            # Starting again would leave a hole. The heartbeat makes the broker adopt the attempt, or stop it.
+            reject = self._reject(key, work_pb2.WorkReject.NO_CAPACITY, (), wait_ns=0)
+            return [*self._heartbeats(now_ns, every_ns=0, only=kept), SendToBroker(reject)]
         slot = self._slots.takeable(request.slot_id, request.offer_sequence)
         reason, wait_ns = self._refusal(request, slot, now_ns)
         if slot is None or reason is not None:
@@ -344,6 +366,16 @@ class SlotEngine:
                     )
                 )
             ]
+        return self._start(key, request, slot, now_ns)
+
+    def _kept_attempt(self, request: work_pb2.DataRequest, now_ns: int) -> JobKey | None:
+        """Return an earlier attempt at the same feed that works and has outlived its lease."""
+        key = self._newest.get(request.job_id)
+        if key is None or (job := self._jobs.get(key)) is None or job.is_shadow or job.notice:
+            return None
+        return key if job.lease_until_ns <= now_ns < job.end_ns else None
+
+    def _start(self, key: JobKey, request: work_pb2.DataRequest, slot: WorkerSlot, now_ns: int) -> list[SlotCommand]:
         self._slots.take(slot, key)
         lease_ns = (request.lease_ms or _LEASE_DEFAULT_MS) * _MILLISECOND_NS
         since_ns = now_ns
@@ -357,6 +389,9 @@ class SlotEngine:
             job.notice = FEED_STARTING
             job.has_news = self._names_leases
             job.is_confirmed = not self._names_leases
+            job.awake_until_ns = job.lease_until_ns
+            job.request = request
+            self._newest[key.job_id] = key
         asked = request.realtime
         job.logged = Logged(asked.resume_after_trade_id, asked.resume_after_time, asked.resume_until_time)
         self._jobs[key] = job
@@ -388,6 +423,8 @@ class SlotEngine:
         self._broker_epoch = ping.broker_epoch
         self._names_leases = ping.names_leases
         self._hands_over = ping.hands_over
+        self._awaited_ns = None
+        self._at_cuts.clear()
         if self._leaving is not None:
             self._leaving.unanswered_ns = None
         if ping.names_leases:
@@ -400,7 +437,6 @@ class SlotEngine:
             _renew(job, job.previous_heartbeat_ns, now_ns)
         if not is_restart:
             return []
-        self._is_broker_replaced = False
         self.counts.broker_restarts += 1
         self._slots.forget_offers()
         # The new manager does not know the successors.
@@ -429,12 +465,17 @@ class SlotEngine:
         return [CancelJob(key, ErrorCode.CANCELLED) for key in keys]
 
     def _end(self, key: JobKey, message: Message, now_ns: int) -> list[SlotCommand]:
-        job = self._jobs.pop(key, None)
-        if job is None:
+        if key not in self._jobs:
             return []
         self._remember(key, message)
-        self._slots.release(job.slot_id)
+        self._remove(key)
         return [SendToBroker(message), *self._offers(now_ns, every_ns=OFFER_INTERVAL_NS), *self._drained(now_ns)]
+
+    def _remove(self, key: JobKey) -> None:
+        self._slots.release(self._jobs.pop(key).slot_id)
+        self._unanswered.pop(key, None)
+        if self._newest.get(key.job_id) == key:
+            del self._newest[key.job_id]
 
     def _remember(self, key: JobKey, message: Message) -> None:
         self._ended[key] = message
@@ -442,13 +483,18 @@ class SlotEngine:
             del self._ended[next(iter(self._ended))]
 
     def _lose_leases(self, now_ns: int) -> list[SlotCommand]:
-        """Stop jobs whose lease could not be renewed: by now another worker may have them."""
-        lost = [key for key, job in self._jobs.items() if now_ns >= job.lease_until_ns]
+        """Stop fetches whose lease could not be renewed, and feeds after a pause of the process as long as a lease."""
+        lost = []
+        for key, job in self._jobs.items():
+            if now_ns >= job.end_ns:
+                lost.append(key)
+            elif job.is_realtime and job.is_confirmed:
+                job.awake_until_ns = now_ns + job.lease_ns
         # A standby has taken over by now, and a gap message would be false.
         silenced: list[SlotCommand] = [Abandon(key) for key in lost if self._jobs[key].mark is not None]
         for key in lost:
             self.counts.leases_lost += 1
-            self._slots.release(self._jobs.pop(key).slot_id)
+            self._remove(key)
         return [*silenced, *(CancelJob(key, ErrorCode.LEASE_LOST) for key in lost)]
 
     def _heartbeats(self, now_ns: int, *, every_ns: int, only: JobKey | None = None) -> list[SlotCommand]:
@@ -480,6 +526,10 @@ class SlotEngine:
                 standby=job.standby,
                 mark=job.mark,
             )
+            if job.is_realtime and (slot := self._slots.get(job.slot_id)) is not None:
+                heartbeat.slot.CopyFrom(self._offer(slot))
+            if self._awaited_ns is None:
+                self._awaited_ns = now_ns
             commands.append(SendToBroker(heartbeat))
         return commands
 
@@ -519,17 +569,27 @@ class SlotEngine:
         if drain.until_ns is not None and now_ns >= drain.until_ns:
             drain.until_ns = None
             for key, job in [one for one in self._jobs.items() if not one[1].is_leaving]:
-                del self._jobs[key]
-                self._slots.release(job.slot_id)
+                self._remove(key)
                 reject = self._reject(key, work_pb2.WorkReject.SHUTTING_DOWN, job.covered, wait_ns=0)
                 commands += [CancelJob(key, ErrorCode.UNAVAILABLE), SendToBroker(reject)]
         return commands if self._jobs else [*commands, Exit()]
 
 
 def _renew(job: RunningJob, sent_ns: int, now_ns: int) -> None:
-    if now_ns < job.lease_until_ns:
+    if now_ns < job.end_ns:
         job.lease_until_ns = max(job.lease_until_ns, sent_ns + job.lease_ns)
         job.is_confirmed = True
+
+
+def _resumed(request: work_pb2.DataRequest, logged: Logged, cut: work_pb2.FeedCut) -> work_pb2.DataRequest:
+    """Return the request with which an attempt goes on from its own cut."""
+    again = copy(request)
+    again.realtime.CopyFrom(work_pb2.RealtimeParams(kind=request.realtime.kind, cut=cut))
+    if logged.trade_id:
+        again.realtime.resume_after_trade_id = logged.trade_id
+        again.realtime.resume_after_time = logged.time_ns
+        again.realtime.resume_until_time = logged.until_ns
+    return again
 
 
 def _exchange_of(ticker: str) -> str:

@@ -51,6 +51,10 @@ class SlotTable:
         """Return how many slots of this one's exchange and type there are, busy or free."""
         return self._alike(slot).wanted
 
+    def get(self, slot_id: int) -> WorkerSlot | None:
+        """Return a slot by its number."""
+        return self._slots.get(slot_id)
+
     def takeable(self, slot_id: int, offer_sequence: int) -> WorkerSlot | None:
         """Return the free slot that made this very offer, or None."""
         slot = self._slots.get(slot_id)

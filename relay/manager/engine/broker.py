@@ -325,6 +325,22 @@ class Broker:
         self._epochs[assignment.ingestor_id] = assignment.ingestor_epoch
         self._lease(job_id, attempt, Slot(assignment, (), SlotState.FREE, now_ns, now_ns), now_ns=now_ns)
 
+    def adopt(self, job_id: str, attempt: int, offer: Assignment, route: Route, *, now_ns: int) -> bool:
+        """Lease a job again to an attempt that has outlived its lease. Return False if its slot cannot be used."""
+        slot = self._slots.get((offer.ingestor_id, offer.slot_id))
+        is_known = self._epochs.get(offer.ingestor_id, offer.ingestor_epoch) == offer.ingestor_epoch
+        if not is_known or self._is_refused(offer) or (slot is not None and slot.state is SlotState.BUSY):
+            return False
+        self.withdraw(job_id, now_ns=now_ns)
+        self._epochs[offer.ingestor_id] = offer.ingestor_epoch
+        self._lease(job_id, attempt, Slot(offer, route, SlotState.FREE, now_ns, now_ns), now_ns=now_ns)
+        return True
+
+    def extend_leases(self, pause_ns: int) -> None:
+        """The manager did not run for so long, which says nothing about its workers."""
+        for lease in self._leases.values():
+            self._leases[lease.job_id] = replace(lease, expires_ns=lease.expires_ns + pause_ns)
+
     def _lease(self, job_id: str, attempt: int, slot: Slot, *, now_ns: int) -> Lease:
         lease = Lease(job_id, attempt, slot.key, slot.route, now_ns + self._limits.lease_ns)
         self._keep(lease)

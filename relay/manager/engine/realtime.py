@@ -9,12 +9,13 @@ from relay.manager.engine.broker import Broker, Lease
 from relay.manager.engine.commands import Command, DropRealtime, SaveRealtime, SendWork
 from relay.manager.engine.feed_watchdog import FeedWatchdog
 from relay.manager.engine.model import Assignment, RealtimeJob, RealtimeState, Route
+from relay.manager.engine.slots import offer_of
 from relay.protocol.backoff import backoff_ns
 from relay.protocol.codes import ErrorCode
 from relay.protocol.id_series import series_base
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS
-from relay.protocol.recordings import FEED_STARTING
+from relay.protocol.recordings import FEED_STARTING, planned_wait_seconds
 from relay.protocol.topics import split_feed
 from relay.protocol.v1 import market_pb2, work_pb2
 
@@ -73,6 +74,10 @@ class RealtimeTable:
         self._refused: set[str] = set()
         self._admitting: tuple[frozenset[str], int] | None = None
         self._reports: dict[str, work_pb2.WorkHeartbeat] = {}
+        self._holders: dict[str, tuple[str, int]] = {}
+        """By job, the last ingestor that had it, and the first of its attempts that no other can have followed."""
+        self._awaiting: dict[str, set[str]] = {}
+        """By exchange, the jobs whose book waits for its turn at a snapshot."""
         self._watchdog = FeedWatchdog()
         self.restart_count = 0
         self.new_series: dict[str, str] = {}
@@ -103,6 +108,10 @@ class RealtimeTable:
     def has_standby(self, feed: str) -> bool:
         """Return whether another ingestor holds a feed's recent messages."""
         return self._by_feed.get(feed) in self.with_standby
+
+    def awaits_snapshots(self, exchange: str) -> bool:
+        """Return whether a book of an exchange is missing because of the exchange's rate limit."""
+        return any(self._jobs[job_id].state is _State.RUNNING for job_id in self._awaiting.get(exchange, ()))
 
     def unserved(self) -> list[str]:
         """Return the wanted feeds that no ingestor works on now."""
@@ -148,6 +157,8 @@ class RealtimeTable:
             self._by_feed[job.feed] = job.job_id
             if job.state is not _State.IDLE:
                 self._unwanted_ns[job.job_id] = now_ns
+            if job.state in (_State.QUEUED, _State.RUNNING):
+                self._holders[job.job_id] = job.assignment.ingestor_id if job.assignment else "", job.attempt
             if job.state in (_State.RUNNING, _State.STOPPING) and job.assignment is not None:
                 self._broker.restore(job.job_id, job.attempt, job.assignment, now_ns=now_ns)
                 if job.state is _State.RUNNING:
@@ -263,11 +274,14 @@ class RealtimeTable:
         """A worker's heartbeat: its lease is renewed, and how far the log has come is stored."""
         job = self._jobs[message.job_id]
         if not self._broker.on_heartbeat(job.job_id, message.attempt, route, now_ns=now_ns):
-            if message.attempt >= job.attempt and job.state is _State.RUNNING:
-                return []
-            stop = work_pb2.WorkStop(job_id=job.job_id, attempt=message.attempt, reason="another attempt has this job")
-            return [SendWork(route, stop)]
+            return self._on_unleased(job, message, route, now_ns=now_ns)
         self._reports[job.job_id] = message
+        if planned_wait_seconds(message.notice):
+            self._awaiting.setdefault(job.exchange, set()).add(job.job_id)
+        elif job.exchange in self._awaiting:
+            self._awaiting[job.exchange].discard(job.job_id)
+        if job.assignment is not None and job.state is _State.RUNNING:
+            self._holders[job.job_id] = job.assignment.ingestor_id, message.attempt
         self.cuts.pop(job.job_id, None)
         again: list[Command] = []
         changed = job
@@ -327,8 +341,31 @@ class RealtimeTable:
             return self._ended(job, now_ns=now_ns)
         return self._failed(job, code=ErrorCode.LEASE_LOST, text=why, now_ns=now_ns, is_first_at_once=True)
 
+    def _on_unleased(
+        self, job: RealtimeJob, message: work_pb2.WorkHeartbeat, route: Route, *, now_ns: int
+    ) -> list[Command]:
+        """Adopt an attempt that has outlived its lease, or stop it as soon as its successor works."""
+        slot = offer_of(message.slot)
+        may_go_on = message.HasField("slot") and job.state in (_State.QUEUED, _State.RUNNING)
+        holder, first = self._holders.get(job.job_id, ("", job.next_attempt))
+        is_last = holder in ("", slot.ingestor_id) and first <= message.attempt <= job.attempt
+        if may_go_on and is_last and self._broker.adopt(job.job_id, message.attempt, slot, route, now_ns=now_ns):
+            self._run(job.job_id, message.attempt, slot, now_ns=now_ns)
+            return [self.issued(job.job_id, job.next_attempt - 1), *self.on_heartbeat(message, route, now_ns=now_ns)]
+        if message.attempt >= job.attempt and job.state is _State.RUNNING:
+            return []
+        is_replaced = may_go_on and job.state is _State.RUNNING and holder != slot.ingestor_id
+        if is_replaced and not message.notice and self.problem_of(job.feed):
+            return []
+        stop = work_pb2.WorkStop(
+            job_id=job.job_id, attempt=message.attempt, reason="another attempt has this job", is_replaced=is_replaced
+        )
+        return [SendWork(route, stop)]
+
     def _run(self, job_id: str, attempt: int, slot: Assignment, *, now_ns: int) -> SaveRealtime:
         self._watchdog.started(job_id, now_ns)
+        if self._holders.get(job_id, ("", 0))[0] != slot.ingestor_id:
+            self._holders[job_id] = slot.ingestor_id, attempt
         job = self._jobs[job_id]
         return self._save(
             replace(job, state=_State.RUNNING, attempt=attempt, shadow_attempt=0, assignment=slot, changed_ns=now_ns)
@@ -385,6 +422,7 @@ class RealtimeTable:
         if lease is None:
             return self._ended(job, now_ns=now_ns)
         self._watchdog.stopping(job.job_id, now_ns)
+        self._holders[job.job_id] = "", job.next_attempt
         stopping = self._save(replace(job, state=_State.STOPPING, changed_ns=now_ns))
         return [stopping, self._stop_message(job, lease.route)] if lease.route else [stopping]
 
@@ -397,6 +435,8 @@ class RealtimeTable:
     def _idle(self, job: RealtimeJob, *, now_ns: int) -> list[Command]:
         self._watchdog.forget(job.job_id)
         self._reports.pop(job.job_id, None)
+        self._holders.pop(job.job_id, None)
+        self._awaiting.get(job.exchange, set()).discard(job.job_id)
         self.cuts.pop(job.job_id, None)
         return [self._save(replace(job, state=_State.IDLE, assignment=None, changed_ns=now_ns))]
 

@@ -302,6 +302,8 @@ def is_sound(message: Message) -> bool:
             and _EXCHANGE.fullmatch(message.exchange) is not None
             and message.slot_type in work_pb2.WorkerReady.SlotType.values()
         )
+    if isinstance(message, work_pb2.WorkHeartbeat) and message.HasField("slot") and not is_sound(message.slot):
+        return False
     return 0 < len(getattr(message, "job_id", "")) <= _NAME_BYTES_MAX
 
 

@@ -1,4 +1,4 @@
-"""Live slots: few are on offer, all can be used, and a lease never lasts longer than the manager believes."""
+"""Live slots: few are on offer, all can be used, and a feed outlives its lease unless its process is paused."""
 
 import pytest
 
@@ -32,13 +32,26 @@ def test_few_live_slots_are_on_offer_and_all_can_be_taken():
     assert len(_offers(engine.on_timer(11 * S))) == LIVE_OFFERS_MAX
 
 
-def test_a_lease_ends_without_the_timer_and_no_late_ping_renews_it():
+def test_a_feed_ends_after_a_pause_as_long_as_its_lease_and_no_late_ping_renews_it():
     engine = live_engine(1)
     engine.on_message(_request(_offers(engine.on_timer(0))[0], type=LIVE), 0)
-    engine.on_timer(5 * S), engine.on_timer(10 * S)
-    assert (engine.lease_end_ns(KEY) > 15 * S - 1, engine.lease_end_ns(KEY) > 15 * S) == (True, False)
-    engine.on_message(_ping(), 16 * S)
-    assert engine.lease_end_ns(KEY) <= 16 * S
+    engine.on_timer(5 * S)
+    assert engine.lease_end_ns(KEY) == 20 * S
+    engine.on_message(_ping(), 21 * S)
+    assert engine.lease_end_ns(KEY) == 20 * S
+
+
+def test_a_feed_goes_on_for_an_hour_without_a_manager_and_is_not_started_again():
+    engine = live_engine(2)
+    first, second = _offers(engine.on_timer(0))
+    engine.on_message(_request(first, type=LIVE), 0)
+    engine.on_notice(KEY, "")
+    for now_s in range(3_600):
+        engine.on_timer(now_s * S)
+    assert engine.is_broker_away(3_600 * S)
+    heartbeat, reject = (one.message for one in engine.on_message(_request(second, attempt=2, type=LIVE), 3_600 * S))
+    assert (heartbeat.attempt, heartbeat.slot.slot_id, reject.attempt) == (1, first.slot_id, 2)
+    assert list(engine.running) == [KEY]
 
 
 @pytest.mark.parametrize("is_timer_first", [False, True])
