@@ -26,9 +26,11 @@ from ingestors.exchanges.trade_paging import LiveFiller, PastTradeSource
 from relay.observability import Counters
 from relay.protocol.settling import SLOWEST_SETTLING, SettlingTimes
 from relay.protocol.tickers import Ticker
+from relay.protocol.v1.book_pb2 import Quote
 
 __all__ = [
     "AdapterContext",
+    "BestPrices",
     "BookSync",
     "ConsecutiveIds",
     "ExchangeDefinition",
@@ -134,6 +136,22 @@ class SteadyState:
         return Merged()
 
 
+class BestPrices(NamedTuple):
+    """How REST gives the present best levels, by which a mute channel of quotes or books is told from a quiet market.
+
+    Attributes:
+        fetch: returns the quotes of those markets that the exchange has.
+        markets_max: of one request; None for any number.
+        pause_ns: between two requests.
+        has_amounts: REST and the channel of quotes both follow the exact amounts.
+    """
+
+    fetch: Callable[[Sequence[Listing]], Awaitable[Sequence[Quote]]]
+    markets_max: int | None = None
+    pause_ns: int = 4 * 10**9
+    has_amounts: bool = True
+
+
 OpenSources = Mapping[str, Callable[[AdapterContext[Any], RestSide], Sequence[PastSource]]]
 Ordering = ConsecutiveIds | LocalNumbers | BookSync | Callable[[], Sequencer]
 
@@ -196,6 +214,7 @@ class ExchangeDefinition(Generic[SettingsT]):
     Attributes:
         settings: the model of ``[ingestor.exchange.NAME]``.
         live: by data kind, such as "tick"; each is given the host that ``open_rest`` returned.
+        best_prices: is given that host and the adapter. Without it, their connection alone proves quotes quiet.
         past: by data kind, its sources of past rows, the cheapest first. Those of ticks come before ``past_side``.
         historical_slots: history jobs at once, by default.
         open_past: only for an exchange with an archive. Otherwise the filler of its ticks serves past trades, if it
@@ -220,6 +239,7 @@ class ExchangeDefinition(Generic[SettingsT]):
     is_listed: Callable[[ExchangeConfig[SettingsT]], bool] = lambda _: True
     open_stream: Callable[[AdapterContext[SettingsT], ExchangeAdapter], TradeStream] | None = None
     past: OpenSources = field(default_factory=dict)
+    best_prices: Callable[[AdapterContext[SettingsT], HostClient, Any], BestPrices] | None = None
 
     def of_segment(self, segment: str) -> ExchangeDefinition[SettingsT]:
         """Return a segment's definition."""

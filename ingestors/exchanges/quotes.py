@@ -2,11 +2,19 @@
 
 from __future__ import annotations
 
-from ingestors.exchanges.trade_parsing import Scale
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from typing import Any
+
+import msgspec
+
+from ingestors.engine.feeds.witness import Best
+from ingestors.engine.values import Listing
+from ingestors.exchanges.trade_parsing import BAD, Scale
 from relay.protocol.books.levels import PriceLevels
 from relay.protocol.v1.book_pb2 import Quote
 
-__all__ = ["make_quote"]
+__all__ = ["best_of", "make_quote", "polled_quotes"]
 
 
 def make_quote(
@@ -39,3 +47,36 @@ def make_quote(
         ask_price=ask_price,
         ask_amount=ask_amount,
     )
+
+
+def polled_quotes(
+    rows: Iterable[tuple[Listing, Mapping[str, Any] | None]],
+    levels: Callable[[Mapping[str, Any]], Iterable[object]],
+    *,
+    received_ns: int,
+    time_ns: Callable[[Mapping[str, Any]], int] = lambda _: 0,
+) -> list[Quote]:
+    """Return the quotes in a REST answer. A market whose row is absent or unreadable is left out.
+
+    Args:
+        levels: returns a row's bid price, bid amount, ask price and ask amount. Those of an empty side are empty.
+    """
+    quotes = []
+    for listing, row in rows:
+        with suppress(*BAD, LookupError, TypeError):
+            if row is not None:
+                bid_price, bid_amount, ask_price, ask_amount = levels(row)
+                sides = _side(bid_price, bid_amount), _side(ask_price, ask_amount)
+                quotes.append(make_quote(Scale.of(listing), *sides, time_ns=time_ns(row), received_ns=received_ns))
+    return quotes
+
+
+def best_of(quote: Quote) -> Best:
+    """Return a quote's levels in the form in which they are compared."""
+    levels = quote.bid_price, quote.bid_amount, quote.ask_price, quote.ask_amount
+    return Best.of(levels, (quote.price_decimals, quote.amount_decimals))
+
+
+def _side(price: object, amount: object) -> tuple[bytes, bytes] | None:
+    is_empty = not (price and amount) or not str(price).strip("0.")
+    return None if is_empty else (msgspec.json.encode(price), msgspec.json.encode(amount))

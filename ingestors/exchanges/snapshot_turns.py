@@ -14,11 +14,11 @@ _AT_ONCE = 4
 class SnapshotTurns:
     """Admits a few fetches at a time, because a book keeps all its deltas while its fetch lasts.
 
-    The busiest book is next: each second of its wait loses the most updates.
+    The busiest book is next: each second of its wait loses the most updates. A shadow's book comes last.
     """
 
     def __init__(self) -> None:
-        self._waiting: dict[asyncio.Future[None], Callable[[], int]] = {}
+        self._waiting: dict[asyncio.Future[None], Callable[[], tuple[bool, int]]] = {}
         self._running = 0
 
     @property
@@ -27,8 +27,8 @@ class SnapshotTurns:
         return len(self._waiting) + self._running
 
     @asynccontextmanager
-    async def turn(self, activity: Callable[[], int]) -> AsyncIterator[None]:
-        """Wait for a turn. ``activity`` returns how many deltas the book has missed."""
+    async def turn(self, activity: Callable[[], tuple[bool, int]]) -> AsyncIterator[None]:
+        """Wait for a turn. ``activity`` returns whether the book is missed by anybody, and how many deltas it lacks."""
         admitted = asyncio.get_running_loop().create_future()
         self._waiting[admitted] = activity
         self._admit()

@@ -28,6 +28,7 @@ class BookDriver:
     Args:
         resubscribe: makes the exchange start the ticker again.
         on_fetched: called when a fetch has ended, with or without success.
+        is_shadow: returns whether another attempt has the book.
     """
 
     def __init__(
@@ -38,7 +39,10 @@ class BookDriver:
         shared: FeedDependencies,
         resubscribe: Callable[[], None],
         on_fetched: Callable[[], None] = lambda: None,
+        *,
+        is_shadow: Callable[[], bool] = lambda: False,
     ) -> None:
+        self._is_shadow = is_shadow
         self._on_fetched = on_fetched
         scale = Scale.of(listing)
         self._listing = listing
@@ -101,7 +105,7 @@ class BookDriver:
         if self._sync.fetch is None:
             return
         try:
-            async with self._sync.turns.turn(lambda: self._missed):
+            async with self._sync.turns.turn(lambda: (not self._is_shadow(), self._missed)):
                 self._is_requesting = True
                 snapshot = await self._sync.fetch(self._listing)
         except Exception as error:  # noqa: BLE001 - the engine must hear of every failure, or it would wait for ever

@@ -12,6 +12,7 @@ from ingestors.engine.feeds.commands import FeedPhase
 from ingestors.engine.feeds.records import FeedRecords
 from ingestors.engine.feeds.shadow_book import HeldBook
 from ingestors.engine.feeds.values import Carried, Refused, SocketEvent
+from ingestors.engine.feeds.witness import Best
 from ingestors.engine.values import Listing
 from ingestors.exchanges.definition import BookSync
 from ingestors.live.book_driver import BookDriver
@@ -19,6 +20,8 @@ from ingestors.live.feed import Feed, FeedDependencies
 from ingestors.live.lanes import Lane
 from ingestors.live.log_batch import LogBatch
 from relay.protocol.books.journal import BookJournal, RunState
+from relay.protocol.books.levels import is_within
+from relay.protocol.books.validity import MUTE, is_crossed
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.topics import SNAPSHOT_MARK
 from relay.protocol.v1.book_pb2 import BookUpdate
@@ -70,7 +73,9 @@ class BookFeed(Feed):
             attempt=records.attempt,
             amount_unit=self._amount_unit(),
         )
-        self._driver = BookDriver(listing, self._journal, sync, shared, resubscribe, self._wake)
+        self._driver = BookDriver(
+            listing, self._journal, sync, shared, resubscribe, self._wake, is_shadow=lambda: self.is_shadow
+        )
         self._depths: dict[bytes, _Depth] = {}
         self._joiners: dict[bytes, None] = {}
         self._joiners_due_ns = self._counted = 0
@@ -95,6 +100,19 @@ class BookFeed(Feed):
     @property
     def holds_back(self) -> bool:
         return self._batch.is_waiting
+
+    @property
+    def best(self) -> Best | None:
+        if (levels := self._journal.levels) is None:
+            return None
+        best = levels.best()
+        return (
+            Best.of(best, levels.decimals) if is_within(best, self._journal.bounds) and not is_crossed(best) else None
+        )
+
+    def on_mute(self) -> None:
+        self._leave_lane()
+        self._driver.engine.fail(MUTE, self._shared.wall_ns())
 
     def has_reached(self, from_ns: int) -> bool:
         return self._held is None and self._journal.is_settled and self._journal.last_row[1] >= from_ns
@@ -215,6 +233,9 @@ class BookFeed(Feed):
 
     def status(self) -> dict[str, Any]:
         return self._status_of(self._phase())
+
+    def _heard(self) -> int | None:
+        return None if self._journal.levels is None else self._journal.received_ns
 
     def _store(self, body: bytes) -> None:
         if self._held is not None:

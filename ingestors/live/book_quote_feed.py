@@ -58,6 +58,10 @@ class BookQuoteFeed(MessageFeed):
         self._driver.stop()
         super().stop()
 
+    def _heard(self) -> int | None:
+        """Any update of the book shows that the channel works."""
+        return None if self._engine.heard is None else self._journal.received_ns
+
     def _reason(self, state: FeedPhase) -> str:
         return "" if state is FeedPhase.UP else self.fault or self._journal.reason or self._engine.reason
 

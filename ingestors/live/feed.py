@@ -19,6 +19,7 @@ from ingestors.engine.feeds.values import (
     Refused,
     SocketEvent,
 )
+from ingestors.engine.feeds.witness import Best
 from ingestors.engine.slots.log_watermark import NOT_LOGGED, Logged
 from ingestors.engine.values import Listing, ListingStatus
 from ingestors.live.forwarder import LogForwarder
@@ -85,6 +86,7 @@ class Feed(ABC):
         is_shadow: it publishes and logs nothing, from :meth:`hold` to :meth:`take_over`, and after :meth:`cut`.
         refused: set when the exchange refuses the ticker for good.
         fault: why the ticker cannot be subscribed, for heartbeats and the status page.
+        witnessed_ns: the wall time until which its channel is known not to have been mute.
         emitted, newest_ns: how many messages were published, and the newest one's exchange time.
     """
 
@@ -121,6 +123,7 @@ class Feed(ABC):
         self.is_shadow = False
         self.is_connection_in_doubt = False
         """For a kind without a state. It is known only while a handover or a standby depends on it."""
+        self.witnessed_ns = INT64_MAX
         self.age_ms = self.emitted = self.newest_ns = 0
 
     @property
@@ -175,6 +178,32 @@ class Feed(ABC):
     def is_interrupted(self) -> bool:
         """Whether the feed is connecting, so that a handover gains nothing by waiting for it."""
         return bool(self.status()["state"] == FeedPhase.CONNECTING.value)
+
+    @property
+    def best(self) -> Best | None:
+        """The best levels that the channel of a book or of quotes has sent; None if they are not known."""
+        return None
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether a subscription to quotes has sent nothing yet."""
+        return False
+
+    def heard(self, before: int | None) -> int | None:
+        """Return a number that changes with each message of the channel; None if no message can be expected.
+
+        Args:
+            before: the last result. The lane is only asked if the engine has nothing newer.
+        """
+        if self._open_lane is not None and self._heard() == before and self._drain(self._open_lane):
+            self.on_stirred()
+        return self._heard()
+
+    def on_witnessed(self, wall_ns: int, *, is_recent: bool) -> None:  # noqa: B027
+        """Take until when the channel is known not to have been mute."""
+
+    def on_mute(self) -> None:  # noqa: B027
+        """The channel has left out a change. A ``Stalled`` event follows."""
 
     @abstractmethod
     def has_reached(self, from_ns: int) -> bool:
@@ -264,6 +293,9 @@ class Feed(ABC):
         """Take what the exchange's market list says now."""
         self._listing = listing
         self._status = listing.status
+
+    def _heard(self) -> int | None:
+        return None
 
     def _wake(self) -> None:
         self.rests_while = None

@@ -22,6 +22,8 @@ _OVERLAP_NS = NANOSECONDS // 2
 """The exchange may send a message this much later on one connection than on another."""
 _PATIENCE_NS = 35 * NANOSECONDS
 """Enough for the ping of an idle connection, and for the row that proves a quiet book."""
+_DISMISSAL_NS = 30 * NANOSECONDS
+"""An interrupted shadow ends by itself after this, because a manager of 0.4.0 does not stop it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +55,7 @@ class Handover:
         self._clock = clock
         self._release: _Release | None = None
         self._interruptions = 0
+        self._broken_ns: int | None = None
         self.ended: asyncio.Future[JobResult] = asyncio.get_running_loop().create_future()
         self.holds_from: int | None = None
 
@@ -65,7 +68,9 @@ class Handover:
     def standby(self) -> tuple[int, FeedCut | None]:
         """The attempt of the standby that the feed relies on, or 0; and the mark for it."""
         standby = self._standby
-        return (standby.attempt, standby.mark) if standby is not None and standby.is_relied_on else (0, None)
+        if standby is None or not (standby.is_relied_on or self.ended.done()):
+            return 0, None
+        return standby.attempt, standby.mark
 
     def on_event(self, event: SocketEvent) -> None:
         """Pass an event on to the feed. Subscribers do not hear of an interruption that a standby covers."""
@@ -106,11 +111,9 @@ class Handover:
         """Let the shadow go on from a cut; return whether it does."""
         if self.ended.done() or not self._feed.is_shadow:
             return False
-        if self._feed.interruptions != self._interruptions:
+        if self._feed.interruptions != self._interruptions or (cut.is_mark and not self._feed.can_repeat(cut)):
+            # It begins a new run on its own subscription, which is sooner than any new attempt could.
             cut.is_whole = False
-        if cut.is_mark and not (cut.is_whole and self._feed.can_repeat(cut)):
-            self._end_shadow("the standby lacks messages since the last mark")
-            return False
         self._feed.take_over(cut)
         return True
 
@@ -125,32 +128,40 @@ class Handover:
         if self._release is not None and not self.ended.done():
             self._check_release(self._release)
         standby = self._standby
-        if standby is not None and not self.ended.done() and self._alive_ns() >= standby.wall_ns + _OVERLAP_NS:
+        if standby is not None and not self.ended.done() and self._has_passed(standby.wall_ns, standby.wall_ns):
             standby.advance()
 
+    def _has_passed(self, wall_ns: int, subscribed_ns: int) -> bool:
+        """Return whether the connection has passed a time, and the channel was not mute when the shadow subscribed."""
+        return self._alive_ns() >= wall_ns + _OVERLAP_NS and self._feed.witnessed_ns >= subscribed_ns + _OVERLAP_NS
+
     def _switch_to(self, standby: Standby) -> None:
-        self._standby = None
         if self.ended.done():
             return
         if (cut := standby.cut()) is None:
+            self._standby = None
             self.abandon()
         else:
             self.ended.set_result(JobResult(True, self._feed.emitted, cut=cut))
 
-    def _end_shadow(self, reason: str) -> None:
-        self.ended.set_result(JobResult(False, 0, ErrorCode.UNAVAILABLE, reason))
-
     def _check_shadow(self) -> None:
-        if self.holds_from is None:
+        now_ns = self._clock.monotonic_ns()
+        if self._broken_ns is not None:
+            if now_ns - self._broken_ns >= _DISMISSAL_NS:
+                self.ended.set_result(JobResult(False, 0, ErrorCode.UNAVAILABLE, "the shadow was interrupted"))
+        elif self.holds_from is None:
             self.holds_from = self._feed.holds_from
             self._interruptions = self._feed.interruptions
         elif self._feed.interruptions != self._interruptions or self._feed.is_in_doubt:
-            # The predecessor relies on an unbroken subscription, so it must wait for another shadow.
-            self._end_shadow("the shadow was interrupted")
+            # The predecessor needs another shadow, unless it has ended already. So this one stays until that is known.
+            self._broken_ns = now_ns
+            self.holds_from = None
 
     def _check_release(self, release: _Release) -> None:
         feed = self._feed
-        is_proved = self._alive_ns() >= release.wall_ns + _OVERLAP_NS
+        standby = self._standby
+        since_ns = standby.wall_ns if standby is not None and standby.attempt == release.successor else release.wall_ns
+        is_proved = self._has_passed(release.wall_ns, since_ns)
         is_due = (is_proved and feed.has_reached(release.from_ns)) or self._clock.monotonic_ns() >= release.until_ns
         if (is_due or feed.is_interrupted) and (cut := feed.cut(is_proved=is_proved)) is not None:
             cut.successor = release.successor

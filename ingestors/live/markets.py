@@ -72,7 +72,8 @@ def open_live(
     Raises:
         SettingsError: UNKNOWN_EXCHANGE, the exchange has no live feed here; or its settings do not fit together.
     """
-    open_side = definition_of(name).of_segment(segment).live.get(kind)
+    definition = definition_of(name).of_segment(segment)
+    open_side = definition.live.get(kind)
     addresses = exchange.addresses
     exchange = exchange.segments.get(segment, exchange)
     if exchange.host is None or open_side is None:
@@ -81,7 +82,8 @@ def open_live(
             code=ErrorCode.UNKNOWN_EXCHANGE,
         )
     config = settings.config_of(name)
-    parts = open_side(AdapterContext(config, clock, jitter, counters), exchange.host)
+    context = AdapterContext(config, clock, jitter, counters)
+    parts = open_side(context, exchange.host)
     lanes = None
     ids = parts.ordering if isinstance(parts.ordering, ConsecutiveIds) else None
     local = parts.ordering if isinstance(parts.ordering, LocalNumbers) else None
@@ -136,6 +138,8 @@ def open_live(
     find = partial(exchange.markets.find, kind=kind)
     settling_ns = exchange.settling.trades_seconds * NANOSECONDS
     market = LiveMarket(connections, parts.ordering, find, parts.feed, settling_ns, parts.sends_changes_only)
+    if definition.best_prices is not None:
+        market = replace(market, best_prices=definition.best_prices(context, exchange.host, exchange.adapter))
     if isinstance(parts.ordering, BookSync) and parts.ordering.fetch is not None and (gate := exchange.gate):
         return replace(market, snapshot_ns=lambda: gate.background_pause_ns)
     return market

@@ -22,7 +22,9 @@ from ingestors.engine.feeds.values import (
     SocketEvent,
     Stalled,
 )
+from ingestors.engine.feeds.witness import Best
 from ingestors.engine.values import Listing
+from ingestors.exchanges.quotes import best_of
 from ingestors.live.feed import Feed, FeedDependencies, for_ever
 from ingestors.live.lanes import Lane
 from ingestors.live.log_batch import LogBatch
@@ -76,6 +78,20 @@ class MessageFeed(Feed):
     @property
     def is_in_doubt(self) -> bool:
         return bool(self._engine.doubt) or super().is_in_doubt
+
+    @property
+    def best(self) -> Best | None:
+        return None if (state := self._engine.present) is None else best_of(state)
+
+    @property
+    def is_waiting(self) -> bool:
+        return self._engine.present is None
+
+    def on_witnessed(self, wall_ns: int, *, is_recent: bool) -> None:
+        self.witnessed_ns = wall_ns
+        if not is_recent:
+            self._leave_lane()
+        self._engine.on_witnessed(wall_ns, is_recent=is_recent)
 
     def has_reached(self, from_ns: int) -> bool:  # noqa: ARG002 - the successor finds its place by the last message
         return not self._engine.is_undecided and not self._engine.doubt
@@ -171,6 +187,9 @@ class MessageFeed(Feed):
 
     def status(self) -> dict[str, Any]:
         return self._status_of(self._engine.health)
+
+    def _heard(self) -> int | None:
+        return self._engine.heard
 
     def _reason(self, state: FeedPhase) -> str:
         return super()._reason(state) or (self._engine.reason if state is FeedPhase.MUTE else "")

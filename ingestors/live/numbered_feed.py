@@ -121,7 +121,7 @@ class NumberedFeed(FeedRuntime):
         return newest.time_ns < mark.time or newest.native_id in _ids_of(mark)
 
     def take_over(self, cut: work_pb2.FeedCut) -> None:
-        self._numbering.succeed(cut.number, cut.time, cut.until, _ids_of(cut), has_all=cut.is_mark)
+        self._numbering.succeed(cut.number, cut.time, cut.until, _ids_of(cut), has_all=cut.is_mark and cut.is_whole)
         super().take_over(cut)
 
     def on_event(self, event: SocketEvent) -> None:

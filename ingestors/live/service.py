@@ -22,7 +22,15 @@ from ingestors.engine.feeds.values import TradeMark
 from ingestors.engine.slots.job_state import JobKey, JobResult
 from ingestors.engine.slots.log_watermark import Logged, LogWatermark
 from ingestors.engine.values import Listing, ListingStatus
-from ingestors.exchanges.definition import BookSync, ConsecutiveIds, LocalNumbers, Ordering, SteadyState, TradeStream
+from ingestors.exchanges.definition import (
+    BestPrices,
+    BookSync,
+    ConsecutiveIds,
+    LocalNumbers,
+    Ordering,
+    SteadyState,
+    TradeStream,
+)
 from ingestors.exchanges.registry import segment_name
 from ingestors.live.agenda import Agenda
 from ingestors.live.aliases import AliasedConnections
@@ -37,12 +45,13 @@ from ingestors.live.message_feed import MessageFeed
 from ingestors.live.numbered_feed import NumberedFeed, numbering_after, takeover_wait_ns
 from ingestors.live.spill import LogEntry
 from ingestors.live.state_feed import StateFeed
+from ingestors.live.witnesses import Channel, Witnesses
 from relay.errors import RelayError
 from relay.eventlog import EventLog
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.feeds import feed_fault
-from relay.protocol.kinds.registry import BOOK, KINDS, LIQUIDATION, LOG_TOPICS, TICK
-from relay.protocol.recordings import FEED_STARTING
+from relay.protocol.kinds.registry import BOOK, KINDS, LIQUIDATION, LOG_TOPICS, QUOTE, TICK
+from relay.protocol.recordings import FEED_STARTING, snapshot_wait_notice
 from relay.protocol.topics import feed_name, feed_type_id, split_feed
 from relay.protocol.v1 import market_pb2, work_pb2
 
@@ -90,6 +99,7 @@ class LiveMarket:
     settling_ns: int = 0
     sends_changes_only: bool = False
     snapshot_ns: Callable[[], int] = lambda: 0
+    best_prices: BestPrices | None = None
 
 
 class LiveService:
@@ -124,6 +134,7 @@ class LiveService:
         self._attempts: dict[str, asyncio.Task[Any]] = {}
         self._agenda = Agenda()
         self._heartbeats = Heartbeats(shared, lambda name: self._feeds[name].log_order())
+        self._witnesses = Witnesses(self._feeds.get, clock, shared.counters)
         self._handovers: dict[JobKey, Handover] = {}
         self._subscribed: dict[str, set[bytes]] = {}
         self._flush_due_ns = 0
@@ -214,7 +225,7 @@ class LiveService:
         count = market.ordering.turns.count if isinstance(market.ordering, BookSync) else 0
         if not (minutes := round(count * market.snapshot_ns() / 60e9)):
             return ""
-        return f"no book: waiting for a snapshot; the exchange's rate limit allows the rest in about {minutes} min"
+        return snapshot_wait_notice(minutes)
 
     def log_error(self, request: work_pb2.DataRequest) -> str:
         """Return why the event log refuses the records of a job's feed; empty if it takes them."""
@@ -295,16 +306,29 @@ class LiveService:
         ticker = str(listing.ticker)
         connections = market.connections
         proved = connections if isinstance(connections, LiveConnections | AliasedConnections) else None
-        has_state = KINDS[split_feed(name)[1]].has_state
-        passed_ns = connections.alive_ns if proved is None else proved.passed_ns
-        handover = Handover(feed, partial(passed_ns, ticker), self._clock, self._shared.forwarder)
+        kind = KINDS[split_feed(name)[1]]
+        passed_ns = partial(connections.alive_ns if proved is None else proved.passed_ns, ticker)
+        handover = Handover(feed, passed_ns, self._clock, self._shared.forwarder)
         self._handovers[key] = handover
+        if kind in (BOOK, QUOTE):
+            channel = Channel(
+                listing=listing,
+                kind=kind.name,
+                feed=feed,
+                source=segment_name(ticker),
+                prices=market.best_prices,
+                begins_empty=market.sends_changes_only,
+                deliver=handover.on_event,
+                resubscribe=partial(connections.resubscribe, ticker),
+                passed_ns=passed_ns,
+            )
+            self._witnesses.add(channel)
 
         def heartbeat() -> None:
             feed.on_alive(connections.alive_ns(ticker), lag_ns=connections.lag_ns(ticker))
             feed.fault = connections.fault(ticker)
             feed.heartbeat()
-            if proved is not None and not has_state:
+            if proved is not None and not kind.has_state:
                 # Otherwise a half-open connection would last for longer than a shadow holds its messages.
                 feed.is_connection_in_doubt = handover.is_under_way and proved.is_in_doubt(ticker)
             handover.check()
@@ -325,18 +349,14 @@ class LiveService:
             wait = partial(asyncio.wait, ends, timeout=LISTING_CHECK_NS / 1e9, return_when=asyncio.FIRST_COMPLETED)
             while not (await wait())[0]:
                 if self._clock.wall_ns() - feed.newest_ns >= LISTING_CHECK_NS:
-                    try:
-                        feed.on_listing(await market.find(ticker))
-                    except RelayError as error:
-                        # Some exchanges drop a delisted market from their list. Its state must not stand for ever.
-                        if error.code == ErrorCode.UNKNOWN_SYMBOL and not isinstance(feed, FeedRuntime):
-                            feed.on_listing(replace(listing, status=ListingStatus.DELISTED))
+                    await _check_listing(market, listing, feed)
             if handover.ended.done():
                 return handover.ended.result()
             return JobResult(False, feed.emitted, feed.refused.result().code, feed.refused.result().text)
         finally:
             del self._handovers[key]
             self._heartbeats.remove(name)
+            self._witnesses.remove(name)
             connections.remove(ticker)
             feed.stop()
             if isinstance(feed, NumberedFeed) and (published := feed.published):
@@ -349,6 +369,7 @@ class LiveService:
             self._pump.cancel()
             with contextlib.suppress(asyncio.CancelledError):
                 await self._pump
+        self._witnesses.close()
         for market in self._markets.values():
             await market.connections.close()
         self._shared.sink.close()
@@ -467,6 +488,11 @@ class LiveService:
             since_s = now_s
             now_s = self._clock.wall_ns() // _HEARTBEAT_NS
             await self._heartbeats.send_due(since_s, now_s)
+            try:
+                self._witnesses.look()
+            except Exception:  # noqa: BLE001 - ending this task would stop every heartbeat for good
+                self._shared.counters.add("live.turns.failed")
+                _LOG.exception("live_turn_failed")
             ages_ms = [feed.age_ms for feed in self._feeds.values()]
             self._shared.counters.set("live.data_age_ms.max", max(ages_ms, default=0))
 
@@ -530,6 +556,16 @@ class LiveService:
             else:
                 self._shared.forwarder.is_prepared = True
                 return
+
+
+async def _check_listing(market: LiveMarket, listing: Listing, feed: Feed) -> None:
+    """Tell a silent feed what the exchange's market list says now."""
+    try:
+        feed.on_listing(await market.find(str(listing.ticker)))
+    except RelayError as error:
+        # Some exchanges drop a delisted market from their list. Its state must not stand for ever.
+        if error.code == ErrorCode.UNKNOWN_SYMBOL and not isinstance(feed, FeedRuntime):
+            feed.on_listing(replace(listing, status=ListingStatus.DELISTED))
 
 
 def _subscribe(market: LiveMarket, listing: Listing, feed: Feed, handover: Handover) -> None:

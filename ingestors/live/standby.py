@@ -35,7 +35,9 @@ class Standby:
     @property
     def is_needed(self) -> bool:
         """Whether the feed may have missed a message that the standby has."""
-        return self.is_relied_on and (self._feed.is_in_doubt or self._feed.interruptions != self._interruptions)
+        if not self.is_relied_on:
+            return self._feed.is_interrupted
+        return self._feed.is_in_doubt or self._feed.interruptions != self._interruptions
 
     def advance(self) -> None:
         """Move the mark on. Call it only once the feed's connection has passed ``wall_ns``."""
@@ -55,7 +57,7 @@ class Standby:
 
     def cut(self) -> FeedCut | None:
         """End the feed, and return from where the standby goes on; None if the lease has ended."""
-        cut = self._feed.cut(is_proved=True)
+        cut = self._feed.cut(is_proved=self.is_relied_on)
         if cut is None:
             return None
         cut.successor = self.attempt

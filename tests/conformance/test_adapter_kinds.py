@@ -268,3 +268,24 @@ async def test_a_spot_exchange_takes_its_markets_and_candles_from_ccxt_without_a
     await side.adapter.close()
     await side.host.close()
     assert (side.adapter.capabilities.exchange, side.adapter.capabilities.page_rows_max) == (name, 77)
+
+
+@pytest.mark.parametrize(("api", "ticker"), [case[:2] for case in declared("live").args[1] if case[2] == "quote"])
+@in_loop
+async def test_rest_gives_the_best_prices_of_one_market_and_of_several(api, ticker):
+    async with SimulatedExchange(clock=lambda: NOON, limits=GENEROUS) as server:
+        used, _, config = open_api(api, server.url)
+        try:
+            exchange = used.exchange.of(ticker)
+            listing = await exchange.markets.find(ticker)
+            context = AdapterContext(config, used.clock.clock(), no_jitter, used.counters)
+            definition = definition_of(config.name).of_segment(segment_of(ticker))
+            source = definition.best_prices(context, exchange.host, exchange.adapter)
+            answers = [await source.fetch([listing] * count) for count in (1, source.markets_max or 2)]
+        finally:
+            await used.exchange.close()
+    [bid], [ask] = true_levels(server.markets(api)[ticker.rpartition(".")[0]], NOON, 1)
+    for answer in answers:
+        quote = QUOTE.value(QUOTE, answer[0])
+        assert (quote.ticker, quote.bid_price, quote.ask_price) == (ticker, bid[0], ask[0])
+        assert not source.has_amounts or (quote.bid_amount, quote.ask_amount) == (bid[1], ask[1])

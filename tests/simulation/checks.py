@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from bisect import bisect_left, bisect_right
 from collections import Counter, deque
-from itertools import takewhile
+from itertools import pairwise, takewhile
 from operator import attrgetter
 
 import pyarrow.compute as pc
@@ -39,10 +39,9 @@ def safety(world):
                 yield f"safety: the stored book of {ticker} is wrong at {_at(time_ns)}"
 
 
-def progress(world, from_ns, end_ns):
-    """In a time without faults, every wanted feed stores everything, and nothing else runs."""
-    wanted = world.recorded_feeds()
-    for feed in wanted:
+def all_stored(world, from_ns, end_ns):
+    """Every wanted feed has stored everything of a time."""
+    for feed in world.recorded_feeds():
         ticker, kind = split_feed(feed)
         market = world.markets[ticker]
         # A pattern follows the stored list of markets, which the manager reads once a minute.
@@ -55,13 +54,19 @@ def progress(world, from_ns, end_ns):
             times = [book.time_ns for book in books]
             is_stored = len(list(_stored_books(world, ticker, times))) == len(times)
         elif kind == "quote":
-            stored = {row.sequence for row in world.tables.rows[feed].values()}
+            stored = {_sequence(row) for row in world.tables.rows[feed].values()}
             is_stored = all(book.sequence in stored for book in _between(market.books, start_ns, end_ns))
         else:
             stored = {row.amount for row in world.tables.rows[feed].values()}
             is_stored = all(trade.serial in stored for trade in _between(market.trades, start_ns, end_ns))
         if not is_stored and not _may_be_mute(world, feed, start_ns):
             yield f"progress: {feed} does not work from {_at(start_ns)} on"
+
+
+def progress(world, from_ns, end_ns):
+    """In a time without faults, every wanted feed stores everything, and nothing else runs."""
+    yield from all_stored(world, from_ns, end_ns)
+    wanted = world.recorded_feeds()
     running = Counter(feed for one in world.ingestors for feed, own in one.live._feeds.items() if not own.is_shadow)
     for feed in running - Counter(wanted):
         yield f"progress: {feed} runs twice, or for nobody"
@@ -230,15 +235,24 @@ def _trades(world, market):
 
 def _quotes(world, market):
     feed = feed_name(market.ticker, "quote")
-    stored = {row.sequence for row in world.tables.rows[feed].values()}
+    rows = sorted(world.tables.rows[feed].values(), key=attrgetter("number"))
+    stored = Counter(map(_sequence, rows))
+    # A subscription begins with the present state, which an earlier one may have had.
+    changes = Counter(_sequence(row) for before, row in pairwise(rows) if row.number == before.number + 1)
+    yield from (f"safety: {feed} has the quote {one} twice" for one, count in changes.items() if count > 1)
     for run in world.tables.runs(feed):
-        sequences = [world.tables.rows[feed][number].sequence for number in range(run.first, run.last + 1)]
+        sequences = [_sequence(world.tables.rows[feed][number]) for number in range(run.first, run.last + 1)]
         if sequences != sorted(set(sequences)):
             yield f"safety: the run of {feed} from {_at(run.first_ns)} repeats a quote"
     for span in world.tables.complete_time(feed):
         for book in _between(market.books, span.start_ns, span.end_ns):
             if book.sequence not in stored:
                 yield f"safety: {feed} is called complete at {_at(book.time_ns)}, and lacks a quote"
+
+
+def _sequence(quote):
+    """A quote from REST has none, but the model's newest amount is its book's sequence."""
+    return quote.sequence or max(quote.bid_amount, quote.ask_amount)
 
 
 def _stored_books(world, ticker, times):

@@ -80,8 +80,8 @@ class Exchange:
     """One exchange.
 
     Args:
-        has_ids: its trade ids count up, and books begin with a snapshot by REST. Otherwise ids are opaque, and a
-            snapshot comes on the stream.
+        has_ids: its trade ids count up, and books and quotes begin by REST. Otherwise ids are opaque, and the present
+            state comes on the stream.
 
     Attributes:
         refusal: the answer to every handshake; None accepts it.
@@ -200,6 +200,15 @@ class Exchange:
         book = (await self._rest(ticker)).books[-1]
         return _book_change(ticker, book._replace(time_ns=0), _wall_ns(), is_snapshot=True)
 
+    async def best_prices(self, wanted):
+        """As at Binance's contracts, these quotes have the time of the last change, and no sequence."""
+        await asyncio.sleep(self.rest_latency / SECOND)
+        if self.is_rest_down or self.is_rest_refusing:
+            raise ExchangeError(CallOutcome(OutcomeKind.TRANSIENT, "HTTP 502"))
+        markets = [self.markets[str(one.ticker)] for one in wanted]
+        now_ns = _wall_ns()
+        return [_quote(one.ticker, None, one.books[-1].time_ns, one.books[-1].best, now_ns) for one in markets]
+
     def _read(self, trades):
         return [_live_trade(trade, _wall_ns(), has_ids=self.has_ids) for trade in trades]
 
@@ -244,6 +253,10 @@ class Socket:
             return
         self.down.send(self.process.call_soon, self._receive, marshal.dumps(message))
 
+    def mute(self, ticker):
+        """The subscription sends nothing more."""
+        self.tickers.remove(ticker)
+
     def drop(self):
         """The exchange ends the connection."""
         self._detach()
@@ -287,7 +300,7 @@ class Socket:
         book = market.books[-1]._replace(time_ns=self.process.scheduler.now)
         if self.kind == "book" and not self._exchange.has_ids:
             self.push("snapshot", market.ticker, tuple(book))
-        elif self.kind == "quote":
+        elif self.kind == "quote" and not self._exchange.has_ids:
             self.push("quote", market.ticker, (book.sequence, book.time_ns, book.best))
         elif self.kind == "tick":
             market.subscribed_ns = self.process.scheduler.now
@@ -342,15 +355,17 @@ class WireProtocol:
         if what == "trade":
             return [Trades(ticker, [_live_trade(Trade(*content), received_ns, has_ids=self._has_ids)])]
         if what == "quote":
-            sequence, time_ns, best = content
-            prices = dict(zip(("bid_price", "bid_amount", "ask_price", "ask_amount"), best, strict=True))
-            quote = Quote(ticker=ticker, timestamp=time_ns, received_at=received_ns, sequence=sequence, **prices)
-            return [Messages(ticker, [quote])]
+            return [Messages(ticker, [_quote(ticker, *content, received_ns)])]
         return [_book_change(ticker, Book(*content), received_ns, is_snapshot=what == "snapshot")]
 
 
 def _wall_ns():
     return asyncio.get_running_loop().host.time_ns()
+
+
+def _quote(ticker, sequence, time_ns, best, received_ns):
+    prices = dict(zip(("bid_price", "bid_amount", "ask_price", "ask_amount"), best, strict=True))
+    return Quote(ticker=ticker, timestamp=time_ns, received_at=received_ns, sequence=sequence, **prices)
 
 
 def _live_trade(trade, received_ns, *, has_ids):

@@ -144,13 +144,23 @@ class Faults:
             socket.skipped = 0
 
     def mute_channel(self):
-        """Only of trades: nothing could tell a mute book from a quiet one."""
+        """Of trades."""
         exchange = self._exchange()
         sockets = [socket for socket in exchange.sockets if socket.kind == "tick" and socket.tickers]
         if sockets:
             ticker = self._random.choice(sockets).tickers.pop()
             self.muted.setdefault(ticker, []).append(self._world.scheduler.now)
             yield ticker
+
+    def mute_state(self, kind=None, ticker=None):
+        """Of quotes or a book, until it is subscribed again."""
+        kind = kind or self._random.choice(("quote", "book"))
+        ticker = ticker or self._random.choice(sorted(self._world.markets))
+        exchange = self._world.exchanges[ticker.rpartition(".")[2]]
+        sockets = [socket for socket in exchange.sockets if socket.kind == kind and ticker in socket.tickers]
+        if sockets:
+            self._random.choice(sockets).mute(ticker)
+            yield f"{ticker} {kind}"
 
     def killed_ingestor(self, ingestor=None):
         ingestor = ingestor or self._working(*self._world.ingestors)

@@ -14,7 +14,7 @@ from ingestors.engine.feeds.commands import GapFillRules
 from ingestors.engine.feeds.ordering import Rising
 from ingestors.engine.slots.job_state import ExchangeSlots, JobResult
 from ingestors.engine.slots.leases import SlotEngine
-from ingestors.exchanges.definition import BookSync, ConsecutiveIds, LocalNumbers
+from ingestors.exchanges.definition import BestPrices, BookSync, ConsecutiveIds, LocalNumbers
 from ingestors.live.connections import LiveConnections
 from ingestors.live.feed import FeedDependencies
 from ingestors.live.forwarder import LogForwarder
@@ -408,7 +408,13 @@ class Ingestor:
             fetch_latest=newest,
             rules=PlanRules(needs_proof=KINDS[kind].has_state, has_local_numbers=isinstance(ordering, LocalNumbers)),
         )
-        return LiveMarket(connections, ordering, exchange.find)
+        return LiveMarket(
+            connections,
+            ordering,
+            exchange.find,
+            sends_changes_only=kind == "quote" and exchange.has_ids,
+            best_prices=BestPrices(exchange.best_prices),
+        )
 
     async def _fetch(self, request, _progress, _notice):
         """Of the jobs that are no feeds, only the past and the list of markets matter here."""

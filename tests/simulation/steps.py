@@ -1,5 +1,10 @@
 """Steps that the tests of handovers and standbys share."""
 
+from collections import Counter
+
+from relay.protocol.ranges import Range, subtract
+from relay_client import Tick
+from tests.simulation import checks
 from tests.simulation.parts import HANDOVER
 from tests.simulation.scheduler import MS, SECOND
 from tests.simulation.subscriber import Subscriber
@@ -30,3 +35,16 @@ def delay(world, delays_ms):
     for exchange in world.exchanges.values():
         for socket in exchange.sockets:
             socket.down.latency = delays_ms.get(socket.process, 20) * MS
+
+
+def assert_nothing_lost(world, subscriber):
+    until = world.scheduler.now + SECOND
+    world.scheduler.run(40 * SECOND)
+    assert [*world.scheduler.errors, *checks.safety(world), *world.live_books.violations] == []
+    for feed in world.recorded_feeds():
+        assert not subtract(Range(subscriber.since, until), world.tables.complete_time(feed)), feed
+        if feed.endswith("|quote"):
+            assert len(world.tables.runs(feed)) == 1, feed
+    assert [one for one in checks.progress(world, subscriber.since, until) if "no standby" not in one] == []
+    trades = Counter((one.ticker, one.amount) for one in subscriber.events if isinstance(one, Tick))
+    assert set(trades.values()) == {1}

@@ -10,12 +10,13 @@ import pyarrow as pa
 
 from relay.errors import AccessError, RetryableError
 from relay.eventlog import PAST_TOPIC
-from relay.protocol.evidence import SpanSource, joined, proved, runs_of, spans_of_rows
+from relay.protocol.evidence import LOCAL_NUMBERS, SpanSource, joined, proved, runs_of, spans_of_rows
 from relay.protocol.kinds.registry import KINDS
 from relay.protocol.ranges import intersect
-from relay.protocol.topics import feed_name
+from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1 import market_pb2
 from relay.tables.coverage import coverage_row
+from relay.tables.rival_runs import without_rivals
 from spark_jobs.past.decode import read_fetched, receipt_of, span_rows
 from spark_jobs.past.series import fit_to_stored
 from spark_jobs.runtime.records import RawRecord
@@ -92,6 +93,8 @@ class Tables(MemoryTables):
         self._spans = defaultdict(dict)
         self._fetched_spans = defaultdict(list)
         self._gaps = defaultdict(list)
+        self._highest = {}
+        self._contested = {}
         self._log = log
         scheduler.every(5 * SECOND, self._archive)
 
@@ -147,6 +150,7 @@ class Tables(MemoryTables):
     def _archive(self):
         if self.is_lagging or self.is_away or self._log.is_away:
             return
+        batches = defaultdict(list)
         while self._log.records:
             topic, key, value = self._log.records.popleft()
             record = RawRecord._make(_record_fields(key, value))
@@ -154,7 +158,42 @@ class Tables(MemoryTables):
                 self._store_fetched(read_fetched(record))
                 continue
             for message in messages_of(record):
-                self._store(message)
+                if isinstance(message, market_pb2.Heartbeat | market_pb2.Gap):
+                    self._store_evidence(message)
+                else:
+                    batches[feed_name(message.ticker, _KIND_OF[type(message)])].append(message)
+        for feed, messages in batches.items():
+            for message in self._unrivaled(feed, messages):
+                self._store_row(message)
+
+    def _unrivaled(self, feed, messages):
+        """As the sink does it. Arrow is too slow for the batches that only continue their run."""
+        ticker, name = split_feed(feed)
+        numbers = [_number(message) for message in messages]
+        highest = self._highest.get(feed, 0)
+        self._highest[feed] = max(highest, *numbers)
+        is_next = numbers == list(range(highest + 1, highest + 1 + len(numbers)))
+        if name == "book" or numbers[0] not in LOCAL_NUMBERS or (is_next and feed not in self._contested):
+            return messages
+
+        def read(_tickers, within):
+            stored = self.rows[feed].values()
+            return _table(name, [one for one in stored if within.start_ns <= one.timestamp < within.end_ns])
+
+        rows, contested = without_rivals(
+            _table(name, messages),
+            KINDS[name],
+            read,
+            highest={ticker: highest},
+            contested=self._contested.get(feed, {}),
+        )
+        if contested:
+            self._contested[feed] = contested
+        kept = [messages[index] for index in rows["log_offset"].to_pylist()]
+        self._highest[feed] = max([highest, *map(_number, kept)])
+        if feed in self._contested and messages[0].timestamp > self._contested[feed][ticker]:
+            del self._contested[feed]
+        return kept
 
     def _store_fetched(self, fetched):
         """As the job for fetched rows does it, a record at a time."""
@@ -170,21 +209,19 @@ class Tables(MemoryTables):
             self._fetched_spans[feed_name(message.ticker, message.kind)] += span_rows([message])
         self.commit(coverage_row(receipt_of([fetched], refusal=refusal)), with_bars=False)
 
-    def _store(self, message):
+    def _store_evidence(self, message):
         if isinstance(message, market_pb2.Heartbeat):
             if message.quiet_until and message.last_trade_id:
                 feed = feed_name(message.ticker, message.feed or "tick")
                 self._spans[feed][int(message.last_trade_id)] = message.last_trade_time, message.quiet_until
-        elif isinstance(message, market_pb2.Gap):
+        else:
             first = int(message.from_trade_id) if message.from_trade_id else None
             self._gaps[message.ticker].append((first, market_pb2.Gap.Cause.Name(message.cause)))
-        else:
-            self._store_row(message)
 
     def _store_row(self, message):
         is_trade = isinstance(message, market_pb2.Tick)
         feed = feed_name(message.ticker, _KIND_OF[type(message)])
-        number = int(message.trade_id) if is_trade else message.number
+        number = _number(message)
         stored = self.rows[feed].setdefault(number, message)
         if stored is message:
             insort(self._times[feed], message.timestamp)
@@ -206,6 +243,27 @@ class _StoredTrades:
     def neighbors(self, _ticker, _within):
         rows = self._tables.rows[self._ticker]
         return pa.table({"trade_number": list(rows), "time_ns": [row.timestamp for row in rows.values()]})
+
+
+def _number(message):
+    return int(message.trade_id) if isinstance(message, market_pb2.Tick) else message.number
+
+
+def _table(name, messages):
+    """Return the columns by which rivals are found. ``log_offset`` is the index of the message."""
+    if name != "tick":
+        storage = KINDS[name].storage
+        return storage.series_table(messages, [0] * len(messages), range(len(messages)))
+    columns = {
+        "ticker": pa.array([one.ticker for one in messages], pa.string()),
+        "trade_number": pa.array(map(_number, messages), pa.int64()),
+        "log_offset": pa.array(range(len(messages)), pa.int64()),
+    }
+    fields = {"time_ns": "timestamp", "received_ns": "received_at", "exchange_trade_id": "amount"}
+    fields |= dict.fromkeys(("price", "amount", "taker_buy"), "amount")
+    for column, field in fields.items():
+        columns[column] = pa.array([getattr(one, field) for one in messages], pa.int64())
+    return pa.table(columns)
 
 
 def _record_fields(key, value):

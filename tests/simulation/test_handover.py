@@ -127,10 +127,9 @@ def test_in_a_restart_it_stays_if_its_successor_does_not_work():
         _assert_seamless(world, subscriber)
 
 
-def test_in_a_restart_feeds_outlast_a_manager_that_is_away_for_longer_than_a_lease():
+def test_feeds_outlast_a_manager_that_is_away_for_longer_than_a_lease():
     with _one_ingestor() as world:
         subscriber = subscribed(world)
-        world.ingestors[0].worker._engine.keep_leases()
         world.manager.kill()
         world.scheduler.run(MINUTE)
         world.manager.start()

@@ -1,15 +1,13 @@
 """A standby takes over from an ingestor that dies or loses its connections: nothing is missing or doubled."""
 
-from collections import Counter
 from contextlib import contextmanager
 
 import pytest
 
-from relay.protocol.ranges import Range, subtract
-from relay_client import BookUnavailable, BookUpdate, Gap, Tick
+from relay_client import BookUnavailable, BookUpdate, Gap
 from tests.simulation import checks
 from tests.simulation.scheduler import MINUTE, MS, SECOND
-from tests.simulation.steps import delay, run_until, subscribed
+from tests.simulation.steps import assert_nothing_lost, delay, run_until, subscribed
 from tests.simulation.world import World
 
 
@@ -60,19 +58,6 @@ def _stop(world):
     world.ingestors[0].stop()
 
 
-def _assert_whole(world, subscriber):
-    until = world.scheduler.now + SECOND
-    world.scheduler.run(40 * SECOND)
-    assert [*world.scheduler.errors, *checks.safety(world), *world.live_books.violations] == []
-    for feed in world.recorded_feeds():
-        assert not subtract(Range(subscriber.since, until), world.tables.complete_time(feed)), feed
-        if feed.endswith("|quote"):
-            assert len(world.tables.runs(feed)) == 1, feed
-    assert [one for one in checks.progress(world, subscriber.since, until) if "no standby" not in one] == []
-    trades = Counter((one.ticker, one.amount) for one in subscriber.events if isinstance(one, Tick))
-    assert set(trades.values()) == {1}
-
-
 @pytest.mark.parametrize(
     ("event", "delays"),
     [(_kill, (20, 600)), (_kill, (600, 20)), (_cut_silently, (20, 20)), (_disconnect, (20, 600)), (_stop, (20, 20))],
@@ -89,7 +74,7 @@ def test_the_standby_takes_over_and_no_stored_time_is_lost(event, delays):
         world.scheduler.run(SECOND)
         assert not any(feed.is_shadow for feed in world.ingestors[1].live._feeds.values())
         world.scheduler.run(30 * SECOND)
-        _assert_whole(world, subscriber)
+        assert_nothing_lost(world, subscriber)
         assert [one for one in subscriber.events if isinstance(one, Gap)] == []
 
 
@@ -103,7 +88,7 @@ def test_an_ingestor_that_only_seemed_dead_doubles_nothing_and_becomes_the_stand
         first.process.resume()
         _wait_for_standbys(world)
         assert not any(feed.is_shadow for feed in second.live._feeds.values())
-        _assert_whole(world, subscriber)
+        assert_nothing_lost(world, subscriber)
         assert [one for one in subscriber.events if isinstance(one, Gap)] == []
 
 
@@ -130,7 +115,7 @@ def test_the_recording_says_so_when_its_standby_is_gone():
         assert _without_standby(world) == len(world.recorded_feeds())
         world.ingestors[1].start()
         _wait_for_standbys(world)
-        _assert_whole(world, subscriber)
+        assert_nothing_lost(world, subscriber)
 
 
 def test_local_numbers_go_on_when_both_connections_end_at_once():
@@ -140,6 +125,58 @@ def test_local_numbers_go_on_when_both_connections_end_at_once():
                 socket.drop()
         world.calm(20 * SECOND)
         assert len(world.tables.runs("BUSY/USDT.BYBIT")) == 1
+
+
+def _drop_all(world):
+    for exchange in world.exchanges.values():
+        for socket in list(exchange.sockets):
+            socket.drop()
+
+
+def _kill_the_manager_and_disconnect(world):
+    world.manager.kill()
+    _disconnect(world)
+
+
+def _disconnect_without_a_manager(world):
+    world.manager.kill()
+    world.scheduler.run(5 * SECOND)
+    _disconnect(world)
+
+
+@pytest.mark.parametrize("event", [_drop_all, _kill_the_manager_and_disconnect, _disconnect_without_a_manager])
+def test_feeds_are_back_at_once_where_the_standby_cannot_help(event):
+    with _with_standbys() as world:
+        # Under load, the standby reports its own interruption before the cut arrives.
+        world.ingestors[0].link.up.latency = 900 * MS
+        event(world)
+        back_ns = world.scheduler.now + 4 * SECOND
+        world.scheduler.run(30 * SECOND)
+        failures = [
+            *world.scheduler.errors,
+            *checks.safety(world),
+            *checks.all_stored(world, back_ns, back_ns + 10 * SECOND),
+        ]
+        assert failures == []
+
+
+def test_a_standby_whose_connection_has_ended_too_takes_the_feed_on_its_own_new_one():
+    with _with_standbys() as world:
+        attempts = {job.feed: job.next_attempt - 1 for job in world.manager.service._realtime.jobs.values()}
+        world.ingestors[0].link.up.latency = 1_200 * MS
+        _drop_all(world)
+        world.scheduler.run(5 * SECOND)
+        assert {job.feed: job.attempt for job in world.manager.service._realtime.jobs.values()} == attempts
+
+
+def test_a_standby_has_the_quotes_of_a_mute_channel():
+    with _with_standbys() as world:
+        subscriber = subscribed(world)
+        for socket in _sockets_of(world, world.ingestors[0]):
+            if socket.kind == "quote":
+                socket.tickers.clear()
+        world.scheduler.run(MINUTE)
+        assert_nothing_lost(world, subscriber)
 
 
 def _storm(seed):

@@ -21,6 +21,7 @@ from tests.simulation.storage import Log, Tables
 RECOVERY = 3 * MINUTE
 """Once the faults stop, every wanted feed works again within this time. The manual states it."""
 PATTERN = "*/USDT.BINANCE"
+_USUAL = dict.fromkeys((PATTERN, "BUSY/USDT.BYBIT", "QUIET/USDT.BYBIT"), RECORDED_KINDS)
 
 
 class World:
@@ -93,13 +94,13 @@ class World:
             subscriber.on_published(topic, body)
 
     @contextmanager
-    def running(self):
-        """Start all parts with the usual recordings, and unwind them afterwards."""
+    def running(self, recordings=_USUAL):
+        """Start all parts with some recordings, and unwind them afterwards."""
         with replaced_borders(self), _errors_logged_to(self.scheduler.errors):
             for part in (self.manager, *self.ingestors):
                 part.start()
-            for name in (PATTERN, "BUSY/USDT.BYBIT", "QUIET/USDT.BYBIT"):
-                self.record(name, RECORDED_KINDS)
+            for name, kinds in recordings.items():
+                self.record(name, kinds)
             try:
                 self.scheduler.run(20 * SECOND)
                 yield self

@@ -381,7 +381,8 @@ class ConnectionPlan:
             return self._stall(watch, connections, now_ns)
         if watch.serving and watch.is_poll_due(now_ns, rules):
             watch.polled(now_ns)
-            return [PollLatest(watch.listing, watch.polls)]
+            is_urgent = watch.is_busy and watch.polls == 1
+            return [PollLatest(watch.listing, 0 if is_urgent else watch.polls)]
         return []
 
     def _stall(self, watch: TickerWatch, connections: Sequence[ConnectionState], now_ns: int) -> list[PlanCommand]:

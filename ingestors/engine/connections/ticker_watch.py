@@ -13,6 +13,7 @@ __all__ = ["TickerWatch"]
 
 _PATIENCE_FACTOR_MAX = 32
 _FAULT_CHARACTERS_MAX = 500
+_BUSY_NS = 5 * 10**9
 
 
 @dataclass(slots=True)
@@ -25,6 +26,7 @@ class TickerWatch:
         fault: why it cannot be subscribed; empty again once it is.
         newest: highest trade id that a socket delivered or the feed has, or the first that the exchange reported.
         trade_ns: when it last rose.
+        pause_ns: the usual time between its trades; None before two have come.
         active_ns: when the exchange last reported its trades.
         evidence: highest trade id that the exchange is known to have.
         behind_ns: since when it has newer trades than the socket delivered.
@@ -40,6 +42,7 @@ class TickerWatch:
     fault: str = ""
     newest: int | None = None
     trade_ns: int = 0
+    pause_ns: int | None = None
     active_ns: int = 0
     evidence: int = 0
     behind_ns: int | None = None
@@ -49,12 +52,20 @@ class TickerWatch:
     is_unanswered: bool = False
     is_assumed: bool = False
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether it trades so often that half a minute of silence is unusual."""
+        return self.pause_ns is not None and self.pause_ns < _BUSY_NS
+
     def on_trades(self, number: int, now_ns: int, *, is_snapshot: bool = False) -> None:
         """The socket delivered trades up to this id."""
         self.active_ns = now_ns
         self.polls = 0
         if self.newest is not None and number <= self.newest:
             return
+        if self.newest is not None and self.trade_ns:
+            pause_ns = now_ns - self.trade_ns
+            self.pause_ns = pause_ns if self.pause_ns is None else (7 * self.pause_ns + pause_ns) // 8
         self.newest = number
         self.trade_ns = now_ns
         if not is_snapshot:
@@ -105,6 +116,8 @@ class TickerWatch:
         # Only an answer shows that the market is quiet, and so justifies a long wait.
         max_ns = min(rules.poll_max_ns, 2 * rules.poll_ns) if self.is_unanswered else rules.poll_max_ns
         wait_ns = backoff_ns(rules.poll_ns, self.polls, max_ns=max_ns)
+        if self.is_busy and not self.polls:
+            wait_ns //= 2
         return now_ns - max(self.active_ns, self.polled_ns) >= wait_ns
 
     def polled(self, now_ns: int) -> None:

@@ -20,10 +20,13 @@ from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.quiet import QuietTime
 from ingestors.engine.feeds.shadow import Held, Seam
 from relay.protocol.books.validity import STEP_NS, TimestampCheck
+from relay.protocol.scaled import INT64_MAX
 
 __all__ = ["MessageEngine", "NextState"]
 
 _OVERLAP_NS = 10 * 10**9
+_STALE_NS = 10**9
+"""How much older than its request a witness's answer may be."""
 _WAITING = "waiting for the exchange's first message since the subscription"
 
 
@@ -55,6 +58,7 @@ class MessageEngine:
         breaks: how often a run was interrupted, also where no other has begun yet.
         doubt: why the last published message may not be the present state.
         last: the message of ``last_number``.
+        present: the subscription's newest message, whether it was published or not.
         held: a shadow's ordered messages, which are not numbered before :meth:`succeed`.
     """
 
@@ -77,6 +81,10 @@ class MessageEngine:
         self._is_waiting = False
         self._seam: Seam | None = None
         self.held: Held[Any] | None = None
+        self._heard = 0
+        self._witnessed_ns = INT64_MAX
+        self._is_unproved = False
+        self.present: Any = None
         self.last: Any = None
         self.last_number: int | None = None
         self.newest_ns = self.gap_count = self.breaks = 0
@@ -96,6 +104,11 @@ class MessageEngine:
     def is_subscribed(self) -> bool:
         """Whether the exchange has confirmed the subscription."""
         return self._phase is FeedPhase.UP
+
+    @property
+    def heard(self) -> int | None:
+        """A count that rises with the channel's messages, repeats included; None if none can be expected."""
+        return self._heard if self.is_subscribed and not self._ended else None
 
     @property
     def reason(self) -> str:
@@ -128,6 +141,8 @@ class MessageEngine:
         sequencer = self._sequencer
         if self._timestamps is None or not isinstance(sequencer, Latest | Rising) or self._seam is not None:
             return None
+        if self._is_unproved:
+            return None
         if not self.is_subscribed or self._is_waiting or self._suspects or self._timestamps.is_suspect or self._ended:
             return None
         number = (self.last_number or 0) if self._is_unbroken else 0
@@ -139,6 +154,8 @@ class MessageEngine:
         last.number = 0
         self._sequencer.take(last)
         last.number = number
+        self._heard += 1
+        self.present = last
         if number:
             self.last = last
             self.last_number = number
@@ -160,6 +177,11 @@ class MessageEngine:
         """Return the numbered messages to publish, and the reason to subscribe again if there is one."""
         if self._proof is not None:
             self.doubt = self.doubt or self._proof.doubt
+        self._heard += 1
+        if self._is_unproved:
+            # This is no interruption for a standby, which knows no more about that time.
+            self._is_unproved = False
+            self._is_unbroken = False
         ready: list[Any] = []
         at_seam: list[Any] = []
         for message in messages:
@@ -168,6 +190,7 @@ class MessageEngine:
             except OutOfSequence as error:
                 self.on_interrupted()
                 return ready, str(error) or "a message was out of sequence"
+            self.present = ordered[-1] if ordered else self.present
             if self.held is not None:
                 self._hold(self.held, ordered)
             elif self._seam is not None and self._timestamps is None:
@@ -205,6 +228,7 @@ class MessageEngine:
         self._is_unbroken = is_continued
         if self._is_unbroken:
             self._is_waiting = False
+            self.present = self.present or last
             newest = messages[-1] if messages else last
             self._quiet.on_live(newest.timestamp, newest.received_at)
         if self._timestamps is None:
@@ -271,6 +295,7 @@ class MessageEngine:
             self._sequencer = self._make_sequencer()
         self._suspects = []
         self._withheld = None
+        self.present = None
         self._is_waiting = self._timestamps is not None
         self._quiet.on_interrupted()
 
@@ -282,7 +307,13 @@ class MessageEngine:
     def on_alive(self, wall_ns: int) -> None:
         """The connection has delivered everything that was sent before this local time."""
         if wall_ns > 0 and self._is_unbroken and not self.doubt:
+            wall_ns = min(wall_ns, self._witnessed_ns + self._margin_ns - _STALE_NS)
             self._quiet.on_alive(wall_ns, margin_ns=self._margin_ns, newest_ns=self.newest_ns)
+
+    def on_witnessed(self, wall_ns: int, *, is_recent: bool) -> None:
+        """The channel was not mute until this local time. Unless that is recent, the next message begins a new run."""
+        self._witnessed_ns = wall_ns
+        self._is_unproved = not is_recent
 
     def _accepted(self, ordered: Sequence[Any], wall_ns: int) -> list[Any]:
         ready = []

@@ -6,6 +6,7 @@ from functools import partial
 
 from ingestors.engine.feeds.ordering import Rising
 from ingestors.exchanges.binance.archive import BinanceArchive
+from ingestors.exchanges.binance.best_prices import open_best_prices
 from ingestors.exchanges.binance.books import BinanceBookProtocol, BinanceQuoteProtocol, fetch_snapshot
 from ingestors.exchanges.binance.errors import DEFAULT_LIMITS, DIALECT
 from ingestors.exchanges.binance.fills import BinanceFiller
@@ -119,4 +120,5 @@ DEFINITION = ExchangeDefinition(
     open_past=_open_past,
     segments={SEGMENT: USDM},
     segment_of=lambda ticker: SEGMENT if ticker.settle else "",
+    best_prices=partial(open_best_prices, "/api/v3/ticker/bookTicker"),
 )

@@ -11,6 +11,7 @@ from typing import ClassVar
 from ingestors.engine.feeds.ordering import Distinct, Merged, Rising
 from ingestors.engine.outcomes import OutcomeKind
 from ingestors.exchanges.bybit.archive import ARCHIVED
+from ingestors.exchanges.bybit.best_prices import open_best_prices
 from ingestors.exchanges.bybit.derivatives import BybitDerivatives, BybitLiquidations
 from ingestors.exchanges.bybit.past import PAST
 from ingestors.exchanges.bybit.recent import recent_trades
@@ -77,6 +78,7 @@ def _of_category(category: str) -> ExchangeDefinition[BybitSettings]:
             "quote": lambda _context, _host: side(BybitQuotes, Rising),
         },
         past=ARCHIVED,
+        best_prices=open_best_prices,
     )
     if category == "spot":
         return spot

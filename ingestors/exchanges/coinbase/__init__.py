@@ -7,6 +7,7 @@ from ingestors.exchanges.coinbase.advanced.books import CoinbaseAdvancedBookProt
 from ingestors.exchanges.coinbase.advanced.fills import CoinbaseAdvancedFiller
 from ingestors.exchanges.coinbase.advanced.rest import CoinbaseAdvancedAdapter
 from ingestors.exchanges.coinbase.advanced.socket import CoinbaseAdvancedProtocol
+from ingestors.exchanges.coinbase.best_prices import open_best_prices
 from ingestors.exchanges.coinbase.books import CoinbaseBookProtocol
 from ingestors.exchanges.coinbase.errors import DEFAULT_LIMITS, DIALECT
 from ingestors.exchanges.coinbase.fills import CoinbaseFiller
@@ -61,4 +62,5 @@ DEFINITION = ExchangeDefinition(
     settling=SettlingTimes(600, 60),
     historical_slots=2,
     busy_symbol="BTC/USD",
+    best_prices=open_best_prices,
 )

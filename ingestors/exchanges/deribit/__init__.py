@@ -20,6 +20,7 @@ from ingestors.exchanges.definition import (
     PastSide,
     RestSide,
 )
+from ingestors.exchanges.deribit.best_prices import open_best_prices
 from ingestors.exchanges.deribit.derivatives import DeribitDerivatives
 from ingestors.exchanges.deribit.fills import DeribitFiller
 from ingestors.exchanges.deribit.history import DeribitHistory
@@ -85,6 +86,7 @@ _SPOT = ExchangeDefinition(
         "book": lambda _context, _host: LiveSide("socket_url", DeribitBooks, BookSync(), "json book"),
         "quote": lambda _context, _host: LiveSide("socket_url", DeribitQuotes, Latest, "json quote"),
     },
+    best_prices=open_best_prices,
 )
 _CONTRACTS = replace(
     _SPOT,

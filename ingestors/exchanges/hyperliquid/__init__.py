@@ -13,6 +13,7 @@ from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.ccxt.with_sockets import rest_through_ccxt
 from ingestors.exchanges.definition import BookSync, ExchangeDefinition, LiveSide, LocalNumbers
 from ingestors.exchanges.http import Dialect
+from ingestors.exchanges.hyperliquid.best_prices import open_best_prices
 from ingestors.exchanges.hyperliquid.derivatives import HyperliquidDerivatives
 from ingestors.exchanges.hyperliquid.recent import recent_trades
 from ingestors.exchanges.hyperliquid.rest import HyperliquidAdapter
@@ -56,6 +57,7 @@ _SPOT = ExchangeDefinition(
             "socket_url", HyperliquidQuotes, Latest, "json bbo", sends_changes_only=True
         ),
     },
+    best_prices=open_best_prices,
 )
 _CONTRACTS = replace(
     _SPOT,

@@ -17,7 +17,7 @@ _SETTLEMENTS_MAX = 500
 def query_weight(query: Mapping[str, Any]) -> int:
     """Return the most that a query can weigh. Rows add to it, so they are counted from the range that is asked for."""
     match query.get("type"):
-        case "exchangeStatus":
+        case "exchangeStatus" | "l2Book":
             return 2
         case "candleSnapshot":
             asked = query["req"]

@@ -14,6 +14,7 @@ from ingestors.exchanges.definition import (
     RestSide,
 )
 from ingestors.exchanges.http import HostClient
+from ingestors.exchanges.kraken.best_prices import open_best_prices
 from ingestors.exchanges.kraken.books import KrakenBookProtocol, KrakenQuoteProtocol
 from ingestors.exchanges.kraken.errors import DEFAULT_LIMITS, DIALECT
 from ingestors.exchanges.kraken.fills import KrakenFiller
@@ -50,4 +51,5 @@ DEFINITION = ExchangeDefinition(
     settling=SettlingTimes(300, 60),
     historical_slots=2,
     busy_symbol="BTC/USD",
+    best_prices=open_best_prices,
 )

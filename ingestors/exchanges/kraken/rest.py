@@ -146,6 +146,16 @@ class KrakenAdapter:
         classes = sorted({"", *(listing.asset_class for listing in listings.values())})
         return [partial(fetch, {"asset_class": name} if name else {}) for name in classes]
 
+    async def tickers(self, listings: Sequence[Listing]) -> dict[str, Any]:
+        """Return the entries of ``Ticker`` by native symbol, of these markets at least."""
+        if len(listings) == 1:
+            return {listings[0].native_symbol: _of_pair(await self._result("Ticker", pair_parameters(listings[0])))}
+        found = {}
+        for name in sorted({listing.asset_class for listing in listings}):
+            entries = as_object(await self._result("Ticker", {"asset_class": name} if name else {}), "Ticker")
+            found.update({self._altnames.get(pair, pair): entry for pair, entry in entries.items()})
+        return found
+
     async def close(self) -> None:
         await self._host.close()
 

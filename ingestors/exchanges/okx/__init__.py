@@ -13,6 +13,7 @@ from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.ccxt.with_sockets import coded_errors, rest_through_ccxt
 from ingestors.exchanges.definition import BookSync, ConsecutiveIds, ExchangeDefinition, LiveSide, Ordering
 from ingestors.exchanges.okx.archive import ARCHIVED, trades_advice
+from ingestors.exchanges.okx.best_prices import open_best_prices
 from ingestors.exchanges.okx.derivatives import OkxDerivatives, OkxLiquidations
 from ingestors.exchanges.okx.fills import OkxFiller
 from ingestors.exchanges.okx.past import PAST
@@ -66,6 +67,7 @@ _SPOT = ExchangeDefinition(
         "quote": lambda _context, _host: _side("socket_url", OkxQuotes, Latest, "json bbo-tbt"),
     },
     past=ARCHIVED,
+    best_prices=open_best_prices,
 )
 _CONTRACTS = replace(
     _SPOT,

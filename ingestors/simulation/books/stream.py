@@ -9,7 +9,7 @@ from ingestors.simulation.records import BookStep, MarketSource
 from ingestors.simulation.socket_values import Moment
 from ingestors.simulation.trade_texts import number_writer
 
-__all__ = ["BookSession", "BookStream", "applied", "level_texts"]
+__all__ = ["BookSession", "BookStream", "applied", "best_texts", "level_texts"]
 
 _TURN_STEPS_MAX = 100
 
@@ -79,6 +79,15 @@ def level_texts(
         for name, levels in zip(sides, (step.bids, step.asks), strict=True)
     )
     return bids, asks
+
+
+def best_texts(market: MarketSource, now_ns: int) -> tuple[str, str, str, str]:
+    """Return the best bid's price and amount, and the best ask's, as REST shows them. An empty side is 0."""
+    book = market.book.state(market.book.position_at(now_ns))
+    price, amount = (_writer(decimals, 0) for decimals in book.decimals)
+    bid = max(book.bids, default=0)
+    ask = min(book.asks, default=0)
+    return price(bid), amount(book.bids.get(bid, 0)), price(ask), amount(book.asks.get(ask, 0))
 
 
 def _writer(decimals: int, places: int) -> Callable[[int], str]:

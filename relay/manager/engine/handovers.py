@@ -20,6 +20,7 @@ from relay.manager.engine.model import Assignment, RealtimeJob, RealtimeState, R
 from relay.manager.engine.realtime import RealtimeTable
 from relay.manager.engine.silences import Silences
 from relay.protocol.backoff import backoff_ns
+from relay.protocol.kinds.registry import BOOK
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.v1 import work_pb2
 
@@ -41,6 +42,8 @@ class _Shadow:
     holds_from: int | None = None
     is_relied_on: bool = False
     mark: work_pb2.FeedCut | None = None
+    is_broken: bool = False
+    """It was interrupted after it was ready. It still takes a feed whose attempt has ended before it could know."""
 
     @property
     def is_ready(self) -> bool:
@@ -93,7 +96,8 @@ class Handovers:
             self._broker.on_heartbeat(job_id + _SHADOW, message.attempt, route, now_ns=now_ns)
             self._silences.heard(shadow.slot.ingestor_id)
             if not message.HasField("holds_from"):
-                return []
+                shadow.is_broken = shadow.is_ready
+                return self._keep(job_id) if shadow.is_broken else []
             shadow.holds_from = message.holds_from
             return self._offer(job_id, shadow)
         return [SendWork(route, work_pb2.WorkStop(job_id=job_id, attempt=message.attempt, reason="no handover"))]
@@ -153,8 +157,7 @@ class Handovers:
         handover.due_ns = now_ns + backoff_ns(NANOSECONDS // 2, handover.failures, max_ns=_RETRY_MAX_NS)
         handover.failures += 1
         self._waiting.setdefault(shadow.slot.exchange, {})[job_id] = handover
-        keep = _Control(action=_Control.KEEP, request_id=job_id, attempt=handover.attempt)
-        return self._to_attempt(keep) if shadow.is_ready else []
+        return self._keep(job_id) if shadow.is_ready else []
 
     def sent_again(self, lease: Lease) -> list[Command]:
         """The DataRequest of a shadow never arrived."""
@@ -171,7 +174,7 @@ class Handovers:
                 job = self._running(job_id, handover.attempt)
                 if job is None or job.assignment is None:
                     commands += self._abandon(job_id, now_ns=now_ns)
-                elif now_ns < handover.due_ns <= now_ns + _RETRY_MAX_NS:
+                elif now_ns < handover.due_ns <= now_ns + _RETRY_MAX_NS or self._would_delay(job, handover):
                     continue
                 elif started := self._start(job, handover, job.assignment.ingestor_id, alone, now_ns=now_ns):
                     commands += started
@@ -202,6 +205,8 @@ class Handovers:
             if message.is_leaving and message.notice:
                 return self._give_up(job, "it receives nothing, so there is nothing to keep", now_ns=now_ns)
             return []
+        if shadow.is_broken and message.standby != shadow.attempt:
+            return self._dismiss(job.job_id, now_ns=now_ns)
         shadow.is_relied_on = message.standby == shadow.attempt
         shadow.mark = message.mark if shadow.is_relied_on and message.HasField("mark") else None
         if shadow.is_relied_on:
@@ -216,7 +221,7 @@ class Handovers:
     def _offer(self, job_id: str, shadow: _Shadow) -> list[Command]:
         """Tell the old attempt that its shadow is ready."""
         handover = self._handovers[job_id]
-        if not handover.is_leaving and shadow.is_relied_on:
+        if shadow.is_broken or (shadow.is_relied_on and not handover.is_leaving):
             return []
         control = _Control(
             action=_Control.RELEASE if handover.is_leaving else _Control.STANDBY,
@@ -226,6 +231,19 @@ class Handovers:
             holds_from=shadow.holds_from,
         )
         return self._to_attempt(control)
+
+    def _keep(self, job_id: str) -> list[Command]:
+        """Tell the old attempt that it cannot count on its shadow."""
+        attempt = self._handovers[job_id].attempt
+        return self._to_attempt(_Control(action=_Control.KEEP, request_id=job_id, attempt=attempt))
+
+    def _dismiss(self, job_id: str, *, now_ns: int) -> list[Command]:
+        stop = _stop(self._broker.withdraw(job_id + _SHADOW, now_ns=now_ns), "no handover")
+        return stop + self.shadow_ended(job_id + _SHADOW, now_ns=now_ns)
+
+    def _would_delay(self, job: RealtimeJob, handover: _Handover) -> bool:
+        """Return whether a standby's snapshot would take the requests that other books need for their first."""
+        return job.kind == BOOK.name and not handover.is_leaving and self._realtime.awaits_snapshots(job.exchange)
 
     def _replace_silent(self, now_ns: int) -> list[Command]:
         """Promote the standbys of silent ingestors. If such an ingestor still runs, both store the same rows."""
@@ -239,8 +257,7 @@ class Handovers:
             if job is None or job.assignment is None or shadow is None:
                 continue
             if shadow.slot.ingestor_id in gone:
-                commands += _stop(self._broker.withdraw(job_id + _SHADOW, now_ns=now_ns), "no handover")
-                commands += self.shadow_ended(job_id + _SHADOW, now_ns=now_ns)
+                commands += self._dismiss(job_id, now_ns=now_ns)
             elif (
                 job.assignment.ingestor_id in gone
                 and shadow.mark is not None

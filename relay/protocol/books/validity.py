@@ -7,6 +7,7 @@ __all__ = [
     "CROSSED_NS",
     "DELISTED",
     "MISDATED",
+    "MUTE",
     "STEP_NS",
     "TimestampCheck",
     "is_crossed",
@@ -19,6 +20,7 @@ CROSSED_NS = 5 * 10**9
 CROSSED = "the book stayed crossed for 5 s"
 MISDATED = "the exchange's timestamps contradict each other"
 DELISTED = "the exchange has delisted the market"
+MUTE = "updates are missing between the last one and now: the channel is mute, while the best prices have changed"
 _LOSSES = (
     "updates are missing",
     "the book differs from the exchange's checksum",

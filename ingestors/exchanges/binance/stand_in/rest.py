@@ -30,6 +30,7 @@ from ingestors.exchanges.binance.stand_in.payloads import (
 )
 from ingestors.exchanges.binance.stand_in.weights import WeightWindow
 from ingestors.simulation.answers import Handler, RestRequest, RestResponse, bent, json_answer
+from ingestors.simulation.books.stream import best_texts
 from ingestors.simulation.candle_pages import newest_candles, oldest_candles
 from ingestors.simulation.day_window import day_window
 from ingestors.simulation.grids import Grid
@@ -48,6 +49,7 @@ _WEIGHTS = {
     "/api/v3/trades": 25,
     "/api/v3/historicalTrades": 25,
     "/api/v3/ticker/24hr": 80,
+    "/api/v3/ticker/bookTicker": 4,
 }
 
 
@@ -83,6 +85,7 @@ class BinanceRest:
             "/api/v3/trades": self._trades,
             "/api/v3/historicalTrades": self._historical_trades,
             "/api/v3/ticker/24hr": self._day,
+            "/api/v3/ticker/bookTicker": self._best_prices,
         }
 
     def admit(self, call: RestRequest) -> RestResponse | None:
@@ -125,6 +128,17 @@ class BinanceRest:
 
     def _depth_answer(self, book: BookStep) -> bytes:
         return depth_answer(book)
+
+    def _best_prices(self, call: RestRequest) -> RestResponse:
+        check_known(call, "symbol")
+        if "symbol" in call.parameters:
+            return json_answer(self._best_row(symbol_of(call), call))
+        names = [name for name, source in self._markets.items() if source.listing.listed_ns <= call.now_ns]
+        return json_answer([self._best_row(name, call) for name in names])
+
+    def _best_row(self, symbol: str, call: RestRequest) -> dict[str, object]:
+        texts = best_texts(self._market(symbol, call), call.now_ns)
+        return {"symbol": symbol, **dict(zip(("bidPrice", "bidQty", "askPrice", "askQty"), texts, strict=True))}
 
     def _exchange_info(self, call: RestRequest) -> RestResponse:
         check_known(call, "symbol", "symbols", "permissions", "symbolStatus", "showPermissionSets")

@@ -64,6 +64,7 @@ class UsdmRest(BinanceRest):
             "klines": self._klines,
             "aggTrades": self._agg_trades,
             "ticker/24hr": self._day,
+            "ticker/bookTicker": self._best_prices,
             "openInterest": self._open_interest,
             "fundingInfo": self._funding_info,
             "fundingRate": self._funding_rates,
@@ -84,6 +85,11 @@ class UsdmRest(BinanceRest):
     def _depth_answer(self, book: BookStep) -> bytes:
         """Return the snapshot, which has a time, unlike spot's."""
         return b'%s,"T":%d}' % (super()._depth_answer(book)[:-1], book.time_ns // _MILLISECOND_NS)
+
+    def _best_row(self, symbol: str, call: RestRequest) -> dict[str, object]:
+        book = self._market(symbol, call).book
+        changed_ns = book.state(book.position_at(call.now_ns)).time_ns
+        return super()._best_row(symbol, call) | {"time": changed_ns // _MILLISECOND_NS}
 
     def _exchange_info(self, call: RestRequest) -> RestResponse:
         listings = [source.listing for source in self._markets.values() if source.listing.listed_ns <= call.now_ns]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from ingestors.engine.feeds.ordering import Distinct, Rising
+from ingestors.exchanges.binance.best_prices import open_best_prices
 from ingestors.exchanges.binance.errors import DEFAULT_LIMITS, DIALECT
 from ingestors.exchanges.binance.settings import BinanceSettings
 from ingestors.exchanges.binance.usdm.past import PAST
@@ -79,4 +80,5 @@ USDM = ExchangeDefinition(
     past=PAST,
     busy_symbol="BTC/USDT:USDT",
     is_listed=_is_listed,
+    best_prices=partial(open_best_prices, "/fapi/v1/ticker/bookTicker"),
 )

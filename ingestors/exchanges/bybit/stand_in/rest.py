@@ -10,6 +10,7 @@ from ingestors.exchanges.bybit.stand_in.archive import books_file, trades_file
 from ingestors.exchanges.bybit.stand_in.texts import trade_id
 from ingestors.simulation.answers import Handler, RestRequest, RestResponse, json_answer
 from ingestors.simulation.archive_files import ABSENT, ended_day, file_answer
+from ingestors.simulation.books.stream import best_texts
 from ingestors.simulation.contract_state import interest_samples, price_candles, settlements
 from ingestors.simulation.plain_rest import MS_NS, CandleTexts, PlainRest, is_inverse, steps_of
 from ingestors.simulation.records import MarketSource, SimulatedListing
@@ -93,6 +94,8 @@ class BybitRest(PlainRest):
             day = self._day(source, call)
             row = {"symbol": symbol, "lastPrice": day.close, "prevPrice24h": day.open, "highPrice24h": day.high}
             row |= {"lowPrice24h": day.low, "volume24h": day.volume, "turnover24h": _turnover(source, day)}
+            names = "bid1Price", "bid1Size", "ask1Price", "ask1Size"
+            row |= dict(zip(names, best_texts(source, call.now_ns), strict=True))
             # ccxt tells contracts from spot markets by this field.
             rows.append(row | {"openInterestValue": "0"} if source.listing.settle else row)
         return _answer(call, rows)

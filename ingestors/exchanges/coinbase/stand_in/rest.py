@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from ingestors.exchanges.coinbase.stand_in.payloads import coinbase_day
 from ingestors.simulation.answers import Handler, RefusedCall, RestRequest, RestResponse, bent, json_answer
+from ingestors.simulation.books.stream import best_texts
 from ingestors.simulation.candle_pages import newest_candles
 from ingestors.simulation.day_window import day_window
 from ingestors.simulation.grids import FixedGrid
@@ -46,6 +47,7 @@ class CoinbaseRest:
             "/products": self._products,
             "/products/stats": self._all_stats,
             "/products/{product}": self._one_product,
+            "/products/{product}/book": self._best_levels,
             "/products/{product}/candles": self._candles,
             "/products/{product}/trades": self._trades,
             "/products/{product}/stats": self._stats,
@@ -74,6 +76,10 @@ class CoinbaseRest:
 
     def _one_product(self, call: RestRequest) -> RestResponse:
         return json_answer(_product(self._market(call).listing, now_ns=call.now_ns))
+
+    def _best_levels(self, call: RestRequest) -> RestResponse:
+        bid, bid_amount, ask, ask_amount = best_texts(self._market(call), call.now_ns)
+        return json_answer({"bids": [[bid, bid_amount, 1]], "asks": [[ask, ask_amount, 1]]})
 
     def _candles(self, call: RestRequest) -> RestResponse:
         source = self._market(call)

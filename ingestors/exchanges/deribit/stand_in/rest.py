@@ -8,6 +8,7 @@ from decimal import Decimal
 import msgspec
 
 from ingestors.simulation.answers import Handler, RestRequest, RestResponse, json_answer
+from ingestors.simulation.books.stream import best_texts
 from ingestors.simulation.contract_state import settlements
 from ingestors.simulation.plain_rest import MS_NS, CandleTexts, PlainRest, TradeTexts, is_inverse, steps_of
 from ingestors.simulation.records import SimulatedListing
@@ -50,6 +51,7 @@ class DeribitRest(PlainRest):
             "get_instruments": self._instruments,
             "get_tradingview_chart_data": self._bars,
             "get_book_summary_by_currency": self._summaries,
+            "ticker": self._ticker,
             "get_last_trades_by_instrument": self._last_trades,
             "get_funding_rate_history": self._funding,
         }
@@ -101,6 +103,11 @@ class DeribitRest(PlainRest):
                 row |= {"last": _bare(day.close), "high": _bare(day.high), "low": _bare(day.low)}
                 rows.append(row | dict(zip(("volume", "volume_usd"), _volumes(source.listing, day), strict=True)))
         return _answer(rows)
+
+    def _ticker(self, call: RestRequest) -> RestResponse:
+        texts = best_texts(self._market(call.parameters.get("instrument_name"), call), call.now_ns)
+        names = "best_bid_price", "best_bid_amount", "best_ask_price", "best_ask_amount"
+        return _answer(dict(zip(names, map(_bare, texts), strict=True)))
 
     def _funding(self, call: RestRequest) -> RestResponse:
         query = call.parameters

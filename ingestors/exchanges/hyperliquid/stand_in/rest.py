@@ -7,6 +7,7 @@ from itertools import islice
 from typing import Any
 
 from ingestors.simulation.answers import Handler, RestRequest, RestResponse, json_answer
+from ingestors.simulation.books.stream import best_texts
 from ingestors.simulation.channel_session import asked_object
 from ingestors.simulation.contract_state import settlements
 from ingestors.simulation.plain_rest import MS_NS, PlainRest, TradeTexts
@@ -47,7 +48,7 @@ class HyperliquidRest(PlainRest):
         return json_answer(None, status=status or 500)
 
     def _weight(self, call: RestRequest) -> int:
-        return 2 if asked_object(call.body).get("type") == "exchangeStatus" else 20
+        return 2 if asked_object(call.body).get("type") in ("exchangeStatus", "l2Book") else 20
 
     def _weighed(self, rows: Sequence[object], call: RestRequest, *, rows_per_weight: int) -> RestResponse:
         self._windows[""].add(len(rows) // rows_per_weight, wall_ns=call.wall_ns)
@@ -68,6 +69,10 @@ class HyperliquidRest(PlainRest):
                 return self._weighed(self._bars(asked["req"], call), call, rows_per_weight=60)
             case "fundingHistory":
                 return self._weighed(self._funding(asked, call), call, rows_per_weight=20)
+            case "l2Book":
+                bid, bid_amount, ask, ask_amount = best_texts(self._market(asked.get("coin"), call), call.now_ns)
+                levels = [[{"px": bid, "sz": bid_amount, "n": 1}], [{"px": ask, "sz": ask_amount, "n": 1}]]
+                return json_answer({"coin": asked["coin"], "time": call.now_ns // MS_NS, "levels": levels})
             case "recentTrades":
                 trades = self._trades(self._market(asked.get("coin"), call), call, _RECENT_TRADES)
                 return json_answer([trade_row(asked["coin"], one) for one in reversed(trades)])

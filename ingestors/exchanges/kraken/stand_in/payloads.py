@@ -92,8 +92,6 @@ def kraken_day(day: DayWindow) -> dict[str, object]:
     volume = fixed_text(day.volume_units, size, DAY_PLACES)
     last = fixed_text(day.last_units, price)
     return {
-        "a": [fixed_text(day.last_units + 1, price), "1", "1.000"],
-        "b": [last, "1", "1.000"],
         "c": [last, fixed_text(1, size, DAY_PLACES)],
         "v": [volume, volume],
         "p": [vwap, vwap],

@@ -8,6 +8,7 @@ from email.utils import formatdate
 from ingestors.exchanges.kraken.stand_in.names import PairNames, pair_names
 from ingestors.exchanges.kraken.stand_in.payloads import asset_pair, kraken_day, ohlc_row, trade_row
 from ingestors.simulation.answers import Handler, RefusedCall, RestRequest, RestResponse, bent, json_answer
+from ingestors.simulation.books.stream import best_texts
 from ingestors.simulation.candle_pages import newest_candles
 from ingestors.simulation.day_window import day_window
 from ingestors.simulation.grids import FixedGrid
@@ -93,7 +94,12 @@ class KrakenRest:
         pairs = [pair for pair in self._pairs if pair[1].listing.listed_ns <= call.now_ns]
         if "pair" in call.parameters:
             pairs = [self._pair(name, call) for name in call.parameters["pair"].split(",")]
-        return _result({_key(names, call): kraken_day(day_window(x, now_ns=call.now_ns)) for names, x in pairs})
+        entries = {}
+        for names, source in pairs:
+            bid, _, ask, _ = best_texts(source, call.now_ns)
+            best = {"a": [ask, "1", "1.000"], "b": [bid, "1", "1.000"]}
+            entries[_key(names, call)] = best | kraken_day(day_window(source, now_ns=call.now_ns))
+        return _result(entries)
 
     def _ohlc(self, call: RestRequest) -> RestResponse:
         names, source = self._pair(call.parameters.get("pair", ""), call)

@@ -9,6 +9,7 @@ from functools import partial
 from ingestors.exchanges.okx.stand_in.archive import FILE_NAME, content_of, indexed_names
 from ingestors.simulation.answers import Handler, RestRequest, RestResponse, json_answer
 from ingestors.simulation.archive_files import ABSENT, file_answer
+from ingestors.simulation.books.stream import best_texts
 from ingestors.simulation.contract_state import interest_samples, price_candles, settlements
 from ingestors.simulation.plain_rest import MS_NS, CandleTexts, PlainRest, TradeTexts, is_inverse, steps_of
 from ingestors.simulation.records import SimulatedListing
@@ -98,6 +99,7 @@ class OkxRest(PlainRest):
             day = self._day(source, call)
             row = {"instId": name, "instType": call.parameters["instType"], "ts": str(day.start_ms), "last": day.close}
             row |= {"open24h": day.open, "high24h": day.high, "low24h": day.low, "vol24h": day.volume}
+            row |= dict(zip(("bidPx", "bidSz", "askPx", "askSz"), best_texts(source, call.now_ns), strict=True))
             rows.append(row | {"volCcy24h": _volumes(source.listing, day)[0]})
         return _answer(rows)
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from ingestors.exchanges.coinbase.advanced.stand_in.payloads import product_entry
 from ingestors.simulation.answers import Handler, RefusedCall, RestRequest, RestResponse, bent, json_answer
+from ingestors.simulation.books.stream import best_texts
 from ingestors.simulation.candle_pages import newest_candles
 from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.limits import Limits, TokenBucket
@@ -51,6 +52,7 @@ class CoinbaseAdvancedRest:
         return {
             f"{_BASE}/time": self._time,
             f"{_BASE}/market/time": self._time,
+            f"{_BASE}/market/product_book": self._best_levels,
             f"{_BASE}/market/products": self._products,
             f"{_BASE}/market/products/{{product}}": self._one_product,
             f"{_BASE}/market/products/{{product}}/candles": self._candles,
@@ -142,8 +144,13 @@ class CoinbaseAdvancedRest:
         rows = [_trade_entry(trade, source.listing) for trade in reversed(trades)]
         return json_answer({"trades": rows, "best_bid": price, "best_ask": price})
 
+    def _best_levels(self, call: RestRequest) -> RestResponse:
+        bid, bid_amount, ask, ask_amount = best_texts(self._market(call), call.now_ns)
+        book = {"bids": [{"price": bid, "size": bid_amount}], "asks": [{"price": ask, "size": ask_amount}]}
+        return json_answer({"pricebook": {"product_id": call.parameters["product_id"], **book}})
+
     def _market(self, call: RestRequest) -> MarketSource:
-        source = self._markets.get(call.parts["product"])
+        source = self._markets.get(call.parts.get("product") or call.parameters.get("product_id", ""))
         if source is None or source.listing.listed_ns > call.now_ns:
             raise RefusedCall(self.failure(404, message="valid product_id is required"))
         return source

@@ -1,0 +1,45 @@
+"""Binance's best prices by REST: "Symbol order book ticker", for spot and for USD-M."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+from operator import itemgetter
+from typing import Any
+
+from ingestors.clock import Clock
+from ingestors.engine.values import Listing
+from ingestors.exchanges.definition import AdapterContext, BestPrices
+from ingestors.exchanges.http import HostClient
+from ingestors.exchanges.numbers import as_list, as_object, whole
+from ingestors.exchanges.quotes import polled_quotes
+from ingestors.exchanges.trade_parsing import ticks_ns
+from relay.protocol.v1.book_pb2 import Quote
+
+__all__ = ["open_best_prices"]
+
+_LEVELS = itemgetter("bidPrice", "bidQty", "askPrice", "askQty")
+
+
+def open_best_prices(path: str, context: AdapterContext[Any], host: HostClient, _adapter: object) -> BestPrices:
+    """Return the source at a host's path."""
+    return BestPrices(partial(_fetch, host, context.clock, path))
+
+
+async def _fetch(host: HostClient, clock: Clock, path: str, listings: Sequence[Listing]) -> list[Quote]:
+    """Return the quotes of some markets. Those of all weigh 4 or 5, and only a contract's has a time.
+
+    ``{"symbol": "ABCUSDT", "bidPrice": "1.5", "bidQty": "20", "askPrice": "1.6", "askQty": "7", "time": …}``
+    """
+    if len(listings) == 1:
+        answer = await host.get(path, {"symbol": listings[0].native_symbol}, weight=2, endpoint=f"{path}?symbol")
+        rows = [answer.json]
+    else:
+        rows = as_list((await host.get(path, weight=5)).json, "best prices")
+    by_symbol = {as_object(row, "best prices").get("symbol"): row for row in rows}
+    found = ((listing, by_symbol.get(listing.native_symbol)) for listing in listings)
+    return polled_quotes(found, _LEVELS, received_ns=clock.wall_ns(), time_ns=_time_ns)
+
+
+def _time_ns(row: Mapping[str, Any]) -> int:
+    return ticks_ns(whole(row["time"])) if row.get("time") else 0

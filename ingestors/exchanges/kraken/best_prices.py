@@ -1,0 +1,34 @@
+"""Kraken's best prices by REST: "Get Ticker Information"."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import Any
+
+from ingestors.clock import Clock
+from ingestors.engine.values import Listing
+from ingestors.exchanges.definition import AdapterContext, BestPrices
+from ingestors.exchanges.http import HostClient
+from ingestors.exchanges.kraken.rest import KrakenAdapter
+from ingestors.exchanges.quotes import polled_quotes
+from relay.protocol.v1.book_pb2 import Quote
+
+__all__ = ["open_best_prices"]
+
+
+def open_best_prices(context: AdapterContext[Any], _host: HostClient, adapter: KrakenAdapter) -> BestPrices:
+    """Return the source. REST rounds the amounts, and the channel of quotes sends only when a price changes."""
+    return BestPrices(partial(_fetch, adapter, context.clock), has_amounts=False)
+
+
+async def _fetch(adapter: KrakenAdapter, clock: Clock, listings: Sequence[Listing]) -> list[Quote]:
+    """``{"ABCUSD": {"b": ["1.5", "20", "20.000"], "a": ["1.6", "7", "7.000"]}}``."""
+    entries = await adapter.tickers(listings)
+    found = ((listing, entries.get(listing.native_symbol)) for listing in listings)
+    return polled_quotes(found, _prices, received_ns=clock.wall_ns())
+
+
+def _prices(row: Mapping[str, Any]) -> tuple[object, ...]:
+    """An amount that is rounded to 0 would stand for an empty side."""
+    return row["b"][0], "1", row["a"][0], "1"

@@ -1,0 +1,77 @@
+"""A working connection does not prove that a channel of quotes or books is quiet."""
+
+from contextlib import contextmanager
+
+import pytest
+
+from relay.protocol.ranges import Range, subtract
+from relay.protocol.topics import feed_name
+from tests.simulation import checks
+from tests.simulation.scheduler import MINUTE, SECOND
+from tests.simulation.world import World
+
+
+@contextmanager
+def _recording(ticker, kinds):
+    world = World(2)
+    del world.ingestors[1:]
+    with world.running(recordings={ticker: kinds}):
+        yield world
+
+
+def _missing_s(world, feed, within):
+    return sum(one.end_ns - one.start_ns for one in subtract(within, world.tables.complete_time(feed))) / SECOND
+
+
+@pytest.mark.parametrize(
+    ("ticker", "kind", "witnesses", "is_rest_down", "within_s"),
+    [
+        ("BUSY/USDT.BINANCE", "quote", [], False, 20),
+        ("BUSY/USDT.BINANCE", "quote", ["book"], True, 15),
+        ("BUSY/USDT.BYBIT", "quote", ["tick"], True, 30),
+        ("BUSY/USDT.BINANCE", "book", [], False, 40),
+        ("BUSY/USDT.BYBIT", "book", ["quote"], True, 25),
+        ("BUSY/USDT.BINANCE", "tick", [], False, 55),
+    ],
+)
+def test_a_mute_channel_is_subscribed_again_and_its_time_is_not_complete(
+    ticker, kind, witnesses, is_rest_down, within_s
+):
+    with _recording(ticker, [kind, *witnesses]) as world:
+        exchange = world.exchanges[ticker.rpartition(".")[2]]
+        exchange.is_rest_down = is_rest_down
+        (socket,) = (one for one in exchange.sockets if one.kind == kind)
+        socket.mute(ticker)
+        muted_ns = world.scheduler.now
+        world.scheduler.run(within_s * SECOND)
+        assert ticker in socket.tickers
+        world.scheduler.run(30 * SECOND)
+        assert list(checks.safety(world)) == []
+        assert list(checks.progress(world, muted_ns + within_s * SECOND, world.scheduler.now - 15 * SECOND)) == []
+
+
+def test_without_any_witness_a_long_silence_is_missing_although_the_channel_goes_on_by_itself():
+    ticker = "BUSY/USDT.BINANCE"
+    with _recording(ticker, ["quote"]) as world:
+        exchange = world.exchanges["BINANCE"]
+        exchange.is_rest_down = True
+        (socket,) = exchange.sockets
+        socket.mute(ticker)
+        muted = Range(world.scheduler.now, world.scheduler.now + 40 * SECOND)
+        world.scheduler.run(40 * SECOND)
+        socket.tickers.append(ticker)
+        world.scheduler.run(20 * SECOND)
+        assert list(checks.safety(world)) == []
+        assert _missing_s(world, feed_name(ticker, "quote"), muted) == 40
+
+
+def test_a_market_whose_best_levels_never_change_has_a_quote_from_the_start():
+    ticker = "STILL/USDT.BINANCE"
+    with _recording("BUSY/USDT.BINANCE", ["tick"]) as world:
+        market = world.exchanges["BINANCE"].list_market("STILL", 1_000 * MINUTE)
+        world.record(ticker, ["quote"])
+        since_ns = world.scheduler.now
+        world.scheduler.run(2 * MINUTE)
+        (quote,) = world.tables.rows[feed_name(ticker, "quote")].values()
+        assert (quote.bid_price, quote.bid_amount, quote.ask_price, quote.ask_amount) == market.books[-1].best
+        assert _missing_s(world, feed_name(ticker, "quote"), Range(since_ns + 3 * SECOND, since_ns + 90 * SECOND)) == 0

@@ -1,0 +1,84 @@
+"""What a witness says about a silent channel."""
+
+from ingestors.engine.feeds.witness import QUOTE_RULES, Best, ChannelWatch, Sighting
+
+S = 10**9
+OWN = Best.of((100, 5, 101, 5), (0, 0))
+MORE = Best.of((100, 6, 101, 5), (0, 0))
+HIGHER = Best.of((101, 5, 102, 5), (0, 0))
+
+
+def watch(**options):
+    return ChannelWatch(QUOTE_RULES, 0, **options)
+
+
+def falls_mute_at(channel, shown, now_s):
+    channel.on_witness(OWN, shown, now_s * S, now_s * S)
+    return channel.falls_mute((now_s + 2) * S, (now_s + 2) * S)
+
+
+def test_levels_are_compared_by_value_and_an_empty_side_has_no_price():
+    assert Best.of((10_000, 50, 10_100, 50), (2, 1)) == OWN
+    assert Best.of((100, 5, 999, 0), (0, 0)) == Best.of((100, 5, 0, 0), (0, 0))
+
+
+def test_only_a_witness_that_agrees_proves_quiet_time():
+    channel = watch()
+    channel.on_witness(OWN, OWN, 20 * S, 21 * S)
+    assert channel.proved_ns == 20 * S
+    assert (channel.is_unproved(49 * S), channel.is_unproved(50 * S)) == (False, True)
+
+
+def test_a_witness_that_may_be_older_than_the_last_message_says_nothing():
+    assert not falls_mute_at(watch(), HIGHER, 1)
+
+
+def test_a_change_counts_once_the_connection_has_delivered_what_was_sent_then():
+    channel = watch()
+    channel.on_witness(OWN, MORE, 5 * S, 5 * S)
+    assert not channel.falls_mute(6 * S, 60 * S)
+    assert channel.falls_mute(7 * S, 60 * S)
+
+
+def test_a_message_ends_the_suspicion_but_a_market_that_returns_to_its_old_levels_does_not():
+    channel = watch()
+    channel.on_witness(OWN, MORE, 5 * S, 5 * S)
+    channel.on_witness(OWN, OWN, 6 * S, 6 * S)
+    assert (channel.is_suspected, channel.proved_ns) == (True, 0)
+    channel.on_heard(6 * S, 7 * S)
+    assert not channel.is_suspected
+
+
+def test_where_amounts_are_not_followed_only_prices_count():
+    channel = watch(has_amounts=False)
+    channel.on_trade(4 * S)
+    assert not falls_mute_at(channel, MORE, 5)
+    assert falls_mute_at(channel, HIGHER, 10)
+
+
+def test_a_difference_that_a_new_subscription_does_not_end_leaves_the_time_unproved():
+    channel = watch()
+    assert falls_mute_at(channel, MORE, 5)
+    assert not falls_mute_at(channel, MORE, 20)
+    assert channel.proved_ns == 0
+
+
+def test_a_channel_that_stays_mute_is_subscribed_ever_less_often():
+    channel = watch()
+    times = []
+    for now_s in range(3, 3_000):
+        channel.on_witness(OWN, Best(now_s, 0, 1, 0), now_s * S, now_s * S)
+        channel.falls_mute(now_s * S, now_s * S)
+        if channel.subscribes_again(now_s * S):
+            times.append(now_s)
+    assert times[:4] == [5, 15, 35, 75]
+    assert times[-1] - times[-2] == 300
+
+
+def test_after_a_mute_channel_a_run_begins_by_rest_only_if_the_market_is_quiet():
+    channel = watch()
+    assert channel.on_witness(None, OWN, S, S) is Sighting.PRESENT_STATE
+    assert falls_mute_at(channel, MORE, 5)
+    assert channel.subscribes_again(7 * S)
+    assert channel.on_witness(None, MORE, 9 * S, 9 * S) is Sighting.NOTHING
+    assert channel.on_witness(None, MORE, 19 * S, 19 * S) is Sighting.PRESENT_STATE
