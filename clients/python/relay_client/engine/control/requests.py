@@ -59,6 +59,10 @@ class _Ask:
     def request_id(self) -> str:
         return str(getattr(self.message, "request_id", ""))
 
+    def may_be_sent(self, *, in_force: bool) -> bool:
+        """Only a probe does not wait for the barrier."""
+        return in_force or isinstance(self.message, request_pb2.Probe)
+
     def next_message(self) -> Message:
         if isinstance(self.message, _Submit) and self.sent:
             return _Query(request_id=self.message.request_id)
@@ -88,9 +92,10 @@ class RequestTracker:
         self._correlation = 0
         self._paced_until_ns = self._interval_ns = 0
 
-    def due_ns(self) -> int | None:
+    def due_ns(self, *, in_force: bool) -> int | None:
         """Return when the next timer call is due; None when nothing is in flight."""
-        times = [t for a in self._asks.values() for t in (a.due_ns, a.deadline_ns)]
+        times = [ask.deadline_ns for ask in self._asks.values()]
+        times += [ask.due_ns for ask in self._asks.values() if ask.may_be_sent(in_force=in_force)]
         times += [t for w in self._watches.values() for t in (w.query_due_ns, w.deadline_ns)]
         return min(times, default=None)
 
@@ -167,7 +172,7 @@ class RequestTracker:
             if now_ns >= ask.deadline_ns:
                 del self._asks[correlation]
                 commands += _failed(ask.key, _unanswered(ask, self._address, is_connected=in_force))
-            elif now_ns >= ask.due_ns and (in_force or isinstance(ask.message, request_pb2.Probe)):
+            elif now_ns >= ask.due_ns and ask.may_be_sent(in_force=in_force):
                 ask.is_held = room <= 0 and not isinstance(ask.message, request_pb2.Probe)
                 if ask.is_held or ask.key in unchecked:
                     ask.due_ns = now_ns + _HELD_NS

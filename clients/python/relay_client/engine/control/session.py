@@ -66,7 +66,7 @@ class SessionEngine:
     def due_ns(self) -> int:
         """Return when the next timer call is due."""
         dues = [self._connection.due_ns(), *self._located.values(), *self._updates.values()]
-        requests_ns = self._requests.due_ns()
+        requests_ns = self._requests.due_ns(in_force=self._connection.in_force)
         return min(dues if requests_ns is None else [*dues, requests_ns])
 
     def ask(self, key: int, message: Message, *, deadline_ns: int, now_ns: int) -> list[Command]:
