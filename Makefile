@@ -4,6 +4,9 @@ VENV := .venv
 BIN := $(VENV)/bin
 ARGS ?=
 DIST ?= dist
+TIERS ?= quick,test
+MINUTES ?= 60
+RUN := $(BIN)/python -m tests.runner
 READY := $(VENV)/.ready
 SOURCES := $(wildcard proto/relay/protocol/v1/*.proto) proto/hatch_build.py pyproject.toml clients/python/pyproject.toml requirements.lock \
 	accelerator/pyproject.toml accelerator/Cargo.lock $(shell find accelerator/*/src -name "*.rs" -not -path "*/tunnel/*")
@@ -11,10 +14,12 @@ SOURCES := $(wildcard proto/relay/protocol/v1/*.proto) proto/hatch_build.py pypr
 # uv installs no bytecode. Without a cache, every process would compile its imports again, which takes seconds.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: up down test quick docs site dist accelerator tunnel install-test check format wheel bench soak fuzz compose-test lock jars clean help
+.PHONY: setup up down test quick release-check docs site dist accelerator tunnel install-test check format wheel bench soak fuzz compose-test lock jars clean help
 
 help:            ## show these targets
 	@grep -hE '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 16
+
+setup: $(READY)  ## only make the environment
 
 up: $(READY)     ## run the whole platform on this machine (make up ARGS=--once)
 	@$(BIN)/relay up $(ARGS)
@@ -22,11 +27,14 @@ up: $(READY)     ## run the whole platform on this machine (make up ARGS=--once)
 down: $(if $(wildcard $(BIN)/relay),,$(READY)) ## stop it (make down ARGS="--data FOLDER")
 	@$(BIN)/relay down $(ARGS)
 
-test: $(READY)   ## run the tests (make test ARGS="tests/unit -k relay")
-	@sh tests/run.sh $(BIN)/pytest $(ARGS)
+test: $(READY)   ## unit, simulator and table tests, and one platform (make test ARGS="tests/unit -k relay")
+	@$(RUN) $(TIERS) $(ARGS)
 
-quick: $(READY)  ## the unit tests: no Java
-	@$(BIN)/pytest tests/unit tests/tidy -m "not (soak or spark or kafka or e2e)" $(ARGS)
+quick: $(READY)  ## the fast unit tests: no Java
+	@$(RUN) quick $(ARGS)
+
+release-check: $(READY) ## the tests that are too long for CI, before a release
+	@$(RUN) release $(ARGS)
 
 check: $(READY)  ## style, types, import layers; changes nothing
 	@sh tests/check.sh $(BIN)
@@ -52,7 +60,7 @@ dist: $(READY)   ## build all wheels into dist/ (the accelerator's where Rust is
 	@ls $(DIST)/*.whl
 
 install-test: $(READY) ## install from wheels and from git into empty environments, and start each
-	@$(BIN)/pytest -m soak tests/e2e/test_install.py $(ARGS)
+	@$(BIN)/pytest --tiers=release tests/e2e/test_install.py $(ARGS)
 
 wheel: $(READY)  ## build portable wheels of the accelerator into accelerator/dist
 	@sh accelerator/wheel.sh $(BIN)
@@ -63,8 +71,8 @@ format: $(READY) ## fix style and formatting
 bench: $(READY)  ## measure; JSON into benchmarks/results
 	@$(BIN)/python -m benchmarks $(ARGS)
 
-soak: $(READY)   ## the whole kill matrix and other long runs
-	@MARKET_RELAY_RANDOM_EXAMPLES=1 $(BIN)/pytest -m soak $(ARGS)
+soak: $(READY)   ## search for faults with new seeds and long runs (make soak MINUTES=480)
+	@$(RUN) soak --minutes=$(MINUTES) $(ARGS)
 
 fuzz:            ## ten million mutated SBE messages, market messages, records, numbers and wire frames, a fiftieth of that of schemas (needs cargo; SBE_FUZZ_SEED, SBE_FUZZ_INPUTS)
 	@cd accelerator && SBE_FUZZ_INPUTS=$${SBE_FUZZ_INPUTS:-10000000} CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16 cargo test --release --locked -p relay-accel-codec --test fuzz --test fuzz_records --test fuzz_market --test wire_fuzz
@@ -83,5 +91,5 @@ clean:           ## remove the environment and what was built (never data)
 	@rm -rf $(VENV) relay/protocol/v1 .mypy_cache .ruff_cache .pytest_cache .import_linter_cache build dist
 
 $(READY): $(SOURCES)
-	@sh ./setup.sh "$(PYTHON)" "$(VENV)" "$(filter up test,$(MAKECMDGOALS))"
+	@sh ./setup.sh "$(PYTHON)" "$(VENV)" "$(filter up test release-check soak,$(MAKECMDGOALS))"
 	@touch $@

@@ -53,8 +53,8 @@ class JavaArtifact:
             self._fetch(jar.parent)
         if not jar.is_file():
             raise MissingPeerError(
-                f"no {self.name} {self.version} at {jar}: set {self.variable} to its jar, or run `make soak` with "
-                "Maven once"
+                f"no {self.name} {self.version} at {jar}: set {self.variable} to its jar, or run "
+                "`make release-check` with Maven once"
             )
         found = hashlib.sha256(jar.read_bytes()).hexdigest()
         if found != self.sha256:

@@ -16,6 +16,8 @@ from hypothesis import settings
 from tests.support.kafka import RunningKafka
 from tests.support.log_server import RunningLogServer
 
+pytest_plugins = ["tests.runner.journal", "tests.runner.tiers"]
+
 # The same examples each time; MARKET_RELAY_RANDOM_EXAMPLES=1 looks for new ones.
 # No example is too slow: a busy machine is no fault of the code.
 settings.register_profile("repeatable", derandomize=True, deadline=None)
@@ -32,7 +34,6 @@ os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
 
 REPOSITORY = Path(__file__).resolve().parent.parent
-_NO_RECORDED_DATA = "no recorded market data"
 
 
 def pytest_collection_finish() -> None:
@@ -40,13 +41,6 @@ def pytest_collection_finish() -> None:
     gc.collect()
     gc.freeze()
     gc.set_threshold(20_000)
-
-
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Say how many tests had no real traffic to run on."""
-    count = sum(_NO_RECORDED_DATA in str(report.longrepr) for report in terminalreporter.stats.get("skipped", ()))
-    if count:
-        terminalreporter.write_line(f"{count} tests were skipped for lack of recorded data; see CONTRIBUTING.md")
 
 
 @pytest.fixture(scope="session")
@@ -57,7 +51,7 @@ def recorded_data() -> Path:
     """
     folder = Path(os.environ.get("MARKET_RELAY_RECORDED_DATA", REPOSITORY.parent / "shared" / "data"))
     if not folder.is_dir():
-        pytest.skip(f"{_NO_RECORDED_DATA} at {folder}; set MARKET_RELAY_RECORDED_DATA to its folder")
+        pytest.skip(f"no recorded market data at {folder}; set MARKET_RELAY_RECORDED_DATA to its folder")
     return folder
 
 

@@ -1,6 +1,6 @@
 """Frames and positions against Aeron's own classes: equal values make equal bytes, and are read from them.
 
-In every run where Aeron is at hand; the soak fetches it.
+In every run where Aeron is at hand; `make release-check` fetches it.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from tests.runner.tiers import may_download
 from tests.support.accelerator import accelerator
 from tests.support.aeron_reference import AeronReference
 
@@ -39,8 +40,8 @@ SETUPS = st.tuples(I32, COUNT, st.integers(16, 30), st.integers(0, 2048), st.int
 
 @pytest.fixture(scope="module")
 def reference(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[AeronReference]:
-    # Only a soak may take the time to fetch it.
-    fetch = any(item.get_closest_marker("soak") for item in request.session.items)
+    # Only a long tier may take the time to fetch it.
+    fetch = may_download(request)
     with AeronReference(tmp_path_factory.mktemp("aeron"), fetch=fetch) as started:
         yield started
 
@@ -176,8 +177,8 @@ def test_positions(reference, initial, shift, terms, offset):
     assert (reference.term_id(position, shift, initial), offset) == positions.term_at(position)
 
 
-@pytest.mark.soak
-def test_aeron_is_fetched_for_the_soak(reference):
+@pytest.mark.release
+def test_aeron_is_fetched_for_a_release(reference):
     assert reference.position(1, 32, 16, 0) == 65_568
 
 

@@ -75,12 +75,12 @@ class Table:
         return self.counters.get("history.tick_bars.replaced"), self.counters.get("history.tick_bars.refused")
 
 
-@pytest.fixture(params=["driver", pytest.param("spark", marks=pytest.mark.soak)])
+@pytest.fixture(params=["driver", pytest.param("spark", marks=pytest.mark.release)])
 def table(request, spark, tmp_path) -> Table:
     return Table(request.param, spark, tmp_path)
 
 
-# A merge takes seconds in Spark, so only the cases with this mark run on it outside `make soak`.
+# A merge takes seconds in Spark, so only the cases with this mark run on it outside `make release-check`.
 on_both = pytest.mark.parametrize("table", ["driver", "spark"], indirect=True)
 
 

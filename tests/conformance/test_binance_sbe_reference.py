@@ -9,6 +9,7 @@ import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 
 from ingestors.engine.connections.commands import LiveProtocol
+from tests.runner.tiers import may_download
 from tests.support.accelerator import accelerator
 from tests.support.binance_sbe import SentMessage, binary_values, drawn_messages, json_texts, trades_of
 from tests.support.live import listing
@@ -32,7 +33,7 @@ def schema(recorded_data: Path) -> Path:
 def reference(
     schema: Path, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[SbeReference]:
-    fetch = any(item.get_closest_marker("soak") for item in request.session.items)
+    fetch = may_download(request)
     folder = tmp_path_factory.mktemp("sbe")
     with SbeReference(folder, fetch=fetch) as started:
         assert started.ask("generate", schema, folder) == ["generated"]
@@ -44,7 +45,7 @@ def subscribed(protocol: LiveProtocol) -> LiveProtocol:
     return protocol
 
 
-@pytest.mark.parametrize("examples", [50, pytest.param(5_000, marks=[pytest.mark.soak, pytest.mark.timeout(900)])])
+@pytest.mark.parametrize("examples", [50, pytest.param(5_000, marks=[pytest.mark.release, pytest.mark.timeout(900)])])
 def test_messages_of_the_reference_tool_have_the_trades_of_the_json_stream(
     schema: Path, reference: SbeReference, examples: int
 ) -> None:

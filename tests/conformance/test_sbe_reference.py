@@ -1,6 +1,6 @@
 """The SBE codec against the reference implementation: what it refuses, what it reads, what it writes.
 
-A few schemas in every run, where the tool is at hand; many in the soak, which fetches it.
+A few schemas in every run, where the tool is at hand; many before a release, which fetches it.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
+from tests.runner.tiers import may_download
 from tests.support.accelerator import accelerator
 
 accelerator()
@@ -27,8 +28,8 @@ ORDERS = {"little": "<", "big": ">"}
 
 @pytest.fixture(scope="module")
 def reference(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[SbeReference]:
-    # Only a soak may take the time to fetch the tool.
-    fetch = any(item.get_closest_marker("soak") for item in request.session.items)
+    # Only a long tier may take the time to fetch the tool.
+    fetch = may_download(request)
     with SbeReference(tmp_path_factory.mktemp("sbe"), fetch=fetch) as started:
         yield started
 
@@ -77,7 +78,7 @@ def test_the_platform_s_own_schemas_are_the_reference_s_too(reference, name, tmp
         assert reference.encoded(message, "<") == file.read_bytes(), file.name
 
 
-@pytest.mark.parametrize("examples", [3, pytest.param(150, marks=[pytest.mark.soak, pytest.mark.timeout(1_800)])])
+@pytest.mark.parametrize("examples", [3, pytest.param(150, marks=[pytest.mark.release, pytest.mark.timeout(1_800)])])
 def test_drawn_schemas_and_messages_are_the_same_bytes_and_values_on_both_sides(reference, examples):
     checks = [HealthCheck.too_slow, HealthCheck.data_too_large]
 

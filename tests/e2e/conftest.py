@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import tempfile
 import time
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
@@ -32,9 +34,11 @@ def pytest_collection_modifyitems(items):
         items[index] = item
 
 
-@pytest.fixture(scope="package", autouse=True)
-def _class_archive(tmp_path_factory: pytest.TempPathFactory) -> None:
-    ensure_class_archive(tmp_path_factory.mktemp("class-archive"))
+def pytest_collection_finish(session):
+    """Not a fixture: on a busy machine the archive takes longer than the first test may."""
+    if not session.config.option.collectonly and any(item.path.parent.name == "e2e" for item in session.items):
+        with tempfile.TemporaryDirectory() as folder:
+            ensure_class_archive(Path(folder))
 
 
 @pytest.fixture(scope="package")

@@ -62,7 +62,9 @@ def row(bar: Bar) -> Row:
     return (bar.open, bar.high, bar.low, bar.close, bar.volume, bar.trades or 0)
 
 
-@pytest.mark.parametrize("part", ["", *(pytest.param(part, marks=pytest.mark.soak) for part in ("history", "manager"))])
+@pytest.mark.parametrize(
+    "part", ["", *(pytest.param(part, marks=pytest.mark.release) for part in ("history", "manager"))]
+)
 def test_bars_are_those_of_the_ticks_and_go_on_after_a_kill(platform: Platform, part: str) -> None:
     platform.wait_ready()
     platform.simulation("/control/drive", {"exchange": "binance", "symbols": [SYMBOL], "per_second": RATE})

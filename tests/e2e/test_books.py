@@ -290,7 +290,7 @@ def test_faults_and_a_killed_ingestor_or_gateway_leave_gaps_and_never_a_wrong_bo
         assert check_stored(client, since_ns)
 
 
-@pytest.mark.soak
+@pytest.mark.release
 @pytest.mark.parametrize("part", ["manager", "kafka", "history", "simulation"])
 def test_no_book_is_wrong_after_another_process_is_killed(platform, part):
     since_ns = time.time_ns()

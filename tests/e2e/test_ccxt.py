@@ -195,7 +195,7 @@ def test_a_feed_that_is_down_raises_instead_of_returning_old_trades(platform, at
     wait_until(lambda: not raises(), what="the feed to return", deadline_s=120)
 
 
-@pytest.mark.soak
+@pytest.mark.release
 def test_ten_bots_cost_the_exchange_hardly_more_than_one(platform, client):
     def requests_of(count, symbol):
         def bot(exchange):

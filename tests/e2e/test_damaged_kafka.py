@@ -13,7 +13,7 @@ from tests.support.kafka import flip_batches
 from tests.support.platform import Platform
 from tests.support.processes import wait_until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.soak, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.e2e, pytest.mark.release, pytest.mark.timeout(900)]
 TICKER = "DOGE/USDT.BINANCE"
 
 

@@ -69,7 +69,7 @@ def damage_a_batch(platform, log_folder):
     assert platform.counters("history")["bars.holes.found"]
 
 
-@pytest.mark.soak
+@pytest.mark.release
 def test_trades_of_a_damaged_batch_are_fetched_again_on_kafka(tmp_path, monkeypatch):
     # Spark reads every micro-batch, and its consumer fails where the driver's skips.
     monkeypatch.setenv("RELAY_JOB_DRIVER_TICKS_MAX", "0")
@@ -79,7 +79,7 @@ def test_trades_of_a_damaged_batch_are_fetched_again_on_kafka(tmp_path, monkeypa
         assert "damaged or lost" in platform.command("status").stdout
 
 
-@pytest.mark.soak
+@pytest.mark.release
 def test_a_folder_changes_its_log_in_the_way_that_the_refusal_describes(tmp_path):
     for name, folder, other in (("kafka", "kafka", "embedded"), ("embedded", "eventlog", "kafka")):
         with closing(Platform(tmp_path / "data", "--event-log", name)) as platform:

@@ -15,7 +15,7 @@ from tests.e2e.test_ccxt import on_the_stand_in
 from tests.support.other_programs import installed
 from tests.support.processes import wait_until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.soak, pytest.mark.timeout(3_600)]
+pytestmark = [pytest.mark.e2e, pytest.mark.release, pytest.mark.timeout(3_600)]
 
 PAIRS = {"spot": "ETH/USDT", "futures": "BTC/USDT:USDT"}
 DAYS = ("--timerange", "20230301-20230304")

@@ -34,7 +34,7 @@ def test_our_packages_need_each_other_only_by_a_version_that_no_public_index_acc
     assert VERSION in WHEELS
 
 
-@pytest.mark.soak
+@pytest.mark.release
 @pytest.mark.timeout(3_600)
 @pytest.mark.parametrize("script", [WHEELS, GIT], ids=["wheels", "git"])
 def test_the_documented_installation_starts_the_platform(tmp_path, script):

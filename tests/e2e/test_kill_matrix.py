@@ -44,7 +44,7 @@ def next_range() -> Range:
 
 def matrix() -> list:
     return [
-        pytest.param(part, step, marks=() if (part, step) in IN_CI else pytest.mark.soak, id=f"{part}-{step}")
+        pytest.param(part, step, marks=() if (part, step) in IN_CI else pytest.mark.release, id=f"{part}-{step}")
         for part in PARTS
         for step in STEPS
     ]

@@ -108,7 +108,7 @@ def balanced(platform: Platform, watcher: Watcher, native: str) -> None:
     assert all(prices[n] == watcher.prices[n] for n in set(watcher.ids) & set(prices))
 
 
-@pytest.mark.parametrize("part", [pytest.param(p, marks=() if p in IN_CI else pytest.mark.soak) for p in PARTS])
+@pytest.mark.parametrize("part", [pytest.param(p, marks=() if p in IN_CI else pytest.mark.release) for p in PARTS])
 def test_every_trade_comes_once_whatever_part_dies_while_ticks_flow(platform: Platform, part: str) -> None:
     platform.wait_ready()
     symbol, native, ticker = "SOL/USDT", "SOLUSDT", "SOL/USDT.BINANCE"

@@ -12,7 +12,7 @@ from tests.support.platform import Platform
 from tests.support.processes import wait_until
 
 accelerator()
-pytestmark = [pytest.mark.e2e, pytest.mark.soak, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.e2e, pytest.mark.release, pytest.mark.timeout(900)]
 
 
 def test_ingestor_jobs_and_client_follow_the_leader(tmp_path):

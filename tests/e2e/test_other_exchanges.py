@@ -19,7 +19,7 @@ from tests.support.platform import Platform
 from tests.support.processes import wait_until
 
 pytest.importorskip("ccxt")
-pytestmark = [pytest.mark.e2e, pytest.mark.soak, pytest.mark.timeout(1_800)]
+pytestmark = [pytest.mark.e2e, pytest.mark.release, pytest.mark.timeout(1_800)]
 
 SECOND_NS, RATE, PERIOD = 10**9, 20, 2
 NUMBERED = ("BTC/USDT:USDT.BYBIT", "BTC/USDC:USDC.HYPERLIQUID")

@@ -72,7 +72,7 @@ def test_binance_candles_of_three_days_arrive_row_for_row(recorded_data: Path, r
     assert {(bar.quote_volume, bar.buy_volume, bar.trades) for bar in first if bar.volume} == {(None, None, None)}
 
 
-@pytest.mark.soak
+@pytest.mark.release
 def test_bars_by_coinbases_descending_pages_equal_the_candles_of_the_same_trades(recorded_data: Path, replayed):
     expected = candles(recorded_data / "binance" / "XRPETH-1m-2019-10-11_13.parquet")
     trades = recorded_data / "binance" / "XRPETH-trades-2019-10-11_13.parquet"
@@ -84,7 +84,7 @@ def test_bars_by_coinbases_descending_pages_equal_the_candles_of_the_same_trades
     assert stored(platform, "XRP/ETH.COINBASE", within) == traded
 
 
-@pytest.mark.soak
+@pytest.mark.release
 def test_krakens_recorded_rows_arrive_without_the_running_last_one(recorded_data: Path, replayed):
     path = recorded_data / "rest" / "kraken" / "http_ohlc.json"
     rows = json.loads(path.read_text())["result"]["XBTUSDT"]

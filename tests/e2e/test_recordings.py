@@ -82,7 +82,7 @@ def test_the_tables_equal_the_exchange_after_manager_and_ingestor_were_down(plat
     assert removed.returncode == 0, removed.stderr
 
 
-@pytest.mark.soak
+@pytest.mark.release
 def test_an_entry_of_the_settings_fills_a_downtime_of_the_whole_platform(tmp_path, monkeypatch):
     monkeypatch.setenv("MARKET_RELAY_SIMULATION_DRIVE", f"{TICKER} 50 {format_ns(int(time.time()) * 10**9)}")
     monkeypatch.setenv("RELAY_INGESTOR_FILL_TRADES_MAX", "10")

@@ -14,7 +14,7 @@ from relay_client import Gap, Tick
 from tests.support.platform import Platform
 from tests.support.processes import wait_until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.soak, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.e2e, pytest.mark.release, pytest.mark.timeout(900)]
 
 TICKER = "ABC/USDT.BINANCE"
 OLD_FIRST = 1_000_000

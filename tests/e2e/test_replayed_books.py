@@ -10,7 +10,7 @@ from tests.support.books import check_played_books, expected_books, shows
 from tests.support.platform import Platform
 from tests.support.processes import wait_until
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.release
 
 
 @pytest.mark.parametrize(

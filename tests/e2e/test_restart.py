@@ -46,7 +46,7 @@ def recording(platform):
             client.recordings.remove(ticker)
 
 
-@pytest.mark.soak
+@pytest.mark.release
 def test_every_part_is_replaced_and_nothing_is_missing_or_doubled(platform, recording):
     client = recording
     received = defaultdict(list)

@@ -12,7 +12,7 @@ from relay_client import Client, ClientSettings
 from tests.support.platform import Platform
 from tests.support.processes import is_alive, wait_until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.soak, pytest.mark.timeout(1_200)]
+pytestmark = [pytest.mark.e2e, pytest.mark.release, pytest.mark.timeout(1_200)]
 TICKER = "BTC/USDT.BINANCE"
 
 

@@ -22,7 +22,7 @@ def client_of(platform: Platform) -> Client:
     )
 
 
-@pytest.mark.parametrize("part", ["", *(pytest.param(p, marks=pytest.mark.soak) for p in ("history", "manager"))])
+@pytest.mark.parametrize("part", ["", *(pytest.param(p, marks=pytest.mark.release) for p in ("history", "manager"))])
 def test_a_trigger_makes_its_ticker_live_and_fires_once_a_bar(platform: Platform, part: str) -> None:
     platform.wait_ready()
     drive(platform, SYMBOL, RATE)

@@ -30,6 +30,7 @@ def lan():
         yield made
 
 
+@pytest.mark.release
 @pytest.mark.spark
 @pytest.mark.kafka
 @pytest.mark.timeout(900)

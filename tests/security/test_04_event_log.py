@@ -58,7 +58,7 @@ def test_an_ingestor_cannot_write_control_records_and_a_stranger_cannot_connect(
         assert not is_admitted(server, LogClientSettings())
 
 
-@pytest.mark.soak
+@pytest.mark.release
 def test_sasl_and_mutual_tls_reach_librdkafka_and_spark(tmp_path, spark, request):
     options = "-x509 -newkey rsa:2048 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1 -keyout key -out ca"
     subprocess.run(["openssl", "req", *options.split()], cwd=tmp_path, check=True, capture_output=True)

@@ -163,7 +163,7 @@ def test_only_a_listed_site_may_call_and_only_with_a_token(web, root):
     assert [web.get("/api/users", headers=headers).status_code for headers in attempts] == [200, 200, 403, 403]
 
 
-@pytest.mark.soak
+@pytest.mark.release
 def test_the_page_logs_in_with_a_password_and_out_again(web):
     with chromium() as browser:
         page = browser.new_page()

@@ -1,6 +1,9 @@
 """Writes Spark's class archive before the first platform starts."""
 
+import fcntl
+import os
 import subprocess
+import tempfile
 from contextlib import closing
 from pathlib import Path
 
@@ -18,8 +21,14 @@ from tests.support.spark import job_settings
 def ensure_class_archive(folder: Path) -> None:
     """A platform writes it at the lowest priority, so on a busy machine the test would end first."""
     settings = job_settings(folder)
-    if settings.class_archive.exists() or not find_java().can_archive:
-        return
+    # Lanes run side by side, and one writer is enough.
+    with Path(tempfile.gettempdir(), f"market-relay-test-class-archive-{os.getuid()}").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not settings.class_archive.exists() and find_java().can_archive:
+            _write(settings, folder)
+
+
+def _write(settings, folder: Path) -> None:
     ensure_tables(open_catalog(settings.tables()))
     with closing(RunningKafka(folder / "kafka")) as broker:
         with closing(KafkaEventLog(broker.bootstrap_servers, client_id="test")) as log:

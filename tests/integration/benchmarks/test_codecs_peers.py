@@ -22,7 +22,7 @@ def needs_java() -> None:
         pytest.skip(str(missing))
 
 
-@pytest.mark.soak
+@pytest.mark.release
 @pytest.mark.usefixtures("needs_java")
 def test_the_generated_java_has_a_figure_of_each_round_for_each_case():
     found, told = codecs_java.figures_or_reason(2, 100)
@@ -31,7 +31,7 @@ def test_the_generated_java_has_a_figure_of_each_round_for_each_case():
     assert told == codecs_java.LAYOUT
 
 
-@pytest.mark.soak
+@pytest.mark.release
 @pytest.mark.usefixtures("needs_java")
 def test_java_that_encodes_another_message_than_ours_is_refused(monkeypatch):
     monkeypatch.setitem(codecs_java.SAMPLES["car"], "serial", 1235)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.soak
+pytestmark = pytest.mark.release
 
 ROOT = Path(__file__).resolve().parents[3]
 needs_accelerator = pytest.mark.skipif(

@@ -62,7 +62,7 @@ def processes_of(folder: Path) -> list[str]:
     return found
 
 
-@pytest.mark.soak
+@pytest.mark.release
 def test_each_stretch_of_each_work_has_its_figures_and_no_file_is_left(tmp_path, shared):
     found = made(tmp_path).figures(COUNTS, 3)
     assert {work.name: [len(figure) for figure in figures] for work, figures in found.items()} == {
@@ -75,7 +75,7 @@ def test_each_stretch_of_each_work_has_its_figures_and_no_file_is_left(tmp_path,
     assert not processes_of(shared)
 
 
-@pytest.mark.soak
+@pytest.mark.release
 def test_both_processes_end_and_remove_their_files_when_their_parent_is_killed(tmp_path, shared):
     made(tmp_path)
     (tmp_path / "classes").mkdir()

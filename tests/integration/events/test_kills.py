@@ -40,7 +40,7 @@ def consume(settings, path):
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize(("count", "rounds"), [(1_000, 1), pytest.param(10_000, 8, marks=pytest.mark.soak)])
+@pytest.mark.parametrize(("count", "rounds"), [(1_000, 1), pytest.param(10_000, 8, marks=pytest.mark.release)])
 def test_each_event_is_stored_once_and_delivered(tmp_path, count, rounds):
     rng, forks, own = random.Random(count), multiprocessing.get_context("forkserver"), {}
     victims, allowed = rng.sample(VICTIMS * rounds, len(VICTIMS) * rounds), forks.RawValue("i", 0)

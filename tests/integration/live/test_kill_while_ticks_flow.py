@@ -1,7 +1,7 @@
 """SIGKILL of each part while ticks flow: received and reported lost are together what was sent, and nothing is doubled.
 
 Without Spark, so that the rate is the live path's own. With all tests a short run at a low rate of the parts that
-``tests/e2e/test_live.py`` leaves to the soak; ``make soak`` runs the matrix at 5,000 ticks a second.
+``tests/e2e/test_live.py`` leaves out; ``make release-check`` runs the matrix at 5,000 ticks a second.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ RATE, SECONDS = 5_000, 15
 """Seconds of ticks before the kill, and again after the part is back."""
 RUNS = [
     *((victim, SMOKE_RATE, SMOKE_SECONDS) for victim in IN_CI),
-    *(pytest.param(victim, RATE, SECONDS, marks=pytest.mark.soak) for victim in VICTIMS),
+    *(pytest.param(victim, RATE, SECONDS, marks=pytest.mark.release) for victim in VICTIMS),
 ]
 
 

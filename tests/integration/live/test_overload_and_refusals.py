@@ -71,7 +71,7 @@ def test_the_demand_for_a_ticker_outside_ascii_reaches_the_ingestor(path: LivePa
         wait_until(lambda: "币安人生/USDT.BINANCE is not among" in reasons(watcher), what="the ingestor's answer")
 
 
-@pytest.mark.parametrize("seconds", [0, pytest.param(30, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("seconds", [0, pytest.param(30, marks=pytest.mark.release)])
 def test_a_burst_is_reported_keeps_the_leases_and_loses_nothing(path: LivePath, seconds: int):
     url = f"http://127.0.0.1:{path.ports['ingestor_status']}"
 

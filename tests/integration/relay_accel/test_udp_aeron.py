@@ -18,7 +18,7 @@ accelerator()
 net = importlib.import_module("relay_accel.net")
 SHORT, LONG = (1 << 16, 300), (1 << 20, 2_000)
 """Term length and messages: enough to go round Aeron's three terms."""
-sizes = pytest.mark.parametrize("size", [SHORT, pytest.param(LONG, marks=pytest.mark.soak)])
+sizes = pytest.mark.parametrize("size", [SHORT, pytest.param(LONG, marks=pytest.mark.release)])
 losses = pytest.mark.parametrize("loss", [0, 0.01, 0.05])
 casts = pytest.mark.parametrize("is_multicast", [False, True])
 
@@ -119,7 +119,7 @@ def test_we_receive_aerons_stream_and_its_end(aeron, is_multicast, loss, size):
         assert ours.counts()["naks_sent"] or not loss
 
 
-@pytest.mark.parametrize("host", [LOOPBACK, pytest.param("239.255.77.1", marks=pytest.mark.soak)])
+@pytest.mark.parametrize("host", [LOOPBACK, pytest.param("239.255.77.1", marks=pytest.mark.release)])
 def test_either_side_restarts(aeron, host):
     there, back = f"{host}:{free_port()}", f"{host}:{free_port()}"
 

@@ -17,7 +17,10 @@ from tests.support.processes import free_port, wait_until
 
 accelerator()
 net = importlib.import_module("relay_accel.net")
-pytestmark = pytest.mark.skipif(not shutil.which("cargo"), reason="needs cargo to build the nbmq crate")
+pytestmark = [
+    pytest.mark.release,
+    pytest.mark.skipif(not shutil.which("cargo"), reason="needs cargo to build the nbmq crate"),
+]
 DICE = random.Random(1)
 
 

@@ -185,7 +185,7 @@ for one in TardisCSVDataLoader(size_precision=8).load_trades(sys.argv[1]):
 """
 
 
-@pytest.mark.soak
+@pytest.mark.release
 @pytest.mark.timeout(1_200)
 def test_freqtrade_and_nautilus_load_the_exports_with_their_own_readers(world, tmp_path):
     export_for_freqtrade(world, tmp_path)

@@ -239,7 +239,7 @@ def test_a_long_query_shows_progress_and_stops_at_ctrl_c(client):
     assert all(share is None or 0 <= share <= 1 for share in shares)
 
 
-@pytest.mark.soak
+@pytest.mark.release
 def test_on_real_traffic_each_trade_has_the_quote_that_arrived_before_it(world, recorded_data):
     path = recorded_data / "books" / "binance-spot-btcusdt-2024.gz"
     run_import(ImportRequest([path], None), world.tables)

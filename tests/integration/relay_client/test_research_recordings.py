@@ -23,7 +23,7 @@ from tests.support.books import levels_of
 from tests.support.client_world import ready_world
 from tests.support.research import MS, expected_bars, order_price, rounded, run_example
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.release, pytest.mark.timeout(600)]
 SPOT = "BTC/USDT.BINANCE"
 PERPETUAL = "BTC/USDT:USDT.BINANCE"
 FILES = {SPOT: "binance-spot-btcusdt-2024.gz", PERPETUAL: "binance-usdm-btcusdt-2024.gz"}

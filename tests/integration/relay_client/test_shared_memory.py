@@ -158,7 +158,7 @@ def test_memory_that_holds_what_no_relay_writes_is_left_for_tcp_without_a_loss(
         assert subscription.counters()["lost"] == 0
 
 
-@pytest.mark.soak
+@pytest.mark.release
 def test_case_84_a_relay_that_is_killed_again_and_again_in_the_midst_of_a_stream_costs_no_trade(
     world: GatewayWorld, live: LiveWorld
 ) -> None:

@@ -10,7 +10,7 @@ from relay.eventlog import TICK_TOPIC, platform_topics
 from relay.protocol.tick_batch import BATCH_PREFIX, HEADER, ROW, ROWS_MAX, TickRow
 from tests.integration.spark_jobs.conftest import wait_until
 
-pytestmark = [pytest.mark.spark, pytest.mark.kafka, pytest.mark.soak, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.spark, pytest.mark.kafka, pytest.mark.release, pytest.mark.timeout(900)]
 JOBS, TICKERS = ("ticks", "bars"), 200
 
 

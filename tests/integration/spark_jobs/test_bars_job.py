@@ -101,7 +101,7 @@ def logged(job) -> Iterator[market_pb2.OHLC]:
         offset = found[-1].position.offset + 1
 
 
-@pytest.mark.parametrize("state", ["kept", pytest.param("lost", marks=pytest.mark.soak)])
+@pytest.mark.parametrize("state", ["kept", pytest.param("lost", marks=pytest.mark.release)])
 def test_recorded_trades_give_the_recorded_candles_over_a_kill_and_a_late_trade(
     recorded_data: Path, history_job, spark, state: str
 ):

@@ -44,7 +44,7 @@ def register(job: HistoryProcess, ticker: str) -> None:
     job.log.append(job.prefix + CONTROL_TOPIC, key=TRIGGER.encode(), value=encode_record(request)).result(30)
 
 
-@pytest.mark.soak
+@pytest.mark.release
 def test_recorded_trades_give_the_recorded_candles(recorded_data: Path, history_job, cluster: SparkCluster):
     job, messages = history_job(), recorded.records(recorded_data)
     trades = [one for one in messages if isinstance(one, market_pb2.Tick)]
@@ -77,7 +77,7 @@ def fired(job: HistoryProcess) -> list[int]:
     return [(decode_record(r.value)[1].fired_at - matrix.T0_NS) * 5 // matrix.SECOND_NS for r in records]
 
 
-@pytest.mark.soak
+@pytest.mark.release
 def test_a_kill_during_each_job_loses_and_doubles_no_bar_tick_or_trigger_event_case_145(
     kafka: RunningKafka, tmp_path: Path, cluster: SparkCluster, monkeypatch: pytest.MonkeyPatch
 ):

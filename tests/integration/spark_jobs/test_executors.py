@@ -36,7 +36,7 @@ def test_events_of_triggers_over_two_tickers_are_those_of_one_evaluator(spark, t
     assert check_triggers(tmp_path, seed, PAIRS, session=spark[0], batches=4) > 0
 
 
-@pytest.mark.soak
+@pytest.mark.release
 def test_the_default_heap_carries_a_large_state_through_many_micro_batches(spark, tmp_path):
     """Ten minutes of one-second bars of 200 tickers are about 40 MB."""
     feeds = FeedLog(tmp_path, random.Random(0))

@@ -84,7 +84,7 @@ def test_poison_goes_to_quarantine_kills_lose_and_double_nothing_and_notificatio
         context.destroy(0)
 
 
-@pytest.mark.soak
+@pytest.mark.release
 @pytest.mark.timeout(1_200)
 def test_the_same_job_runs_by_spark_submit_on_a_cluster_with_big_batches_merged_by_executors(history_job):
     job = history_job()

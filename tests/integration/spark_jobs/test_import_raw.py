@@ -383,7 +383,7 @@ SLOW_FEEDS = {
 }
 
 
-@pytest.mark.parametrize("api", [*FEEDS, *(pytest.param(one, marks=pytest.mark.soak) for one in SLOW_FEEDS)])
+@pytest.mark.parametrize("api", [*FEEDS, *(pytest.param(one, marks=pytest.mark.release) for one in SLOW_FEEDS)])
 @in_loop
 async def test_two_ingestors_that_overlap_give_each_row_of_the_feeds_once(tmp_path, api):
     ticker, kinds, more = (FEEDS | SLOW_FEEDS)[api]

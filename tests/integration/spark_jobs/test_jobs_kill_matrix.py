@@ -193,7 +193,7 @@ def test_bars_that_were_published_and_neither_committed_nor_in_a_saved_state_are
     jobs.is_whole()
 
 
-@pytest.mark.soak
+@pytest.mark.release
 def test_a_bar_that_ran_when_its_state_was_saved_is_final_once_after_a_kill(jobs: Jobs):
     first, *others = said(range(HALF))[::-1]
     jobs.put(*others[::-1])
@@ -206,7 +206,7 @@ def test_a_bar_that_ran_when_its_state_was_saved_is_final_once_after_a_kill(jobs
     jobs.is_whole()
 
 
-@pytest.mark.soak
+@pytest.mark.release
 @pytest.mark.parametrize("table", [TICK_BARS_TABLE, OHLC_TABLE])
 def test_a_kill_between_the_commits_of_the_tables_loses_and_doubles_nothing(jobs: Jobs, table: str):
     jobs.put(*said(range(HALF)))
@@ -218,7 +218,7 @@ def test_a_kill_between_the_commits_of_the_tables_loses_and_doubles_nothing(jobs
     jobs.is_whole()
 
 
-@pytest.mark.soak
+@pytest.mark.release
 def test_python_workers_that_are_killed_in_a_micro_batch_cost_nothing_case_145(jobs: Jobs):
     def workers() -> list[psutil.Process]:
         assert jobs.job.process is not None
@@ -248,7 +248,7 @@ def test_python_workers_that_are_killed_in_a_micro_batch_cost_nothing_case_145(j
     jobs.is_whole()
 
 
-@pytest.mark.soak
+@pytest.mark.release
 def test_the_log_may_be_away_while_bars_become_final(tmp_path_factory: pytest.TempPathFactory, tmp_path: Path):
     broker = RunningKafka(tmp_path_factory.mktemp("own-kafka"))
     jobs = Jobs(broker, tmp_path)
@@ -265,7 +265,7 @@ def test_the_log_may_be_away_while_bars_become_final(tmp_path_factory: pytest.Te
         broker.close()
 
 
-@pytest.mark.soak
+@pytest.mark.release
 def test_a_manager_that_dies_gets_the_bars_that_it_missed_from_the_log(jobs: Jobs):
     context = zmq.Context()
 

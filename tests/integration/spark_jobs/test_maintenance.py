@@ -67,7 +67,7 @@ def test_procedures_of_spark_confuse_neither_offsets_nor_what_is_known_of_ticks(
     assert "replace" not in {s.summary.operation.value for s in head.metadata.snapshots[-1:]}
 
 
-@pytest.mark.soak
+@pytest.mark.release
 def test_a_merge_of_spark_that_loses_its_files_to_maintenance_is_done_again_case_126(lake, caplog):
     """While Spark merges, the files that it has read are put together under it, until a merge has lost by it."""
     caplog.set_level(logging.INFO)

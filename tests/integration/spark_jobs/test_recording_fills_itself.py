@@ -88,7 +88,7 @@ def run_at(desk, lake, now_ns):
     return list(desk.ask("LIST").states[0].holes.newest)
 
 
-@pytest.mark.soak
+@pytest.mark.release
 def test_the_tables_equal_the_exchange_once_the_files_have_appeared(tmp_path, monkeypatch):
     monkeypatch.setattr(archive_files, "_DETAILED_NS", 80 * S)
     monkeypatch.setattr(archive_files, "_SUMMED_NS", DAY // 4)

@@ -28,7 +28,7 @@ COMMAND = [sys.executable, "-c", "from relay.cli import main; main()", "job", "t
 S = 10**9
 
 
-@pytest.mark.parametrize("state", ["kept", pytest.param("lost", marks=pytest.mark.soak)])
+@pytest.mark.parametrize("state", ["kept", pytest.param("lost", marks=pytest.mark.release)])
 def test_every_firing_is_in_the_log_once_and_announced_over_a_kill(history_job, spark, state: str):
     job = history_job()
     base_ns = (time.time_ns() // S + 60) * S

@@ -75,7 +75,7 @@ async def test_kucoin_asks_for_its_token_and_goes_live():
         assert [len(event.trades) for event in events if isinstance(event, Trades)] == [1]
 
 
-@pytest.mark.soak
+@pytest.mark.release
 @in_loop
 async def test_every_exchange_with_live_trades_reaches_the_server_or_is_refused_by_ccxt():
     broken = {}

@@ -97,7 +97,7 @@ def test_a_dated_contract_is_replayed_under_its_ticker_and_in_its_unit(tmp_path,
     assert from_scaled(tick.quote_amount, tick.quote_decimals) == quote
 
 
-@pytest.mark.soak
+@pytest.mark.release
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("api", ["okx", "bybit", "deribit", "hyperliquid"])
 @in_loop

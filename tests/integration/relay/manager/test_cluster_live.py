@@ -70,7 +70,7 @@ class Feeds:
         self.is_over = True
 
 
-@pytest.mark.soak
+@pytest.mark.release
 @pytest.mark.timeout(600)
 def test_feeds_and_triggers_outlive_a_leader_and_resume_with_the_majority(tmp_path):
     def expect_event(number):

@@ -24,7 +24,7 @@ from relay_accel.log import Log, ServerOptions, Subscriber, verify  # noqa: E402
 QUICK = {"reconnect.backoff.ms": 10, "reconnect.backoff.max.ms": 50, "retry.backoff.max.ms": 100, "log_level": 0}
 
 
-@pytest.mark.parametrize("kills", [2, pytest.param(15, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("kills", [2, pytest.param(15, marks=pytest.mark.release)])
 @pytest.mark.parametrize(("backend", "sync"), [("syscalls", "ack"), ("io_uring", "ack"), ("syscalls", "interval")])
 def test_every_acknowledged_record_survives_sigkill_once_and_in_order(log, tmp_path, backend, sync, kills):
     try:

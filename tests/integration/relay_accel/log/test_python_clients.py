@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.processes import wait_until
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(600), pytest.mark.filterwarnings("ignore::DeprecationWarning")]
+pytestmark = [pytest.mark.release, pytest.mark.timeout(600), pytest.mark.filterwarnings("ignore::DeprecationWarning")]
 
 PACKAGES = ("kafka-python==3.0.13", "aiokafka==0.15.0", "async-timeout==5.0.1")
 VALUES = [b"%d" % number * 20 for number in range(200)]

@@ -67,7 +67,7 @@ def test_the_written_module_has_the_schemas_classes(schema, module):
         assert line in printed.splitlines()
 
 
-@pytest.mark.soak
+@pytest.mark.release
 @pytest.mark.timeout(1_200)
 def test_a_type_checker_accepts_the_written_module_and_knows_its_fields(module, tmp_path):
     use = tmp_path / "use.py"

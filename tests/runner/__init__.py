@@ -1,0 +1,1 @@
+"""Runs the tiers of tests in lanes, and records what each file costs."""

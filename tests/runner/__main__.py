@@ -1,0 +1,224 @@
+"""Runs tiers of tests in lanes side by side: ``python -m tests.runner TIERS [--minutes N] [pytest's arguments]``."""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import os
+import secrets
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.runner import report
+from tests.runner.journal import Entry, read_journal
+from tests.runner.placement import LANES, SOAK_LANES
+from tests.runner.tiers import TIERS, USUAL, is_under, may_hold
+
+COSTS = Path("build/test-costs.tsv")
+_LANES_AT_ONCE = 4
+_PROGRESS_EVERY_S = 30
+_COSTLIEST_SHOWN = 25
+_FEED_MARGIN_S = 300
+"""For the long feed's platform to start, and for its checks at the end."""
+_INTERRUPT_AGAIN_S = 90
+"""Python ignores a Ctrl-C that meets a finalizer. This is longer than a platform takes to stop."""
+_EXIT_NO_TESTS = 5
+_EXITS_OK = (0, _EXIT_NO_TESTS)
+
+
+@dataclass
+class Lane:
+    """One pytest, with its output and its journal in a folder."""
+
+    name: str
+    arguments: list[str]
+    folder: Path
+    process: subprocess.Popen[bytes] | None = None
+    interrupted_s: float | None = None
+
+    def start(self) -> None:
+        command = [sys.executable, "-m", "tests.runner.lane", f"--journal={self._journal}", *self.arguments]
+        with self._log.open("wb") as log:
+            # In a session of its own. Told by the terminal too, a lane would hear Ctrl-C twice, and the second one
+            # cuts short how it ends its brokers.
+            self.process = subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
+            )
+
+    def interrupt(self) -> None:
+        now_s = time.monotonic()
+        is_due = self.interrupted_s is None or now_s - self.interrupted_s > _INTERRUPT_AGAIN_S
+        if self.process and self.is_running() and is_due:
+            self.interrupted_s = now_s
+            self.process.send_signal(signal.SIGINT)
+
+    def is_running(self) -> bool:
+        return self.process is not None and self.process.poll() is None
+
+    def is_broken(self) -> bool:
+        """A lane that crashes or times out leaves no failed entry, and one that was stopped may have some."""
+        if any(entry.outcome == "failed" for entry in self.entries()):
+            return True
+        return self.process is not None and self.interrupted_s is None and self.process.returncode not in _EXITS_OK
+
+    def entries(self) -> list[Entry]:
+        return read_journal(self._journal)
+
+    def output(self) -> str:
+        return self._log.read_text(errors="replace")
+
+    @property
+    def _journal(self) -> Path:
+        return self.folder / f"{self.name}.jsonl"
+
+    @property
+    def _log(self) -> Path:
+        return self.folder / f"{self.name}.log"
+
+
+def selections(table: Mapping[str, str]) -> dict[str, list[str]]:
+    """Return pytest's arguments for each lane: its own paths, without what other lanes have within them."""
+    lanes: dict[str, list[str]] = {}
+    for prefix, name in table.items():
+        lanes.setdefault(name, []).append(prefix)
+        for inner, other in table.items():
+            if other != name and is_under(inner, prefix):
+                lanes[name].append(f"--deselect={inner}" if "::" in inner else f"--ignore={inner}")
+    return lanes
+
+
+class Run:
+    """Starts the lanes in their order, a few at a time, and reports on them."""
+
+    def __init__(self, folder: Path, arguments: Sequence[str]) -> None:
+        self._folder = folder
+        self._arguments = arguments
+        self._lanes: list[Lane] = []
+        self._shown: set[str] = set()
+        self._started_s = time.monotonic()
+        self._progress_due_s = _PROGRESS_EVERY_S
+        self._is_stopping = False
+        self._is_cancelled = False
+        for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
+            signal.signal(number, self._cancel)
+
+    def add(self, name: str, arguments: Sequence[str]) -> Lane:
+        self._lanes.append(Lane(name, [*self._arguments, *arguments], self._folder))
+        return self._lanes[-1]
+
+    def to_the_end(self) -> None:
+        while self._step():
+            pass
+
+    def search(self, seconds: float, lanes: Mapping[str, Sequence[str]]) -> None:
+        """Run until the time is up. The last lane starts again, in another order, for as long as its tests pass."""
+        *others, repeated = lanes
+        for name in others:
+            self.add(name, lanes[name])
+        while self._elapsed_s() < seconds and not self._is_cancelled:
+            seed = secrets.randbits(32)
+            say(f"{repeated} run in the order of --shuffle={seed}")
+            lane = self.add(f"{repeated}-{seed}", [*lanes[repeated], f"--shuffle={seed}"])
+            while self._step() and lane.is_running() and self._elapsed_s() < seconds:
+                pass
+            if lane.is_running() or lane.is_broken() or not any(entry.outcome == "passed" for entry in lane.entries()):
+                break
+        while self._elapsed_s() < seconds and self._step():
+            pass
+        self._is_stopping = True
+        self.to_the_end()
+        say("Covered:", *report.covered(self._entries()))
+
+    def conclude(self) -> int:
+        """Write the costs, print the totals, and return the exit code."""
+        entries = self._entries()
+        rows = ["\t".join(map(str, row)) for row in (report.COST_COLUMNS, *report.costs(entries))]
+        COSTS.parent.mkdir(exist_ok=True)
+        COSTS.write_text("\n".join(rows) + "\n")
+        say(f"The costliest files, of those in {COSTS}:", *rows[: _COSTLIEST_SHOWN + 1])
+        if self._is_cancelled:
+            return 130
+        broken = [lane.name for lane in self._lanes if lane.is_broken()]
+        if not any(entry.outcome for entry in entries):
+            broken.append("the selection, which holds no test")
+        say(*(f"FAILED {entry.test}" for entry in entries if entry.outcome == "failed"), report.counts(entries))
+        say(report.totals(entries, self._elapsed_s(), broken))
+        return int(bool(broken))
+
+    def _step(self) -> bool:
+        """Return whether a lane is still running."""
+        running = [lane for lane in self._lanes if lane.is_running()]
+        for lane in self._lanes:
+            if self._is_stopping:
+                lane.interrupt()
+            elif lane.process is None and len(running) < _LANES_AT_ONCE:
+                lane.start()
+                running.append(lane)
+            if lane.process and lane not in running and lane.name not in self._shown:
+                self._shown.add(lane.name)
+                if lane.process.returncode != _EXIT_NO_TESTS:
+                    say(f"--- {lane.name}, after {report.clock(self._elapsed_s())}", lane.output().rstrip())
+        if self._elapsed_s() >= self._progress_due_s:
+            self._progress_due_s += _PROGRESS_EVERY_S
+            say(report.progress({lane.name: lane.entries() for lane in self._lanes}, self._elapsed_s()))
+        if running and running[0].process:
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                running[0].process.wait(0.5)
+        return bool(running)
+
+    def _cancel(self, *_: object) -> None:
+        self._is_stopping = True
+        self._is_cancelled = True
+
+    def _elapsed_s(self) -> float:
+        return time.monotonic() - self._started_s
+
+    def _entries(self) -> list[Entry]:
+        return [entry for lane in self._lanes for entry in lane.entries()]
+
+
+def say(*lines: str) -> None:
+    sys.stdout.write("".join(f"{line}\n" for line in lines))
+    sys.stdout.flush()
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, allow_abbrev=False)
+    parser.add_argument("tiers")
+    parser.add_argument("--minutes", type=float, help="search for so long")
+    options, arguments = parser.parse_known_args()
+    tiers = options.tiers
+    has_paths = any(argument.startswith("tests/") for argument in arguments)
+    if has_paths and options.minutes is None:
+        tiers = ",".join(USUAL) if set(tiers.split(",")) <= set(USUAL) else tiers
+        os.execv(sys.executable, [sys.executable, "-m", "pytest", f"--tiers={tiers}", *arguments])
+    folder = Path(tempfile.mkdtemp(prefix="market-relay-lanes-"))
+    try:
+        if options.minutes is None:
+            run = Run(folder, [f"--tiers={tiers}", *arguments])
+            wanted = TIERS if tiers == "all" else tiers.split(",")
+            for name, selection in selections(LANES).items():
+                if any(may_hold(prefix, wanted) for prefix, lane in LANES.items() if lane == name):
+                    run.add(name, selection)
+            run.to_the_end()
+        else:
+            seconds = options.minutes * 60
+            os.environ["MARKET_RELAY_RANDOM_EXAMPLES"] = "1"
+            os.environ.setdefault("MARKET_RELAY_SOAK_SECONDS", str(int(max(seconds - _FEED_MARGIN_S, 60))))
+            # Uncaptured, so that the seeds of tests that pass or are stopped are printed too.
+            run = Run(folder, [f"--tiers={tiers}", "--capture=no", *arguments])
+            run.search(seconds, {"selected": []} if has_paths else selections(SOAK_LANES))
+        return run.conclude()
+    finally:
+        shutil.rmtree(folder)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,123 @@
+"""A pytest plugin: ``--journal FILE`` appends a line of JSON for each test, with its outcome and what it cost."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import time
+from collections.abc import Generator
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+import psutil
+import pytest
+
+from tests.runner.lane import ROOT_VARIABLE
+
+COLLECTION = "(collection)"
+"""Stands for a test in the entry that says how many tests follow, and what it cost to find them."""
+_MEASURED_FROM_S = 0.2
+"""Listing the processes takes milliseconds, so the CPU time of quick tests is booked on a later one of their file."""
+
+
+@dataclass(slots=True)
+class Entry:
+    """One line of a journal."""
+
+    test: str
+    outcome: str = "passed"
+    reason: str = ""
+    elapsed_s: float = 0.0
+    cpu_s: float = 0.0
+    selected: int = 0
+
+    @property
+    def file(self) -> str:
+        return self.test.partition("::")[0]
+
+
+def read_journal(path: Path) -> list[Entry]:
+    """Return the entries that are written whole."""
+    if not path.exists():
+        return []
+    *lines, _ = path.read_text().split("\n")
+    return [Entry(**json.loads(line)) for line in lines]
+
+
+def tree_cpu_s(root: psutil.Process) -> float:
+    """Return the CPU time of a process and its descendants, whether they still run or were waited for."""
+    total = 0.0
+    for process in (root, *root.children(recursive=True)):
+        with contextlib.suppress(psutil.Error):
+            times = process.cpu_times()
+            total += times.user + times.system + times.children_user + times.children_system
+    return total
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--journal", type=Path, help="append each test's outcome and cost to this file")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    if config.option.journal:
+        config.pluginmanager.register(Journal(config.option.journal))
+
+
+class Journal:
+    """Writes the entries. A shared fixture is booked on the tests during which it starts, runs and ends."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._root = psutil.Process(int(os.environ.pop(ROOT_VARIABLE, os.getpid())))
+        self._booked_cpu_s = 0.0
+        self._started_s = time.perf_counter()
+        self._entry = Entry(COLLECTION)
+
+    def pytest_collectreport(self, report: pytest.CollectReport) -> None:
+        if not report.passed:
+            self._write(Entry(report.nodeid, report.outcome, _reason(report)))
+
+    def pytest_collection_finish(self, session: pytest.Session) -> None:
+        elapsed_s = time.perf_counter() - self._started_s
+        self._write(Entry(COLLECTION, "", elapsed_s=elapsed_s, cpu_s=self._book(), selected=len(session.items)))
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_protocol(self, item: pytest.Item, nextitem: pytest.Item | None) -> Generator[None]:
+        self._entry = Entry(item.nodeid)
+        started_s = time.perf_counter()
+        try:
+            return (yield)
+        except BaseException:
+            if self._entry.outcome != "failed":
+                self._entry.outcome = "stopped"
+            raise
+        finally:
+            self._entry.elapsed_s = time.perf_counter() - started_s
+            ends_file = nextitem is None or nextitem.path != item.path
+            if ends_file or self._entry.elapsed_s >= _MEASURED_FROM_S:
+                self._entry.cpu_s = self._book()
+            self._write(self._entry)
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        if not report.passed and self._entry.outcome != "failed":
+            self._entry.outcome = report.outcome
+            self._entry.reason = _reason(report)
+
+    def _book(self) -> float:
+        # A process that ends while the tree is read can be missed once.
+        spent_s = max(0.0, tree_cpu_s(self._root) - self._booked_cpu_s)
+        self._booked_cpu_s += spent_s
+        return spent_s
+
+    def _write(self, entry: Entry) -> None:
+        with self._path.open("a") as file:
+            file.write(json.dumps(asdict(entry)) + "\n")
+
+
+def _reason(report: pytest.TestReport | pytest.CollectReport) -> str:
+    if hasattr(report, "wasxfail"):
+        return f"expected to fail: {report.wasxfail}"
+    if isinstance(report.longrepr, tuple):
+        return report.longrepr[2].removeprefix("Skipped: ")
+    return ""

@@ -1,0 +1,36 @@
+"""Runs one pytest and adopts its orphans, so that their CPU time is counted.
+
+A job does not wait for its JVM, and a killed process waits for nobody. That time would otherwise go to init.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import signal
+import sys
+
+ROOT_VARIABLE = "MARKET_RELAY_LANE_PID"
+_PR_SET_CHILD_SUBREAPER = 36
+
+
+def main(arguments: list[str]) -> int:
+    """Return pytest's exit code."""
+    if sys.platform == "linux":
+        ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    environment = os.environ | {ROOT_VARIABLE: str(os.getpid())}
+    command = [sys.executable, "-m", "pytest", *arguments]
+    # What a shell starts in the background ignores Ctrl-C, and so would all that it starts.
+    restored = (signal.SIGINT, signal.SIGPIPE)
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
+    pytest = os.posix_spawn(sys.executable, command, environment, setsigdef=restored, setsigmask=())
+    signal.signal(signal.SIGINT, lambda number, _: os.kill(pytest, number))
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGINT])
+    while True:
+        pid, status = os.wait()
+        if pid == pytest:
+            return os.waitstatus_to_exitcode(status)
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

@@ -1,0 +1,65 @@
+"""Which tier and which lane the tests are in. A key is a folder, a file, a function or a case; the longest counts."""
+
+_TOO_SLOW_FOR_QUICK = (
+    "tests/tidy/test_generated_docs.py",
+    "tests/unit/containers",
+    "tests/unit/ingestors/engine/test_book_truth.py",
+    "tests/unit/ingestors/engine/test_books.py",
+    "tests/unit/ingestors/exchanges/test_protocol_fuzz.py",
+    "tests/unit/ingestors/simulation",
+    "tests/unit/relay/files/test_public_files.py",
+    "tests/unit/relay/files/test_reader.py",
+    "tests/unit/relay/protocol/test_stored_books.py",
+    "tests/unit/relay/test_access.py",
+    "tests/unit/relay_accel",
+    "tests/unit/relay_client/common/test_arguments.py",
+    "tests/unit/test_runner.py",
+)
+
+DEFAULTS = {
+    "tests": "ci",
+    "tests/tidy": "quick",
+    "tests/unit": "quick",
+    **dict.fromkeys(_TOO_SLOW_FOR_QUICK, "test"),
+    "tests/simulation": "test",
+    "tests/conformance/test_table_reader.py": "test",
+    "tests/integration/relay/tables": "test",
+    "tests/e2e/test_books.py": "test",
+}
+"""The tier of tests that have no marker."""
+
+PLACED = {
+    "tests/e2e/test_hard_disks.py": "release",
+    "tests/simulation/test_collector.py::test_seeds_that_have_found_a_fault": "release",
+}
+"""Tiers that override a marker."""
+
+LANES = {
+    "tests/e2e": "shared-platform",
+    "tests/e2e/test_archives.py": "own-platforms",
+    "tests/e2e/test_books.py": "own-platforms",
+    "tests/e2e/test_embedded_log.py": "own-platforms",
+    "tests/e2e/test_extensions.py": "own-platforms",
+    "tests/e2e/test_keys.py": "own-platforms",
+    "tests/e2e/test_recorded_data.py": "own-platforms",
+    "tests/e2e/test_true_books.py": "own-platforms",
+    "tests/released": "own-platforms",
+    "tests/integration": "parts",
+    "tests/conformance": "spark",
+    "tests/integration/spark_jobs": "spark",
+    "tests/integration/relay_accel": "libraries",
+    "tests/integration/relay_client": "libraries",
+    "tests/security": "libraries",
+    "tests/simulation": "simulator",
+    "tests": "unit",
+    "tests/unit/ingestors": "engines",
+    "tests/unit/spark_jobs": "engines",
+}
+"""Each lane is one pytest. They start in this order: first those that wait the most, last those that only compute."""
+
+SOAK_LANES = {
+    "tests/e2e/test_soak.py": "feed",
+    "tests/simulation/test_collector.py::test_a_month_with_a_storm_every_day": "month",
+    "tests": "seeds",
+}
+"""The last one is repeated until the time is up."""

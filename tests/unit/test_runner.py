@@ -1,0 +1,127 @@
+"""The runner of the tests, on small suites of its own: totals, costs, crashes, Ctrl-C and the end of a search."""
+
+import csv
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.support.processes import wait_until
+
+ROOT = Path(__file__).parents[2]
+PROGRAM = f"""
+import sys
+sys.path.append({str(ROOT)!r})
+from tests.runner import __main__ as runner
+runner.LANES = runner.SOAK_LANES = {{"suite/test_a.py": "a", "suite": "others"}}
+sys.exit(runner.main())
+"""
+SETTINGS = """
+[pytest]
+addopts = -q -p no:cacheprovider -p tests.runner.journal -p tests.runner.tiers
+markers =
+    ci
+    release
+    soak
+"""
+WAITING = """
+@pytest.fixture
+def broker():
+    yield
+    Path(__name__ + ".ended").touch()
+
+def test_waits(broker):
+    Path(__name__ + ".begun").touch()
+    signal.pause()
+"""
+
+
+@pytest.fixture
+def start(tmp_path):
+    started = []
+
+    def start_runner(*arguments, **files):
+        (tmp_path / "pytest.ini").write_text(SETTINGS)
+        (tmp_path / "suite").mkdir()
+        for name, text in files.items():
+            (tmp_path / "suite" / f"test_{name}.py").write_text(
+                f"import os, signal, subprocess, sys, pytest\nfrom pathlib import Path\n{text}"
+            )
+        environment = os.environ | {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+        command = [sys.executable, "-c", PROGRAM, *arguments]
+        started.append(
+            subprocess.Popen(
+                command, cwd=tmp_path, env=environment, stdout=subprocess.PIPE, text=True, start_new_session=True
+            )
+        )
+        return started[-1]
+
+    yield start_runner
+    for runner in started:
+        runner.terminate()
+        runner.wait()
+        runner.stdout.close()
+
+
+def test_each_test_of_the_tiers_runs_once_and_an_orphans_cpu_time_is_counted(start, tmp_path):
+    orphan = """
+def test_leaves_an_orphan():
+    burn = "import os, time\\nif os.fork() == 0:\\n  while time.process_time() < 0.5: pass"
+    subprocess.run([sys.executable, "-c", burn], stdout=subprocess.PIPE)
+"""
+    others = """
+def test_skips(): pytest.skip("no such tool")
+@pytest.mark.release
+def test_is_for_later(): assert False
+"""
+    runner = start("ci", a=orphan, b=others)
+    *_, counts, totals = runner.communicate()[0].splitlines()
+    assert runner.returncode == 0
+    assert counts == "1 passed, 0 failed, 1 skipped"
+    assert totals.startswith("OK after")
+    assert totals.endswith(f"{counts} (1: no such tool)")
+    with (tmp_path / "build" / "test-costs.tsv").open() as file:
+        costs = {row["file"]: float(row["cpu_s"]) for row in csv.DictReader(file, delimiter="\t")}
+    assert costs["suite/test_a.py"] >= 0.4
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "def test_fails(): assert False",
+        "def test_crashes(): os._exit(1)",
+        "import nothing_of_that_name",
+        "@pytest.mark.ci\n@pytest.mark.soak\ndef test_has_two_tiers(): pass",
+    ],
+)
+def test_a_lane_that_fails_in_any_way_fails_the_run(start, text):
+    runner = start("ci", a=text, b="def test_passes(): pass")
+    assert runner.communicate()[0].splitlines()[-1].startswith("FAILED in a after")
+    assert runner.returncode == 1
+
+
+def test_a_run_without_a_test_fails(start):
+    runner = start("release", a="def test_passes(): pass")
+    assert "holds no test" in runner.communicate()[0]
+    assert runner.returncode == 1
+
+
+def test_each_lane_ends_its_fixtures_when_the_terminal_says_ctrl_c(start, tmp_path):
+    runner = start("ci", a=WAITING, b=WAITING)
+    wait_until(lambda: len(list(tmp_path.glob("*.begun"))) == 2, what="both lanes")
+    os.killpg(runner.pid, signal.SIGINT)
+    runner.communicate()
+    assert runner.returncode == 130
+    assert len(list(tmp_path.glob("*.ended"))) == 2
+
+
+def test_a_search_that_never_ends_is_stopped_without_a_failure(start):
+    runner = start("ci", "--minutes=0.03", a=WAITING, b=WAITING)
+    said = runner.communicate()[0]
+    assert "--shuffle=" in said
+    # On a busy machine the time may be up before a test has begun.
+    assert "0 passed, 0 failed" in said
+    assert "FAILED in a" not in said
