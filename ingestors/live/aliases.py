@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from ingestors.engine.values import Listing
 from ingestors.live.connections import EventConsumer, LiveConnections, ReachedId
@@ -32,6 +32,9 @@ class AliasedConnections:
 
     def resubscribe(self, ticker: str) -> None:
         self._of(ticker).resubscribe(ticker)
+
+    def note(self, ticker: str, fields: Mapping[str, object]) -> None:
+        self._of(ticker).note(ticker, fields)
 
     def alive_ns(self, ticker: str) -> int:
         return self._of(ticker).alive_ns(ticker)

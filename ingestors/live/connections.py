@@ -174,6 +174,12 @@ class LiveConnections:
         """Make the exchange start a market again."""
         self._execute(self._plan.resubscribe(ticker, self._clock.monotonic_ns()))
 
+    def note(self, ticker: str, fields: Mapping[str, object]) -> None:
+        """Keep something about a market's channel among its raw messages."""
+        for number in self._plan.numbers_of(ticker):
+            if (kept := self._kept.get(number)) is not None:
+                kept.note({"channel": ticker, **fields})
+
     def alive_ns(self, ticker: str) -> int:
         """Return the wall time up to which the ticker's connection has been processed, 0 without a connection."""
         now_ns = self._clock.monotonic_ns()

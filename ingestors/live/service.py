@@ -310,7 +310,7 @@ class LiveService:
         passed_ns = partial(connections.alive_ns if proved is None else proved.passed_ns, ticker)
         handover = Handover(feed, passed_ns, self._clock, self._shared.forwarder)
         self._handovers[key] = handover
-        if kind in (BOOK, QUOTE):
+        if kind in (BOOK, QUOTE) and proved is not None:
             channel = Channel(
                 listing=listing,
                 kind=kind.name,
@@ -321,6 +321,7 @@ class LiveService:
                 deliver=handover.on_event,
                 resubscribe=partial(connections.resubscribe, ticker),
                 passed_ns=passed_ns,
+                note=partial(proved.note, ticker),
             )
             self._witnesses.add(channel)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 import structlog
@@ -37,6 +37,7 @@ class Channel:
         begins_empty: the exchange answers a subscription with no present state.
         deliver: passes an event to the feed, as its socket would.
         passed_ns: returns the wall time before which all that the exchange has sent on its connection has come.
+        note: keeps something among its raw messages, so that parsing those again gives the same rows.
     """
 
     listing: Listing
@@ -48,6 +49,7 @@ class Channel:
     deliver: Callable[[SocketEvent], None]
     resubscribe: Callable[[], None]
     passed_ns: Callable[[], int]
+    note: Callable[[Mapping[str, object]], None]
 
 
 @dataclass(slots=True)
@@ -60,6 +62,7 @@ class _Watched:
     heard: int | None = None
     compared_ns: int = 0
     traded_ns: int = 0
+    is_unproved: bool = False
 
 
 class Witnesses:
@@ -109,12 +112,18 @@ class Witnesses:
                 polling = self._poll(one.channel.source, one.channel.prices)
                 self._polls[one.channel.source] = asyncio.get_running_loop().create_task(polling)
         for one in watched:
-            if one.channel.prices is not None:
-                one.channel.feed.on_witnessed(
-                    one.watch.proved_ns + offset_ns, is_recent=not one.watch.is_unproved(now_ns)
-                )
+            if one.channel.prices is not None and one.channel.kind == QUOTE.name:
+                self._vouch(one, now_ns, offset_ns)
             if one.watch.subscribes_again(now_ns):
                 one.channel.resubscribe()
+
+    def _vouch(self, one: _Watched, now_ns: int, offset_ns: int) -> None:
+        """Tell a feed of quotes how much of its silence is proved. A book's sequence shows a loss by itself."""
+        is_unproved = one.watch.is_unproved(now_ns)
+        one.channel.feed.on_witnessed(one.watch.proved_ns + offset_ns, is_recent=not is_unproved)
+        if is_unproved != one.is_unproved:
+            one.is_unproved = is_unproved
+            one.channel.note({"is_unproved": is_unproved})
 
     def _hears(self, one: _Watched, now_ns: int) -> bool:
         """Return whether a message has come since the last call, or none can be expected."""
@@ -151,6 +160,7 @@ class Witnesses:
     def _on_mute(self, one: _Watched) -> None:
         self._counters.add(f"live.{one.channel.kind}.muted")
         _LOG.warning("channel_fell_mute", ticker=one.ticker, kind=one.channel.kind)
+        one.channel.note({"is_mute": True})
         one.channel.feed.on_mute()
         one.channel.deliver(Stalled(one.ticker))
 
@@ -196,4 +206,5 @@ class Witnesses:
                 continue
             sighting = self._on_witness(one, best_of(quote), asked_ns, now_ns)
             if sighting is Sighting.PRESENT_STATE and one.channel.begins_empty and not one.channel.feed.is_in_doubt:
+                one.channel.note({"quote": quote.SerializeToString()})
                 one.channel.deliver(Messages(one.ticker, [quote]))

@@ -25,9 +25,11 @@ from relay.files.capture_lines import ANSWER, NOTE, SENT, CaptureLine, message_o
 from relay.files.captures import CapturedTick, CaptureSink
 from relay.protocol.books.journal import BookJournal
 from relay.protocol.books.levels import PriceLevels
+from relay.protocol.books.validity import MUTE
 from relay.protocol.kinds.registry import BOOK, KINDS, TICK
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.scaled import from_scaled
+from relay.protocol.v1.book_pb2 import Quote
 
 __all__ = ["RawParser"]
 
@@ -103,6 +105,10 @@ class _Feed:
         self._now_ns = line.time_ns
         if line.arrow == SENT and self._has_messages:
             self._resubscribed_ns = line.time_ns
+        elif note.get("channel", self._ticker) != self._ticker:
+            return
+        elif note.get("is_mute"):
+            self._interrupt(MUTE)
         elif line.arrow in (ANSWER, NOTE):
             self._on_other(line, note)
         elif not line.arrow:
@@ -350,6 +356,11 @@ class _MessageFeed(_Feed):
     def _on_other(self, line: CaptureLine, note: Mapping[str, Any]) -> None:
         if "silent_ns" in note:
             self._doubt_until_ns = line.time_ns + _SECOND_NS
+        elif "is_unproved" in note:
+            self._engine.on_witnessed(line.time_ns, is_recent=not note["is_unproved"])
+        elif "quote" in note:
+            self._resubscribed_ns = 0
+            self._on_messages([Quote.FromString(base64.b64decode(note["quote"]))])
         elif line.arrow == ANSWER:
             polled = self._side.polled(self._listing, line)
             if polled is not None:

@@ -187,8 +187,12 @@ class RawConnection:
 
     def ended(self, reason: str) -> None:
         """Nothing more comes."""
-        self.put(line_of(self.url, NOTE, self._stream.wall_ns(), msgspec.json.encode({"ended": reason})))
+        self.note({"ended": reason})
         self.has_ended = True
+
+    def note(self, fields: Mapping[str, Any]) -> None:
+        """Add what the messages do not show."""
+        self.put(line_of(self.url, NOTE, self._stream.wall_ns(), msgspec.json.encode(fields)))
 
     def put(self, line: bytes) -> None:
         """Add a line."""

@@ -109,6 +109,10 @@ class ConnectionPlan:
             serving = [one for one in serving if ticker in one.drain.joined_ns] or serving
         return max((min(one.alive_wall_ns, one.active_ns + offset_ns) for one in serving), default=0)
 
+    def numbers_of(self, ticker: str) -> list[int]:
+        """Return the connections on which a ticker is subscribed."""
+        return [connection.number for connection in self._serving(ticker)]
+
     def delay_ns(self, ticker: str, now_ns: int) -> int:
         """Return how late messages arrive on a ticker's connection."""
         return max((connection.delay_ns(now_ns) for connection in self._serving(ticker)), default=0)

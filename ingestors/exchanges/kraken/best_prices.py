@@ -16,10 +16,12 @@ from relay.protocol.v1.book_pb2 import Quote
 
 __all__ = ["open_best_prices"]
 
+_PAUSE_NS = 6 * 10**9
+
 
 def open_best_prices(context: AdapterContext[Any], _host: HostClient, adapter: KrakenAdapter) -> BestPrices:
     """Return the source. REST rounds the amounts, and the channel of quotes sends only when a price changes."""
-    return BestPrices(partial(_fetch, adapter, context.clock), has_amounts=False)
+    return BestPrices(partial(_fetch, adapter, context.clock), pause_ns=_PAUSE_NS, has_amounts=False)
 
 
 async def _fetch(adapter: KrakenAdapter, clock: Clock, listings: Sequence[Listing]) -> list[Quote]:

@@ -2,23 +2,28 @@
 
 import gzip
 import io
+import json
 import os
 import shutil
 import threading
 import time
+from itertools import groupby
 from types import SimpleNamespace
 
 import pytest
 
+from ingestors.captures import read_captures
 from ingestors.clock import system_clock
 from ingestors.raw.folder import RawBounds, RawFolder
 from ingestors.raw.keeper import RawKeeper
 from ingestors.raw.streams import RawStream
 from ingestors.settings import IngestorSettings
 from relay.files.capture_lines import message_of, parse_line
+from relay.files.captures import CaptureOptions
 from relay.files.raw.extract import RawSelection, write_capture
 from relay.observability import Counters
 from relay.protocol.ranges import Range
+from relay.protocol.v1.book_pb2 import Quote
 from tests.support.live import listing
 from tests.support.processes import eventually
 from tests.support.stand_in import in_loop
@@ -130,3 +135,38 @@ async def test_a_disk_that_hangs_costs_messages_and_never_a_wait(tmp_path, monke
 def test_only_real_exchanges_keep_them_by_default():
     assert IngestorSettings().kept_raw_days == 3
     assert IngestorSettings(simulation_url="http://127.0.0.1:1").kept_raw_days == 0
+
+
+@in_loop
+async def test_parsing_again_knows_a_first_quote_from_rest_and_a_channel_that_was_mute(tmp_path):
+    ticker = str(BTC.ticker)
+    keeper = RawKeeper(IngestorSettings(raw_path=tmp_path), [], clock=system_clock(), counters=Counters())
+    stream = keeper.stream("BINANCE", "", "quote", "wss://example.invalid")
+    stream.add(BTC)
+    connection = stream.opened(1, "")
+    began_ns = time.time_ns()
+    first = Quote(ticker=ticker, timestamp=began_ns + 1, received_at=began_ns + 1, bid_price=1, bid_amount=1)
+
+    def receive(sequence):
+        data = {"u": sequence, "s": "BTCUSDT", "b": "1", "B": str(sequence), "a": "2", "A": "1"}
+        connection.received([json.dumps({"stream": "btcusdt@bookTicker", "data": data}).encode()], time.time_ns())
+
+    connection.sent(b'{"method":"SUBSCRIBE","params":["btcusdt@bookTicker"]}')
+    connection.note({"channel": ticker, "quote": first.SerializeToString()})
+    receive(2)
+    connection.note({"channel": "ETH/USDT.BINANCE", "is_mute": True})
+    receive(3)
+    connection.note({"channel": ticker, "is_mute": True})
+    receive(7)
+    receive(8)
+    connection.note({"channel": ticker, "is_unproved": True})
+    receive(9)
+    receive(10)
+    await keeper.close()
+    with (tmp_path / "capture.gz").open("wb") as file:
+        write_capture(tmp_path, RawSelection(ticker, Range(began_ns, time.time_ns()), "quote"), file)
+    rows = []
+    sink = SimpleNamespace(on_row=lambda _, __, body: rows.append(Quote.FromString(body)), on_proved=lambda *_: None)
+    read_captures([tmp_path / "capture.gz"], CaptureOptions(), sink)
+    runs = [[row.sequence for _, row in run] for _, run in groupby(enumerate(rows), lambda one: one[1].number - one[0])]
+    assert runs == [[0, 2, 3], [7, 8], [9, 10]]
