@@ -14,7 +14,7 @@ SOURCES := $(wildcard proto/relay/protocol/v1/*.proto) proto/hatch_build.py pypr
 # uv installs no bytecode. Without a cache, every process would compile its imports again, which takes seconds.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup up down test quick release-check docs site dist accelerator tunnel install-test check format wheel bench soak fuzz compose-test lock jars clean help
+.PHONY: setup up down test quick release-check docs site dist accelerator tunnel install-test check format wheel bench soak strength fuzz compose-test lock jars clean help
 
 help:            ## show these targets
 	@grep -hE '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 16
@@ -73,6 +73,9 @@ bench: $(READY)  ## measure; JSON into benchmarks/results
 
 soak: $(READY)   ## search for faults with new seeds and long runs (make soak MINUTES=480)
 	@$(RUN) soak --minutes=$(MINUTES) $(ARGS)
+
+strength: $(READY) ## compare the tests of two commits by branch coverage and seeded mutations (make strength ARGS="OLD NEW")
+	@$(BIN)/uv run -q --no-project --python $(BIN)/python --with cosmic-ray==8.9.0 --with coverage==7.18.1 python tests/runner/strength.py $(ARGS)
 
 fuzz:            ## ten million mutated SBE messages, market messages, records, numbers and wire frames, a fiftieth of that of schemas (needs cargo; SBE_FUZZ_SEED, SBE_FUZZ_INPUTS)
 	@cd accelerator && SBE_FUZZ_INPUTS=$${SBE_FUZZ_INPUTS:-10000000} CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16 cargo test --release --locked -p relay-accel-codec --test fuzz --test fuzz_records --test fuzz_market --test wire_fuzz
