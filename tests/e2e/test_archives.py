@@ -15,7 +15,7 @@ from tests.support.books import step_levels
 from tests.support.platform import Platform
 from tests.support.processes import wait_until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.soak, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900)]
 
 SECOND_NS = 10**9
 DAY_NS = 86_400 * SECOND_NS
@@ -28,7 +28,7 @@ def served(tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("RELAY_UP_EXCHANGES", "BYBIT")
         patch.setenv("RELAY_INGESTOR_PUBLIC_DATA", "bybit-archive")
-        running = Platform(tmp_path_factory.mktemp("archives") / "data")
+        running = Platform(tmp_path_factory.mktemp("archives") / "data", "--event-log", "embedded")
     with closing(running):
         running.wait_ready()
         yield running

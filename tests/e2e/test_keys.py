@@ -18,8 +18,13 @@ from tests.support.processes import wait_until
 HOST = "127.0.0.2"
 
 
-@pytest.mark.soak
-@pytest.mark.parametrize("arguments", [("--event-log", "embedded"), ("--managers", "3")], ids=" ".join)
+@pytest.mark.e2e
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize(
+    "arguments",
+    [pytest.param(("--event-log", "embedded"), marks=pytest.mark.release), ("--managers", "3")],
+    ids=" ".join,
+)
 def test_a_user_with_only_a_key_file(tmp_path, arguments):
     accelerator()
     data, key = tmp_path / "data", tmp_path / "alice.key"
