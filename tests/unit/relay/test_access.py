@@ -244,7 +244,9 @@ def test_a_removed_name_is_reserved_until_it_is_released(run, folder):
 def test_a_ticker_pattern_that_cannot_match_gets_a_warning(run, line):
     result = CliRunner().invoke(command, f"{line} --tickers 'BTC/USDT,eth/*,BTC/*,*.KRAKEN,ETH/USDT.BINANCE,*'")
     assert result.exit_code == 0
-    assert [warning.split("'")[1] for warning in result.stderr.splitlines()] == ["BTC/USDT", "eth/*"]
+    folder, *warnings = result.stderr.splitlines()
+    assert folder.startswith("data folder: ")
+    assert [warning.split("'")[1] for warning in warnings] == ["BTC/USDT", "eth/*"]
 
 
 @pytest.mark.parametrize("line", ["add al/pc", "add alice/PC", "token root/-", "allow root --recipients al"])
