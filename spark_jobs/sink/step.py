@@ -71,7 +71,8 @@ def _joined(parts: Sequence[SinkResult]) -> SinkResult:
     for name in parts[0].written:
         files = [file for part in parts for file in part.written[name][0].files]
         highest = dict(item for part in parts for item in part.written[name][0].highest.items())
-        written[name] = SeriesFiles(files, highest), sum(part.written[name][1] for part in parts)
+        contested = tuple(item for part in parts for item in part.written[name][0].contested)
+        written[name] = SeriesFiles(files, highest, contested=contested), sum(part.written[name][1] for part in parts)
     return SinkResult(
         written,
         {name: pa.concat_tables([part.rows[name] for part in parts]) for name in parts[0].rows},

@@ -11,6 +11,7 @@ from operator import attrgetter
 import pyarrow.compute as pc
 
 from relay.protocol.books.stored import sampled, stretches_of
+from relay.protocol.books.validity import MUTE
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.ranges import Range
 from relay.protocol.times import parse_iso_ns
@@ -22,6 +23,8 @@ from tests.simulation.scheduler import HOUR, MINUTE, MS, SECOND, START
 _TIME = attrgetter("time_ns")
 _REPORTED_WITHIN = 150 * SECOND
 _STALE_MAX = 3 * SECOND
+_MUTE_BOOK = 50 * SECOND
+"""The manual's 40 s, and the slowest answer of REST."""
 _QUEUE_MAX = 200
 _CACHES = {"LocalNumbering._seen": 5_000, "SlotEngine._ended": 1_000, "HeldBook._rows": 400}
 _PRODUCT = ("relay.", "ingestors.")
@@ -215,6 +218,8 @@ class LiveBookAudit:
             sequence += 1
         now = self._world.scheduler.now
         age = now - market.books[sequence].time_ns if sequence < len(market.books) else 0
+        if _unnoticed_mutes(self._world, market, sequence + 1, now):
+            return
         if age > _STALE_MAX + self._world.scheduler.slack:
             self.violations.append(f"safety: at {_at(now)}, the current book of {ticker} is {age // MS} ms old")
         else:
@@ -315,12 +320,30 @@ def _is_unrevealed_delta(world, market, time_ns):
     sequence = _book_at(market, time_ns).sequence
     if sequence in market.unrevealed_sequences:
         return True
+    is_refused = any(row.ticker == market.ticker and row.reason == MUTE for row in world.log.refused_books)
+    if any(is_refused or not mute.is_noticed for mute in _unnoticed_mutes(world, market, sequence, time_ns)):
+        return True
     if sequence not in market.lost_sequences:
         return False
     while sequence in market.lost_sequences:
         sequence -= 1
     refused = [row for row in world.log.refused_books if row.ticker == market.ticker and row.timestamp >= time_ns]
     return any(row.sequence == sequence or f"between sequence {sequence} and" in row.reason for row in refused)
+
+
+def _unnoticed_mutes(world, market, sequence, time_ns):
+    """Return the mute subscriptions that have left a delta out, and that a witness need not have shown by a time."""
+    found = (mute for mute in market.mute_books if sequence in mute.sequences)
+    return [mute for mute in found if time_ns < _after_polls(world, market, mute.first_ns, _MUTE_BOOK)]
+
+
+def _after_polls(world, market, since_ns, patience):
+    """Return when a poll must have been answered."""
+    noticed_ns = since_ns + patience
+    for start_ns, end_ns in world.faults.without_rest[market.ticker.split(".")[-1]]:
+        if start_ns < noticed_ns and end_ns > since_ns:
+            noticed_ns = max(noticed_ns, end_ns + min(patience + MINUTE, 2 * MINUTE))
+    return noticed_ns
 
 
 def _is_lost_for_good(world, market, trade):
@@ -347,14 +370,8 @@ def _may_be_mute(world, feed, time_ns):
     market = world.markets[split_feed(feed)[0]]
     was_delisted = len(market.served) < len(market.trades)
     patience = 11 * MINUTE if market.pause > 5 * SECOND or was_delisted else 2 * MINUTE
-    for muted_ns in world.faults.muted.get(feed, ()):
-        noticed_ns = muted_ns + patience
-        for start_ns, end_ns in world.faults.without_rest[market.ticker.split(".")[-1]]:
-            if start_ns < noticed_ns and end_ns > muted_ns:
-                noticed_ns = max(noticed_ns, end_ns + 2 * MINUTE)
-        if muted_ns <= time_ns < noticed_ns:
-            return True
-    return False
+    muted = world.faults.muted.get(feed, ())
+    return any(muted_ns <= time_ns < _after_polls(world, market, muted_ns, patience) for muted_ns in muted)
 
 
 def _book_at(market, time_ns):

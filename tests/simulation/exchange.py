@@ -6,7 +6,7 @@ import asyncio
 import json
 import marshal
 from bisect import bisect_left
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from ingestors.engine.feeds.values import BookChange, LiveLimits, LiveTrade, Messages, Refused, Subscribed, Trades
@@ -51,6 +51,15 @@ class Book(NamedTuple):
         return (*self.bids[0], *self.asks[0])
 
 
+@dataclass
+class MuteBook:
+    """What a mute subscription to a book has left out, and whether the ingestor has ended that by itself."""
+
+    first_ns: int = 0
+    sequences: set = field(default_factory=set)
+    is_noticed: bool = False
+
+
 class Market:
     """All trades and books that there ever were.
 
@@ -71,6 +80,7 @@ class Market:
         self.delivered = set()
         self.subscribed_ns = 0
         self.unrevealed_trades = set()
+        self.mute_books = []
         self.lost_sequences = set()
         self.unrevealed_sequences = set()
         self.books = [Book(1, now, ((99, 1), (98, 1)), ((101, 1), (102, 1)))]
@@ -151,6 +161,9 @@ class Exchange:
         for socket in self.sockets:
             if socket.kind == kind and ticker in socket.tickers:
                 socket.push(what, ticker, content)
+            elif socket.kind == kind and (mute := socket.mute_books.get(ticker)) is not None:
+                mute.first_ns = mute.first_ns or self.scheduler.now
+                mute.sequences.add(content[0])
 
     async def open(self, socket, kind):
         """Answer a handshake."""
@@ -225,6 +238,7 @@ class Socket:
         self.kind = ""
         self.tickers = []
         self.skipped = 0
+        self.mute_books = {}
         self.down = Pipe(self.process.scheduler, 20 * MS)
         self._up = Pipe(self.process.scheduler, 20 * MS)
         self._number = number
@@ -256,6 +270,9 @@ class Socket:
     def mute(self, ticker):
         """The subscription sends nothing more."""
         self.tickers.remove(ticker)
+        if self.kind == "book":
+            self.mute_books[ticker] = MuteBook()
+            self._exchange.markets[ticker].mute_books.append(self.mute_books[ticker])
 
     def drop(self):
         """The exchange ends the connection."""
@@ -286,6 +303,8 @@ class Socket:
         for ticker in tickers:
             if ticker in self.tickers:
                 self.tickers.remove(ticker)
+            if is_on and (mute := self.mute_books.pop(ticker, None)) is not None:
+                mute.is_noticed = True
             # The deltas of a new subscription follow a new snapshot, and so reveal no earlier loss.
             self._lost.pop(ticker, None)
             if is_on:

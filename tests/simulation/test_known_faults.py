@@ -35,10 +35,12 @@ def _leases_end_during_a_refused_handshake(world):
     world.scheduler.run(2 * SECOND)
     usual = exchange.handshake
     exchange.handshake = MINUTE
-    world.manager.process.pause()
+    world.scheduler.run(6 * SECOND)
+    (survivor,) = (one.process for one in world.ingestors if not one.process.is_dead)
+    survivor.pause()
     world.scheduler.run(30 * SECOND)
     exchange.handshake = usual
-    world.manager.process.resume()
+    survivor.resume()
 
 
 def _gate_keeps_its_own_flag(monkeypatch):

@@ -1,10 +1,12 @@
 """A feed depends only on its exchange. Where two ingestors had it meanwhile, each row is stored once."""
 
+from collections import Counter
 from contextlib import contextmanager
 
 import pytest
 
 from relay.protocol.ranges import Range, subtract
+from relay_client import Quote, Tick
 from tests.simulation import checks
 from tests.simulation.scheduler import MINUTE, SECOND
 from tests.simulation.steps import assert_nothing_lost, run_until, subscribed
@@ -66,6 +68,7 @@ def test_the_manager_adopts_the_feeds_that_went_on_without_it(fault, ingestors):
 @pytest.mark.parametrize("is_log_away", [False, True])
 def test_two_ingestors_with_the_same_feeds_store_each_row_once(is_log_away):
     with _working(ingestors=2) as world:
+        subscriber = subscribed(world)
         since_ns = world.scheduler.now
         world.ingestors[0].link.loss = 1
         world.log.is_away = is_log_away
@@ -82,3 +85,7 @@ def test_two_ingestors_with_the_same_feeds_store_each_row_once(is_log_away):
             # The moment at which one run follows the other is not proved.
             missing = subtract(Range(since_ns, until_ns), world.tables.complete_time(feed))
             assert "QUIET" in feed or sum(one.end_ns - one.start_ns for one in missing) < 10 * SECOND, feed
+        trades = Counter((one.ticker, one.amount) for one in subscriber.events if isinstance(one, Tick))
+        quotes = Counter((one.ticker, one.sequence) for one in subscriber.events if isinstance(one, Quote))
+        assert set(trades.values()) == {1}
+        assert quotes.total() - len(quotes) < len(quotes) // 10

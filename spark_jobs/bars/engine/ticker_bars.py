@@ -11,9 +11,9 @@ from collections.abc import Iterable
 import msgspec
 
 from relay.protocol.periods import NANOSECONDS
+from relay.protocol.rival_trades import RivalTrades
 from spark_jobs.bars.engine.accumulator import Accumulator, TradeRun
 from spark_jobs.bars.engine.gaps import GapTimeline, OpenGap
-from spark_jobs.bars.engine.rival_trades import RivalTrades
 from spark_jobs.bars.engine.series import Series
 from spark_jobs.bars.engine.trade_numbers import TradeNumbers
 from spark_jobs.bars.engine.values import (
@@ -77,7 +77,8 @@ class TickerBars(msgspec.Struct):
         first_ns, first, _ = run.sums.first
         last_ns, last, self.trade_offset = run.sums.last
         if self.rivals.is_clear(first, first_ns) and self.numbers.extend(first, last):
-            self.rivals.extend(first_ns, last, last_ns)
+            self.rivals.take(first, first_ns)
+            self.rivals.take(last, last_ns)
             self._add(run.sums, rules)
         else:
             for trade in run.trades():

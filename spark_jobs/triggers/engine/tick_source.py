@@ -9,7 +9,7 @@ import msgspec
 
 from relay.patterns.series import SERIES, split_series
 from relay.patterns.values import EXACT_DECIMALS, Condition, Cross, Direction, Move, Reference, Silence, TickSurge
-from spark_jobs.bars.engine.rival_trades import RivalTrades
+from relay.protocol.rival_trades import RivalTrades
 from spark_jobs.triggers.engine.levels import CrossIndex, RatioSeries, series_of
 from spark_jobs.triggers.engine.listeners import Hits, SourceListener, SourceListeners
 from spark_jobs.triggers.engine.reorder import EventReorderBuffer

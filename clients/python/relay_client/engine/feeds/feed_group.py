@@ -17,6 +17,7 @@ from relay_client.engine.feeds.liveness import Liveness
 from relay_client.engine.feeds.loss_tracker import FeedCounters
 from relay_client.engine.feeds.plain_feed import PlainFeed
 from relay_client.engine.feeds.quote_feed import QuoteFeed
+from relay_client.engine.feeds.rivalry import Rivalry
 from relay_client.engine.feeds.rules import FeedRules, RepairQuestion
 from relay_client.engine.feeds.tick_feed import TickFeed, TopicLane
 from relay_client.values.feed_events import FeedState, Gap, StateChanged
@@ -45,9 +46,20 @@ class _Line:
     received: int = 0
     ticks: TickFeed | None = None
     books: dict[str, BookFeed] = field(default_factory=dict)
+    rivalry: Rivalry = field(default_factory=Rivalry)
 
     def all_feeds(self) -> list[Feed]:
         return [*([self.gaps] if self.gaps else []), *self.feeds.values()]
+
+    def on_publisher(self, heartbeat: market_pb2.Heartbeat, now_ns: int, *, is_accepted: bool) -> None:
+        """Take an ingestor's heartbeat, by which a second publisher is noticed."""
+        if not self.rivalry.take(heartbeat, now_ns, is_accepted=is_accepted):
+            return
+        for feed in self.feeds.values():
+            if isinstance(feed, TickFeed):
+                feed.on_rival(is_present=self.rivalry.is_present)
+            elif isinstance(feed, PlainFeed):
+                feed.outranked_epoch = self.rivalry.outranked_epoch
 
 
 class FeedGroup:
@@ -305,7 +317,10 @@ class FeedGroup:
         return line
 
     def _on_heartbeat(self, line: _Line, heartbeat: market_pb2.Heartbeat, now_ns: int) -> None:
-        if not line.liveness.accepts(heartbeat, now_ns):
+        is_accepted = line.liveness.accepts(heartbeat, now_ns)
+        if heartbeat.source == market_pb2.Heartbeat.INGESTOR:
+            line.on_publisher(heartbeat, now_ns, is_accepted=is_accepted)
+        if not is_accepted:
             return
         self._emit(line, line.liveness.on_heartbeat(heartbeat, now_ns))
         if line.ticks is not None:

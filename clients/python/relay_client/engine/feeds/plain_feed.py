@@ -41,6 +41,8 @@ class PlainFeed:
         self._ledger = SequenceLedger()
         self._announcing_epoch = 0
         self._epochs_by_number: dict[int, int] = {}
+        self.outranked_epoch = 0
+        """Of an ingestor that still publishes the feed, although a later attempt works."""
         self.is_stale = True
         """Whether a newer message than the last delivered one may have been published."""
         self._losses = LossTracker(topic, rules=rules, ledger=self._ledger, ids=None, counters=counters, out=out)
@@ -51,7 +53,13 @@ class PlainFeed:
         return bool(self._losses)
 
     def take(self, message: Any, now_ns: int) -> None:
-        """Take a published message, or one out of a replay."""
+        """Take a published message."""
+        if self.outranked_epoch and message.stamp.publisher_epoch == self.outranked_epoch:
+            self._counters.repeated += 1
+        else:
+            self._take(message, now_ns)
+
+    def _take(self, message: Any, now_ns: int) -> None:
         epoch = message.stamp.publisher_epoch
         sequence = message.stamp.topic_sequence
         if epoch:
@@ -116,7 +124,7 @@ class PlainFeed:
         """Take the answer to a question."""
         del question
         for message in messages:
-            self.take(message, now_ns)
+            self._take(message, now_ns)
         self._losses.on_answer(next_from, now_ns)
 
     def on_failed(self, question: RepairQuestion, text: str, now_ns: int, *, is_final: bool) -> None:

@@ -7,6 +7,8 @@ from copy import copy
 from itertools import chain
 from typing import Any, Protocol
 
+from relay.protocol.evidence import LOCAL_NUMBERS
+from relay.protocol.rival_trades import RivalTrades
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.tick_batch import batch_epoch
 from relay.protocol.v1 import market_pb2
@@ -82,6 +84,8 @@ class TickFeed:
         self._lane: TopicLane | None = None
         self._lane_start: tuple[Stream, int] | None = None
         self._lane_ticks = self._level_ns = 0
+        self._rivals = RivalTrades()
+        self._has_rival = False
 
     @property
     def is_busy(self) -> bool:
@@ -113,6 +117,11 @@ class TickFeed:
         if self._losses and self._ids.newest is not None:
             self._losses.end_probe(stamp.publisher_epoch)
         self._open_lane()
+
+    def on_rival(self, *, is_present: bool) -> None:
+        """Take whether two ingestors may publish the ticker. Local numbers then need the times that a lane hides."""
+        self._close_lane()
+        self._has_rival = is_present
 
     def on_published(self, published_ns: int) -> None:
         """Take the stamp of any message about the ticker. The first one dates the subscription by the relay's clock."""
@@ -256,6 +265,8 @@ class TickFeed:
         newest = self._ids.newest
         if self._lane is None or stream is None or newest is None or stream.next > INT64_MAX:
             return
+        if self._has_rival and newest in LOCAL_NUMBERS:
+            return
         if self._is_direct and not (self._is_rejoining or self._ids.lost.present(newest, INT64_MAX)):
             self._lane.open(stream.epoch, stream.next, newest + 1)
             self._lane_start = stream, newest + 1
@@ -331,6 +342,11 @@ class TickFeed:
             self._ids.backfilled.add(number)
         if number is not None and self._ids.lost and self._ids.lost.remove(number):
             counters.lost -= 1
+        if number is not None and not self._rivals.take(number, message.timestamp):
+            counters.repeated += origin is Origin.LIVE
+            if self._order is not None:
+                self._order.skip([(number, number)], now_ns)
+            return
         if self._is_past(message, number):
             counters.received += 1
             counters.late += 1
