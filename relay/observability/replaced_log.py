@@ -60,7 +60,9 @@ def acknowledge_replacement(checkpoints: Path) -> list[str]:
 
 
 def _notes(checkpoints: Path) -> list[Path]:
-    return sorted((checkpoints / _FOLDER).glob(f"*{_SUFFIX}"))
+    with suppress(OSError):
+        return sorted((checkpoints / _FOLDER).glob(f"*{_SUFFIX}"))
+    return []
 
 
 def _write(path: Path, text: str) -> None:

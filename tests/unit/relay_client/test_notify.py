@@ -136,6 +136,12 @@ def test_a_disk_is_reported_once_a_day_when_it_is_full_and_when_it_has_room_agai
     assert told == {1: True, 86_401: True, 86_500: True, 90_180: False}
 
 
+def test_a_replaced_log_is_reported_once_a_day_until_it_is_acknowledged():
+    conditions = Conditions("")
+    seen = {0: "", 1: "replaced", 2: "replaced", 86_401: "replaced", 86_402: "", 200_000: "", 200_001: "replaced"}
+    assert [second for second, text in seen.items() if conditions.on_log(text, second * S)] == [1, 86_401, 200_001]
+
+
 @pytest.mark.parametrize("url", ["hunter2", "nothing://hunter2", "tgram://hunter2"])
 def test_a_wrong_url_is_named_without_its_secret(url):
     with pytest.raises(SettingsError, match="URL 2") as caught:

@@ -1,4 +1,4 @@
-"""Notices about the relay and its disk, which no event in an inbox can bring. No I/O."""
+"""Notices about the relay, its disk and its log, which no event in an inbox can bring. No I/O."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _PATIENCE_NS = 60 * _SECOND_NS
 """Longer than the restart of a part."""
 _RELAY_CALM_NS = 20 * _SECOND_NS
 _DISK_CALM_NS = 180 * _SECOND_NS
-_DISK_EVERY_NS = 86_400 * _SECOND_NS
+_REMINDER_NS = 86_400 * _SECOND_NS
 
 
 class Conditions:
@@ -26,6 +26,8 @@ class Conditions:
         self._disk = Alarm(_DISK_CALM_NS)
         self._disk_ns = 0
         self._was_full = False
+        self._log_warning = ""
+        self._log_ns = 0
 
     def on_relay(self, trouble: str, now_ns: int) -> Notice | None:
         """Take why the relay does not work, or an empty text if it does."""
@@ -54,8 +56,17 @@ class Conditions:
             self._was_full = False
             return Notice.of_text("The relay's disk has room again", "`relay status` shows how long it will last.")
         is_news = self._disk.sound(now_ns) or (is_full and not self._was_full)
-        if not is_news and now_ns - self._disk_ns < _DISK_EVERY_NS:
+        if not is_news and now_ns - self._disk_ns < _REMINDER_NS:
             return None
         self._disk_ns = now_ns
         self._was_full = is_full
         return Notice.of_text("The relay's disk", warning, is_problem=True)
+
+    def on_log(self, warning: str, now_ns: int) -> Notice | None:
+        """Take the warning about a replaced log, or an empty text. It is repeated daily until it is acknowledged."""
+        is_news = bool(warning) and (not self._log_warning or now_ns - self._log_ns >= _REMINDER_NS)
+        self._log_warning = warning
+        if not is_news:
+            return None
+        self._log_ns = now_ns
+        return Notice.of_text("The relay's event log was replaced", warning, is_problem=True)

@@ -17,6 +17,7 @@ import structlog
 from relay.errors import RelayError, RetryableError
 from relay.observability import Counters
 from relay.observability.disk import disk_state
+from relay.observability.replaced_log import CHECKPOINTS, replacement_warning
 from relay_client.client import Client
 from relay_client.events.stream import EventStream
 from relay_client.events.values import Priority, UserEvent
@@ -142,7 +143,7 @@ class Notifier:
         trouble = self._trouble()
         now_ns = time.monotonic_ns()
         self._look_ns = now_ns + _LOOK_EVERY_NS
-        news = (self._conditions.on_relay(trouble, now_ns), self._disk_news(now_ns))
+        news = (self._conditions.on_relay(trouble, now_ns), self._disk_news(now_ns), self._log_news(now_ns))
         for notice in filter(None, news):
             self._pacer.add(notice)
 
@@ -152,6 +153,11 @@ class Notifier:
         except RetryableError:
             return "no answer"
         return "" if self._relay.manager_available else "its manager is unavailable"
+
+    def _log_news(self, now_ns: int) -> Notice | None:
+        if self._data_folder is None:
+            return None
+        return self._conditions.on_log(replacement_warning(self._data_folder / CHECKPOINTS), now_ns)
 
     def _disk_news(self, now_ns: int) -> Notice | None:
         if self._data_folder is None:
