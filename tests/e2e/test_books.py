@@ -1,6 +1,7 @@
 """Order books and quotes through the whole platform: each book that is shown equals the simulated exchange's."""
 
 import asyncio
+import csv
 import json
 import time
 import uuid
@@ -31,6 +32,8 @@ from tests.support.books import levels_of, model_levels, played
 from tests.support.platform import RELAY, Platform
 from tests.support.processes import Process, wait_until
 
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900)]
+
 BINANCE, KRAKEN, COINBASE = TICKERS = ("BTC/USDT.BINANCE", "ETH/USD.KRAKEN", "BTC/USD.COINBASE")
 SECOND_NS = 10**9
 
@@ -45,6 +48,9 @@ def platform(tmp_path_factory):
             for ticker in TICKERS:
                 client.recordings.add(ticker, kinds=["book", "quote", "tick"])
         yield running
+        assert running.command("down").returncode == 0
+        wait_until(lambda: running.process.returncode is not None, what="the supervisor to end")
+        assert running.process.returncode == 0
 
 
 def is_true(book, depth=10):
@@ -338,6 +344,27 @@ def test_a_perpetual_is_live_stored_and_replayed_in_every_kind(platform):
                 f"{PERPETUAL}|{value.kind.name}", start=format_ns(value.time_ns), end=format_ns(value.time_ns + 10**6)
             ) as replayed:
                 assert value in list(replayed)
+
+
+def test_books_quotes_routes_and_exports_name_the_unit_and_the_known_range(platform, tmp_path):
+    def get(route, **query):
+        url = f"http://127.0.0.1:{platform.ports['web']}/api/{route}"
+        return httpx.get(url, params={"ticker": PERPETUAL, **query}, timeout=120)
+
+    with platform.client() as client, client.subscribe(f"{PERPETUAL}|quote", timeout=120) as quotes:
+        live = quotes.next(timeout=120)
+        wait_until(lambda: len(client.quotes(PERPETUAL, last="1h")), what="stored quotes", deadline_s=120)
+        stored = client.quotes(PERPETUAL, last="1h")[0]
+        book = client.book(PERPETUAL, depth=5, timeout=120)
+    assert {str(one.amount_unit) for one in (stored, live, book)} == {"1 ETH"}
+    assert book.complete_range == (book.bids[4].price, book.asks[4].price)
+    shown = get("book", depth=5).json()
+    assert (shown["amount_unit"], shown["complete_range"]) == ("1 ETH", [shown["bids"][4][0], shown["asks"][4][0]])
+    assert get("quotes", last="1h", format="csv").headers["Relay-Amount-Unit"] == "1 ETH"
+    path = tmp_path / "quotes.csv"
+    exported = platform.command("export", PERPETUAL, "--kind", "quote", "--output", str(path))
+    assert exported.returncode == 0, exported.stderr
+    assert {row["amount_unit"] for row in csv.DictReader(path.read_text().splitlines())} == {"1 ETH"}
 
 
 def is_stored(read, value, span):

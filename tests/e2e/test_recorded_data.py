@@ -55,6 +55,7 @@ def fetch(platform: Platform, ticker: str, within: Range) -> request_pb2.History
     return platform.outcome(platform.submit(ticker, within))
 
 
+@pytest.mark.release
 def test_binance_candles_of_three_days_arrive_row_for_row(recorded_data: Path, replayed):
     path = recorded_data / "binance" / "XRPETH-1m-2019-10-11_13.parquet"
     expected = candles(path)

@@ -3,7 +3,6 @@
 The exact bound of three seconds is tested on a virtual clock, in ``test_book_truth.py``.
 """
 
-import csv
 import random
 from contextlib import closing, suppress
 
@@ -124,29 +123,18 @@ def judged(platform, server, faults, seconds):
     return judge
 
 
+@pytest.mark.release
 def test_no_second_is_wrong_under_faults(platform, server):
     faults = {1: ("misdate", "BTCUSDT", 20), 3: ("jump", "BTCUSDT", 60), 5: ("lose", "ETHUSDT"), 12: ("half_open",)}
     judge = judged(platform, server, faults, 27)
     assert all(judge.counts[way]["right"] and judge.counts[way]["unavailable"] for way in ("followed", *STORED))
 
 
-def test_books_quotes_routes_and_exports_name_the_unit_and_the_known_range(platform, tmp_path):
-    with platform.client() as client:
-        wait_until(lambda: len(client.quotes(PERPETUAL, last="1h")), what="stored quotes", deadline_s=120)
-        stored = client.quotes(PERPETUAL, last="1h")[0]
-        with client.subscribe(f"{PERPETUAL}|quote") as quotes:
-            live = quotes.next(timeout=120)
-        book = client.book(PERPETUAL, depth=5, timeout=120)
-    assert {str(one.amount_unit) for one in (stored, live, book)} == {"1 BTC"}
+@pytest.mark.release
+def test_a_quote_has_the_exchanges_time_and_the_hosts_time_of_receipt(platform):
+    with platform.client() as client, client.subscribe(f"{PERPETUAL}|quote") as quotes:
+        live = quotes.next(timeout=120)
     assert live.received_ns - int(live.time.timestamp()) * S >= 30 * S
-    assert book.complete_range == (book.bids[4].price, book.asks[4].price)
-    shown = get(platform, "book", ticker=PERPETUAL, depth=5).json()
-    assert (shown["amount_unit"], shown["complete_range"]) == ("1 BTC", [shown["bids"][4][0], shown["asks"][4][0]])
-    assert get(platform, "quotes", ticker=PERPETUAL, last="1h", format="csv").headers["Relay-Amount-Unit"] == "1 BTC"
-    path = tmp_path / "quotes.csv"
-    exported = platform.command("export", PERPETUAL, "--kind", "quote", "--output", str(path))
-    assert exported.returncode == 0, exported.stderr
-    assert {row["amount_unit"] for row in csv.DictReader(path.read_text().splitlines())} == {"1 BTC"}
 
 
 @pytest.mark.soak
