@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from inspect import isgeneratorfunction
 
 from ingestors.engine.outcomes import CallOutcome, OutcomeKind
@@ -231,6 +232,22 @@ class Faults:
         self._world.log.is_away = True
         yield "log"
         self._world.log.is_away = False
+
+    def missing_topic(self):
+        topic = KINDS[self._random.choice(RECORDED_KINDS)].log_topic
+        self._world.log.missing.add(topic)
+        yield topic
+        self._world.log.missing.remove(topic)
+
+    def full_disk(self):
+        """The log stops, and the spills take only a little more."""
+        self._world.log.is_away = True
+        for ingestor in self._world.ingestors:
+            ingestor.spill_max = len(ingestor.spill) + self._random.choice((100, 1_000))
+        yield "all"
+        self._world.log.is_away = False
+        for ingestor in self._world.ingestors:
+            ingestor.spill_max = math.inf
 
     def refused_topic(self):
         topic = KINDS[self._random.choice(RECORDED_KINDS)].log_topic

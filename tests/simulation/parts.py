@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import deque
 from contextlib import ExitStack, contextmanager, nullcontext
 from functools import partial
@@ -251,13 +252,17 @@ class _Link:
 class _Spill:
     """A process's view of the spill, which outlives it."""
 
-    is_half_full = False
     damaged = 0
     spent = 0
 
-    def __init__(self, entries, process):
-        self._entries = entries
-        self._process = process
+    def __init__(self, ingestor):
+        self._ingestor = ingestor
+        self._entries = ingestor.spill
+        self._process = ingestor.process
+
+    @property
+    def is_half_full(self):
+        return 2 * len(self._entries) >= self._ingestor.spill_max
 
     def __bool__(self):
         return bool(self._entries) and not self._process.is_dead
@@ -267,6 +272,8 @@ class _Spill:
         return len(self._entries)
 
     def append(self, entry, *, is_kept=False):
+        if len(self._entries) >= self._ingestor.spill_max and not is_kept:
+            return False
         if not self._process.is_dead:
             self._entries.append(entry)
         return True
@@ -318,6 +325,7 @@ class Ingestor:
         self.host = Host(world.scheduler)
         self.process = None
         self.spill = deque()
+        self.spill_max = math.inf
         self._world = world
         self._epoch = 0
 
@@ -331,7 +339,7 @@ class Ingestor:
         log = LogClient(world.log, self.process)
         forwarder = LogForwarder(
             log,
-            _Spill(self.spill, self.process),
+            _Spill(self),
             acknowledged=lambda entry: live.acknowledged(entry),  # noqa: PLW0108
             counters=self.counters,
             monotonic_ns=self.host.monotonic_ns,

@@ -31,6 +31,7 @@ class Log:
     """Keeps the records that the archive has not read.
 
     Attributes:
+        missing: topics that it lacks for a while.
         refused: topics whose records it refuses, as for a missing right.
         refused_books: the rows of books in those records.
     """
@@ -38,6 +39,7 @@ class Log:
     def __init__(self, scheduler):
         self.records = deque()
         self.is_away = False
+        self.missing = set()
         self.refused = set()
         self.refused_books = []
         self.scheduler = scheduler
@@ -54,6 +56,8 @@ class LogClient:
     def prepare(self, topic):
         if self._log.is_away:
             raise RetryableError("the log is away")
+        if topic in self._log.missing:
+            raise RetryableError("the log lacks the topic")
         return 1
 
     def append_then(self, topic, *, key, value, done):

@@ -169,6 +169,21 @@ def test_a_standby_whose_connection_has_ended_too_takes_the_feed_on_its_own_new_
         assert {job.feed: job.attempt for job in world.manager.service._realtime.jobs.values()} == attempts
 
 
+def test_a_standby_without_a_mark_stores_the_quotes_and_books_that_it_holds():
+    with _with_standbys() as world:
+        world.log.is_away = True
+        world.manager.kill()
+        world.manager.start()
+        world.scheduler.run(20 * SECOND)
+        assert _without_standby(world) == len(world.recorded_feeds())
+        killed_ns = world.scheduler.now
+        _kill(world)
+        world.log.is_away = False
+        world.scheduler.run(MINUTE)
+        assert [*world.scheduler.errors, *checks.safety(world)] == []
+        assert [one for one in checks.all_stored(world, killed_ns, killed_ns + 30 * SECOND) if "|" in one] == []
+
+
 def test_a_standby_has_the_quotes_of_a_mute_channel():
     with _with_standbys() as world:
         subscriber = subscribed(world)

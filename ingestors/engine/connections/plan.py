@@ -406,6 +406,9 @@ class ConnectionPlan:
     def _on_trades(
         self, connection: ConnectionState, event: Trades, received_ns: int, now_ns: int
     ) -> list[PlanCommand]:
+        if self._rules.has_local_numbers and event.ticker in connection.unsubscribed:
+            # No id would show what is lost between the two subscriptions.
+            return []
         commands = [] if event.ticker in connection.confirmed else self._confirm(connection, event.ticker)
         if not event.is_snapshot:
             connection.on_trade(event.trades[-1].time_ns, received_ns, now_ns)
@@ -455,6 +458,7 @@ class ConnectionPlan:
 
     def _confirm(self, connection: ConnectionState, ticker: str) -> list[PlanCommand]:
         connection.awaiting.pop(ticker, None)
+        connection.unsubscribed.discard(ticker)
         if not connection.awaiting:
             connection.window.rejections = 0
         watch = self._watches[ticker]

@@ -88,6 +88,7 @@ class ConnectionState:
         fresh: listings to subscribe at the next tick.
         awaiting: since when subscriptions wait for their confirmation.
         confirmed: tickers whose subscription is confirmed.
+        unsubscribed: tickers whose earlier subscription may still send, until a new one is confirmed.
         books: tickers whose books follow this connection, because it has sent their snapshots.
         opened_ns, active_ns: when it opened, and when the newest frame came.
         alive_wall_ns: wall clock of the newest frame.
@@ -111,6 +112,7 @@ class ConnectionState:
     fresh: list[Listing] = field(default_factory=list)
     awaiting: dict[str, int] = field(default_factory=dict)
     confirmed: set[str] = field(default_factory=set)
+    unsubscribed: set[str] = field(default_factory=set)
     books: set[str] = field(default_factory=set)
     opened_ns: int = 0
     active_ns: int = 0
@@ -221,6 +223,7 @@ class ConnectionState:
         if listing in self.fresh:
             self.fresh.remove(listing)
         elif not is_refused and self.listings:
+            self.unsubscribed.add(ticker)
             self._outbox.extend(self.protocol.unsubscribe([listing]))
 
     def subscribe_again(self, ticker: str, now_ns: int) -> None:
@@ -230,6 +233,7 @@ class ConnectionState:
         if self.proof is not None:
             self.proof.begun.discard(ticker)
         self.awaiting[ticker] = now_ns
+        self.unsubscribed.add(ticker)
         self._outbox.extend([*self.protocol.unsubscribe(listings), *self.protocol.subscribe(listings)])
 
     def send_due(self, now_ns: int) -> list[PlanCommand]:

@@ -20,7 +20,7 @@ from relay.manager.engine.model import Assignment, RealtimeJob, RealtimeState, R
 from relay.manager.engine.realtime import RealtimeTable
 from relay.manager.engine.silences import Silences
 from relay.protocol.backoff import backoff_ns
-from relay.protocol.kinds.registry import BOOK
+from relay.protocol.kinds.registry import BOOK, KINDS
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.v1 import work_pb2
 
@@ -125,9 +125,14 @@ class Handovers:
     def on_lost(self, job_id: str, *, now_ns: int) -> list[Command] | None:
         """Promote the standby of an attempt that has lost its lease. Return None if no standby can continue."""
         handover = self._handovers.get(job_id)
-        if handover is None or handover.shadow is None or handover.shadow.mark is None:
+        if handover is None or (shadow := handover.shadow) is None:
             return None
-        return self.on_cut(job_id, handover.attempt, handover.shadow.mark, now_ns=now_ns)
+        mark = shadow.mark
+        kind = KINDS.get(self._realtime.jobs[job_id].kind)
+        if mark is None and shadow.is_ready and kind is not None and kind.has_state:
+            # It stores all that it holds as a new run. Of events, subscribers would get some twice.
+            mark = work_pb2.FeedCut(successor=shadow.attempt, is_mark=True)
+        return None if mark is None else self.on_cut(job_id, handover.attempt, mark, now_ns=now_ns)
 
     def on_cut(self, job_id: str, attempt: int, cut: work_pb2.FeedCut, *, now_ns: int) -> list[Command] | None:
         """An attempt has ended at a cut, and its lease with it. Return None if its successor is gone."""

@@ -233,3 +233,13 @@ def test_held_quotes_do_not_step_back_behind_the_last_one_of_the_old_connection(
     engine.on_interrupted()
     engine.on_connected()
     assert published(engine, 1, 2, 3, 4) == [3, 4]
+
+
+def test_trades_without_ids_of_an_ended_subscription_do_not_confirm_the_next():
+    exchange, number = _connected(0, rules=PlanRules(has_local_numbers=True))
+    exchange.plan.resubscribe(A0, exchange.now_ns)
+    exchange.told.clear()
+    exchange.say(number, trades(A0, 1))
+    exchange.say(number, Subscribed(A0))
+    exchange.say(number, trades(A0, 3))
+    assert exchange.told == [Connected(A0), trades(A0, 3)]
