@@ -17,7 +17,14 @@ import psutil
 
 from relay.errors import SettingsError
 
-__all__ = ["DEFAULT_FOLDER", "SCOPE_VARIABLE", "chosen_folder", "refuse_if_another_runs", "running_folders"]
+__all__ = [
+    "DEFAULT_FOLDER",
+    "SCOPE_VARIABLE",
+    "chosen_folder",
+    "refuse_if_another_runs",
+    "running_folders",
+    "unnamed_folder",
+]
 
 DEFAULT_FOLDER = Path(".data")
 SCOPE_VARIABLE = "MARKET_RELAY_SCOPE"
@@ -53,6 +60,18 @@ def chosen_folder(settings: _Settings, option: Path | None, *, is_quiet: bool = 
         context.meta[_IS_NAMED] = True
         click.echo(f"data folder: {folder}", err=True)
     return folder
+
+
+def unnamed_folder(inner: str = "") -> Path:
+    """Return the data folder, or a subfolder of it, for a command without ``--data`` that reads no settings file.
+
+    Raises:
+        SettingsError: no variable names a folder, and the platform runs on another one than the default.
+    """
+    if named := os.environ.get("RELAY_UP_DATA_FOLDER"):
+        return Path(named, inner)
+    refuse_if_another_runs(inner)
+    return DEFAULT_FOLDER / inner
 
 
 def refuse_if_another_runs(inner: str = "") -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 
-from relay.config.default_folder import DEFAULT_FOLDER, refuse_if_another_runs
+from relay.config.default_folder import unnamed_folder
 from relay.errors import SettingsError, StorageError
 from relay.observability.replaced_log import CHECKPOINTS, acknowledge_replacement
 
@@ -37,7 +37,4 @@ def _checkpoints(data: Path | None) -> Path:
         return data / CHECKPOINTS
     if own := os.environ.get("RELAY_JOB_CHECKPOINT_FOLDER"):
         return Path(own)
-    if named := os.environ.get("RELAY_UP_DATA_FOLDER"):
-        return Path(named, CHECKPOINTS)
-    refuse_if_another_runs()
-    return DEFAULT_FOLDER / CHECKPOINTS
+    return unnamed_folder() / CHECKPOINTS

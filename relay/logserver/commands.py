@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from relay.config.default_folder import unnamed_folder
 from relay.config.descriptors import allow_descriptors
 from relay.errors import PeerError, RetryableError, SettingsError, StorageError
 from relay.eventlog.port import HELD_MS, is_held
@@ -35,8 +36,18 @@ _ADVICE = {
     "OFFSET_OUT_OF_RANGE": "; --from first starts at the oldest message",
 }
 _json = click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
+
+
+def _chosen(_context: click.Context, _option: click.Parameter, given: Path | None) -> Path:
+    if given is not None:
+        return given
+    folder = unnamed_folder("eventlog")
+    click.echo(f"folder of the log: {folder.resolve()}", err=True)
+    return folder
+
+
 _folder = click.option(
-    "--data", type=click.Path(path_type=Path), default=".data/eventlog", show_default=True, help="The folder."
+    "--data", type=click.Path(path_type=Path), callback=_chosen, help="The folder.  [default: .data/eventlog]"
 )
 
 
