@@ -27,6 +27,7 @@ from ingestors.exchanges.numbers import decode_json, decode_large_json
 from ingestors.exchanges.proxy import proxy_for, unusable_proxy
 from relay.observability import Counters
 from relay.protocol.periods import NANOSECONDS
+from relay.protocol.scaled import INT64_MAX
 
 __all__ = ["Dialect", "HostClient", "JsonResponse", "transport_for"]
 
@@ -105,6 +106,8 @@ class HostClient:
         self._proxy_url = proxy_url
         self._dialect = dialect
         self._clock = clock
+        self._dated_ns: int | None = None
+        """The monotonic clock minus the ``Date`` of the last answer."""
         self.fallback_reason = ""
         self.budget = budget
         self.gate = HostGate(name, budget, clock=clock, counters=counters, setting=setting)
@@ -115,6 +118,12 @@ class HostClient:
     def is_on_fallback(self) -> bool:
         """Whether requests go to the fallback host."""
         return self._clock.monotonic_ns() < self._fallback_until_ns
+
+    def clock_lead_ns(self) -> int:
+        """Return by how much the wall clock is ahead of the host's at most, as the dates of its answers show."""
+        if self._dated_ns is None:
+            return INT64_MAX
+        return self._clock.wall_ns() - self._clock.monotonic_ns() + self._dated_ns
 
     async def get(
         self,
@@ -194,6 +203,8 @@ class HostClient:
             text = f"no answer from {describe_failure(error, url, proxy_for(url, self._proxy_url))}"
             is_unreachable = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout | httpx.ProxyError)
             return CallOutcome(OutcomeKind.TRANSIENT, text, is_unreachable=is_unreachable), JsonResponse(None, {})
+        if date_ns := http_date_ns(answer.date or ""):
+            self._dated_ns = self._clock.monotonic_ns() - date_ns
         outcome = classify(
             answer,
             wall_ns=self._clock.wall_ns(),

@@ -199,8 +199,8 @@ class Feed(ABC):
             self.on_stirred()
         return self._heard()
 
-    def on_witnessed(self, wall_ns: int, *, is_recent: bool) -> None:  # noqa: B027
-        """Take until when the channel is known not to have been mute."""
+    def on_witnessed(self, wall_ns: int, *, is_recent: bool, lead_ns: int) -> None:  # noqa: B027
+        """Take until when the channel is known not to have been mute, and how far the clock may be ahead."""
 
     def on_mute(self) -> None:  # noqa: B027
         """The channel has left out a change. A ``Stalled`` event follows."""
@@ -381,6 +381,7 @@ class Feed(ABC):
             reason=self._reason(state),
             lag_ms=max(1, self.age_ms) if self._is_lagging else 0,
             now_ns=self._shared.wall_ns(),
+            is_witnessed=self.witnessed_ns != INT64_MAX,
         )
         return self._publish(self._heartbeat_topic, body)
 

@@ -139,7 +139,8 @@ def open_live(
     settling_ns = exchange.settling.trades_seconds * NANOSECONDS
     market = LiveMarket(connections, parts.ordering, find, parts.feed, settling_ns, parts.sends_changes_only)
     if definition.best_prices is not None:
-        market = replace(market, best_prices=definition.best_prices(context, exchange.host, exchange.adapter))
+        prices = definition.best_prices(context, exchange.host, exchange.adapter)
+        market = replace(market, best_prices=prices, clock_lead_ns=exchange.host.clock_lead_ns)
     if isinstance(parts.ordering, BookSync) and parts.ordering.fetch is not None and (gate := exchange.gate):
         return replace(market, snapshot_ns=lambda: gate.background_pause_ns)
     return market

@@ -87,11 +87,11 @@ class MessageFeed(Feed):
     def is_waiting(self) -> bool:
         return self._engine.present is None
 
-    def on_witnessed(self, wall_ns: int, *, is_recent: bool) -> None:
+    def on_witnessed(self, wall_ns: int, *, is_recent: bool, lead_ns: int) -> None:
         self.witnessed_ns = wall_ns
         if not is_recent:
             self._leave_lane()
-        self._engine.on_witnessed(wall_ns, is_recent=is_recent)
+        self._engine.on_witnessed(wall_ns, is_recent=is_recent, lead_ns=lead_ns)
 
     def has_reached(self, from_ns: int) -> bool:  # noqa: ARG002 - the successor finds its place by the last message
         return not self._engine.is_undecided and not self._engine.doubt

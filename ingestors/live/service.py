@@ -52,6 +52,7 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.feeds import feed_fault
 from relay.protocol.kinds.registry import BOOK, KINDS, LIQUIDATION, LOG_TOPICS, QUOTE, TICK
 from relay.protocol.recordings import FEED_STARTING, snapshot_wait_notice
+from relay.protocol.scaled import INT64_MAX
 from relay.protocol.topics import feed_name, feed_type_id, split_feed
 from relay.protocol.v1 import market_pb2, work_pb2
 
@@ -90,6 +91,7 @@ class LiveMarket:
         find: looks a listing up by ticker; raises ``RelayError`` when it is unknown or the exchange is unreachable.
         feed: how trades come and whose ids they have, such as ``sbe trade`` or ``json aggTrade``.
         snapshot_ns: returns how much of the host's budget a book's snapshot takes, as time.
+        clock_lead_ns: returns by how much the wall clock is ahead of the exchange's at most.
     """
 
     connections: LiveConnections | AliasedConnections | TradeStream
@@ -100,6 +102,7 @@ class LiveMarket:
     sends_changes_only: bool = False
     snapshot_ns: Callable[[], int] = lambda: 0
     best_prices: BestPrices | None = None
+    clock_lead_ns: Callable[[], int] = lambda: INT64_MAX
 
 
 class LiveService:
@@ -321,6 +324,7 @@ class LiveService:
                 deliver=handover.on_event,
                 resubscribe=partial(connections.resubscribe, ticker),
                 passed_ns=passed_ns,
+                clock_lead_ns=market.clock_lead_ns,
                 note=partial(proved.note, ticker),
             )
             self._witnesses.add(channel)
@@ -490,7 +494,7 @@ class LiveService:
             now_s = self._clock.wall_ns() // _HEARTBEAT_NS
             await self._heartbeats.send_due(since_s, now_s)
             try:
-                self._witnesses.look()
+                await self._witnesses.look()
             except Exception:  # noqa: BLE001 - ending this task would stop every heartbeat for good
                 self._shared.counters.add("live.turns.failed")
                 _LOG.exception("live_turn_failed")

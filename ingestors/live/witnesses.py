@@ -9,8 +9,8 @@ from dataclasses import dataclass
 import structlog
 
 from ingestors.clock import Clock
-from ingestors.engine.feeds.values import Messages, SocketEvent, Stalled
-from ingestors.engine.feeds.witness import BOOK_RULES, QUOTE_RULES, Best, ChannelWatch, Sighting
+from ingestors.engine.feeds.values import Connected, Messages, SocketEvent, Stalled
+from ingestors.engine.feeds.witness import BOOK_RULES, QUOTE_RULES, ChannelWatch, Sighting
 from ingestors.engine.values import Listing
 from ingestors.exchanges.definition import BestPrices
 from ingestors.exchanges.quotes import best_of
@@ -18,14 +18,13 @@ from ingestors.live.feed import Feed
 from relay.errors import RelayError
 from relay.observability import Counters
 from relay.protocol.kinds.registry import BOOK, QUOTE
-from relay.protocol.periods import NANOSECONDS
 from relay.protocol.topics import feed_name
+from relay.protocol.v1.book_pb2 import Quote
 
 __all__ = ["Channel", "Witnesses"]
 
 _LOG = structlog.get_logger(__name__)
-_UNWITNESSED_NS = 12 * NANOSECONDS
-"""Trades count as a witness once no other has answered for so long."""
+_AT_ONCE = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +36,7 @@ class Channel:
         begins_empty: the exchange answers a subscription with no present state.
         deliver: passes an event to the feed, as its socket would.
         passed_ns: returns the wall time before which all that the exchange has sent on its connection has come.
+        clock_lead_ns: returns by how much the wall clock is ahead of the exchange's at most.
         note: keeps something among its raw messages, so that parsing those again gives the same rows.
     """
 
@@ -49,6 +49,7 @@ class Channel:
     deliver: Callable[[SocketEvent], None]
     resubscribe: Callable[[], None]
     passed_ns: Callable[[], int]
+    clock_lead_ns: Callable[[], int]
     note: Callable[[Mapping[str, object]], None]
 
 
@@ -98,29 +99,39 @@ class Witnesses:
         for task in self._polls.values():
             task.cancel()
 
-    def look(self) -> None:
-        """Look at every channel. Call it once a second."""
-        now_ns = self._clock.monotonic_ns()
-        offset_ns = self._clock.wall_ns() - now_ns
-        watched = list(self._watched.values())
-        silent = [one for one in watched if not self._hears(one, now_ns)]
-        for one in silent:
+    async def look(self) -> None:
+        """Look at every channel, and yield to the loop between batches. Call it once a second."""
+        names = list(self._watched)
+        for start in range(0, len(names), _AT_ONCE):
+            now_ns = self._clock.monotonic_ns()
+            offset_ns = self._clock.wall_ns() - now_ns
+            for name in names[start : start + _AT_ONCE]:
+                if (one := self._watched.get(name)) is not None:
+                    self._look_at(one, now_ns, offset_ns)
+            await asyncio.sleep(0)
+
+    def _look_at(self, one: _Watched, now_ns: int, offset_ns: int) -> None:
+        """``offset_ns`` is the wall clock minus the monotonic one."""
+        channel = one.channel
+        if not self._hears(one, now_ns):
             self._compare(one, now_ns)
-            if one.watch.is_suspected and one.watch.falls_mute(one.channel.passed_ns() - offset_ns, now_ns):
+            if one.watch.is_suspected and one.watch.falls_mute(channel.passed_ns() - offset_ns, now_ns):
                 self._on_mute(one)
-            elif one.channel.prices is not None and one.channel.source not in self._polls and self._is_due(one, now_ns):
-                polling = self._poll(one.channel.source, one.channel.prices)
-                self._polls[one.channel.source] = asyncio.get_running_loop().create_task(polling)
-        for one in watched:
-            if one.channel.prices is not None and one.channel.kind == QUOTE.name:
-                self._vouch(one, now_ns, offset_ns)
-            if one.watch.subscribes_again(now_ns):
-                one.channel.resubscribe()
+            elif channel.prices is not None and channel.source not in self._polls and self._is_due(one, now_ns):
+                self._polls[channel.source] = asyncio.create_task(self._poll(channel.source, channel.prices))
+        if channel.prices is not None and channel.kind == QUOTE.name:
+            self._vouch(one, now_ns, offset_ns)
+        if one.watch.is_mute and channel.feed.best is not None:
+            one.watch.is_mute = False
+            channel.deliver(Connected(one.ticker))
+        elif one.watch.subscribes_again(now_ns):
+            channel.resubscribe()
 
     def _vouch(self, one: _Watched, now_ns: int, offset_ns: int) -> None:
         """Tell a feed of quotes how much of its silence is proved. A book's sequence shows a loss by itself."""
         is_unproved = one.watch.is_unproved(now_ns)
-        one.channel.feed.on_witnessed(one.watch.proved_ns + offset_ns, is_recent=not is_unproved)
+        witnessed_ns = one.watch.proved_ns + offset_ns
+        one.channel.feed.on_witnessed(witnessed_ns, is_recent=not is_unproved, lead_ns=one.channel.clock_lead_ns())
         if is_unproved != one.is_unproved:
             one.is_unproved = is_unproved
             one.channel.note({"is_unproved": is_unproved})
@@ -144,18 +155,12 @@ class Witnesses:
         if other is not None and other.watch.proved_ns > one.compared_ns and not other.channel.feed.is_in_doubt:
             one.compared_ns = other.watch.proved_ns
             seen_ns = one.compared_ns - other.channel.feed.age_ms * 1_000_000
-            if watch.is_settled(seen_ns) and (shown := other.channel.feed.best) is not None:
-                self._on_witness(one, shown, seen_ns, now_ns)
-        if now_ns - watch.proved_ns >= _UNWITNESSED_NS and (trades := self._feed_of(one.ticker)) is not None:
+            if watch.is_settled(seen_ns) and _is_comparable(one) and (shown := other.channel.feed.best) is not None:
+                watch.on_sibling(one.channel.feed.best, shown, seen_ns, now_ns)
+        if (trades := self._feed_of(one.ticker)) is not None:
             if 0 < one.traded_ns < trades.newest_ns:
                 watch.on_trade(now_ns)
             one.traded_ns = trades.newest_ns
-
-    def _on_witness(self, one: _Watched, shown: Best, seen_ns: int, now_ns: int) -> Sighting:
-        own = one.channel.feed.best
-        if own is None and one.channel.kind == BOOK.name:
-            return Sighting.NOTHING
-        return one.watch.on_witness(own, shown, seen_ns, now_ns)
 
     def _on_mute(self, one: _Watched) -> None:
         self._counters.add(f"live.{one.channel.kind}.muted")
@@ -165,7 +170,7 @@ class Witnesses:
         one.channel.deliver(Stalled(one.ticker))
 
     def _is_due(self, one: _Watched, now_ns: int) -> bool:
-        return self._due_ns(one) <= now_ns and not (one.watch.is_suspected or one.channel.feed.is_in_doubt)
+        return self._due_ns(one) <= now_ns and one.heard is not None and not one.channel.feed.is_in_doubt
 
     def _due_ns(self, one: _Watched) -> int:
         return one.watch.poll_due_ns(is_waiting=one.channel.feed.is_waiting)
@@ -193,18 +198,28 @@ class Witnesses:
             one.watch.on_polled(asked_ns)
         listings = {one.ticker: one.channel.listing for one in asked}
         self._counters.add("live.best_prices.polls")
+        quotes = {}
         try:
             quotes = {quote.ticker: quote for quote in await prices.fetch(list(listings.values()))}
         except (RelayError, ValueError, LookupError, TypeError) as error:
             self._counters.add("live.best_prices.polls_failed")
             _LOG.warning("poll_failed", ticker=asked[0].ticker, reason=str(error)[:200])
-            return
         now_ns = self._clock.monotonic_ns()
         for one in asked:
-            is_running = self._watched.get(feed_name(one.ticker, one.channel.kind)) is one
-            if not is_running or (quote := quotes.get(one.ticker)) is None or self._hears(one, now_ns):
-                continue
-            sighting = self._on_witness(one, best_of(quote), asked_ns, now_ns)
-            if sighting is Sighting.PRESENT_STATE and one.channel.begins_empty and not one.channel.feed.is_in_doubt:
-                one.channel.note({"quote": quote.SerializeToString()})
-                one.channel.deliver(Messages(one.ticker, [quote]))
+            if self._watched.get(feed_name(one.ticker, one.channel.kind)) is one and not self._hears(one, now_ns):
+                self._on_answer(one, quotes.get(one.ticker), asked_ns, now_ns)
+
+    def _on_answer(self, one: _Watched, quote: Quote | None, asked_ns: int, now_ns: int) -> None:
+        channel = one.channel
+        if quote is None or not _is_comparable(one):
+            one.watch.on_unanswered(now_ns)
+            return
+        sighting = one.watch.on_answer(channel.feed.best, best_of(quote), asked_ns, now_ns)
+        if sighting is Sighting.PRESENT_STATE and channel.begins_empty and not channel.feed.is_in_doubt:
+            channel.note({"quote": quote.SerializeToString()})
+            channel.deliver(Messages(one.ticker, [quote]))
+
+
+def _is_comparable(one: _Watched) -> bool:
+    """Quotes that are not known yet are still to begin, but a book that is crossed or incomplete says nothing."""
+    return one.channel.kind == QUOTE.name or one.channel.feed.best is not None

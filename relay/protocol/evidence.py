@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 __all__ = [
     "LOCAL_NUMBERS",
     "REACH_NS",
+    "WITNESSED",
     "Run",
     "Span",
     "SpanSource",
@@ -37,6 +38,8 @@ LOCAL_NUMBERS = range(10**15, 10**16)
 
 REACH_NS = 32 * 86_400 * 10**9
 """How far outside a range its neighboring trades are looked for. A longer silence is unknown."""
+WITNESSED = "/witnessed"
+"""Ends the origin of such a span."""
 _UNNOTICED = ("SILENCE", "SEQUENCE")
 
 
@@ -62,12 +65,16 @@ class Span(NamedTuple):
 
     It extends the stored run that begins or ends with that id, so it has no effect while the table lacks the trade.
     Without either id, it claims that all rows of the range are stored.
+
+    Attributes:
+        is_witnessed: a second source has shown the same state, so a run that begins inside it does not refute it.
     """
 
     start_ns: int
     end_ns: int
     first: int | None = None
     last: int | None = None
+    is_witnessed: bool = False
 
 
 def source_of(span: Mapping[str, Any]) -> str:
@@ -132,10 +139,14 @@ def spans_of_rows(spans: Iterable[Mapping[str, Any]], gaps: Iterable[Mapping[str
     unnoticed = (gap["first_number"] for gap in gaps if gap["cause"] in _UNNOTICED)
     refuted = {first - 1 for first in unnoticed if first is not None}
     return [
-        Span(row["start_ns"], row["end_ns"], row["first_number"], row["last_number"])
+        Span(row["start_ns"], row["end_ns"], row["first_number"], row["last_number"], _is_witnessed(row))
         for row in spans
         if row["source"] != SpanSource.FEED or row["last_number"] not in refuted
     ]
+
+
+def _is_witnessed(span: Mapping[str, Any]) -> bool:
+    return bool(span["source"] == SpanSource.FEED and span.get("origin", "").endswith(WITNESSED))
 
 
 def proved(runs: Sequence[Run], spans: Iterable[Span], *, may_overlap: bool = False) -> list[Range]:
@@ -146,7 +157,9 @@ def proved(runs: Sequence[Run], spans: Iterable[Span], *, may_overlap: bool = Fa
         spans: those that touch that range.
         may_overlap: reads take one run at a time, as of books. Otherwise an overlap is a contradiction, and unknown.
     """
+    spans = list(spans)
     whole, starts, ends = _claims(spans)
+    _, _, witnessed = _claims(span for span in spans if span.is_witnessed)
     is_local = all(run.first in LOCAL_NUMBERS for run in runs)
     known = IntervalSet(() if is_local else ((one.start_ns, one.end_ns - 1) for one in whole))
     if is_local:
@@ -164,6 +177,10 @@ def proved(runs: Sequence[Run], spans: Iterable[Span], *, may_overlap: bool = Fa
             start_ns = min(start_ns, starts[run.first])
         if run.last in ends and (after is None or ends[run.last] <= after.first_ns):
             end_ns = max(end_ns, ends[run.last])
+        elif run.last in witnessed and after is not None:
+            # The next run begins with this state again, dated at its last change or at the subscription.
+            limit_ns = witnessed[run.last] if after.first_ns <= run.last_ns else after.first_ns
+            end_ns = max(end_ns, min(witnessed[run.last], limit_ns))
         if after is not None and may_overlap and after.first_ns <= run.last_ns:
             end_ns = max(end_ns, after.first_ns + 1)
         elif after is not None:

@@ -11,7 +11,7 @@ from google.protobuf.message import Message
 from relay.errors import PeerError
 from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import EnvelopeError
-from relay.protocol.evidence import Span, SpanSource
+from relay.protocol.evidence import WITNESSED, Span, SpanSource
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.times import TIME_NS_MAX
@@ -185,4 +185,6 @@ def _span(heartbeat: market_pb2.Heartbeat, record: RawRecord, number: int) -> di
         raise ValueError(f"expected times before the heartbeat was sent at {heartbeat.sent_at} ns")
     span = Span(heartbeat.last_trade_time, heartbeat.quiet_until, last=number)
     origin = f"{heartbeat.epoch}/{heartbeat.attempt}/{heartbeat.gap_count}"
+    if heartbeat.is_witnessed:
+        origin += WITNESSED
     return span_row(heartbeat.ticker, span, source=SpanSource.FEED, origin=origin, kind=heartbeat.feed or TICK.name)

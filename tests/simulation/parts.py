@@ -422,6 +422,7 @@ class Ingestor:
             exchange.find,
             sends_changes_only=kind == "quote" and exchange.has_ids,
             best_prices=BestPrices(exchange.best_prices),
+            clock_lead_ns=lambda: self.host.offset + SECOND,
         )
 
     async def _fetch(self, request, _progress, _notice):

@@ -10,13 +10,14 @@ import pyarrow as pa
 
 from relay.errors import AccessError, RetryableError
 from relay.eventlog import PAST_TOPIC
-from relay.protocol.evidence import LOCAL_NUMBERS, SpanSource, joined, proved, runs_of, spans_of_rows
+from relay.protocol.evidence import LOCAL_NUMBERS, WITNESSED, Span, SpanSource, joined, proved, runs_of, spans_of_rows
 from relay.protocol.kinds.registry import KINDS
 from relay.protocol.ranges import intersect
 from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1 import market_pb2
 from relay.tables.coverage import coverage_row
 from relay.tables.rival_runs import without_rivals
+from relay.tables.spans import span_row
 from spark_jobs.past.decode import read_fetched, receipt_of, span_rows
 from spark_jobs.past.series import fit_to_stored
 from spark_jobs.runtime.records import RawRecord
@@ -144,8 +145,13 @@ class Tables(MemoryTables):
         # A feed's span has an effect only at the end of a run.
         at_ends = {run.last: self._spans[feed][run.last] for run in runs if run.last in self._spans[feed]}
         spans = [
-            {"start_ns": start, "end_ns": end, "first_number": None, "last_number": last, "source": SpanSource.FEED}
-            for last, (start, end) in at_ends.items()
+            span_row(
+                feed,
+                Span(heartbeat.last_trade_time, heartbeat.quiet_until, last=last),
+                source=SpanSource.FEED,
+                origin=WITNESSED if heartbeat.is_witnessed else "",
+            )
+            for last, heartbeat in at_ends.items()
         ]
         gaps = [{"first_number": first, "cause": cause} for first, cause in self._gaps[feed]]
         claims = spans_of_rows([*spans, *self._fetched_spans[feed]], gaps)
@@ -217,7 +223,7 @@ class Tables(MemoryTables):
         if isinstance(message, market_pb2.Heartbeat):
             if message.quiet_until and message.last_trade_id:
                 feed = feed_name(message.ticker, message.feed or "tick")
-                self._spans[feed][int(message.last_trade_id)] = message.last_trade_time, message.quiet_until
+                self._spans[feed][int(message.last_trade_id)] = message
         else:
             first = int(message.from_trade_id) if message.from_trade_id else None
             self._gaps[message.ticker].append((first, market_pb2.Gap.Cause.Name(message.cause)))

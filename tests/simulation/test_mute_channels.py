@@ -75,3 +75,32 @@ def test_a_market_whose_best_levels_never_change_has_a_quote_from_the_start():
         (quote,) = world.tables.rows[feed_name(ticker, "quote")].values()
         assert (quote.bid_price, quote.bid_amount, quote.ask_price, quote.ask_amount) == market.books[-1].best
         assert _missing_s(world, feed_name(ticker, "quote"), Range(since_ns + 3 * SECOND, since_ns + 90 * SECOND)) == 0
+
+
+@pytest.mark.parametrize("exchange", ["BINANCE", "BYBIT"])
+def test_a_quiet_market_is_complete_again_soon_after_a_reconnect_although_its_quote_is_old(exchange):
+    ticker = f"STILL/USDT.{exchange}"
+    with _recording("BUSY/USDT.BINANCE", ["tick"]) as world:
+        world.exchanges[exchange].list_market("STILL", 1_000 * MINUTE)
+        world.record(ticker, ["quote"])
+        since_ns = world.scheduler.now
+        world.scheduler.run(2 * MINUTE)
+        for socket in list(world.exchanges[exchange].sockets):
+            socket.drop()
+        world.scheduler.run(MINUTE)
+        within = Range(since_ns + 3 * SECOND, world.scheduler.now - 30 * SECOND)
+        assert _missing_s(world, feed_name(ticker, "quote"), within) < 15
+
+
+def test_a_short_mute_that_the_book_shows_is_missing_although_it_ends_by_itself():
+    ticker = "FAST/USDT.BINANCE"
+    with _recording("BUSY/USDT.BINANCE", ["tick"]) as world:
+        world.exchanges["BINANCE"].list_market("FAST", SECOND // 10)
+        world.record(ticker, ["quote", "book"])
+        world.scheduler.run(10 * SECOND)
+        (socket,) = (one for one in world.exchanges["BINANCE"].sockets if one.kind == "quote")
+        socket.mute(ticker)
+        world.scheduler.run(6 * SECOND)
+        socket.tickers[:] = [ticker]
+        world.scheduler.run(20 * SECOND)
+        assert list(checks.safety(world)) == []

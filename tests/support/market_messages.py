@@ -38,6 +38,7 @@ _OF_HEARTBEATS = tuple(
         "gap_sequence",
         "market_status",
         "feed",
+        "is_witnessed",
     )
 )
 NOT_IN_SBE = (*_OF_HEARTBEATS, "Tick.exchange_trade_id")

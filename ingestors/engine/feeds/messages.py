@@ -84,6 +84,7 @@ class MessageEngine:
         self._heard = 0
         self._witnessed_ns = INT64_MAX
         self._is_unproved = False
+        self._is_at_first_state = False
         self.present: Any = None
         self.last: Any = None
         self.last_number: int | None = None
@@ -155,6 +156,7 @@ class MessageEngine:
         self._sequencer.take(last)
         last.number = number
         self._heard += 1
+        self._is_at_first_state = False
         self.present = last
         if number:
             self.last = last
@@ -190,7 +192,9 @@ class MessageEngine:
             except OutOfSequence as error:
                 self.on_interrupted()
                 return ready, str(error) or "a message was out of sequence"
-            self.present = ordered[-1] if ordered else self.present
+            if ordered:
+                self._is_at_first_state = self.present is None
+                self.present = ordered[-1]
             if self.held is not None:
                 self._hold(self.held, ordered)
             elif self._seam is not None and self._timestamps is None:
@@ -228,6 +232,7 @@ class MessageEngine:
         self._is_unbroken = is_continued
         if self._is_unbroken:
             self._is_waiting = False
+            self._is_at_first_state |= not messages
             self.present = self.present or last
             newest = messages[-1] if messages else last
             self._quiet.on_live(newest.timestamp, newest.received_at)
@@ -310,8 +315,15 @@ class MessageEngine:
             wall_ns = min(wall_ns, self._witnessed_ns + self._margin_ns - _STALE_NS)
             self._quiet.on_alive(wall_ns, margin_ns=self._margin_ns, newest_ns=self.newest_ns)
 
-    def on_witnessed(self, wall_ns: int, *, is_recent: bool) -> None:
-        """The channel was not mute until this local time. Unless that is recent, the next message begins a new run."""
+    def on_witnessed(self, wall_ns: int, *, is_recent: bool, lead_ns: int = INT64_MAX) -> None:
+        """The channel was not mute until this local time. Unless that is recent, the next message begins a new run.
+
+        Args:
+            lead_ns: the wall clock is ahead of the exchange's by at most this.
+        """
+        if self._is_at_first_state:
+            # Its time may be that of a change long ago, which says nothing about the clocks.
+            self._quiet.limit_offset(lead_ns)
         self._witnessed_ns = wall_ns
         self._is_unproved = not is_recent
 

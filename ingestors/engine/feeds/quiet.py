@@ -37,6 +37,10 @@ class QuietTime:
         if received_ns:
             self._behind_ns = max(0, received_ns - time_ns)
 
+    def limit_offset(self, lead_ns: int) -> None:
+        """The local clock is known to be ahead of the exchange's by at most this."""
+        self._behind_ns = min(self._behind_ns, max(0, lead_ns))
+
     def on_past(self) -> None:
         """A newer trade is known from a snapshot, a fetch or a gap. It says nothing about the clocks."""
         self.until_ns = 0

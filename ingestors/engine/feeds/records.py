@@ -97,6 +97,7 @@ class FeedRecords:
         gap_sequence: int = 0,
         market_status: ListingStatus = ListingStatus.ACTIVE,
         reason: str = "",
+        is_witnessed: bool = False,
     ) -> bytes:
         """Return type id and serialised Heartbeat."""
         heartbeat = market_pb2.Heartbeat(
@@ -115,6 +116,7 @@ class FeedRecords:
             feed="" if self.kind == TICK.name else self.kind,
             market_status=market_status.name,
             reason=reason,
+            is_witnessed=is_witnessed,
         )
         if state is FeedPhase.UP and market_status is not ListingStatus.ACTIVE:
             # Released clients fail on a state that they do not know.

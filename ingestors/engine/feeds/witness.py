@@ -3,13 +3,16 @@
 ::
 
     silent ──(a witness agrees)──► proved quiet
-       └────(a witness differs)──► suspected ──(the connection has passed that moment without a message)──► mute
+       └────(a witness differs)──► suspected ──(no message follows on the connection)──► mute
+
+REST may lag, so it must differ twice. The time of a suspected channel is unproved meanwhile.
 
 Times are monotonic.
 """
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from enum import Enum
 from typing import NamedTuple
 
@@ -19,14 +22,23 @@ from relay.protocol.periods import NANOSECONDS
 __all__ = ["BOOK_RULES", "QUOTE_RULES", "Best", "ChannelWatch", "Sighting", "WatchRules"]
 
 _DECIMALS = 18
-_SETTLE_NS = 2 * NANOSECONDS
-"""A witness may still show an older state for this long after the channel's last message."""
+_SETTLE_NS = NANOSECONDS
+"""Two channels may show a change this much apart."""
+_LAG_NS = NANOSECONDS
+_LAG_MAX_NS = 10 * NANOSECONDS
+"""How much further REST is presumed to be behind: at first, and at most once it was seen to be."""
+_CONFIRM_NS = 3 * NANOSECONDS
+_TRADING_SECONDS = 5
+"""Hidden orders trade without changing the best levels, but hardly in so many seconds close together."""
+_UNWITNESSED_NS = 10 * NANOSECONDS
+"""Once a request has failed, a silence of this length is unproved, and a single trade counts."""
 _FIRST_POLL_NS = NANOSECONDS
 """A subscription's first state is asked for after this."""
 _UNPROVED_NS = 30 * NANOSECONDS
 """Twice the usual time between two polls."""
 _AGAIN_NS = 5 * NANOSECONDS
 _AGAIN_MAX_NS = 300 * NANOSECONDS
+_CALM_FACTOR = 8
 
 
 class Best(NamedTuple):
@@ -61,7 +73,7 @@ class WatchRules(NamedTuple):
     patience_ns: int
 
 
-QUOTE_RULES = WatchRules(3 * NANOSECONDS, 10 * NANOSECONDS, 2 * NANOSECONDS)
+QUOTE_RULES = WatchRules(2 * NANOSECONDS, 10 * NANOSECONDS, 2 * NANOSECONDS)
 BOOK_RULES = WatchRules(10 * NANOSECONDS, 20 * NANOSECONDS, 12 * NANOSECONDS)
 """Hyperliquid sends a book only every five seconds, and a false alarm costs a snapshot."""
 
@@ -74,6 +86,32 @@ class Sighting(Enum):
     """The subscription has sent nothing yet, and a run may begin with what the witness shows."""
 
 
+@dataclass(slots=True)
+class _Suspicion:
+    """A witness has shown a change that the channel has not sent."""
+
+    since_ns: int
+    shown: Best | None
+    is_confirmed: bool
+    is_overdue: bool = False
+
+
+@dataclass(slots=True)
+class _Silence:
+    """What is known since the last message."""
+
+    since_ns: int
+    suspicion: _Suspicion | None = None
+    first_seen: Best | None = None
+    trading_seconds: int = 0
+    traded_ns: int = 0
+    is_unanswered: bool = False
+
+    def is_quiet(self, now_ns: int) -> bool:
+        """Return whether no trades speak against a witness that shows no change, which may be frozen."""
+        return self.trading_seconds < _TRADING_SECONDS // 2 or now_ns - self.traded_ns >= _UNWITNESSED_NS
+
+
 class ChannelWatch:
     """The evidence for one subscription.
 
@@ -81,107 +119,158 @@ class ChannelWatch:
         has_amounts: the channel and its witnesses follow the amounts too. Otherwise only prices are compared.
 
     Attributes:
-        heard_ns: no message has come since.
         proved_ns: nothing was missed until then.
+        is_mute: it was found mute, and waits to be subscribed again. Its owner resets this if it recovers first.
     """
 
     def __init__(self, rules: WatchRules, now_ns: int, *, has_amounts: bool = True) -> None:
         self._rules = rules
-        self._compared = slice(0, 4 if has_amounts else 2)
-        self.heard_ns = now_ns
-        self.proved_ns = now_ns
+        self._has_amounts = has_amounts
+        self._silence = _Silence(now_ns)
         self._polled_ns = 0
-        self._suspected_ns: int | None = None
-        self._first_seen: Best | None = None
+        self._lag_ns = _LAG_NS
         self._accusing: Best | None = None
         self._mutes = 0
         self._resubscribed_ns = 0
-        self._is_mute = False
-
-    def on_heard(self, since_ns: int, now_ns: int) -> None:
-        """A message has come between two times, or the subscription has not begun yet."""
-        self.heard_ns = now_ns
-        self.proved_ns = max(self.proved_ns, since_ns)
-        self._suspected_ns = None
-        self._first_seen = None
-
-    def is_settled(self, seen_ns: int) -> bool:
-        """Return whether a witness of this time must show what the channel has sent last."""
-        return seen_ns - self.heard_ns >= _SETTLE_NS
-
-    def is_unproved(self, now_ns: int) -> bool:
-        """Return whether the channel could have been mute for a while, and have recovered, without being noticed."""
-        return now_ns - max(self.proved_ns, self.heard_ns) >= _UNPROVED_NS
-
-    def poll_due_ns(self, *, is_waiting: bool) -> int:
-        """Return when the exchange is to be asked. ``is_waiting``: the subscription has sent nothing yet."""
-        checked_ns = max(self._polled_ns, self.proved_ns)
-        if checked_ns > self.heard_ns:
-            return checked_ns + self._rules.poll_ns
-        return self.heard_ns + (_FIRST_POLL_NS if is_waiting else self._rules.silence_ns)
-
-    def on_polled(self, now_ns: int) -> None:
-        """The exchange is being asked."""
-        self._polled_ns = now_ns
-
-    def on_witness(self, own: Best | None, shown: Best, seen_ns: int, now_ns: int) -> Sighting:
-        """Take the best levels that a witness has shown at ``seen_ns`` or later. ``own`` is None before any message."""
-        if own is None:
-            return self._while_waiting(shown, seen_ns, now_ns)
-        if not self.is_settled(seen_ns) or self._suspected_ns is not None:
-            return Sighting.NOTHING
-        if self._agree(own, shown):
-            self.proved_ns = max(self.proved_ns, seen_ns)
-            self._accusing = None
-        elif shown != self._accusing:
-            # If a new subscription has not ended the difference, the two only disagree, and the time stays unproved.
-            self._accusing = shown
-            self._suspected_ns = now_ns
-        return Sighting.NOTHING
-
-    def on_trade(self, now_ns: int) -> None:
-        """The market has traded. That nearly always changes the best amounts, so it counts if nothing better does."""
-        if self._compared.stop == len(Best._fields) and self._suspected_ns is None and self._accusing is None:
-            self._suspected_ns = now_ns
+        self.proved_ns = now_ns
+        self.is_mute = False
 
     @property
     def is_suspected(self) -> bool:
         """Whether a witness has shown a change that the channel has not sent yet."""
-        return self._suspected_ns is not None
+        return self._silence.suspicion is not None
+
+    def on_heard(self, since_ns: int, now_ns: int) -> None:
+        """A message has come between two times, or the subscription has not begun yet."""
+        self._silence = _Silence(now_ns)
+        self.proved_ns = max(self.proved_ns, since_ns)
+
+    def is_settled(self, seen_ns: int) -> bool:
+        """Return whether a witness of this time must show what the channel has sent last."""
+        return seen_ns - self._silence.since_ns >= _SETTLE_NS
+
+    def is_unproved(self, now_ns: int) -> bool:
+        """Return whether the channel may have been mute, should a message come now."""
+        silence = self._silence
+        if silence.suspicion is not None and silence.suspicion.is_overdue:
+            return True
+        limit_ns = _UNWITNESSED_NS if silence.is_unanswered else _UNPROVED_NS
+        return now_ns - max(self.proved_ns, silence.since_ns) >= limit_ns
+
+    def poll_due_ns(self, *, is_waiting: bool) -> int:
+        """Return when the exchange is to be asked. ``is_waiting``: the subscription has sent nothing yet."""
+        silence = self._silence
+        if silence.suspicion is not None:
+            return max(self._polled_ns, silence.suspicion.since_ns) + _CONFIRM_NS
+        checked_ns = max(self._polled_ns, self.proved_ns)
+        if checked_ns > silence.since_ns:
+            return checked_ns + self._rules.poll_ns
+        return silence.since_ns + (_FIRST_POLL_NS if is_waiting else self._rules.silence_ns + self._lag_ns)
+
+    def on_polled(self, now_ns: int) -> None:
+        """The exchange is being asked. A request too soon after a message does not put the next one off."""
+        if self.is_settled(now_ns - self._lag_ns) or self._silence.first_seen is not None:
+            self._polled_ns = now_ns
+
+    def on_unanswered(self, now_ns: int) -> None:
+        """The request has failed, or its answer lacks the market."""
+        self._polled_ns = now_ns
+        self._silence.is_unanswered = True
+
+    def on_answer(self, own: Best | None, shown: Best, asked_ns: int, now_ns: int) -> Sighting:
+        """Take the best levels by REST. ``own`` is None before any message."""
+        self._silence.is_unanswered = False
+        if own is None:
+            self._polled_ns = asked_ns
+            return self._while_waiting(shown, asked_ns, now_ns)
+        seen_ns = asked_ns - self._lag_ns
+        # It cannot outweigh what another channel has just proved.
+        if seen_ns > self.proved_ns + _SETTLE_NS:
+            self._compare(own, shown, seen_ns, now_ns, is_prompt=False)
+        return Sighting.NOTHING
+
+    def on_sibling(self, own: Best | None, shown: Best, seen_ns: int, now_ns: int) -> None:
+        """Take the best levels that the market's other channel has had at ``seen_ns`` or later."""
+        if own is None:
+            self._while_waiting(shown, seen_ns, now_ns)
+        else:
+            self._compare(own, shown, seen_ns, now_ns, is_prompt=True)
+
+    def on_trade(self, now_ns: int) -> None:
+        """The market has traded in the last second, which nearly always changes the best amounts."""
+        if not self._has_amounts:
+            return
+        silence = self._silence
+        is_recent = now_ns - silence.traded_ns < _UNWITNESSED_NS
+        silence.trading_seconds = silence.trading_seconds + 1 if is_recent else 1
+        silence.traded_ns = now_ns
+        is_only_witness = silence.is_unanswered and now_ns - self.proved_ns >= _UNWITNESSED_NS
+        if is_only_witness or silence.trading_seconds >= _TRADING_SECONDS:
+            self._suspect(None, now_ns, is_confirmed=True)
 
     def falls_mute(self, passed_ns: int, now_ns: int) -> bool:
         """Return, once, whether the channel has left out a change. Its connection has delivered all up to a time."""
-        if self._suspected_ns is None or passed_ns - self._suspected_ns < self._rules.patience_ns:
+        if (suspicion := self._silence.suspicion) is None:
             return False
+        suspicion.is_overdue = passed_ns - suspicion.since_ns >= _SETTLE_NS // 2
+        if not suspicion.is_confirmed or passed_ns - suspicion.since_ns < self._rules.patience_ns:
+            return False
+        self._accusing = suspicion.shown
         self.on_heard(0, now_ns)
-        self._is_mute = True
-        if now_ns - self._resubscribed_ns >= 2 * self._pause_ns():
+        self.is_mute = True
+        if now_ns - self._resubscribed_ns >= _CALM_FACTOR * self._pause_ns():
             self._mutes = 0
         return True
 
     def subscribes_again(self, now_ns: int) -> bool:
         """Return, once, whether a mute channel is to be subscribed again. Remedies that do not last are spaced out."""
-        if not self._is_mute or (self._mutes and now_ns - self._resubscribed_ns < self._pause_ns() // 4):
+        if not self.is_mute or (self._mutes and now_ns - self._resubscribed_ns < self._pause_ns()):
             return False
-        self._is_mute = False
+        self.is_mute = False
         self._mutes += 1
         self._resubscribed_ns = now_ns
         return True
 
     def _pause_ns(self) -> int:
-        return 4 * backoff_ns(_AGAIN_NS, self._mutes, max_ns=_AGAIN_MAX_NS)
+        return backoff_ns(_AGAIN_NS, self._mutes, max_ns=_AGAIN_MAX_NS)
+
+    def _compare(self, own: Best, shown: Best, seen_ns: int, now_ns: int, *, is_prompt: bool) -> None:
+        silence = self._silence
+        suspicion = silence.suspicion
+        if not self.is_settled(seen_ns) or (suspicion is not None and suspicion.is_confirmed):
+            return
+        if not self._agree(own, shown):
+            # If a new subscription has not ended the difference, the two only disagree, and the time stays unproved.
+            if shown != self._accusing:
+                is_repeated = suspicion is not None and now_ns - suspicion.since_ns >= _CONFIRM_NS
+                self._suspect(shown, now_ns, is_confirmed=is_prompt or is_repeated)
+            return
+        if suspicion is not None:
+            self._lag_ns = min(max(self._lag_ns, now_ns - silence.since_ns), _LAG_MAX_NS)
+            silence.suspicion = None
+        self._accusing = None
+        if silence.is_quiet(now_ns):
+            self.proved_ns = max(self.proved_ns, seen_ns)
+
+    def _suspect(self, shown: Best | None, now_ns: int, *, is_confirmed: bool) -> None:
+        suspicion = self._silence.suspicion or _Suspicion(now_ns, shown, is_confirmed)
+        suspicion.shown = shown or suspicion.shown
+        suspicion.is_confirmed |= is_confirmed
+        self._silence.suspicion = suspicion
 
     def _while_waiting(self, shown: Best, seen_ns: int, now_ns: int) -> Sighting:
-        if seen_ns <= self.heard_ns or self._suspected_ns is not None:
+        silence = self._silence
+        if seen_ns <= silence.since_ns or silence.suspicion is not None:
             return Sighting.NOTHING
-        first = self._first_seen
-        self._first_seen = first or shown
+        first = silence.first_seen
+        silence.first_seen = first or shown
         if first is not None and not self._agree(first, shown):
-            self._suspected_ns = now_ns
+            self._suspect(None, now_ns, is_confirmed=True)
             return Sighting.NOTHING
         # A channel that was mute a moment ago may still be, so the market must first show that it is quiet.
         was_mute = self._mutes > 0 and now_ns - self._resubscribed_ns < _UNPROVED_NS
-        return Sighting.NOTHING if first is None and was_mute else Sighting.PRESENT_STATE
+        is_quiet = silence.is_quiet(now_ns) and not (first is None and was_mute)
+        return Sighting.PRESENT_STATE if is_quiet else Sighting.NOTHING
 
     def _agree(self, one: Best, other: Best) -> bool:
-        return one[self._compared] == other[self._compared]
+        return one == other or (not self._has_amounts and one[:2] == other[:2])

@@ -33,7 +33,7 @@ async def _fetch(host: HostClient, clock: Clock, path: str, listings: Sequence[L
     """
     if len(listings) == 1:
         answer = await host.get(path, {"symbol": listings[0].native_symbol}, weight=2, endpoint=f"{path}?symbol")
-        rows = [answer.json]
+        rows: list[Any] = [answer.json]
     else:
         rows = as_list((await host.get(path, weight=5)).json, "best prices")
     by_symbol = {as_object(row, "best prices").get("symbol"): row for row in rows}

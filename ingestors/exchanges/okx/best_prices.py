@@ -25,7 +25,7 @@ def open_best_prices(context: AdapterContext[Any], host: HostClient, _adapter: o
 
 async def _fetch(host: HostClient, clock: Clock, listings: Sequence[Listing]) -> list[Quote]:
     """``{"instId": "ABC-USDT", "bidPx": "1.5", "bidSz": "20", "askPx": "1.6", "askSz": "7"}``."""
-    by_name = {}
+    by_name: dict[object, Any] = {}
     for type_name in sorted({_type_of(listing) for listing in listings}):
         answer = await host.get("/api/v5/market/tickers", {"instType": type_name})
         rows = as_list(as_object(answer.json, "an envelope").get("data"), "tickers")

@@ -13,7 +13,7 @@ def watch(**options):
 
 
 def falls_mute_at(channel, shown, now_s):
-    channel.on_witness(OWN, shown, now_s * S, now_s * S)
+    channel.on_sibling(OWN, shown, now_s * S, now_s * S)
     return channel.falls_mute((now_s + 2) * S, (now_s + 2) * S)
 
 
@@ -24,26 +24,26 @@ def test_levels_are_compared_by_value_and_an_empty_side_has_no_price():
 
 def test_only_a_witness_that_agrees_proves_quiet_time():
     channel = watch()
-    channel.on_witness(OWN, OWN, 20 * S, 21 * S)
+    channel.on_sibling(OWN, OWN, 20 * S, 21 * S)
     assert channel.proved_ns == 20 * S
     assert (channel.is_unproved(49 * S), channel.is_unproved(50 * S)) == (False, True)
 
 
 def test_a_witness_that_may_be_older_than_the_last_message_says_nothing():
-    assert not falls_mute_at(watch(), HIGHER, 1)
+    assert not falls_mute_at(watch(), HIGHER, 0)
 
 
 def test_a_change_counts_once_the_connection_has_delivered_what_was_sent_then():
     channel = watch()
-    channel.on_witness(OWN, MORE, 5 * S, 5 * S)
+    channel.on_sibling(OWN, MORE, 5 * S, 5 * S)
     assert not channel.falls_mute(6 * S, 60 * S)
     assert channel.falls_mute(7 * S, 60 * S)
 
 
 def test_a_message_ends_the_suspicion_but_a_market_that_returns_to_its_old_levels_does_not():
     channel = watch()
-    channel.on_witness(OWN, MORE, 5 * S, 5 * S)
-    channel.on_witness(OWN, OWN, 6 * S, 6 * S)
+    channel.on_sibling(OWN, MORE, 5 * S, 5 * S)
+    channel.on_sibling(OWN, OWN, 6 * S, 6 * S)
     assert (channel.is_suspected, channel.proved_ns) == (True, 0)
     channel.on_heard(6 * S, 7 * S)
     assert not channel.is_suspected
@@ -51,7 +51,8 @@ def test_a_message_ends_the_suspicion_but_a_market_that_returns_to_its_old_level
 
 def test_where_amounts_are_not_followed_only_prices_count():
     channel = watch(has_amounts=False)
-    channel.on_trade(4 * S)
+    for now_s in range(20):
+        channel.on_trade(now_s * S)
     assert not falls_mute_at(channel, MORE, 5)
     assert falls_mute_at(channel, HIGHER, 10)
 
@@ -67,7 +68,7 @@ def test_a_channel_that_stays_mute_is_subscribed_ever_less_often():
     channel = watch()
     times = []
     for now_s in range(3, 3_000):
-        channel.on_witness(OWN, Best(now_s, 0, 1, 0), now_s * S, now_s * S)
+        channel.on_sibling(OWN, Best(now_s, 0, 1, 0), now_s * S, now_s * S)
         channel.falls_mute(now_s * S, now_s * S)
         if channel.subscribes_again(now_s * S):
             times.append(now_s)
@@ -77,8 +78,53 @@ def test_a_channel_that_stays_mute_is_subscribed_ever_less_often():
 
 def test_after_a_mute_channel_a_run_begins_by_rest_only_if_the_market_is_quiet():
     channel = watch()
-    assert channel.on_witness(None, OWN, S, S) is Sighting.PRESENT_STATE
+    assert channel.on_answer(None, OWN, S, S) is Sighting.PRESENT_STATE
     assert falls_mute_at(channel, MORE, 5)
     assert channel.subscribes_again(7 * S)
-    assert channel.on_witness(None, MORE, 9 * S, 9 * S) is Sighting.NOTHING
-    assert channel.on_witness(None, MORE, 19 * S, 19 * S) is Sighting.PRESENT_STATE
+    assert channel.on_answer(None, MORE, 9 * S, 9 * S) is Sighting.NOTHING
+    assert channel.on_answer(None, MORE, 19 * S, 19 * S) is Sighting.PRESENT_STATE
+
+
+def test_rest_must_differ_twice_and_the_time_is_unproved_meanwhile():
+    channel = watch()
+    channel.on_answer(OWN, MORE, 4 * S, 4 * S)
+    assert (channel.falls_mute(7 * S, 7 * S), channel.is_unproved(7 * S)) == (False, True)
+    channel.on_answer(OWN, HIGHER, 8 * S, 8 * S)
+    assert channel.falls_mute(8 * S, 8 * S)
+
+
+def test_rest_that_was_seen_to_lag_raises_no_second_suspicion():
+    channel = watch()
+    channel.on_answer(OWN, MORE, 4 * S, 4 * S)
+    channel.on_answer(OWN, OWN, 8 * S, 8 * S)
+    assert not channel.is_unproved(8 * S)
+    channel.on_heard(19 * S, 20 * S)
+    channel.on_answer(OWN, MORE, 25 * S, 25 * S)
+    assert not channel.is_suspected
+
+
+def test_rest_does_not_outweigh_a_book_that_agrees():
+    channel = watch()
+    channel.on_sibling(OWN, OWN, 4 * S, 4 * S)
+    channel.on_answer(OWN, MORE, 5 * S, 5 * S)
+    assert not channel.is_suspected
+
+
+def test_frozen_rest_proves_nothing_while_the_market_trades():
+    channel = watch()
+    for now_s in range(2, 7):
+        channel.on_trade(now_s * S)
+        channel.on_answer(OWN, OWN, now_s * S, now_s * S)
+    assert channel.proved_ns < 2 * S
+    assert channel.falls_mute(8 * S, 8 * S)
+    for now_s in (50, 51):
+        channel.on_trade(now_s * S)
+    assert channel.on_answer(None, OWN, 51 * S, 51 * S) is Sighting.NOTHING
+
+
+def test_a_hidden_order_that_trades_now_and_then_raises_no_suspicion():
+    channel = watch()
+    for now_s in range(20, 400, 20):
+        channel.on_trade(now_s * S)
+        channel.on_answer(OWN, OWN, now_s * S, now_s * S)
+    assert (channel.is_suspected, channel.proved_ns) == (False, 379 * S)

@@ -6,9 +6,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pytest
 
-from relay.protocol.evidence import joined, proved, runs_of
+from relay.protocol.evidence import Run, Span, joined, proved, runs_of
 from relay.protocol.kinds.registry import KINDS
-from relay.protocol.ranges import Range
+from relay.protocol.ranges import Range, subtract
 from relay.tables.rival_runs import without_rivals
 from relay.tables.writer import open_writable_tables
 from tests.support.feed_rows import feed_rows
@@ -144,3 +144,10 @@ def test_the_table_remembers_between_commits_that_a_ticker_is_contested(tmp_path
         tables.commit_series("ticks", [tables.series_writer("ticks").write(rows, late_before_ns=1)])
     stored = tables.series_writer("ticks").snapshot(KINDS["tick"].storage).read(TICKER, Range(0, 2 * START))
     assert stored["sequence"].to_pylist() == list(range(10))
+
+
+@pytest.mark.parametrize(("is_witnessed", "missing"), [(True, [(199 * S, 199 * S + 1)]), (False, [(S, 199 * S + 1)])])
+def test_a_run_that_begins_inside_a_quiet_span_refutes_it_only_without_a_witness(is_witnessed, missing):
+    runs = [Run(10**15, 10**15, 0, 0), Run(2 * 10**15, 2 * 10**15, 199 * S, 199 * S)]
+    spans = [Span(0, 221 * S, None, 10**15, is_witnessed), Span(199 * S, 300 * S, None, 2 * 10**15, is_witnessed)]
+    assert list(subtract(Range(S, 300 * S), proved(runs, spans))) == [Range(*one) for one in missing]

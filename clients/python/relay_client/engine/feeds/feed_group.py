@@ -20,6 +20,7 @@ from relay_client.engine.feeds.quote_feed import QuoteFeed
 from relay_client.engine.feeds.rivalry import Rivalry
 from relay_client.engine.feeds.rules import FeedRules, RepairQuestion
 from relay_client.engine.feeds.tick_feed import TickFeed, TopicLane
+from relay_client.engine.feeds.trade_ids import number_of
 from relay_client.values.feed_events import FeedState, Gap, StateChanged
 from relay_client.values.statistics import ExchangeStatistics, statistics_of
 from relay_client.values.symbols import Symbol
@@ -53,13 +54,11 @@ class _Line:
 
     def on_publisher(self, heartbeat: market_pb2.Heartbeat, now_ns: int, *, is_accepted: bool) -> None:
         """Take an ingestor's heartbeat, by which a second publisher is noticed."""
-        if not self.rivalry.take(heartbeat, now_ns, is_accepted=is_accepted):
-            return
+        if self.ticks is not None and self.rivalry.take(heartbeat, now_ns, is_accepted=is_accepted):
+            self.ticks.on_rival(is_present=self.rivalry.is_present)
         for feed in self.feeds.values():
-            if isinstance(feed, TickFeed):
-                feed.on_rival(is_present=self.rivalry.is_present)
-            elif isinstance(feed, PlainFeed):
-                feed.outranked_epoch = self.rivalry.outranked_epoch
+            if is_accepted and isinstance(feed, PlainFeed):
+                feed.on_reached(heartbeat.epoch, number_of(heartbeat.last_trade_id) or 0)
 
 
 class FeedGroup:

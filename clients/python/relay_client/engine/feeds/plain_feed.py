@@ -41,8 +41,8 @@ class PlainFeed:
         self._ledger = SequenceLedger()
         self._announcing_epoch = 0
         self._epochs_by_number: dict[int, int] = {}
-        self.outranked_epoch = 0
-        """Of an ingestor that still publishes the feed, although a later attempt works."""
+        self._reached = 0, 0
+        """The epoch of the latest attempt, and the number of its last message."""
         self.is_stale = True
         """Whether a newer message than the last delivered one may have been published."""
         self._losses = LossTracker(topic, rules=rules, ledger=self._ledger, ids=None, counters=counters, out=out)
@@ -54,7 +54,10 @@ class PlainFeed:
 
     def take(self, message: Any, now_ns: int) -> None:
         """Take a published message."""
-        if self.outranked_epoch and message.stamp.publisher_epoch == self.outranked_epoch:
+        epoch, number = self._reached
+        is_passed = message.stamp.publisher_epoch != epoch and 0 < getattr(message, "number", 0) <= number
+        # An ingestor that was paused or cut off may go on beside its successor.
+        if is_passed and not self.is_stale and self._ledger.stream(message.stamp.publisher_epoch) is not None:
             self._counters.repeated += 1
         else:
             self._take(message, now_ns)
@@ -107,6 +110,10 @@ class PlainFeed:
             stream.missing.add_span(first, sequence)
             stream.next = sequence + 1
             self._losses.open_sequences(epoch, (first, sequence), between=(None, None), now_ns=now_ns)
+
+    def on_reached(self, epoch: int, number: int) -> None:
+        """Take the number of the last message that the feed's latest attempt has published."""
+        self._reached = epoch, number
 
     def on_heartbeat(self, published_ns: int) -> None:
         """Note a heartbeat of the topic's publisher."""

@@ -15,20 +15,17 @@ class Rivalry:
 
     Attributes:
         is_present: an earlier attempt may still publish.
-        outranked_epoch: of that attempt's ingestor, while the later one works; otherwise 0.
     """
 
     def __init__(self) -> None:
         self._epoch = 0
-        self._is_up = False
         self._rival_epoch = 0
         self._heard_ns = 0
         self.is_present = False
-        self.outranked_epoch = 0
 
     def take(self, heartbeat: Heartbeat, now_ns: int, *, is_accepted: bool) -> bool:
-        """Take an ingestor's heartbeat, accepted if it is of the latest attempt. Return whether anything changed."""
-        before = self.is_present, self.outranked_epoch
+        """Take an ingestor's heartbeat, accepted if it is of the latest attempt. Return whether that changes it."""
+        was_present = self.is_present
         if not is_accepted:
             self._rival_epoch = heartbeat.epoch
             self._heard_ns = now_ns
@@ -38,7 +35,5 @@ class Rivalry:
             self._heard_ns = now_ns
         if is_accepted:
             self._epoch = heartbeat.epoch
-            self._is_up = heartbeat.state == Heartbeat.UP
         self.is_present = self._rival_epoch not in (0, self._epoch) and now_ns - self._heard_ns < _SILENCE_NS
-        self.outranked_epoch = self._rival_epoch if self.is_present and self._is_up else 0
-        return before != (self.is_present, self.outranked_epoch)
+        return self.is_present != was_present

@@ -161,6 +161,9 @@ class TickFeed:
         if number is None:
             return
         self._close_lane()
+        if heartbeat.last_trade_time:
+            # A lane does not tell the times of its ticks.
+            self._rivals.take(number, heartbeat.last_trade_time)
         if self._join is not None:
             self._join.on_published(heartbeat.last_trade_time)
             self._join.heartbeat = number if self._join.heartbeat is None else max(number, self._join.heartbeat)
