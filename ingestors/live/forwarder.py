@@ -22,6 +22,7 @@ _ANSWERS_MIN = 1_000
 _STEP_NS = 2_000_000
 """How long a turn spends on old acknowledgements, and as long on old records. It runs on the feeds' thread."""
 _REFUSAL_CHARACTERS_MAX = 400
+_ADOPT_EVERY_NS = 5_000_000_000
 _SILENCE_NS = 5_000_000_000
 """After this long without an answer, records go to disk. The producer would hold minutes of them in memory."""
 
@@ -45,6 +46,7 @@ class LogForwarder:
     ) -> None:
         self._monotonic_ns = monotonic_ns
         self._waiting_since_ns = monotonic_ns()
+        self._adopted_ns = monotonic_ns()
         self._is_silent = False
         self._log = log
         self._spill = spill
@@ -113,6 +115,7 @@ class LogForwarder:
         """Hand out acknowledgements, and forward what waits."""
         may_forward = self._watch_silence()
         self._take_answers()
+        self._adopt()
         self._forward_refused()
         if may_forward and self.is_prepared and not self._refused:
             self._forward_spilled()
@@ -125,6 +128,11 @@ class LogForwarder:
     def close(self) -> None:
         """Close the spill; what waits there stays for the next start."""
         self._spill.close()
+
+    def _adopt(self) -> None:
+        if (now_ns := self._monotonic_ns()) - self._adopted_ns >= _ADOPT_EVERY_NS:
+            self._adopted_ns = now_ns
+            self._spill.adopt()
 
     def _watch_silence(self) -> bool:
         """Note whether the log answers; return whether to forward spilled records in this turn."""

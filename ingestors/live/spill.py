@@ -26,13 +26,13 @@ from typing import BinaryIO
 import msgspec
 
 from relay.errors import SettingsError
+from relay.eventlog.spill_folder import SEGMENT_SUFFIX, given_segments
 from relay.observability.room import Need, RoomWatch, has_room
 
 __all__ = ["LogEntry", "Spill"]
 
 _FRAME = struct.Struct("<II")
 _HEAD = struct.Struct("<qqHH")
-_SUFFIX = ".spill"
 _ENTRY_OVERHEAD_BYTES = 256
 _MOVES_AN_APPEND = 8
 """Memory empties faster than it fills, but never in one long step."""
@@ -93,7 +93,7 @@ class Spill:
         self._memory_bytes_max = min(memory_bytes_max, bytes_max)
         self._lock = _locked(folder)
         self._has_room = RoomWatch(folder, Need.SPILL)
-        self._segments: deque[Path] = deque(sorted(folder.glob(f"*{_SUFFIX}")))
+        self._segments: deque[Path] = deque(sorted(folder.glob(f"*{SEGMENT_SUFFIX}")))
         self._spent: deque[Path] = deque()
         self._sizes = {path: path.stat().st_size for path in self._segments}
         self._disk_bytes = sum(self._sizes.values())
@@ -104,6 +104,18 @@ class Spill:
         self._reading: Iterator[LogEntry] | None = None
         self._next: LogEntry | None = None
         self.damaged = 0
+        self.adopt()
+
+    def adopt(self) -> None:
+        """Queue the segments that other ingestors have left to this one. What fails waits for the next call."""
+        with contextlib.suppress(OSError):
+            for given in given_segments(self._folder):
+                self._end_segment()
+                size = given.stat().st_size
+                path = given.rename(self._next_path())
+                self._segments.append(path)
+                self._sizes[path] = size
+                self._disk_bytes += size
 
     @property
     def waiting_bytes(self) -> int:
@@ -217,12 +229,15 @@ class Spill:
 
     def _segment(self) -> BinaryIO:
         if self._writer is None:
-            self._number += 1
-            path = self._folder / f"{self._number:012}{_SUFFIX}"
+            path = self._next_path()
             self._writer = path.open("ab")
             self._segments.append(path)
             self._sizes[path] = 0
         return self._writer
+
+    def _next_path(self) -> Path:
+        self._number += 1
+        return self._folder / f"{self._number:012}{SEGMENT_SUFFIX}"
 
     def _end_segment(self) -> None:
         writer = self._writer

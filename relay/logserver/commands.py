@@ -282,19 +282,25 @@ def delete_group(log: Log | RemoteLog, group: str) -> None:
 @click.argument("topic")
 @click.option("--partitions", type=click.IntRange(1, 1_000_000), help="Add partitions until there are this many.")
 @click.option("--set", "settings", multiple=True, callback=_pairs, metavar="NAME=VALUE", help="A topic setting.")
+@click.option("--release", is_flag=True, help="Delete by age alone again, also what no job has stored.")
 @_with_log
-def alter(log: Log | RemoteLog, topic: str, partitions: int | None, settings: dict[str, str]) -> None:
+def alter(
+    log: Log | RemoteLog, topic: str, partitions: int | None, settings: dict[str, str], release: bool = False
+) -> None:
     """Change a topic's settings, or add partitions. With more partitions, a key may move to another."""
-    if partitions is None and not settings:
-        raise click.UsageError("expected --set or --partitions")
+    if partitions is None and not settings and not release:
+        raise click.UsageError("expected --set or --partitions, or --release")
     current = log.partition_count(topic)
     if partitions is not None and not current <= partitions <= current + 1000:
         reason = "partitions cannot be removed" if partitions < current else "add at most 1,000 at a time"
         raise click.UsageError(f"expected --partitions from {current} to {current + 1000}, got {partitions}; {reason}")
     wanted = settings.get("retention.ms", "")
-    if wanted.isdecimal() and int(wanted) < HELD_MS and is_held(int(log.topic(topic).settings.get("retention.ms", 0))):
-        # A job applies it, to the records that it has stored.
+    found_ms = int(log.topic(topic).settings.get("retention.ms", 0))
+    if is_held(found_ms) and release:
+        settings.setdefault("retention.ms", str(found_ms - HELD_MS))
+    elif is_held(found_ms) and wanted.isdecimal() and int(wanted) < HELD_MS:
         settings["retention.ms"] = str(HELD_MS + int(wanted))
+        click.echo(f"the jobs apply this to what they have stored of {topic}; if none does, add --release", err=True)
     log.update_topic(topic, partitions=None if partitions == current else partitions, settings=settings)
 
 

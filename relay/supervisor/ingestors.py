@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 
 from relay.config.public_data import inherited_public_data, keep_public_data
+from relay.eventlog.spill_folder import give_segments
 from relay.supervisor.part import Part
 from relay.supervisor.settings import UpSettings
 
 __all__ = ["SPARE", "adopt_spills", "local_ingestors"]
 
 SPARE = "ingestor-spare"
-_SEGMENTS = "*.spill"
 
 
 def local_ingestors(settings: UpSettings, first: Part, running: Mapping[str, int]) -> tuple[list[Part], Part]:
@@ -37,16 +37,17 @@ def local_ingestors(settings: UpSettings, first: Part, running: Mapping[str, int
     return parts[:-1], parts[-1]
 
 
-def adopt_spills(settings: UpSettings) -> None:
-    """Before any ingestor runs: give the first one the records that wait in the spill of one that will not start."""
+def adopt_spills(settings: UpSettings, running: Collection[str] | None = None) -> None:
+    """Give the first ingestor, which may be running, the records that wait in the spills of those that do not run.
+
+    Args:
+        running: the parts that run; by default, those that are about to start.
+    """
     folder = settings.data_folder.resolve()
     first = _spill_of(folder, "ingestor")
-    used = {_spill_of(folder, name) for name in _further_names(settings)}
+    used = {_spill_of(folder, name) for name in (_further_names(settings) if running is None else running)}
     for spill in sorted(set(first.parent.glob("spill-*")) - used):
-        for segment in sorted(spill.glob(_SEGMENTS)):
-            first.mkdir(exist_ok=True)
-            number = max((int(one.stem) for one in first.glob(_SEGMENTS)), default=0) + 1
-            segment.rename(first / f"{number:0{len(segment.stem)}d}{segment.suffix}")
+        give_segments(spill, first)
 
 
 def _further_names(settings: UpSettings) -> list[str]:

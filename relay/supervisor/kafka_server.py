@@ -15,7 +15,7 @@ from relay.errors import StorageError
 from relay.supervisor.event_log import segment_bytes
 from relay.supervisor.java import Java
 
-__all__ = ["JAVA_ENVIRONMENT", "KafkaServer", "property_text"]
+__all__ = ["JAVA_ENVIRONMENT", "KafkaServer", "is_prepared", "property_text"]
 
 JAVA_ENVIRONMENT = {"LC_ALL": "C.UTF-8"}
 """Java names files in the locale's encoding: under plain C it can open none that is not ASCII."""
@@ -73,6 +73,11 @@ def property_text(value: str) -> str:
     units = value.encode("utf-16-be")
     codes = [int.from_bytes(units[i : i + 2]) for i in range(0, len(units), 2)]
     return "".join(chr(c) if 0x20 < c < 0x7F and c != 0x5C else f"\\u{c:04x}" for c in codes)
+
+
+def is_prepared(folder: Path) -> bool:
+    """Return whether a broker's folder has its settings and formatted storage."""
+    return (folder / "server.properties").exists() and (folder / "data" / "meta.properties").exists()
 
 
 def _sasl_properties(logins: Mapping[str, str]) -> str:

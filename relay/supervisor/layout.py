@@ -21,7 +21,7 @@ from relay.supervisor.settings import UpSettings
 from relay.supervisor.spark_cluster import LocalSparkCluster
 from relay.supervisor.web_part import web_part
 
-__all__ = ["Layout", "config_file_of", "lay_out"]
+__all__ = ["Layout", "config_file_of", "lay_out", "prepared_kafka"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +45,16 @@ def config_file_of(settings: UpSettings) -> Path:
     return settings.data_folder.resolve() / "run" / "relay.toml"
 
 
+def prepared_kafka(settings: UpSettings, report: Callable[[str], None]) -> KafkaServer:
+    """Fetch Kafka's jars, write its settings and format its storage."""
+    java = find_java()
+    jars = ensure_jars("kafka", java, report=report)
+    folder = settings.data_folder.resolve() / "kafka"
+    kafka = KafkaServer(java, jars, folder, settings.ports.kafka, settings.ports.kafka_controller, settings.host)
+    kafka.prepare(log_logins(open_keys(settings)))
+    return kafka
+
+
 def lay_out(
     settings: UpSettings, report: Callable[[str], None], *, parent_pid: int, running: Mapping[str, int]
 ) -> Layout:
@@ -64,11 +74,7 @@ def lay_out(
     archive = class_archive(jars, java)
     tables = part_settings(settings, jars=jars, archive=archive)
     apply_keys(tables, settings, keys)
-    kafka = None
-    if settings.event_log == "kafka":
-        kafka_jars = ensure_jars("kafka", java, report=report)
-        kafka = KafkaServer(java, kafka_jars, folder / "kafka", ports.kafka, ports.kafka_controller, settings.host)
-        kafka.prepare(log_logins(keys))
+    kafka = prepared_kafka(settings, report) if settings.event_log == "kafka" else None
     cluster = None
     if settings.spark_workers:
         cluster = LocalSparkCluster(

@@ -25,8 +25,9 @@ from relay.supervisor.data_source import claim_source
 from relay.supervisor.environment_file import ENVIRONMENT_FILE, edited_environment, read_environment_file
 from relay.supervisor.event_log import LOG_PARTS, choose_event_log
 from relay.supervisor.ingestors import adopt_spills
+from relay.supervisor.kafka_server import is_prepared
 from relay.supervisor.keys import open_keys, status_token
-from relay.supervisor.layout import config_file_of, lay_out
+from relay.supervisor.layout import config_file_of, lay_out, prepared_kafka
 from relay.supervisor.managers import check_manager_count, cluster_ports
 from relay.supervisor.moved_tables import adopt_moved_tables
 from relay.supervisor.optional_ports import OPTIONAL_PORTS, with_free_ports
@@ -193,6 +194,8 @@ class Supervisor:
             if child.part.name in LOG_PARTS:
                 self._hold_log(child, now_s)
             if now_s >= child.start_at_s:
+                if child.part.name == "kafka":
+                    self._restore_kafka()
                 child.start(now_s)
                 self._is_state_due = True
         elif (code := child.exit_code()) is not None:
@@ -218,6 +221,16 @@ class Supervisor:
         if lack and not self._is_log_waiting:
             self._report(f"{child.part.name} waits for room: {lack}")
         self._is_log_waiting = bool(lack)
+
+    def _restore_kafka(self) -> None:
+        """Write the settings and format the storage again if they were removed, as a start of the platform would."""
+        if self._settings.event_log != "kafka" or is_prepared(self._folder / "kafka"):
+            return
+        self._report(f"warning: Kafka's files in {self._folder / 'kafka'} are gone, and are created again")
+        try:
+            prepared_kafka(self._settings, self._report)
+        except RelayError as error:
+            self._report(str(error))
 
     def _watch_disk(self) -> None:
         is_full = bool(lack_of_room(self._folder, Need.SPILL if self._is_full else Need.FEEDS))
@@ -320,6 +333,10 @@ class Supervisor:
     def _end_restart(self, text: str, exit_code: int) -> None:
         request = self._request
         self._request = self._restart = None
+        try:
+            adopt_spills(self._settings, [child.part.name for child in self._children])
+        except OSError as error:
+            self._report_disk_error(error, "records of an ingestor that has ended wait for the next restart")
         self._is_state_due = True
         self.poll()
         self._report(text)

@@ -260,6 +260,9 @@ class _Spill:
         self._entries = ingestor.spill
         self._process = ingestor.process
 
+    def adopt(self):
+        pass
+
     @property
     def is_half_full(self):
         return 2 * len(self._entries) >= self._ingestor.spill_max

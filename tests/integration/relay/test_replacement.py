@@ -169,6 +169,31 @@ def test_what_the_spare_has_spilled_goes_to_the_first_ingestor_at_the_next_start
     assert values == [b"spill", b"spill-spare"]
 
 
+def test_what_the_spare_has_spilled_goes_to_the_running_ingestor_when_a_restart_ends(supervisor, tmp_path):
+    spills = {name: Spill(tmp_path / "ingestor" / name, bytes_max=2**20) for name in ("spill", "spill-spare")}
+    for name, spill in spills.items():
+        spill.append(LogEntry("topic", b"key", name.encode()))
+    spills["spill-spare"].close()
+    supervisor._end_restart("done", 0)
+    running = spills["spill"]
+    running.adopt()
+    running.append(LogEntry("topic", b"key", b"later"))
+    values = []
+    while (entry := running.peek()) is not None:
+        values.append(entry.value)
+        running.take()
+    running.close()
+    assert values == [b"spill", b"spill-spare", b"later"]
+
+
+def test_a_spare_that_still_runs_keeps_its_spill(tmp_path):
+    spill = Spill(tmp_path / "ingestor" / "spill-spare", bytes_max=2**20)
+    spill.append(LogEntry("topic", b"key", b"value"))
+    adopt_spills(UpSettings(data_folder=tmp_path), ["ingestor", SPARE])
+    assert spill.peek().value == b"value"
+    spill.close()
+
+
 def test_the_unit_starts_and_reloads_this_folder(tmp_path):
     folder = tmp_path / "my $data"
     lines = CliRunner().invoke(service, ["--data", str(folder), "--live", "--ingestors", "2"]).output.splitlines()

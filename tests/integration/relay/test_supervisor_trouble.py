@@ -128,6 +128,19 @@ def test_a_port_that_another_process_holds_makes_no_part_ready():
             other.wait()
 
 
+def test_a_kafka_whose_folder_was_removed_gets_new_files_before_it_starts_again(tmp_path):
+    said = []
+    supervisor = Supervisor(UpSettings(data_folder=tmp_path, event_log="kafka"), said.append)
+    supervisor._children = [Child(Part("kafka", WAITING, ready_port=1), tmp_path / "logs" / "kafka.log")]
+    try:
+        supervisor.poll()
+    finally:
+        supervisor.stop()
+    assert (tmp_path / "kafka" / "server.properties").exists()
+    assert (tmp_path / "kafka" / "data" / "meta.properties").exists()
+    assert any("are created again" in line for line in said)
+
+
 def test_a_cluster_id_that_begins_with_a_dash_is_an_id_and_no_option(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     dashed = uuid.UUID(bytes=b"\xf8" + bytes(15), version=4)
     monkeypatch.setattr("relay.supervisor.kafka_server.uuid.uuid4", lambda: dashed)

@@ -159,6 +159,11 @@ def test_the_commands(log, server, tmp_path, is_served):
     ):
         relay(wrong, code=2)
     assert dict(relay("settings t --json"))["retention.ms"] == "5000000"
+    relay("alter t --set retention.ms=1000000007000000")
+    relay("alter t --set retention.ms=6000000")
+    assert dict(relay("settings t --json"))["retention.ms"] == "1000000006000000"
+    relay("alter t --release")
+    assert dict(relay("settings t --json"))["retention.ms"] == "6000000"
     assert relay("sizes --json") == [("t", 0, size), ("t", 1, 0), ("t", 2, 0), ("t", 3, 0)]
     relay("purge t --yes --partition 0 --before 2")
     assert relay("list --json")[0] == ("t", 0, 2, 5)

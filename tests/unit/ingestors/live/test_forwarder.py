@@ -13,6 +13,7 @@ from ingestors.live.spill import LogEntry, Spill
 from relay.errors import RetryableError, StorageError
 from relay.eventlog import LogPosition
 from relay.eventlog.memory import MemoryEventLog
+from relay.eventlog.spill_folder import give_segments
 from relay.observability import Counters
 from relay.protocol.record_batch import record_batch
 
@@ -76,6 +77,22 @@ def test_records_go_straight_and_acknowledgements_come_in_the_next_turn(world: W
     world.forwarder.turn()
     assert world.logged() == world.acknowledged == list(range(5))
     assert world.forwarder.outstanding == 0
+
+
+def test_the_spill_of_an_ingestor_that_has_ended_is_forwarded_by_one_that_runs(tmp_path: Path) -> None:
+    running = World(tmp_path / "spill")
+    running.put([9])
+    for numbers in ([0, 1], [2]):
+        ended = World(tmp_path / "spill-spare")
+        ended.log.is_away = True
+        ended.put(numbers)
+        ended.forwarder.close()
+        give_segments(tmp_path / "spill-spare", tmp_path / "spill")
+    running.seconds = 5
+    for _ in range(4):
+        running.forwarder.turn()
+    assert sorted(running.logged()) == [0, 1, 2, 9]
+    assert list(tmp_path.rglob("*.spill")) == []
 
 
 def test_while_the_log_is_away_records_wait_and_then_come_in_order(world: World) -> None:

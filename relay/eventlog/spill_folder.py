@@ -1,0 +1,29 @@
+"""How the segments of a spill pass from an ingestor that has ended to another, which may be running."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+__all__ = ["SEGMENT_SUFFIX", "give_segments", "given_segments"]
+
+SEGMENT_SUFFIX = ".spill"
+_GIVEN = "adopted"
+"""Only a spill's owner numbers its segments, so others put theirs into this subfolder."""
+
+
+def give_segments(source: Path, target: Path) -> None:
+    """Move the segments of a spill that nobody uses to another spill.
+
+    Raises:
+        OSError: the disk refuses. What was not moved stays.
+    """
+    for segment in sorted(source.glob(f"*{SEGMENT_SUFFIX}")):
+        inbox = target / _GIVEN
+        inbox.mkdir(parents=True, exist_ok=True)
+        # A spill's numbers begin again when it is empty, but no two files have one inode.
+        segment.rename(inbox / f"{source.name}-{segment.stem}-{segment.stat().st_ino}{SEGMENT_SUFFIX}")
+
+
+def given_segments(folder: Path) -> list[Path]:
+    """Return the segments that were given to a spill, those of one source in their order."""
+    return sorted((folder / _GIVEN).glob(f"*{SEGMENT_SUFFIX}"))
