@@ -24,8 +24,9 @@ _DECISIONS_HEAD = "Why the product is built as it is."
 _SETTINGS_HEAD = """\
 Each application reads, in this order of precedence: command-line options, environment variables, its table in the TOML
 file named by `--config` or `RELAY_CONFIG`, and the defaults below. A key ends in its unit. In the environment, lists
-and maps are JSON. `relay config APPLICATION` shows the values in effect. `relay up` reads only `[up]` of its file, so
-give its parts their settings as environment variables."""
+and maps are JSON. `relay config APPLICATION` shows what these give in your shell, not what a running part
+uses. `relay up` reads only `[up]` of its file, so give its parts their settings as environment variables, or in the
+file [`environment`](operations.md#upgrade), which `relay restart` and the systemd unit read."""
 _TABLE_HEAD = "| key and variable | default | meaning |", "|---|---|---|"
 _MOST_NEEDED = (
     "RELAY_UP_LIVE",

@@ -179,7 +179,8 @@ class Worker:
             return ""
         left, wait_ns = handover
         if not left:
-            return "all feeds are handed over"
+            is_waiting = self._live is not None and self._live.has_unlogged
+            return "all feeds are handed over" + ("; their last records wait for the log" if is_waiting else "")
         return f"{left} feeds left to hand over, for at most {wait_ns // 10**9} s more"
 
     async def _empty_spill(self) -> None:

@@ -16,7 +16,10 @@ from relay.observability.room import Need
 
 __all__ = ["MAKE_ROOM", "SAMPLE_EVERY_S", "DiskState", "disk_state", "folder_sizes", "note_free_space"]
 
-MAKE_ROOM = "enlarge it, lower topic_retention_hours, or run `relay data delete` (docs/operations.md#a-full-disk)"
+MAKE_ROOM = (
+    "remove other files from it, enlarge it, lower topic_retention_hours, or run `relay data delete` "
+    "(docs/operations.md#a-full-disk)"
+)
 SAMPLE_EVERY_S = 3_600
 _DAY_S = 86_400
 _WINDOW_S = 7 * _DAY_S
@@ -51,7 +54,8 @@ class DiskState:
     def warning(self) -> str:
         """What an operator should be told; empty while there is room."""
         if self.is_full:
-            return f"the disk is full ({self}), so nothing new is stored; {MAKE_ROOM}"
+            needed = decimal(Need.FEEDS.bytes_on(self.total_bytes))
+            return f"the disk is full ({self}), so nothing new is stored until {needed} are free; {MAKE_ROOM}"
         is_filling = self.days_left is not None and self.days_left < _WARN_DAYS
         if not is_filling and self.free_bytes >= _WARN_SHARE * self.total_bytes:
             return ""

@@ -26,6 +26,7 @@ from rich.filesize import decimal
 
 __all__ = [
     "FREE_BY_HAND",
+    "RESERVE_FILE",
     "Need",
     "RoomWatch",
     "give_up_reserve",
@@ -40,7 +41,7 @@ _STEPS_A_DISK = 64
 _STEP_BYTES_MAX = 64 * 2**20
 _STEP_INODES_MAX = 256
 _RESERVE_STEPS = 4
-_RESERVE_FILE = "reserve"
+RESERVE_FILE = "reserve"
 _LOOK_EVERY_S = 0.05
 
 
@@ -95,7 +96,7 @@ def lack_of_room(folder: Path, need: Need) -> str:
 
 def keep_reserve(folder: Path) -> None:
     """Create the reserve, if it is missing and the feeds would still have room."""
-    path = folder / _RESERVE_FILE
+    path = folder / RESERVE_FILE
     size_bytes = _RESERVE_STEPS * _step_bytes(_usage(folder)[1])
     with suppress(OSError):
         is_whole = path.exists() and path.stat().st_size >= size_bytes
@@ -117,7 +118,7 @@ def give_up_reserve(folder: Path) -> None:
 def remove_reserve(folder: Path) -> None:
     """Free the reserve."""
     with suppress(OSError):
-        (folder / _RESERVE_FILE).unlink()
+        (folder / RESERVE_FILE).unlink()
 
 
 def _step_bytes(total_bytes: int) -> int:

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING
 
 from relay.access.locks import lock_file
 from relay.errors import RetryableError, SettingsError, StorageError
+from relay.observability.room import RESERVE_FILE
 from relay.supervisor.data_folder import read_state
 from relay.tables.folder_source import SOURCE_FILE
 from relay.tables.settings import TableSettings, folder_tables
@@ -180,7 +181,7 @@ def _stage_small_files(source: Path, stage: Path) -> None:
     for path in source.iterdir():
         if path.name in _SMALL_FOLDERS:
             shutil.copytree(path, stage / path.name)
-        elif path.is_file() and not path.suffix:
+        elif path.is_file() and not path.suffix and path.name != RESERVE_FILE:
             shutil.copy2(path, stage)
 
 

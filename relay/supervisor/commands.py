@@ -164,15 +164,14 @@ def restart(*, config: Path | None, **overrides: Any) -> None:
     the data folder's file ``environment`` are read again, and the RELAY_ variables of this command are added.
 
     \b
-    Exit codes: 0 all replaced, 1 a new part failed or the platform is not running, 2 refused before any change.
+    Exit codes: 0 all replaced, 1 a new part failed or the platform is not running, 2 refused before any change,
+    4 refused because the disk is full.
     """
     settings = _settings(overrides, config, is_quiet=False)
     folder = settings.data_folder.resolve()
     state = read_state(folder)
     if state is None:
-        raise RelayError(
-            f"the platform is not running in {folder} (--data names another folder); start it with: {own_command()} up"
-        )
+        raise RelayError(_not_running(folder, overrides["data_folder"], config))
     if not state["parts"]:
         raise RetryableError(f"the relay up on {folder} is starting or stopping; try again")
     if state.get("restart_level") != RESTART_LEVEL:
@@ -221,7 +220,8 @@ def status(*, config: Path | None, shows_all: bool, as_json: bool, **overrides: 
 
     If no platform runs here and no data folder is named, it describes the relay that the client is set to use.
 
-    Exit codes: 0 all ready, 1 something is not ready, a live feed or a recording fails, or the platform is not running.
+    Exit codes: 0 all ready; 1 something is not ready, a live feed or a recording fails, the disk is full, or the
+    platform is not running.
     """
     settings = _settings(overrides, config, is_quiet=True)
     folder = settings.data_folder.resolve()
@@ -237,20 +237,25 @@ def status(*, config: Path | None, shows_all: bool, as_json: bool, **overrides: 
         usage = {} if disk is None else {"disk": asdict(disk) | {"folders": sizes, "warning": disk.warning}}
         click.echo(json.dumps({"running": state is not None, "data_folder": str(folder), "parts": parts, **usage}))
     elif disk is None:
-        click.echo(
-            f"not ok: the platform is not running in {folder} (--data names another folder); "
-            f"start it with: {own_command()} up"
-        )
+        click.echo(f"not ok: {_not_running(folder, overrides['data_folder'], config)}")
     else:
         warnings = list(filter(None, (disk.warning, *(text for part in parts for text in part.get("warnings", ())))))
-        click.echo(verdict(parts, warnings))
+        click.echo(verdict(parts, warnings, is_disk_full=disk.is_full))
         for warning in warnings:
             click.echo(f"warning: {warning}")
         for table in tables_of(parts, shows_all=shows_all):
             table_console().print(table)
         largest = ", ".join(f"{name} {decimal(size)}" for name, size in list(sizes.items())[:3])
         click.echo(f"data: {decimal(sum(sizes.values()))} in {folder} ({largest}); disk: {disk}")
-    raise SystemExit(0 if parts and all(map(is_working, parts)) else 1)
+    is_storing = disk is not None and not disk.is_full
+    raise SystemExit(0 if is_storing and parts and all(map(is_working, parts)) else 1)
+
+
+def _not_running(folder: Path, data: Path | None, config: Path | None) -> str:
+    given = {"--data": data, "--config": config}
+    options = "".join(f" {name} {shlex.quote(str(path))}" for name, path in given.items() if path is not None)
+    start = f"start it with: {own_command()} up{options}"
+    return f"the platform is not running in {folder} (--data names another folder); {start}"
 
 
 def _settings(overrides: dict[str, Any], config: Path | None, *, is_quiet: bool) -> UpSettings:

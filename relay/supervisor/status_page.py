@@ -182,11 +182,13 @@ def is_working(part: Mapping[str, Any]) -> bool:
     return not _faults(part)
 
 
-def verdict(parts: Sequence[Mapping[str, Any]], warnings: Sequence[str] = ()) -> str:
+def verdict(parts: Sequence[Mapping[str, Any]], warnings: Sequence[str] = (), *, is_disk_full: bool = False) -> str:
     """Return the line that explains the exit code, and says if something needs a look although that is 0."""
     if not parts:
         return "not ok: no part has started yet"
-    if faults := [f"{part['name']} ({fault})" for part in parts for fault in _faults(part)]:
+    faults = ["the disk is full"] if is_disk_full else []
+    faults += [f"{part['name']} ({fault})" for part in parts for fault in _faults(part)]
+    if faults:
         return f"not ok: {', '.join(faults)}"
     counts = {
         "warnings": len(warnings),

@@ -237,6 +237,9 @@ def _run(settings: JobSettings, deletion: Deletion, *, dry_run: bool, yes: bool)
         _show_tables(settings, [replace(deletion, kind=one.kind) for one in plan])
         for one in plan:
             click.echo(_line(one))
+        if not deletion.of_source:
+            until = format_ns(deletion.end_ns - deletion.end_ns % 10**9)
+            click.echo(f"Rows before {until} that were received but are not stored yet go too; --end keeps them.")
         if deletion.imported_from and tables.has_replaced(deletion):
             click.echo("This import replaced stored rows. They cannot be restored; fetch or import them again.")
         if not _is_wanted(dry_run=dry_run, yes=yes):

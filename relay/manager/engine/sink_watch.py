@@ -91,7 +91,7 @@ class SinkWatch:
             return Unstored(f"whether it is stored is unknown: {self.read_error}", oldest.noted_ns)
         reason = (
             f"received, but not stored since {format_ns(oldest.time_ns)}; "
-            "see the event log and the jobs in `relay status`"
+            "see the disk, the event log and the jobs in `relay status --all`"
         )
         return Unstored(reason, oldest.noted_ns)
 

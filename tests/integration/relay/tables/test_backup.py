@@ -71,6 +71,12 @@ def files_in(folder, pattern="*"):
     return {path: path.stat().st_ino for path in folder.rglob(pattern) if path.is_file()}
 
 
+def test_the_reserve_is_not_copied(data, lake, tmp_path):
+    (data / "reserve").write_bytes(bytes(2**20))
+    back_up(data, tmp_path / "copy")
+    assert not (tmp_path / "copy" / "reserve").exists()
+
+
 def test_a_later_backup_copies_only_what_is_new_and_drops_what_is_gone(data, lake, tmp_path):
     copy = tmp_path / "copy"
     (data / "keys").mkdir(mode=0o700)
