@@ -33,14 +33,23 @@ def test_the_state_of_bars_is_upgraded(files):
     shards = resharded(snapshot.shards, 3, BarParameters(BarRules(), periods, 0))
     assert tickers
     for one in tickers.values():
-        one |= {"finder": {}, "overtaken": 0, "gaps": one["gaps"] | {"holes": [], "overdue": []}}
+        one |= {
+            "finder": {},
+            "overtaken": 0,
+            "rivals": {"runs": []},
+            "gaps": one["gaps"] | {"holes": [], "overdue": []},
+        }
     assert {name: one for shard in shards for name, one in json.loads(shard.builder.encode()[12:]).items()} == tickers
 
 
 def test_the_state_of_triggers_is_upgraded(files):
     released = msgspec.msgpack.decode(files["triggers-state"][12:])
     [shard] = [TriggerEvaluator(data, lateness_ns=0) for data in decode_snapshot(files["triggers-state"]).shards]
-    assert shard.matcher.encode() == released["matcher"]
+    expected = json.loads(released["matcher"][20:])
+    assert expected["ticks"]
+    for one in expected["ticks"]:
+        one["rivals"] = {"runs": []}
+    assert json.loads(shard.matcher.encode()[20:]) == expected
     assert shard.trigger_ids
     parts = split_shards([shard], 4, lateness_ns=0)
     assert sorted(name for part in parts for name in part.trigger_ids) == sorted(shard.trigger_ids)
