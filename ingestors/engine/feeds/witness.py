@@ -29,6 +29,7 @@ _LAG_MAX_NS = 10 * NANOSECONDS
 """How much further REST is presumed to be behind: at first, and at most once it was seen to be."""
 _CONFIRM_NS = 3 * NANOSECONDS
 _TRADING_SECONDS = 5
+_TRADING_PAUSE_NS = 5 * NANOSECONDS // 2
 """Hidden orders trade without changing the best levels, but hardly in so many seconds close together."""
 _UNWITNESSED_NS = 10 * NANOSECONDS
 """Once a request has failed, a silence of this length is unproved, and a single trade counts."""
@@ -201,7 +202,7 @@ class ChannelWatch:
         if not self._has_amounts:
             return
         silence = self._silence
-        is_recent = now_ns - silence.traded_ns < _UNWITNESSED_NS
+        is_recent = now_ns - silence.traded_ns < _TRADING_PAUSE_NS
         silence.trading_seconds = silence.trading_seconds + 1 if is_recent else 1
         silence.traded_ns = now_ns
         is_only_witness = silence.is_unanswered and now_ns - self.proved_ns >= _UNWITNESSED_NS

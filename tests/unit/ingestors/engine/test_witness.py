@@ -128,3 +128,11 @@ def test_a_hidden_order_that_trades_now_and_then_raises_no_suspicion():
         channel.on_trade(now_s * S)
         channel.on_answer(OWN, OWN, now_s * S, now_s * S)
     assert (channel.is_suspected, channel.proved_ns) == (False, 379 * S)
+
+
+def test_a_few_trades_some_seconds_apart_do_not_outweigh_a_witness_that_agrees():
+    channel = watch()
+    for now_s in (10, 19, 28, 31, 32, 40):
+        channel.on_trade(now_s * S)
+    channel.on_answer(OWN, OWN, 41 * S, 41 * S)
+    assert (channel.is_suspected, channel.proved_ns) == (False, 40 * S)
