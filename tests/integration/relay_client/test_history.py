@@ -73,11 +73,10 @@ def test_an_end_in_the_future_is_told_as_missing_and_is_no_failure(world):
         assert first.status is RequestStatus.OK
         assert len(first) >= 5
         assert first.missing[-1].end_ns == asked.end_ns
-        sent = len(world.manager.submits)
         again = client.history(BTC, start=asked.start_ns, end=first.missing[0].start_ns + 1, unit="ns")
-        assert len(again) == len(first)
-        # Only the open bar is missing now, unless a minute has just closed: then it is fetched.
-        assert len(world.manager.submits) - sent == len(again.requests)
+    assert again.status is RequestStatus.OK
+    # Only the bar that was open is missing. It is asked for only if its minute has closed meanwhile.
+    assert len(again.requests) == len(again) - len(first) <= 1
 
 
 def test_a_limit_asks_for_the_rest_after_what_is_there_and_ends_the_range(world):

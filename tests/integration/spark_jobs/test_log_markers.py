@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import uuid
 
 import pytest
@@ -15,6 +16,7 @@ from relay.observability import Counters
 from spark_jobs.runtime.causes import loss_warnings
 from spark_jobs.runtime.topic_reader import TopicReader
 from tests.support.kafka import RunningKafka, flip_batches
+from tests.support.processes import wait_until
 
 pytestmark = pytest.mark.kafka
 
@@ -27,15 +29,8 @@ def test_markers_of_transactions_at_the_end_are_gone_over_case_112(kafka: Runnin
     try:
         log.ensure_topics(platform_topics(prefix=prefix, partitions=1, retention_hours=1))
         log.append(topic, key=b"k", value=b"plain").result(30)
-        producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, "transactional.id": prefix})
-        producer.init_transactions(30)
-        producer.begin_transaction()
-        producer.produce(topic, key=b"k", value=b"kept")
-        producer.commit_transaction(30)
-        producer.begin_transaction()
-        producer.produce(topic, key=b"k", value=b"aborted")
-        producer.flush(30)
-        producer.abort_transaction(30)
+        _transact(kafka, log, topic, b"kept")
+        _transact(kafka, log, topic, b"aborted", is_aborted=True)
         # plain 0, kept 1, marker 2, aborted 3, marker 4
         assert log.end_offsets(topic)[0] == 5
         values = [record.value for record in read_range(log, topic, starts={0: 0}, ends={0: 5})]
@@ -53,7 +48,7 @@ def test_a_stretch_that_ends_with_a_marker_is_followed_while_records_keep_coming
     topic = f"t-{uuid.uuid4()}"
     try:
         log.ensure_topics([TopicSpec(topic, 1, 3_600_000)])
-        _transact(kafka, topic, b"kept")
+        _transact(kafka, log, topic, b"kept")
         end = log.end_offsets(topic)[0]
         follower = log.follow({topic: {0: 0}})
         for _ in range(1_000):
@@ -85,7 +80,9 @@ def test_no_more_than_a_bound_is_kept_while_one_partition_does_not_answer(kafka:
         log.close()
 
 
-def _transact(kafka: RunningKafka, topic: str, value: bytes, *, is_aborted: bool = False) -> None:
+def _transact(kafka: RunningKafka, log: KafkaEventLog, topic: str, value: bytes, *, is_aborted: bool = False) -> None:
+    """Write one record in a transaction, and wait for its marker: the broker answers before it has written that."""
+    end = log.end_offsets(topic)[0] + 2
     producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, "transactional.id": str(uuid.uuid4())})
     producer.init_transactions(30)
     producer.begin_transaction()
@@ -95,6 +92,15 @@ def _transact(kafka: RunningKafka, topic: str, value: bytes, *, is_aborted: bool
         producer.abort_transaction(30)
     else:
         producer.commit_transaction(30)
+    wait_until(lambda: log.end_offsets(topic)[0] == end, what="the transaction's marker")
+
+
+def _never_a_header(seed: int) -> bytes:
+    """Return a value that does not compress, and of which no part reads as the header of a batch.
+
+    After a wrong checksum librdkafka parses on from within the batch, and aborts at a format of 0 with a tiny length.
+    """
+    return bytes(random.Random(seed).choices(range(3, 256), k=1_000))
 
 
 @pytest.mark.parametrize("is_last", [False, True])
@@ -105,8 +111,8 @@ def test_a_batch_that_fails_its_checksum_is_skipped_and_counted(kafka: RunningKa
         log.append(topic, key=b"k", value=b"before").result(30)
         [segment] = kafka.server.folder.glob(f"data/{topic}-0/*.log")
         position = segment.stat().st_size
-        for _ in range(5):
-            log.append(topic, key=b"k", value=uuid.uuid4().bytes * 20)
+        for seed in range(5):
+            log.append(topic, key=b"k", value=_never_a_header(seed))
         assert log.flush(30) == 0
         flip_batches(segment, position)
         for _ in range(0 if is_last else 20):
