@@ -18,6 +18,12 @@ BUSY_RATE, BUSY_SINCE_NS = 20, int(time.time()) * 10**9
 """These markets trade steadily, and the exchange serves the same trades after a restart."""
 
 
+def drive_busy_markets(patch: pytest.MonkeyPatch) -> None:
+    """Set the environment from which a platform's simulation learns of the busy markets."""
+    busy = (f"{ticker} {BUSY_RATE} {format_ns(BUSY_SINCE_NS)}" for ticker in BUSY_TICKERS)
+    patch.setenv("MARKET_RELAY_SIMULATION_DRIVE", " ".join(busy))
+
+
 def _rank(item):
     """Tests with a platform of their own run first, because the shared one takes a quarter of a core once it is up.
 
@@ -45,8 +51,7 @@ def pytest_collection_finish(session):
 def platform(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Platform]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("RELAY_INGESTOR_BAR_SETTLING_SECONDS", '{"BINANCE": 8}')
-        busy = (f"{ticker} {BUSY_RATE} {format_ns(BUSY_SINCE_NS)}" for ticker in BUSY_TICKERS)
-        patch.setenv("MARKET_RELAY_SIMULATION_DRIVE", " ".join(busy))
+        drive_busy_markets(patch)
         running = Platform(tmp_path_factory.mktemp("platform") / "data")
     yield running
     running.close()
