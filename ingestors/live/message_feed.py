@@ -64,6 +64,7 @@ class MessageFeed(Feed):
         self._current = b""
         self._unit = self._amount_unit() if self._kind is QUOTE else ""
         self._told = engine.state
+        self._is_resubscribing = False
         if self._kind.has_state:
             engine.follow_state()
 
@@ -126,6 +127,10 @@ class MessageFeed(Feed):
             case Messages():
                 self._on_messages(event)
             case Connected():
+                if self._is_resubscribing and self._engine.present is not None:
+                    # Messages of the ended subscription have begun a run, and those up to the new one are lost.
+                    self._interrupt()
+                self._is_resubscribing = False
                 self._engine.on_connected()
             case Carried(_, proof):
                 self.proof = proof
@@ -137,7 +142,7 @@ class MessageFeed(Feed):
                 # The message that could not be read is missing from the run.
                 self._on_fault(event)
                 self._interrupt()
-                self._resubscribe()
+                self._subscribe_again()
             case Refused():
                 self._on_fault(event)
         self._wake()
@@ -286,4 +291,8 @@ class MessageFeed(Feed):
             self._current = b""
             self._shared.counters.add(f"live.{self._kind.name}.resynchronized")
             _LOG.warning("feed_out_of_sequence", ticker=event.ticker, kind=self._kind.name, reason=fault)
-            self._resubscribe()
+            self._subscribe_again()
+
+    def _subscribe_again(self) -> None:
+        self._is_resubscribing = True
+        self._resubscribe()

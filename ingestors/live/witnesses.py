@@ -24,6 +24,7 @@ from relay.protocol.v1.book_pb2 import Quote
 __all__ = ["Channel", "Witnesses"]
 
 _LOG = structlog.get_logger(__name__)
+_LATE_NS = 3 * 10**9
 _AT_ONCE = 64
 
 
@@ -79,6 +80,7 @@ class Witnesses:
         self._counters = counters
         self._watched: dict[str, _Watched] = {}
         self._polls: dict[str, asyncio.Task[None]] = {}
+        self._asked_ns: dict[str, int] = {}
 
     def add(self, channel: Channel) -> None:
         """Watch a channel."""
@@ -114,6 +116,8 @@ class Witnesses:
         """``offset_ns`` is the wall clock minus the monotonic one."""
         channel = one.channel
         if not self._hears(one, now_ns):
+            if now_ns - self._asked_ns.get(channel.source, now_ns) >= _LATE_NS:
+                one.watch.on_answer_late()
             self._compare(one, now_ns)
             if one.watch.is_suspected and one.watch.falls_mute(channel.passed_ns() - offset_ns, now_ns):
                 self._on_mute(one)
@@ -188,10 +192,13 @@ class Witnesses:
                 if prices.markets_max is None:
                     # The others come along for nothing, and are then due together.
                     tickers.update(one.ticker for one in own if one.watch.is_settled(now_ns))
+                self._asked_ns[source] = now_ns
                 await self._ask(prices, [one for one in own if one.ticker in tickers], now_ns)
+                del self._asked_ns[source]
                 await self._clock.sleep_ns(prices.pause_ns)
         finally:
             del self._polls[source]
+            self._asked_ns.pop(source, None)
 
     async def _ask(self, prices: BestPrices, asked: Sequence[_Watched], asked_ns: int) -> None:
         for one in asked:
@@ -214,7 +221,9 @@ class Witnesses:
         if quote is None or not _is_comparable(one):
             one.watch.on_unanswered(now_ns)
             return
-        sighting = one.watch.on_answer(channel.feed.best, best_of(quote), asked_ns, now_ns)
+        other = self._watched.get(one.sibling)
+        sibling = None if other is None or other.channel.feed.is_in_doubt else other.channel.feed.best
+        sighting = one.watch.on_answer(channel.feed.best, best_of(quote), asked_ns, now_ns, sibling=sibling)
         if sighting is Sighting.PRESENT_STATE and channel.begins_empty and not channel.feed.is_in_doubt:
             channel.note({"quote": quote.SerializeToString()})
             channel.deliver(Messages(one.ticker, [quote]))

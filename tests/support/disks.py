@@ -8,6 +8,8 @@ from contextlib import contextmanager, suppress
 
 import pytest
 
+from tests.support.processes import wait_until
+
 _SHUTDOWN = 0x8004587D
 _WITHOUT_FLUSH = 2
 """ext4's EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH: neither data nor the journal is written any more."""
@@ -51,7 +53,10 @@ class Disk:
             os.close(descriptor)
 
     def power_on(self):
-        _run("umount", self.folder)
+        # A killed process counts as ended while its other threads still hold files.
+        wait_until(
+            lambda: subprocess.run(["umount", self.folder], check=False).returncode == 0, what="the disk to be free"
+        )
         self.mount()
 
 
@@ -86,7 +91,5 @@ def _run(*command):
         done = subprocess.run(command, capture_output=True, text=True, check=False)
     except FileNotFoundError:
         pytest.skip(f"a small disk needs {command[0]}")
-    if command[0] == "umount":
-        assert done.returncode == 0, done.stderr
     if done.returncode:
         pytest.skip(f"this machine does not allow a small disk: {done.stderr.strip()}")

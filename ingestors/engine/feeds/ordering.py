@@ -37,6 +37,9 @@ class Latest:
 
     def __init__(self) -> None:
         self._time_ns = 0
+        self._received_ns = 0
+        self._stood_ns: int | None = None
+        """The time of the last state that stood for so long that its repeat would look like a step of the clock."""
         self._seen: set[bytes] = set()
 
     @property
@@ -45,11 +48,14 @@ class Latest:
         return None, self._time_ns
 
     def take(self, message: Any) -> Sequence[Any]:
-        if message.timestamp < self._time_ns - _STEP_BACK_NS:
+        if message.timestamp < self._time_ns - _STEP_BACK_NS and not self._is_overtaken(message):
             # Dropping it, and all that follow it, would leave an old state standing.
             raise OutOfSequence("the exchange's time fell by more than 3 s")
+        if message.timestamp > self._time_ns + _STEP_BACK_NS:
+            self._stood_ns = self._time_ns
         if message.timestamp > self._time_ns:
             self._time_ns = message.timestamp
+            self._received_ns = message.received_at
             self._seen = set()
         # While a connection is replaced, both deliver each message, with different times of receipt.
         received_ns = message.received_at
@@ -60,6 +66,12 @@ class Latest:
             return ()
         self._seen.add(content)
         return (message,)
+
+    def _is_overtaken(self, message: Any) -> bool:
+        """Return whether it is a new connection's first state, which the replaced connection has gone beyond."""
+        is_dated = message.timestamp != message.received_at
+        has_waited = 0 < self._received_ns - message.received_at < _OVERLAP_NS
+        return bool(is_dated and (has_waited or message.timestamp == self._stood_ns))
 
 
 class Rising:

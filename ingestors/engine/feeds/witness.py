@@ -5,7 +5,8 @@
     silent ──(a witness agrees)──► proved quiet
        └────(a witness differs)──► suspected ──(no message follows on the connection)──► mute
 
-REST may lag, so it must differ twice. The time of a suspected channel is unproved meanwhile.
+REST may lag, so it must differ twice. Trades may be hidden, so a witness that agrees outweighs them. The time of a
+suspected channel is unproved meanwhile.
 
 Times are monotonic.
 """
@@ -30,7 +31,9 @@ _LAG_MAX_NS = 10 * NANOSECONDS
 _CONFIRM_NS = 3 * NANOSECONDS
 _TRADING_SECONDS = 5
 _TRADING_PAUSE_NS = 5 * NANOSECONDS // 2
-"""Hidden orders trade without changing the best levels, but hardly in so many seconds close together."""
+"""Hidden orders trade without changing the best levels, but seldom in so many seconds close together."""
+_TRADING_SECONDS_MAX = 30
+"""After so many, a witness that shows no change is taken to be frozen."""
 _UNWITNESSED_NS = 10 * NANOSECONDS
 """Once a request has failed, a silence of this length is unproved, and a single trade counts."""
 _FIRST_POLL_NS = NANOSECONDS
@@ -39,7 +42,8 @@ _UNPROVED_NS = 30 * NANOSECONDS
 """Twice the usual time between two polls."""
 _AGAIN_NS = 5 * NANOSECONDS
 _AGAIN_MAX_NS = 300 * NANOSECONDS
-_CALM_FACTOR = 8
+_CURED_NS = 20 * NANOSECONDS
+"""A new subscription that has worked for so long was worth it, and the next one does not wait."""
 
 
 class Best(NamedTuple):
@@ -98,6 +102,21 @@ class _Suspicion:
 
 
 @dataclass(slots=True)
+class _Answer:
+    """What REST has shown since a time.
+
+    Attributes:
+        is_newer: REST has changed to it from the channel's own state.
+        may_be_old: nothing shows that it is newer than the channel's last message, from which it differs.
+    """
+
+    shown: Best
+    since_ns: int
+    is_newer: bool
+    may_be_old: bool = False
+
+
+@dataclass(slots=True)
 class _Silence:
     """What is known since the last message."""
 
@@ -131,6 +150,7 @@ class ChannelWatch:
         self._polled_ns = 0
         self._lag_ns = _LAG_NS
         self._accusing: Best | None = None
+        self._answer: _Answer | None = None
         self._mutes = 0
         self._resubscribed_ns = 0
         self.proved_ns = now_ns
@@ -178,12 +198,23 @@ class ChannelWatch:
         self._polled_ns = now_ns
         self._silence.is_unanswered = True
 
-    def on_answer(self, own: Best | None, shown: Best, asked_ns: int, now_ns: int) -> Sighting:
-        """Take the best levels by REST. ``own`` is None before any message."""
+    def on_answer_late(self) -> None:
+        """A request is taking so long that it may as well have failed."""
+        self._silence.is_unanswered = True
+
+    def on_answer(
+        self, own: Best | None, shown: Best, asked_ns: int, now_ns: int, *, sibling: Best | None = None
+    ) -> Sighting:
+        """Take the best levels by REST. ``own`` is None before any message; ``sibling`` is the other channel's."""
         self._silence.is_unanswered = False
+        if (answer := self._answer) is None or not self._agree(answer.shown, shown):
+            is_newer = answer is not None and own is not None and self._agree(answer.shown, own)
+            answer = self._answer = _Answer(shown, asked_ns, is_newer)
         if own is None:
             self._polled_ns = asked_ns
-            return self._while_waiting(shown, asked_ns, now_ns)
+            is_refuted = not self._agree(sibling, shown) if sibling is not None else answer.may_be_old
+            return Sighting.NOTHING if is_refuted else self._while_waiting(shown, asked_ns, now_ns)
+        answer.may_be_old = not self._agree(own, shown) and answer.since_ns < self._silence.since_ns
         seen_ns = asked_ns - self._lag_ns
         # It cannot outweigh what another channel has just proved.
         if seen_ns > self.proved_ns + _SETTLE_NS:
@@ -206,8 +237,11 @@ class ChannelWatch:
         silence.trading_seconds = silence.trading_seconds + 1 if is_recent else 1
         silence.traded_ns = now_ns
         is_only_witness = silence.is_unanswered and now_ns - self.proved_ns >= _UNWITNESSED_NS
-        if is_only_witness or silence.trading_seconds >= _TRADING_SECONDS:
+        if is_only_witness or silence.trading_seconds >= _TRADING_SECONDS_MAX:
             self._suspect(None, now_ns, is_confirmed=True)
+        elif silence.trading_seconds >= _TRADING_SECONDS:
+            waited_ns = 0 if silence.suspicion is None else now_ns - silence.suspicion.since_ns
+            self._suspect(None, now_ns, is_confirmed=waited_ns >= self._rules.patience_ns + _CONFIRM_NS)
 
     def falls_mute(self, passed_ns: int, now_ns: int) -> bool:
         """Return, once, whether the channel has left out a change. Its connection has delivered all up to a time."""
@@ -217,9 +251,13 @@ class ChannelWatch:
         if not suspicion.is_confirmed or passed_ns - suspicion.since_ns < self._rules.patience_ns:
             return False
         self._accusing = suspicion.shown
+        answer = self._answer
+        if answer is not None and answer.shown == suspicion.shown and answer.since_ns <= suspicion.since_ns:
+            # REST has shown nothing else since, so it may have frozen before the last message.
+            answer.may_be_old |= not answer.is_newer
         self.on_heard(0, now_ns)
         self.is_mute = True
-        if now_ns - self._resubscribed_ns >= _CALM_FACTOR * self._pause_ns():
+        if self.proved_ns - self._resubscribed_ns >= _CURED_NS:
             self._mutes = 0
         return True
 
@@ -244,11 +282,14 @@ class ChannelWatch:
             # If a new subscription has not ended the difference, the two only disagree, and the time stays unproved.
             if shown != self._accusing:
                 is_repeated = suspicion is not None and now_ns - suspicion.since_ns >= _CONFIRM_NS
-                self._suspect(shown, now_ns, is_confirmed=is_prompt or is_repeated)
+                may_be_old = self._answer is not None and self._answer.may_be_old
+                self._suspect(shown, now_ns, is_confirmed=is_prompt or (is_repeated and not may_be_old))
+            elif not is_prompt:
+                silence.is_unanswered = True
             return
-        if suspicion is not None:
+        if suspicion is not None and suspicion.shown is not None:
             self._lag_ns = min(max(self._lag_ns, now_ns - silence.since_ns), _LAG_MAX_NS)
-            silence.suspicion = None
+        silence.suspicion = None
         self._accusing = None
         if silence.is_quiet(now_ns):
             self.proved_ns = max(self.proved_ns, seen_ns)

@@ -8,9 +8,11 @@ from itertools import pairwise
 
 import pytest
 
+from ingestors.engine.feeds.values import BadTrade, Connected, Messages
 from ingestors.engine.values import ListingStatus
 from relay.protocol.books.stored import missing_of
 from relay.protocol.ranges import Range
+from relay.protocol.v1.book_pb2 import Quote
 from relay_client import BookUnavailable
 from tests.support.true_exchange import S
 from tests.support.true_world import START_NS, TrueWorld
@@ -238,3 +240,15 @@ async def test_a_step_of_the_hosts_clock_proves_no_quote_of_the_future():
     await world.run(3)
     [feed] = [one for name, one in world.feeds.items() if "quote" in name]
     assert 0 < feed._engine.quiet_until_ns <= world.now_ns
+
+
+@in_loop
+async def test_a_run_that_the_rest_of_an_ended_subscription_begins_does_not_reach_into_the_next():
+    world = await started("BTC")
+    (ticker,) = world.tickers
+    feed = world.feeds[f"{ticker}|quote"]
+    feed.on_event(BadTrade(ticker, "unreadable"))
+    feed.on_event(Messages(ticker, [Quote(ticker=ticker, timestamp=world.now_ns, received_at=world.now_ns)]))
+    assert not feed.is_waiting
+    feed.on_event(Connected(ticker))
+    assert feed.is_waiting

@@ -23,6 +23,20 @@ def test_latest_drops_older_messages_and_the_repeats_of_a_second_connection():
     assert ready[0].received_at == T0 + SECOND
 
 
+def test_the_old_first_state_of_a_new_connection_is_dropped_but_a_step_of_the_exchanges_clock_is_a_fault():
+    def fault_of(*later):
+        engine = MessageEngine(Latest, quiet_ns=SECOND)
+        ready, fault = engine.on_messages([bid(0, received_ns=5), *(bid(n, received_ns=5) for n in range(40, 46))], T0)
+        assert (len(ready), fault) == (7, "")
+        ready, fault = engine.on_messages(later, T0)
+        assert ready == []
+        return fault
+
+    # One has waited for the old connection, and the other repeats the state of a quiet time.
+    assert fault_of(bid(40, received_ns=SECOND), bid(0, received_ns=46 * SECOND)) == ""
+    assert fault_of(bid(40, received_ns=6 * SECOND)) == "the exchange's time fell by more than 3 s"
+
+
 class Deltas:
     """Like a book: each message must continue the one before."""
 

@@ -1,6 +1,8 @@
 """What a witness says about a silent channel."""
 
-from ingestors.engine.feeds.witness import QUOTE_RULES, Best, ChannelWatch, Sighting
+import pytest
+
+from ingestors.engine.feeds.witness import BOOK_RULES, QUOTE_RULES, Best, ChannelWatch, Sighting
 
 S = 10**9
 OWN = Best.of((100, 5, 101, 5), (0, 0))
@@ -116,7 +118,6 @@ def test_frozen_rest_proves_nothing_while_the_market_trades():
         channel.on_trade(now_s * S)
         channel.on_answer(OWN, OWN, now_s * S, now_s * S)
     assert channel.proved_ns < 2 * S
-    assert channel.falls_mute(8 * S, 8 * S)
     for now_s in (50, 51):
         channel.on_trade(now_s * S)
     assert channel.on_answer(None, OWN, 51 * S, 51 * S) is Sighting.NOTHING
@@ -136,3 +137,75 @@ def test_a_few_trades_some_seconds_apart_do_not_outweigh_a_witness_that_agrees()
         channel.on_trade(now_s * S)
     channel.on_answer(OWN, OWN, 41 * S, 41 * S)
     assert (channel.is_suspected, channel.proved_ns) == (False, 40 * S)
+
+
+def test_rest_that_still_shows_what_the_channel_has_replaced_raises_no_alarm_and_begins_no_run():
+    channel = watch()
+    channel.on_answer(OWN, OWN, 10 * S, 10 * S)
+    channel.on_heard(59 * S, 60 * S)
+    for now_s in range(63, 120, 3):
+        channel.on_answer(MORE, OWN, now_s * S, now_s * S)
+        assert not channel.falls_mute((now_s + 1) * S, (now_s + 1) * S)
+    assert channel.is_unproved(120 * S)
+    channel.on_heard(0, 121 * S)
+    assert channel.on_answer(None, OWN, 125 * S, 125 * S) is Sighting.NOTHING
+    assert channel.on_answer(None, MORE, 135 * S, 135 * S) is Sighting.PRESENT_STATE
+
+
+@pytest.mark.parametrize(("first", "sighting"), [(OWN, Sighting.PRESENT_STATE), (MORE, Sighting.NOTHING)])
+def test_what_rest_has_accused_a_channel_with_begins_a_run_only_if_rest_had_reached_the_channel(first, sighting):
+    channel = watch()
+    for now_s, shown in ((4, first), (14, MORE), (18, MORE)):
+        channel.on_answer(OWN, shown, now_s * S, now_s * S)
+    assert channel.falls_mute(18 * S, 18 * S)
+    assert channel.on_answer(None, MORE, 60 * S, 60 * S) is sighting
+
+
+def test_no_run_begins_with_a_quote_that_the_book_contradicts():
+    channel = watch()
+    assert channel.on_answer(None, OWN, S, S, sibling=MORE) is Sighting.NOTHING
+    assert channel.on_answer(None, MORE, 11 * S, 11 * S, sibling=MORE) is Sighting.PRESENT_STATE
+
+
+@pytest.mark.parametrize("rules", [QUOTE_RULES, BOOK_RULES])
+def test_hidden_trades_in_every_second_raise_an_alarm_only_after_half_a_minute_of_agreement(rules):
+    channel = ChannelWatch(rules, 0)
+    for now_s in range(300, 345):
+        channel.on_trade(now_s * S)
+        if channel.poll_due_ns(is_waiting=False) <= now_s * S:
+            channel.on_polled(now_s * S)
+            channel.on_answer(OWN, OWN, now_s * S, now_s * S)
+        if channel.falls_mute(now_s * S, now_s * S):
+            break
+    assert channel.is_mute
+    assert now_s >= 329
+
+
+def test_frequent_trades_are_enough_where_nobody_answers():
+    channel = watch()
+    for now_s in range(2, 12):
+        channel.on_trade(now_s * S)
+    assert channel.falls_mute(11 * S, 11 * S)
+
+
+def test_a_silence_of_ten_seconds_is_unproved_while_a_request_hangs():
+    channel = watch()
+    assert not channel.is_unproved(10 * S)
+    channel.on_answer_late()
+    assert channel.is_unproved(10 * S)
+
+
+def test_a_channel_that_each_subscription_cures_for_a_while_never_waits_for_the_next():
+    channel = watch()
+    for now_s in range(40, 2_000, 40):
+        channel.on_heard((now_s - 6) * S, (now_s - 5) * S)
+        assert falls_mute_at(channel, Best(now_s, 0, 1, 0), now_s)
+        assert channel.subscribes_again((now_s + 2) * S)
+
+
+def test_rest_that_keeps_disagreeing_is_as_good_as_no_answer():
+    channel = watch()
+    assert falls_mute_at(channel, MORE, 5)
+    channel.on_heard(19 * S, 20 * S)
+    channel.on_answer(OWN, MORE, 23 * S, 23 * S)
+    assert (channel.is_suspected, channel.is_unproved(30 * S)) == (False, True)
