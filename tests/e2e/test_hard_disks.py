@@ -4,6 +4,7 @@ import json
 import os
 import signal
 import threading
+import time
 from contextlib import closing, contextmanager, suppress
 
 import psutil
@@ -127,6 +128,7 @@ def test_a_full_disk_loses_nothing_and_the_commands_make_room(disk, platform, mo
         _wait_until_stored(client, ticks + more_ticks, quotes + more_quotes)
     assert _identities(platform) == identities
 
+    filled_ns = time.time_ns()
     disk.fill()
     wait_until(lambda: _said(platform).count("is full, so nothing new is stored") == 2, what="the warning")
     files = set(platform.folder.glob("lake/warehouse/market*/books/data/**/*.parquet"))
@@ -143,6 +145,18 @@ def test_a_full_disk_loses_nothing_and_the_commands_make_room(disk, platform, mo
         wait_until(lambda: any(log.start_offsets("market-tick")), what="old records to go", deadline_s=180, every_s=1)
     assert _identities(platform) == identities
     assert not any(count for name, count in platform.counters("history").items() if "lost_to_retention" in name)
+
+    # Three ingestors in turn have held these rows, and none could reach the log.
+    within = {"start": filled_ns, "end": time.time_ns(), "unit": "ns"}
+    disk.make_room()
+    with platform.client() as client:
+
+        def holes():
+            return [hole for read in (client.quotes, client.book_updates) for hole in read(TICKER, **within).missing]
+
+        with suppress(AssertionError):
+            wait_until(lambda: not holes(), what="the rows of the restart", deadline_s=240, every_s=2)
+        assert holes() == []
 
 
 def _kill_everything(platform):
