@@ -153,6 +153,7 @@ class ManagerService:
             new_id=_new_job_id,
             read=statistics.ask if pool.has_log else None,
             now_ns=now_ns,
+            imported=lambda: self._imported.tickers,
         )
         self._start_engines(now_ns=now_ns)
 

@@ -9,7 +9,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 
 from relay.manager.engine.broker import Broker
@@ -67,6 +67,7 @@ class StatisticsService:
         exchanges: known ones; grows.
         read: asks for an exchange's newest statistics in the log, and says whether a fetch has just written some; None
             for a manager without a log.
+        imported: returns the tickers that the simulation no longer serves. Their invented statistics are left out.
     """
 
     def __init__(
@@ -77,7 +78,9 @@ class StatisticsService:
         new_id: Callable[[], str],
         read: Callable[[str, bool], None] | None,
         now_ns: int,
+        imported: Callable[[], Collection[str]] = frozenset,
     ) -> None:
+        self._imported = imported
         self._rules = rules
         self._exchanges = exchanges
         self._new_id = new_id
@@ -104,7 +107,7 @@ class StatisticsService:
         newest = self._newest.get(exchange)
         # A request for a later part continues the statistics that the client began to read, however old they are.
         if newest is not None and (query.part_index or 0 <= now_ns - newest.as_of_ns < self._rules.fresh_ns):
-            return [_part(newest, query.part_index, routing)]
+            return [self._part(newest, query.part_index, routing)]
         if query.part_index:
             text = f"expected part_index 0 first, got {query.part_index}; no statistics of {exchange} are known yet"
             return [_refusal(routing, _Response.INVALID, ErrorCode.INVALID_REQUEST, text)]
@@ -146,8 +149,8 @@ class StatisticsService:
         if not is_fetched:
             self._schedule.asked(exchange, at_ns=newest.as_of_ns)
         topic = statistics_topic(exchange)
-        answers = [_part(newest, 0, waiting.routing) for waiting in self._take_waiting(exchange)]
-        return [*(PublishMarket(topic, part) for part in found.parts), *answers]
+        answers = [self._part(newest, 0, waiting.routing) for waiting in self._take_waiting(exchange)]
+        return [*(PublishMarket(topic, self._without_imported(part)) for part in found.parts), *answers]
 
     def tick(self, now_ns: int) -> list[Command]:
         """Do what is due: queries that waited for long enough, reads that failed, scheduled fetches."""
@@ -209,12 +212,22 @@ class StatisticsService:
     def _refuse(self, exchange: str, status: _Response.Status, code: str, text: str) -> list[Command]:
         return [_refusal(waiting.routing, status, code, text) for waiting in self._take_waiting(exchange)]
 
+    def _part(self, newest: _Newest, index: int, routing: Route) -> SendReply:
+        if index < len(newest.parts):
+            return SendReply(routing, self._without_imported(newest.parts[index]))
+        text = f"expected part_index below {len(newest.parts)}, got {index}"
+        return _refusal(routing, _Response.INVALID, ErrorCode.INVALID_REQUEST, text)
 
-def _part(newest: _Newest, index: int, routing: Route) -> SendReply:
-    if index < len(newest.parts):
-        return SendReply(routing, newest.parts[index])
-    text = f"expected part_index below {len(newest.parts)}, got {index}"
-    return _refusal(routing, _Response.INVALID, ErrorCode.INVALID_REQUEST, text)
+    def _without_imported(self, part: market_pb2.Ticker24h) -> market_pb2.Ticker24h:
+        if not (imported := self._imported()):
+            return part
+        kept = market_pb2.Ticker24h()
+        kept.CopyFrom(part)
+        for rows in (kept.tickers, kept.contracts):
+            for index in reversed(range(len(rows))):
+                if rows[index].ticker in imported:
+                    del rows[index]
+        return kept
 
 
 def _refusal(routing: Route, status: _Response.Status, code: str, text: str) -> SendReply:

@@ -24,6 +24,7 @@ class Desk:
     """The statistics desk over a world's engines; what it wants to read is noted."""
 
     def __init__(self, world: World, **rules: int) -> None:
+        self.imported: set[str] = set()
         self.world, ids = world, itertools.count()
         self.reads: list[tuple[str, bool]] = []
         self.desk = StatisticsService(
@@ -32,6 +33,7 @@ class Desk:
             new_id=lambda: f"job-{next(ids)}",
             read=lambda exchange, is_after: self.reads.append((exchange, is_after)),
             now_ns=world.now_ns,
+            imported=lambda: self.imported,
         )
         self.desk.begin(world.table, world.broker)
 
@@ -103,6 +105,16 @@ def test_a_schedule_that_is_off_fetches_on_demand_only(world: World) -> None:
     world.offer()
     later = desk.desk.ask(request_pb2.StatsQuery(exchange="BINANCE"), (b"d",), now_ns=world.now_ns)
     assert started(later) == [(JobKind.STATISTICS, "BINANCE")]
+
+
+def test_an_imported_ticker_has_no_invented_statistics(world: World) -> None:
+    desk = Desk(world)
+    rows = [market_pb2.TickerStats(ticker=name) for name in (BTC, "ETH/USDT.BINANCE")]
+    part = market_pb2.Ticker24h(exchange_id="BINANCE", generated_at=world.now_ns, part_count=1, tickers=rows)
+    desk.desk.found(StatisticsFound("BINANCE", False, (part,)), now_ns=world.now_ns)
+    desk.imported.add(BTC)
+    [reply] = desk.desk.ask(request_pb2.StatsQuery(exchange="BINANCE"), (b"c",), now_ns=world.now_ns)
+    assert list(reply.message.tickers) == rows[1:]
 
 
 def test_an_old_read_that_comes_after_a_fetch_answers_nobody(world: World) -> None:
