@@ -1,4 +1,4 @@
-"""The quote strictly before a time, if the quotes up to that time are proved to be stored. Otherwise it is null.
+"""The quote strictly before a time, from proved quotes or else from the book. Where neither is known it is null.
 
 The SDK and the Spark jobs share this; each brings its own way to read pages.
 """
@@ -15,19 +15,22 @@ import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from relay.protocol.books.journal import CHECKPOINT_NS
+from relay.protocol.books.samples import best_levels
+from relay.protocol.books.stored import HEAD_COLUMNS, ReadPage
 from relay.protocol.kinds.quote.value import QUOTE_NUMBERS
 from relay.protocol.kinds.storage import STORED_NUMBER
 from relay.protocol.ranges import Range
-from relay.tables.receipts import has_receipt
+from relay.tables.exchange_clock import ESTIMATED, EXCHANGE, UNKNOWN, ExchangeClock
 from relay.tables.rows_before import Times
 
-__all__ = ["QUOTE_REACH_NS", "ProvedTime", "QuoteJoin", "QuoteLookup", "ReadQuotes", "mid_prices"]
+__all__ = ["QUOTE_REACH_NS", "ProvedTime", "QuoteJoin", "QuoteLookup", "QuoteSources", "ReadQuotes", "mid_prices"]
 
 ReadQuotes = Callable[[Range, Times, Sequence[str]], tuple[pa.Table, int]]
 """Does what :meth:`SeriesSnapshot.before` does, for a range, ascending times and the names of columns."""
 
 QUOTE_REACH_NS = 86_400 * 10**9
-"""The oldest quote that is joined, and the longest that a trade may have taken to arrive."""
+"""The oldest quote that is joined."""
 _FIRST_LOOK_BACK_NS = 10**9
 _JUMP_NS = 300 * 10**9
 """For times further apart than this, looking back from the later one reads less than reading forward."""
@@ -35,8 +38,10 @@ _PART_ROWS = 1_000_000
 """Of the trades that are joined at once. The row group of quotes at the edge of two parts is read by both."""
 _NO_TIMES = np.empty(0, np.int64)
 _TIMES = ("time_ns", "received_ns")
-_EXCHANGE = "exchange"
-_RECEIPT = "receipt"
+_PRICES = ("bid_price", "ask_price")
+_CLOCKS = pa.array([None, EXCHANGE, ESTIMATED, "book"])
+"""The values of ``quote_clock``, each less direct than the one before."""
+_NOTHING, _BY_EXCHANGE, _BY_ESTIMATE, _BY_BOOK = range(4)
 
 
 class ProvedTime:
@@ -58,11 +63,16 @@ class ProvedTime:
 
 
 class QuoteLookup:
-    """Looks up the quotes of one ticker."""
+    """Looks up the quotes of one ticker.
+
+    Attributes:
+        is_empty: no time is proved.
+    """
 
     def __init__(self, read: ReadQuotes, proved: Sequence[Range]) -> None:
         self._read = read
         self._proved = ProvedTime(proved)
+        self.is_empty = not proved
 
     def before(self, times: Times, names: Sequence[str]) -> pa.Table:
         """Return one row for each time, in any order of times: these columns, ``time_ns`` and ``received_ns``."""
@@ -130,6 +140,42 @@ class QuoteLookup:
 
 
 @dataclass(frozen=True, slots=True)
+class QuoteSources:
+    """Where the best prices of one ticker come from."""
+
+    quotes: QuoteLookup
+    clock: ExchangeClock
+    books: ReadPage
+
+
+@dataclass(frozen=True, slots=True)
+class _Found:
+    """A row for each exchange time, and its index in ``_CLOCKS``."""
+
+    times: Times
+    rows: pa.Table
+    clocks: npt.NDArray[np.int8]
+
+    @property
+    def open_times(self) -> Times:
+        """The times that have no row yet."""
+        return self.times[np.flatnonzero(self.clocks == _NOTHING)]
+
+    def filled(self, rows: pa.Table, places: Times, clock: int) -> _Found:
+        """Give each open time the row at its place, unless that is negative."""
+        if not (is_given := places >= 0).any():
+            return self
+        given = np.flatnonzero(self.clocks == _NOTHING)[is_given]
+        taken = np.arange(len(self.times))
+        taken[given] = len(self.times) + places[is_given]
+        clocks = self.clocks.copy()
+        clocks[given] = clock
+        return _Found(
+            self.times, pa.concat_tables([self.rows, rows.select(self.rows.column_names)]).take(taken), clocks
+        )
+
+
+@dataclass(frozen=True, slots=True)
 class QuoteJoin:
     """What is added to trades.
 
@@ -152,27 +198,25 @@ class QuoteJoin:
         start_ns = max(0, trades.start_ns + min(offsets) - QUOTE_REACH_NS)
         return Range(start_ns, trades.end_ns + max(offsets) + QUOTE_REACH_NS)
 
-    def apply(self, trades: pa.Table, quotes: QuoteLookup) -> pa.Table:
+    def apply(self, trades: pa.Table, sources: QuoteSources) -> pa.Table:
         """Return the trades with the added columns. ``quote_clock`` is null where all others are."""
         if len(trades) <= _PART_ROWS:
-            return self._joined(trades, quotes)
+            return self._joined(trades, sources)
         parts = [trades.slice(start, _PART_ROWS) for start in range(0, len(trades), _PART_ROWS)]
         # While one part's quotes are checked, which takes one core, those of the next are decoded.
         with ThreadPoolExecutor(2, "join") as pool:
-            return pa.concat_tables(pool.map(partial(self._joined, quotes=quotes), parts))
+            return pa.concat_tables(pool.map(partial(self._joined, sources=sources), parts))
 
-    def _joined(self, trades: pa.Table, quotes: QuoteLookup) -> pa.Table:
-        added: dict[str, pa.ChunkedArray] = {}
-        clocks = []
+    def _joined(self, trades: pa.Table, sources: QuoteSources) -> pa.Table:
+        times = trades["time_ns"].to_numpy()
+        found = [_from_quotes(times + offset_ns, sources, _PRICES) for offset_ns in self.markouts.values()]
         if self.with_quote:
-            found, clock = _on_shared_clock(trades, quotes, 0, QUOTE_NUMBERS)
-            added |= {name: found[name] for name in QUOTE_NUMBERS}
-            clocks.append(clock)
-        for name, offset_ns in self.markouts.items():
-            found, clock = _on_shared_clock(trades, quotes, offset_ns, ("bid_price", "ask_price"))
-            added[name] = mid_prices(found["bid_price"], found["ask_price"])
-            clocks.append(clock)
-        added["quote_clock"] = pc.coalesce(*clocks) if len(clocks) > 1 else clocks[0]
+            found.append(_from_quotes(times, sources, QUOTE_NUMBERS))
+        found = _with_book(found, sources.books)
+        added = {name: found[-1].rows[name] for name in QUOTE_NUMBERS} if self.with_quote else {}
+        for name, one in zip(self.markouts, found, strict=False):
+            added[name] = mid_prices(one.rows["bid_price"], one.rows["ask_price"])
+        added["quote_clock"] = _clock_names(np.maximum.reduce([one.clocks for one in found]))
         for field in self.columns:
             trades = trades.append_column(field, added[field.name])
         return trades
@@ -190,36 +234,54 @@ def mid_prices(bids: pa.ChunkedArray, asks: pa.ChunkedArray) -> pa.ChunkedArray:
     return pa.chunked_array([pa.Array.from_buffers(STORED_NUMBER, len(sums), [validity, pa.py_buffer(mids)])])
 
 
-def _on_shared_clock(
-    trades: pa.Table, quotes: QuoteLookup, offset_ns: int, names: Sequence[str]
-) -> tuple[pa.Table, pa.Array | pa.ChunkedArray]:
-    """Return each trade's quote and the clock used to match it. Quotes without an exchange time match by receipt."""
-    times = trades["time_ns"].to_numpy()
-    found = quotes.before(times + offset_ns if offset_ns else times, names)
-    by_exchange = _flags(pc.not_equal(*(found[name] for name in _TIMES)))
-    if by_exchange.all():
-        return found, _all_by_exchange(len(trades))
-    asked = np.flatnonzero(~by_exchange & has_receipt(trades))
-    again = quotes.before(trades["received_ns"].to_numpy()[asked] + offset_ns, names)
-    is_shared = _flags(pc.equal(*(again[name] for name in _TIMES)))
-    if not is_shared.any() and found["time_ns"].null_count == np.count_nonzero(~by_exchange):
-        return found, pc.if_else(by_exchange, _EXCHANGE, None)
-    rows = np.where(by_exchange, np.arange(len(trades)), -1)
-    rows[asked[is_shared]] = len(trades) + np.flatnonzero(is_shared)
-    is_null = rows < 0
-    clocks = pa.array([_RECEIPT, _EXCHANGE]).take(pa.array(by_exchange.astype(np.int8), mask=is_null))
-    return pa.concat_tables([found, again]).take(pa.array(rows, mask=is_null)), clocks
+def _from_quotes(times: Times, sources: QuoteSources, names: Sequence[str]) -> _Found:
+    """Look up the quotes that have an exchange time, and then those that have only a time of receipt."""
+    quotes = sources.quotes.before(times, names)
+    is_dated = _flags(pc.not_equal(*(quotes[name] for name in _TIMES)))
+    rows = quotes.select(names)
+    if quotes["time_ns"].null_count < np.count_nonzero(~is_dated):
+        rows = rows.take(pa.array(np.arange(len(times)), mask=~is_dated))
+    found = _Found(times, rows, np.where(is_dated, _BY_EXCHANGE, _NOTHING).astype(np.int8))
+    if is_dated.all() or sources.quotes.is_empty:
+        return found
+    received = sources.clock.to_receipt(found.open_times)
+    asked = np.flatnonzero(received != UNKNOWN)
+    again = sources.quotes.before(received[asked], names)
+    is_undated = _flags(pc.equal(*(again[name] for name in _TIMES)))
+    places = np.full(len(received), -1)
+    places[asked[is_undated]] = np.flatnonzero(is_undated)
+    return found.filled(again, places, _BY_ESTIMATE)
 
 
-def _all_by_exchange(count: int) -> pa.ChunkedArray:
-    """Return a column that names the exchange's clock in every row. Its chunks share their memory."""
+def _with_book(found: list[_Found], read: ReadPage) -> list[_Found]:
+    """Fill what the quotes have left open with the book strictly before it. The book is played once for all."""
+    times = np.unique(np.concatenate([one.open_times for one in found]))
+    times = times[times > 0]
+    if not len(times) or not _has_rows(read, Range(max(0, int(times[0]) - CHECKPOINT_NS - 1), int(times[-1]))):
+        return found
+    levels = best_levels(read, (times - 1).tolist())
+    places = np.where(levels["is_valid"].to_numpy(), np.arange(len(times)), -1)
+    # A time that is not positive sorts before all, and so takes the added place.
+    places = np.append(-1, places)
+    return [one.filled(levels, places[times.searchsorted(one.open_times, "right")], _BY_BOOK) for one in found]
+
+
+def _has_rows(read: ReadPage, within: Range) -> bool:
+    rows, end_ns = read(within, HEAD_COLUMNS)
+    return len(rows) > 0 or end_ns < within.end_ns
+
+
+def _clock_names(clocks: npt.NDArray[np.int8]) -> pa.Array | pa.ChunkedArray:
+    """Return the column ``quote_clock``. If it names the exchange's clock in every row, its chunks share memory."""
+    if not (clocks == _BY_EXCHANGE).all():
+        return _CLOCKS.take(clocks)
     chunk = _exchange_chunk()
-    return pa.chunked_array([chunk] * (count // len(chunk)) + [chunk.slice(0, count % len(chunk))])
+    return pa.chunked_array([chunk] * (len(clocks) // len(chunk)) + [chunk.slice(0, len(clocks) % len(chunk))])
 
 
 @cache
 def _exchange_chunk() -> pa.Array:
-    return pa.repeat(_EXCHANGE, 2**17)
+    return pa.repeat(EXCHANGE, 2**17)
 
 
 def _flags(column: pa.ChunkedArray) -> npt.NDArray[np.bool_]:

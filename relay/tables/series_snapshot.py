@@ -33,6 +33,7 @@ __all__ = ["SeriesSnapshot"]
 T = TypeVar("T")
 _NEIGHBORS = 16
 """More than one, because trade times can be slightly out of the order of their ids."""
+_PAGE_ROWS = 32_768
 _GROUPS_AT_ONCE = 64
 _ROWS_AHEAD = 8_000_000
 
@@ -107,6 +108,10 @@ class SeriesSnapshot:
                 # A group that spans many pages must not keep them all small.
                 count += group.rows if group.first_ns >= within.start_ns else 0
             return self._sorted(taken, ticker, Range(within.start_ns, end_ns), columns or self._storage.columns), end_ns
+
+    def pages_of(self, ticker: str) -> Callable[[Range, pa.Schema | None], tuple[pa.Table, int]]:
+        """Return a reader of a ticker's pages, which are small enough for all columns of books."""
+        return lambda within, columns: self.page(ticker, within, _PAGE_ROWS * (8 if columns else 1), columns)
 
     def before(self, ticker: str, within: Range, times: Times, rows: int, columns: pa.Schema) -> tuple[pa.Table, int]:
         """Return for a range's first page the last row before each time, and the time up to which it reaches.

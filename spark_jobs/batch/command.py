@@ -147,7 +147,7 @@ def _run_trade_job(name: str, settings: JobSettings, options: BatchOptions) -> i
     trades = _pinned(settings, TICK)
     output = Output(folder, trades.properties)
     job = (
-        JoinJob(trades, _pinned(settings, QUOTE), output, join)
+        JoinJob(trades, _pinned(settings, QUOTE), output, join, _pinned(settings, BOOK))
         if sizing is None
         else TradeBarsJob(trades, output, *sizing)
     )

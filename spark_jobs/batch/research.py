@@ -13,11 +13,12 @@ import pyarrow.compute as pc
 
 from relay.protocol.evidence import Span, joined, proved, runs_of, spans_of
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import GAP, QUOTE, TICK
+from relay.protocol.kinds.registry import BOOK, GAP, QUOTE, TICK
 from relay.protocol.ranges import Range, intersect, subtract
 from relay.tables.bulk import SeriesView
+from relay.tables.exchange_clock import ExchangeClock
 from relay.tables.feed_reads import FeedReads
-from relay.tables.quote_joins import QuoteJoin, QuoteLookup
+from relay.tables.quote_joins import QuoteJoin, QuoteLookup, QuoteSources
 from relay.tables.rows_before import Times
 from relay.tables.series_snapshot import SeriesSnapshot
 from relay.tables.sized_bars import BarMeasure, sized_bars
@@ -51,6 +52,7 @@ class JoinJob:
     quotes: SeriesView
     output: Output
     join: QuoteJoin
+    books: SeriesView | None = None
 
     def run(self, shard: TradeShard) -> Counts:
         """Write a shard's file, and return its ticker and counts."""
@@ -59,18 +61,22 @@ class JoinJob:
         return shard.ticker, counts
 
     def _joined(self, shard: TradeShard, counts: Counter[str]) -> Iterator[pa.Table]:
-        snapshot = self.quotes.snapshot()
-
-        def before(within: Range, times: Times, names: Sequence[str]) -> tuple[pa.Table, int]:
-            return snapshot.before(shard.ticker, within, times, _PAGE_ROWS, _columns(QUOTE, names))
-
-        quotes = None
+        sources = None
         for trades in _pages(self.trades.snapshot(), shard, TICK.storage.columns):
-            if quotes is None:
-                quotes = QuoteLookup(before, _proved(snapshot, QUOTE, shard, self.join.quote_span(shard.span)))
-            rows = self.join.apply(trades, quotes)
+            sources = sources or self._sources(shard)
+            rows = self.join.apply(trades, sources)
             counts.update(trades=len(rows), without_quote=rows["quote_clock"].null_count)
             yield rows.cast(pa.schema([*TICK.storage.columns, *self.join.columns]))
+
+    def _sources(self, shard: TradeShard) -> QuoteSources:
+        quotes = self.quotes.snapshot()
+
+        def before(within: Range, times: Times, names: Sequence[str]) -> tuple[pa.Table, int]:
+            return quotes.before(shard.ticker, within, times, _PAGE_ROWS, _columns(QUOTE, names))
+
+        lookup = QuoteLookup(before, _proved(quotes, QUOTE, shard, self.join.quote_span(shard.span)))
+        books = (self.books.snapshot() if self.books else SeriesSnapshot(None, BOOK.storage)).pages_of(shard.ticker)
+        return QuoteSources(lookup, ExchangeClock(self.trades.snapshot().pages_of(shard.ticker), books), books)
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,6 +3,7 @@
 import json
 import os
 import random
+import re
 import subprocess
 import sys
 from bisect import bisect_left, bisect_right
@@ -99,7 +100,23 @@ def proved_quote(market, time_ns):
 def quote_of(market, trade, offset_ns=0):
     if market.quotes[0]["time_ns"] != market.quotes[0]["received_ns"]:
         return proved_quote(market, trade["time_ns"] + offset_ns), "exchange"
-    return ({} if trade["backfill"] else proved_quote(market, trade["received_ns"] + offset_ns)), "receipt"
+    received_ns = estimated_receipt(market, trade["time_ns"] + offset_ns)
+    return ({} if received_ns is None else proved_quote(market, received_ns)), "estimated"
+
+
+def estimated_receipt(market, time_ns):
+    """The rule of the manual in plain loops, for a market without a book."""
+    live = [trade for trade in market.stored_trades if not trade["backfill"]]
+
+    def delay(at_ns):
+        for length_ms, margin_ms, seconds_min in ((60_000, 1, 30), (3_600_000, 5, 1)):
+            near = [one for one in live if abs(one["time_ns"] // (length_ms * MS) - at_ns // (length_ms * MS)) <= 1]
+            if len({one["time_ns"] // 10**9 for one in near}) >= seconds_min:
+                return min(one["received_ns"] - one["time_ns"] for one in near) - margin_ms * MS
+        return None
+
+    next_ns = (time_ns // (60_000 * MS) + 1) * 60_000 * MS
+    return None if delay(time_ns) is None else min(time_ns + delay(time_ns), next_ns + delay(next_ns))
 
 
 def mid(quote):
@@ -240,6 +257,13 @@ def order_price(levels, *, size=1, is_inverse=False, **wanted):
 def rounded(fraction):
     """Return a fraction with 18 decimals."""
     return None if fraction is None else Decimal(f"{round(fraction * 10**18)}e-18")
+
+
+def manuals_join(client, ticker):
+    """Return the rows of the manual's SQL join, in the order of the trades."""
+    page = Path(__file__).resolve().parents[2] / "docs" / "research.md"
+    [query] = re.findall(r"```sql\n(.*?)```", page.read_text(), re.DOTALL)
+    return client.sql(f"{query} ORDER BY t.time_ns, t.trade_number", tickers=ticker)
 
 
 def run_example(world, *arguments):

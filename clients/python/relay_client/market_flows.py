@@ -18,6 +18,7 @@ from relay_client.common.arguments import text as checked_text
 from relay_client.common.flow import Flow, result_of, wait
 from relay_client.connection.context import ClientContext, Deadline, answer_of, unexpected
 from relay_client.engine.control.answers import IF_STARTING, error_for
+from relay_client.values.relay_info import RelayInfo
 from relay_client.values.statistics import ExchangeStatistics, statistics_of
 from relay_client.values.symbols import Symbol, SymbolList, SymbolState, states_of
 
@@ -29,6 +30,7 @@ __all__ = [
     "check_tickers",
     "checked_symbol_query",
     "find_symbols",
+    "has_simulated_rows",
     "is_stored",
     "noting_unknown",
     "read_statistics",
@@ -197,6 +199,13 @@ def _unserved(market: Symbol, wanted: Collection[str]) -> PeerError | None:
     if len(refused) < len(set(wanted)):
         raise error
     return error
+
+
+def has_simulated_rows(context: ClientContext, ticker: str, timeout_s: float | None) -> Flow[bool]:
+    """Return whether a ticker's stored rows come from a simulated exchange. An import removes those."""
+    if not RelayInfo.of((yield from context.located(timeout_s=timeout_s))).simulates(ticker):
+        return False
+    return not (yield from context.read(lambda tables: tables.is_imported(ticker), timeout_s=timeout_s))
 
 
 def check_readable(context: ClientContext, ticker: str, *, timeout_s: float | None) -> Flow[None]:

@@ -17,10 +17,11 @@ from relay.protocol.books.journal import CHECKPOINT_NS
 from relay.protocol.books.levels import UNBOUNDED, known_counts, narrowed
 from relay.protocol.books.stored import BookCursor, ReadPage, sampled, stretches_of
 from relay.protocol.contracts import AmountUnit
+from relay.protocol.kinds.quote.value import QUOTE_NUMBERS
 from relay.protocol.kinds.storage import STORED_NUMBER, STORED_TIME, stored_numbers
 from relay.protocol.ranges import Range
 
-__all__ = ["PricedOrder", "grid_of", "in_base_asset", "sample_table", "sample_tables"]
+__all__ = ["PricedOrder", "best_levels", "grid_of", "in_base_asset", "sample_table", "sample_tables"]
 
 _JUMP_NS = 2 * CHECKPOINT_NS
 """Between times that lie further apart, starting at a checkpoint reads less than playing on."""
@@ -59,6 +60,21 @@ def sample_tables(
     cursors = _cursors(read, times)
     for start in range(0, len(times), rows):
         yield _table(cursors, ticker, times[start : start + rows], depth, order)
+
+
+def best_levels(read: ReadPage, times: Sequence[int]) -> pa.Table:
+    """Return ``is_valid`` and the columns of a quote for each ascending time, faster than :func:`sample_table`."""
+    cells = array("q")
+    unknown = (0,) * 7
+    for cursor in _cursors(read, times):
+        is_known = cursor is not None and cursor.is_complete
+        cells.extend((*cursor.levels.best(), *cursor.levels.decimals, 1) if cursor and is_known else unknown)
+    rows = np.array(cells, np.int64).reshape(-1, len(unknown))
+    columns = {"is_valid": pa.array(rows[:, 6] == 1)}
+    for at, name in enumerate(QUOTE_NUMBERS):
+        side, is_amount = divmod(at, 2)
+        columns[name] = stored_numbers(rows[:, at], rows[:, 4 + is_amount], rows[:, 2 * side + 1] == 0)
+    return pa.table(columns)
 
 
 def in_base_asset(samples: pa.Table, unit: AmountUnit) -> pa.Table:

@@ -26,7 +26,7 @@ def time_number(time_ns: int) -> int:
 class Record:
     """One message of a data kind, live or stored. The kind's own columns are its attributes."""
 
-    __slots__ = ("kind", "message")
+    __slots__ = ("_is_time_estimated", "kind", "message")
 
     def __init__(self, kind: Kind, message: Any) -> None:
         self.kind = kind
@@ -41,6 +41,15 @@ class Record:
     def time_ns(self) -> int:
         """Exchange time."""
         return int(self.message.timestamp)
+
+    @property
+    def is_time_estimated(self) -> bool:
+        """Whether a replay has estimated :attr:`time_ns`, because the exchange's message had no time."""
+        return bool(getattr(self, "_is_time_estimated", False))
+
+    def mark_time_as_estimated(self) -> None:
+        """Set :attr:`is_time_estimated`."""
+        self._is_time_estimated = True
 
     def as_dict(self) -> dict[str, Any]:
         """Return the ticker, the time and the kind's own columns."""
@@ -85,6 +94,7 @@ class Kind:
         of_contracts: whether only perpetuals and futures have it.
         no_feed: of a kind that is only fetched or imported, what to tell a user who asks for it live.
         row_seconds: in a request for its past, so much time counts as one row.
+        may_be_undated: some exchanges send it without a time, and its ``timestamp`` is then its ``received_at``.
     """
 
     name: str
@@ -99,6 +109,7 @@ class Kind:
     of_contracts: bool = False
     no_feed: str = ""
     row_seconds: int = 1
+    may_be_undated: bool = False
 
     @property
     def feed(self) -> str:

@@ -1,8 +1,6 @@
 """Trades with quotes, markouts, bars by size and SQL, against plain loops over a market whose truth is known."""
 
 import asyncio
-import gzip
-import json
 from datetime import timedelta
 from decimal import Decimal
 from itertools import pairwise
@@ -17,20 +15,13 @@ from relay.tables.files import plain_path
 from relay_client import AsyncClient
 from relay_client.history import record_pages, stored_batches
 from relay_client.sql import views
-from spark_jobs.imports.job import ImportRequest, run_import
 from tests.support.client_world import ready_world
 from tests.support.reader import running_reader
-from tests.support.research import MS, SPAN, expected_bars, made_up_market, mid, quote_of, store
+from tests.support.research import MS, SPAN, expected_bars, made_up_market, manuals_join, mid, quote_of, store
 
 MARKETS = [made_up_market(f"M{seed}/USDT.BINANCE", seed, has_quote_times=seed < 3) for seed in range(5)]
 FIRST = MARKETS[0].ticker
 SIDES = ("bid_price", "bid_amount", "ask_price", "ask_amount")
-SAFE_JOIN = """
-    SELECT t.trade_number, CASE WHEN t.time_ns <= q.valid_until_ns THEN q.ask_price END AS ask_price
-    FROM ticks t
-    ASOF LEFT JOIN (FROM quotes WHERE valid_until_ns > time_ns) q ON t.ticker = q.ticker AND t.time_ns > q.time_ns
-    ORDER BY t.trade_number
-"""
 each_market = pytest.mark.parametrize("market", MARKETS, ids=lambda market: market.ticker)
 
 
@@ -64,7 +55,7 @@ def test_a_trade_gets_the_quote_strictly_before_it_or_null(client, market):
     assert f"{without} of {len(expected)} trades have no quote" in ticks.warning
 
 
-@pytest.mark.parametrize("market", [MARKETS[0], MARKETS[3]], ids=["exchange", "receipt"])
+@pytest.mark.parametrize("market", [MARKETS[0], MARKETS[3]], ids=["exchange", "estimated"])
 def test_markouts_in_batches_are_the_mid_prices_of_proved_time(client, market):
     offsets = {"mid_-1s": -1_000 * MS, "mid_70ms": 70 * MS, "mid_1m": 60_000 * MS}
     batches = client.batches(market.ticker, **SPAN, markouts=["-1s", timedelta(milliseconds=70), "1m"])
@@ -139,10 +130,10 @@ def test_wrong_arguments_say_what_is_expected(client):
         client.batches(f"{FIRST}|quote", **SPAN, with_quote=True)
 
 
-@pytest.mark.parametrize("market", MARKETS[:3], ids=lambda market: market.ticker)
+@each_market
 def test_the_join_of_the_manual_is_null_across_a_hole(client, market):
     expected = [quote_of(market, trade)[0].get("ask_price") for trade in market.stored_trades]
-    assert client.sql(SAFE_JOIN, tickers=market.ticker)["ask_price"].to_pylist() == expected
+    assert manuals_join(client, market.ticker)["ask_price"].to_pylist() == expected
 
 
 def test_the_validity_of_a_quote_does_not_depend_on_the_range_that_is_read(client):
@@ -237,27 +228,3 @@ def test_a_long_query_shows_progress_and_stops_at_ctrl_c(client):
     with pytest.raises(KeyboardInterrupt):
         client.sql("SELECT sum(hash(a.range, price)) FROM range(1000000000000) a, ticks", on_progress=interrupt)
     assert all(share is None or 0 <= share <= 1 for share in shares)
-
-
-@pytest.mark.release
-def test_on_real_traffic_each_trade_has_the_quote_that_arrived_before_it(world, recorded_data):
-    path = recorded_data / "books" / "binance-spot-btcusdt-2024.gz"
-    run_import(ImportRequest([path], None), world.tables)
-    expected, quote = {}, None
-    with gzip.open(path, "rt") as lines:
-        for line in lines:
-            received, _, frame = line.partition(": ")
-            if '@bookTicker"' in frame:
-                before, quote = quote, (Decimal(received), json.loads(frame)["data"])
-            elif '@trade"' in frame and quote is not None:
-                known = quote if quote[0] < Decimal(received) else before
-                expected[json.loads(frame)["data"]["t"]] = (Decimal(known[1]["b"]), Decimal(known[1]["A"]))
-    with world.client() as client:
-        rows = (
-            client.ticks("BTC/USDT.BINANCE", start="2024-08-08", end="2024-08-10", with_quote=True)
-            .to_arrow()
-            .to_pylist()
-        )
-    joined = [row for row in rows if row["quote_clock"] == "receipt"]
-    assert len(joined) > 0.99 * len(rows) > 1_000
-    assert all((row["bid_price"], row["ask_amount"]) == expected[row["trade_number"]] for row in joined)

@@ -197,9 +197,15 @@ def test_the_example_goes_from_a_recording_to_markouts_and_slippage(world, tmp_p
     picture = tmp_path / "plots.png"
     arguments = ("--last", "3h", "--end", "2023-11-15T02:00Z", "--values", "500", "--output", picture)
     printed = run_example(world, SPOT, *arguments)
+
+    def mid_at(trade, offset_ns):
+        quote, _ = quote_of(TRADED, trade, offset_ns)
+        book = BOOKS[SPOT].at(trade["time_ns"] + offset_ns - 1)
+        return mid(quote) if quote or not book else (book.bids[0][0] + book.asks[0][0]) / 2
+
     moves = []
     for trade in TRADED.stored_trades:
-        before, after = (mid(quote_of(TRADED, trade, offset_ns)[0]) for offset_ns in (0, 1_000 * MS))
+        before, after = (mid_at(trade, offset_ns) for offset_ns in (0, 1_000 * MS))
         if before and after:
             moves.append((after / before - 1) * (10_000 if trade["taker_buy"] else -10_000))
     assert f"markout after 1s: {mean(moves):.2f} bp, of {len(moves)} of {len(TRADED.stored_trades)} trades" in printed

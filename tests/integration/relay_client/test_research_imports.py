@@ -72,14 +72,14 @@ def test_the_vwap_of_an_inverse_contract_is_its_value_over_its_base_asset(client
     assert bar["vwap"] == pytest.approx(200 / (1 + 0.25))
 
 
-def test_trades_from_tardis_keep_their_time_of_receipt_unless_it_is_a_copy(client, store):
+def test_the_delay_of_a_trade_from_tardis_dates_the_quotes_unless_its_receipt_is_a_copy(client, store):
     ticker = "LOCAL/USDT.BINANCE"
     store(ticker, QUOTES, [(micros(at), micros(at), 100 + at, 1, 200, 1) for at in range(1, 5)])
     rows = [("LOCALUSDT", micros(1.9), micros(2.1), 1), ("LOCALUSDT", micros(3.5), micros(3.5), 2)]
     store(ticker, "symbol,timestamp,local_timestamp,id,side,price,amount", [(*row, "buy", 150, 1) for row in rows])
     found = client.ticks(ticker, **SPAN, with_quote=True).to_arrow()
-    assert found["bid_price"].to_pylist() == [102, None]
-    assert found["quote_clock"].to_pylist() == ["receipt", None]
+    assert found["bid_price"].to_pylist() == [102, 103]
+    assert found["quote_clock"].to_pylist() == ["estimated"] * 2
 
 
 @pytest.fixture

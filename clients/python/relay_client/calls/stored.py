@@ -90,8 +90,8 @@ class StoredCalls:
             ticker, start, end, last, unit, limit: as in :meth:`history`.
             timeout: seconds for locating the tables, by default ``request_timeout_seconds``.
             fetch, on_progress: first ask the exchange for what is missing, as :meth:`fetch_ticks` does.
-            with_quote: add to the frame the stored quote strictly before each trade, or null where none is proved:
-                ``bid_price``, ``bid_amount``, ``ask_price``, ``ask_amount``, and the ``quote_clock`` that joined them.
+            with_quote: add to the frame the quote strictly before each trade, or else the book's best levels; null
+                where neither is proved: ``bid_price``, ``bid_amount``, ``ask_price``, ``ask_amount``, ``quote_clock``.
             markouts: spans such as ``["1s", "1m"]``; add the mid price so long after each trade, as ``mid_1s``.
         """
         join = checked_join(with_quote=with_quote, markouts=markouts)

@@ -51,8 +51,9 @@ def command(
     asked: dict[str, Any] = {"kind": kind, "start": start_ns, "end": end_ns, "unit": "ns", "timeout": timeout}
     is_complete = True
     with open_client(**options) as client:
-        note_simulation(client)
-        for ticker in client.tickers(tickers, timeout=timeout):
+        names = client.tickers(tickers, timeout=timeout)
+        note_simulation(client, names)
+        for ticker in names:
             done = client.fetch_records(ticker, dry_run=dry_run, **asked)
             found: dict[str, object] = {"ticker": done.ticker, "kind": done.kind}
             if dry_run:

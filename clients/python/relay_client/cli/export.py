@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -12,6 +13,7 @@ import click
 
 from relay.errors import PeerError, SettingsError
 from relay.protocol.codes import ErrorCode
+from relay.protocol.kinds.registry import QUOTE
 from relay.protocol.ranges import Range, describe, intersect
 from relay.protocol.times import format_ns
 from relay.protocol.topics import MarketTopic
@@ -100,7 +102,7 @@ def command(
                 "`relay history` fetches bars",
                 code=ErrorCode.INVALID_RANGE,
             )
-        note_simulation(client)
+        note_simulation(client, (str(topic.ticker) for topic, count in counts.items() if count))
     for topic, count in counts.items():
         missing = sources[topic].missing if topic in sources else ()
         lack = f"; missing {describe(missing)}" if missing else ""
@@ -189,14 +191,16 @@ def _write(
     def batches() -> Iterator[pa.RecordBatch]:
         for topic, source in sources.items():
             parts = with_kind(source, topic.kind)
+            clocks = Counter[str | None]()
             copies: list[int] = []
             if form == "tardis":
                 parts = _update_batches(client, topic, source.span) if topic.kind == "book" else parts
                 symbol = _native_symbol(client, topic, timeout)
-                parts = counting_copies(parts, copies.append)
+                parts = _with_exchange_times(client, topic, counting_copies(parts, copies.append), clocks)
                 parts = tardis_batches(topic.kind, parts, exchange=venue_of(topic.ticker), symbol=symbol)
-            elif names_units:
-                parts = with_unit(parts, client.amount_unit(str(topic.ticker)))
+            else:
+                parts = with_unit(parts, client.amount_unit(str(topic.ticker))) if names_units else parts
+                parts = _with_exchange_times(client, topic, parts, clocks)
             for rows in parts:
                 counts[topic] += len(rows)
                 yield rows
@@ -204,6 +208,7 @@ def _write(
                 noun = "updates" if topic.kind == "book" else "rows"
                 text = "have no time of receipt, so their local_timestamp repeats the exchange's time"
                 click.echo(f"{topic}: {sum(copies)} {noun} {text}", err=True)
+            _note_clocks(topic, clocks)
 
     if form != "freqtrade":
         write_batches(batches(), output, "parquet" if form == "parquet" else "csv")
@@ -221,6 +226,33 @@ def _write(
             )
         rows = (freqtrade_rows(one, unit) for one in source)
         counts[topic] = write_batches(rows, freqtrade_path(output, topic), "feather")
+
+
+def _with_exchange_times(
+    client: Client, topic: MarketTopic, batches: Iterator[pa.RecordBatch], clocks: Counter[str | None]
+) -> Iterator[pa.RecordBatch]:
+    """Yield quotes with their exchange times, and count them by ``quote_clock``. Other kinds pass unchanged."""
+    from relay_client.history.exchange_times import exchange_clock, with_exchange_times
+
+    if topic.kind != QUOTE.name:
+        yield from batches
+        return
+    context = client._context
+    clock = exchange_clock(context, run(context.located(timeout_s=None)), str(topic.ticker))
+    for rows in batches:
+        dated = with_exchange_times(rows, clock)
+        clocks.update({one["values"]: one["counts"] for one in dated["quote_clock"].value_counts().to_pylist()})
+        yield dated
+
+
+def _note_clocks(topic: MarketTopic, clocks: Counter[str | None]) -> None:
+    from relay.tables.exchange_clock import ESTIMATED
+
+    if clocks[ESTIMATED]:
+        click.echo(f"{topic}: the exchange time of {clocks[ESTIMATED]} rows is estimated", err=True)
+    if clocks[None]:
+        text = "share no clock with trades: they have only a time of receipt, and no exchange time can be estimated"
+        click.echo(f"{topic}: {clocks[None]} rows {text}", err=True)
 
 
 def _has_amounts(columns: pa.Schema) -> bool:

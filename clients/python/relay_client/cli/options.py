@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 import threading
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -14,6 +14,8 @@ import click
 from relay.errors import SettingsError
 from relay.protocol.codes import ErrorCode
 from relay_client.client import Client
+from relay_client.common.flow import run
+from relay_client.market_flows import has_simulated_rows
 
 __all__ = ["check_range", "connection_options", "json_option", "note_simulation", "open_client", "range_options"]
 
@@ -83,10 +85,20 @@ def open_client(
     return client
 
 
-def note_simulation(client: Client) -> None:
-    """Print a notice on standard error if the relay's prices are simulated."""
-    if (info := client.probe()).is_simulated:
-        exception = f", except {info.recorded_ticker}" if info.recorded_ticker else ""
+def note_simulation(client: Client, stored: Iterable[str] | None = None) -> None:
+    """Print a notice on standard error if the relay's prices are simulated.
+
+    Args:
+        stored: the tickers whose stored rows the command shows, of which imported ones are real. It is iterated only
+            on a simulated platform.
+    """
+    if not (info := client.probe()).is_simulated:
+        return
+    real = [info.recorded_ticker] if info.recorded_ticker else []
+    if tickers := sorted(set(stored or ())):
+        real = [one for one in tickers if not run(has_simulated_rows(client._context, one, None))]
+    if not tickers or real != tickers:
+        exception = f", except {', '.join(real)}" if real else ""
         click.echo(f"prices are simulated{exception}", err=True)
 
 

@@ -55,7 +55,7 @@ def command(
             rows = client.sql(
                 text, tickers=tickers or "*", **span, timeout=timeout, on_progress=lambda share: show(share or 0)
             )
-        note_simulation(client)
+        note_simulation(client, (one.ticker for pattern in tickers or ["*"] for one in client.inventory(pattern)))
     if output is not None:
         batches = rows.to_batches(_BATCH_ROWS) or [pa.RecordBatch.from_pylist([], rows.schema)]
         write_batches(batches, output, "parquet" if output.suffix == ".parquet" else "csv")

@@ -62,8 +62,8 @@ def command(
     start_ns, end_ns = parse_range(**given, unit=None, now_ns=time.time_ns())
     span: dict[str, Any] = {"start": start_ns, "end": end_ns, "unit": "ns", "timeout": timeout}
     with open_client(**options) as client:
-        note_simulation(client)
         names = client.tickers(tickers, kind=None if fetch else "tick", timeout=timeout)
+        note_simulation(client, names)
         if dry_run:
             for name in names:
                 cost = client.fetch_ticks(name, dry_run=True, **span)

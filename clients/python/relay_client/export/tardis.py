@@ -58,7 +58,10 @@ def _was_live(rows: pa.RecordBatch) -> pa.Array:
 def _times(rows: pa.RecordBatch) -> dict[str, pa.Array]:
     # Imported and backfilled rows were not received when they happened, and backtests run on the local time.
     local = pc.if_else(_was_live(rows), rows["received_ns"], rows["time_ns"])
-    return {"timestamp": pc.divide(rows["time_ns"], 1_000), "local_timestamp": pc.divide(local, 1_000)}
+    times = rows["time_ns"]
+    if "exchange_time_ns" in rows.schema.names:
+        times = pc.coalesce(rows["exchange_time_ns"], times)
+    return {"timestamp": pc.divide(times, 1_000), "local_timestamp": pc.divide(local, 1_000)}
 
 
 def _trades(rows: pa.RecordBatch, mark: str) -> dict[str, pa.Array]:

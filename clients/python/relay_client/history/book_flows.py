@@ -18,9 +18,8 @@ from relay_client.connection.context import ClientContext
 from relay_client.history.record_pages import RecordPages
 from relay_client.history.stored_books import BookUpdates
 from relay_client.history.units import read_unit_text
-from relay_client.market_flows import check_readable
+from relay_client.market_flows import check_readable, has_simulated_rows
 from relay_client.values.book import Book, BookUnavailableError
-from relay_client.values.relay_info import RelayInfo
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -32,7 +31,6 @@ __all__ = [
     "SAMPLE_DEPTH_MAX",
     "UpdatePages",
     "checked_depth",
-    "is_simulated_book",
     "open_book_rows",
     "read_book",
     "read_book_missing",
@@ -119,7 +117,7 @@ def read_book_updates(
     from relay.protocol.books.updates import update_pages
 
     ticker, read = yield from open_book_rows(context, ticker, timeout_s)
-    is_simulated = yield from is_simulated_book(context, ticker, timeout_s)
+    is_simulated = yield from has_simulated_rows(context, ticker, timeout_s)
     pages = yield from call(lambda: list(update_pages(read, span)))
     rows = pa.concat_tables([BOOK.storage.columns.empty_table(), *(updates for updates, _, _ in pages)])
     if not len(rows):
@@ -145,13 +143,6 @@ def open_book_rows(context: ClientContext, ticker: str, timeout_s: float | None)
     ticker = checked_ticker(ticker)
     reply = yield from context.located(timeout_s=timeout_s)
     return ticker, UpdatePages(context, reply).rows_of(ticker)
-
-
-def is_simulated_book(context: ClientContext, ticker: str, timeout_s: float | None) -> Flow[bool]:
-    """Return whether a ticker's rows come from a simulated exchange."""
-    if not RelayInfo.of((yield from context.located(timeout_s=timeout_s))).simulates(ticker):
-        return False
-    return not (yield from context.read(lambda tables: tables.is_imported(ticker), timeout_s=timeout_s))
 
 
 def _unavailable(tables: Tables, ticker: str, at_ns: int) -> BookUnavailableError:

@@ -21,11 +21,11 @@ from relay.protocol.times import TimeUnit
 from relay_client.common.arguments import check_choice, whole
 from relay_client.common.flow import Flow, call, run_async
 from relay_client.common.times import SpanLike, TimeLike, parse_range, parse_time_ns
-from relay_client.history.book_flows import SAMPLE_DEPTH_MAX, is_simulated_book, open_book_rows
+from relay_client.history.book_flows import SAMPLE_DEPTH_MAX, open_book_rows
 from relay_client.history.fetched_books import BookFetch, spans_around
 from relay_client.history.stored_books import BookSamples
 from relay_client.history.units import read_unit_text
-from relay_client.market_flows import check_readable, noting_unknown, warn_unknown
+from relay_client.market_flows import check_readable, has_simulated_rows, noting_unknown, warn_unknown
 from relay_client.ticker_lists import ByTicker, expand_tickers, is_several
 from relay_client.values.book import known_unit
 
@@ -267,7 +267,7 @@ def _fetched_samples(
 
 def _samples(context: ClientContext, ticker: str, sampling: Sampling, timeout_s: float | None) -> Flow[BookSamples]:
     source = yield from _source(context, ticker, sampling, timeout_s)
-    is_simulated = yield from is_simulated_book(context, source.ticker, timeout_s)
+    is_simulated = yield from has_simulated_rows(context, source.ticker, timeout_s)
     rows = yield from call(partial(_rows, source, sampling))
     span = sampling.span
     pairs = zip(sampling.times, rows["is_valid"].to_pylist(), strict=True)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
@@ -16,6 +16,7 @@ from relay.protocol.research_arguments import checked_markouts
 from relay.protocol.time_arguments import SpanLike
 from relay_client.common.arguments import flag, items
 from relay_client.common.flow import Flow, call
+from relay_client.history.book_flows import UpdatePages
 from relay_client.history.lasting_proofs import Proof
 from relay_client.history.record_pages import RecordPages
 from relay_client.history.stored_batches import StoredBatches
@@ -26,12 +27,14 @@ from relay_client.ticker_lists import ByTicker
 if TYPE_CHECKING:
     import pyarrow as pa
 
-    from relay.tables.quote_joins import QuoteJoin, ReadQuotes
+    from relay.tables.quote_joins import QuoteJoin, QuoteSources
     from relay_client.connection.context import ClientContext
 
 __all__ = ["Markouts", "checked_join", "quoted_batches", "quoted_ticks"]
 
 Markouts = SpanLike | Iterable[SpanLike]
+_Sources = Callable[[Sequence[Range]], "QuoteSources"]
+"""From the time in which quotes are proved."""
 
 
 def checked_join(*, with_quote: bool, markouts: Markouts) -> QuoteJoin | None:
@@ -73,36 +76,41 @@ def quoted_batches(
             f"expected trades for with_quote and markouts, got {batches.topic}; name only the ticker",
             code=ErrorCode.INVALID_TOPIC,
         )
-    read, proof = yield from _stored_quotes(context, ticker, join.quote_span(batches.span), timeout_s)
-    add = partial(_joined, join=join, read=read, proof=proof)
+    sources, proof = yield from _stored_quotes(context, ticker, join.quote_span(batches.span), timeout_s)
+    add = partial(_joined, join=join, sources=sources, proof=proof)
     return batches.mapped(add, pa.schema([*batches.schema, *join.columns]))
 
 
 def _quoted(context: ClientContext, ticks: StoredTicks, join: QuoteJoin, timeout_s: float | None) -> Flow[StoredTicks]:
-    read, proof = yield from _stored_quotes(context, ticks.ticker, join.quote_span(ticks.span), timeout_s)
-    rows = yield from call(partial(_joined, ticks.to_arrow(), join=join, read=read, proof=proof))
+    sources, proof = yield from _stored_quotes(context, ticks.ticker, join.quote_span(ticks.span), timeout_s)
+    rows = yield from call(partial(_joined, ticks.to_arrow(), join=join, sources=sources, proof=proof))
     warnings = [ticks.warning] if ticks.warning else []
     if without := rows["quote_clock"].null_count:
         warnings.append(
-            f"{without:,} of {len(rows):,} trades have no quote: none is proved for their time, or trade and quote "
-            'share no clock; completeness(kind="quote") shows what is missing'
+            f"{without:,} of {len(rows):,} trades have no quote: neither quotes nor a book are proved for their time, "
+            "or the quotes have no exchange time and no trade or book update that was received live lets it be "
+            'estimated; completeness(kind="quote") and completeness(kind="book") show what is missing'
         )
     return replace(ticks, _rows=rows, warning="; ".join(warnings))
 
 
 def _stored_quotes(
     context: ClientContext, ticker: str, span: Range, timeout_s: float | None
-) -> Flow[tuple[ReadQuotes, Proof]]:
+) -> Flow[tuple[_Sources, Proof]]:
+    from relay.tables.quote_joins import QuoteLookup, QuoteSources
+    from relay_client.history.exchange_times import exchange_clock
+
     report = (yield from read_reports(context, QUOTE, [ticker], span, timeout_s=timeout_s))[ticker]
     reply = yield from context.located(timeout_s=timeout_s)
     proof = Proof(context, reply, QUOTE, ticker, subtract(report.span, report.missing_ranges))
-    return partial(RecordPages(context, reply, QUOTE).before, ticker), proof
+    read = partial(RecordPages(context, reply, QUOTE).before, ticker)
+    clock = exchange_clock(context, reply, ticker)
+    books = UpdatePages(context, reply).rows_of(ticker)
+    return lambda proved: QuoteSources(QuoteLookup(read, proved), clock, books), proof
 
 
-def _joined(trades: pa.Table, *, join: QuoteJoin, read: ReadQuotes, proof: Proof) -> pa.Table:
-    from relay.tables.quote_joins import QuoteLookup
-
-    rows = join.apply(trades, QuoteLookup(read, proof.proved))
+def _joined(trades: pa.Table, *, join: QuoteJoin, sources: _Sources, proof: Proof) -> pa.Table:
+    rows = join.apply(trades, sources(proof.proved))
     if not len(trades):
         return rows
     times = trades["time_ns"]
@@ -110,4 +118,4 @@ def _joined(trades: pa.Table, *, join: QuoteJoin, read: ReadQuotes, proof: Proof
     if not (lost := proof.lost(needed)):
         return rows
     left = subtract(needed, [*subtract(needed, proof.proved), *lost])
-    return join.apply(trades, QuoteLookup(read, left))
+    return join.apply(trades, sources(left))

@@ -36,6 +36,7 @@ from relay_client.values.feed_events import Gap
 
 if TYPE_CHECKING:
     from relay_client.history.arrivals import Arrivals
+    from relay_client.history.dated_rows import DatedRows
 
 __all__ = ["ReplayClock", "ReplayReads", "StoredTrack", "Track"]
 
@@ -69,6 +70,7 @@ class StoredTrack:
         unit: of the amounts of quotes and books, as messages name it.
         arrivals: to play the rows as they were received; None to play them by the exchange's time.
         book_depth: to play books of so many levels (0 for all) instead of their updates.
+        dated: to give an exchange time to the rows that have none.
     """
 
     pages: RecordPages
@@ -79,6 +81,7 @@ class StoredTrack:
     unit: str = ""
     arrivals: Arrivals | None = None
     book_depth: int | None = None
+    dated: DatedRows | None = None
 
 
 class ReplayReads:
@@ -150,11 +153,28 @@ class ReplayReads:
         missing: Sequence[Range] = reports[ticker].missing_ranges
         if pages.kind is BOOK:
             missing = yield from read_book_missing(context, ticker, self._span, timeout_s=timeout_s)
+        dated = None
+        if pages.kind.may_be_undated and not self._is_by_receipt and len(self._topics) > 1:
+            dated, missing = yield from self._dated(pages, ticker, missing)
         depth = self._book_depth if pages.kind is BOOK else None
         has_unit = pages.kind is QUOTE or depth is not None
         unit = (yield from read_unit_text(context, ticker, timeout_s=timeout_s)) if has_unit else ""
         arrivals = (yield from self._arrivals(ticker, pages.kind, missing)) if self._is_by_receipt else None
-        return StoredTrack(pages, ticker, self._span, _holes(ticker, name, missing), decimals, unit, arrivals, depth)
+        holes = _holes(ticker, name, missing)
+        return StoredTrack(pages, ticker, self._span, holes, decimals, unit, arrivals, depth, dated)
+
+    def _dated(self, pages: RecordPages, ticker: str, missing: Sequence[Range]) -> Flow[tuple[DatedRows, list[Range]]]:
+        """Return what puts a topic on the exchange's clock, and its holes by that clock."""
+        from relay_client.history.dated_rows import DatedRows
+        from relay_client.history.exchange_times import exchange_clock
+
+        context = self._context
+        clock = exchange_clock(context, (yield from context.located(timeout_s=self._timeout_s)), ticker)
+        dated = yield from call(lambda: DatedRows(pages, ticker, self._span, clock))
+        if dated.stored_span != self._span:
+            reading = read_reports(context, pages.kind, [ticker], dated.stored_span, timeout_s=self._timeout_s)
+            missing = (yield from reading)[ticker].missing_ranges
+        return dated, (yield from call(lambda: dated.holes(missing)))
 
     def _arrivals(self, ticker: str, kind: Kind, missing: Sequence[Range]) -> Flow[Arrivals]:
         """Read all times first, so that a backtest is refused at its start and not after hours."""

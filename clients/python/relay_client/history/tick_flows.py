@@ -21,9 +21,8 @@ from relay_client.history.book_flows import read_withdrawn
 from relay_client.history.stored_records import StoredRecords
 from relay_client.history.stored_ticks import StoredTicks
 from relay_client.history.units import read_unit_text
-from relay_client.market_flows import check_readable
+from relay_client.market_flows import check_readable, has_simulated_rows
 from relay_client.ticker_lists import takes_lists
-from relay_client.values.relay_info import RelayInfo
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -90,8 +89,7 @@ def read_records(
     yield from check_reported(context, report, timeout_s=timeout_s)
     report = yield from upheld(context, found, report, timeout_s=timeout_s)
     is_imported = len(rows) and "imported_from" in rows.column_names and not rows["imported_from"].null_count
-    relay = RelayInfo.of((yield from context.located(timeout_s=timeout_s)))
-    is_simulated = not is_imported and relay.simulates(report.ticker)
+    is_simulated = not is_imported and (yield from has_simulated_rows(context, ticker, timeout_s))
     result = StoredTicks if found is TICK else StoredRecords
     named = (yield from read_unit_text(context, ticker, timeout_s=timeout_s)) if found is QUOTE else ""
     return result(report.ticker, span, report, rows, found, is_simulated, _unit=named)

@@ -79,6 +79,11 @@ class AsyncTickPlayer:
         """The tickers of a list that were left out, because they are neither listed nor stored."""
         return self._playback.unknown if self._playback else ()
 
+    @property
+    def warning(self) -> str:
+        """Names the topics that share no clock with the others, as far as their rows have been read."""
+        return self._playback.warning if self._playback else ""
+
     def __await__(self) -> Generator[Any, None, AsyncTickPlayer]:
         return self._begin().__await__()
 

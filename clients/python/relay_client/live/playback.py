@@ -50,6 +50,7 @@ class Playback:
         warn_unknown(unknown)
         self.unknown = tuple(unknown)
         self._is_scaled = is_scaled
+        self._dated = [one.dated for one in sources if isinstance(one, StoredTrack) and one.dated]
         holes = [source.holes for source in sources if isinstance(source, Track | StoredTrack) and source.holes]
         self._unreported = {_topic_of(of_topic[0]): of_topic for of_topic in holes}
         left_out = [StateChanged(t, FeedState.DOWN, FeedState.CONNECTING, f"{e.code}: {e}") for t, e in unknown.items()]
@@ -69,6 +70,11 @@ class Playback:
         self._items = self._left
         self._is_closed = False
         self._events: list[FeedEvent] = []
+
+    @property
+    def warning(self) -> str:
+        """Names the topics that were found to share no clock with the others."""
+        return "; ".join(one.warning for one in self._dated if one.warning)
 
     @property
     def must_read(self) -> bool:

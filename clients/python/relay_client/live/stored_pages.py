@@ -15,7 +15,8 @@ from relay.protocol.kinds.storage import PROVENANCE
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import INT64_MAX
 from relay.tables.receipts import RECEIPT_COLUMNS
-from relay_client.history.arrivals import ArrivalBuffer, Arrivals
+from relay_client.history.arrivals import ArrivalBuffer
+from relay_client.history.dated_rows import IS_ESTIMATED
 from relay_client.history.replay_reads import StoredTrack
 from relay_client.history.stored_records import records_of
 from relay_client.history.tick_page import TickPage
@@ -35,7 +36,7 @@ def pages_of_track(track: StoredTrack) -> Callable[[int], Page]:
     """Return a reader of the track's pages."""
     kind = track.pages.kind
     decimals = track.decimals
-    next_rows = _by_exchange_time(track) if track.arrivals is None else _by_arrival(track, track.arrivals)
+    next_rows = _next_rows(track)
     books = None if track.book_depth is None else PlayedBooks(track.ticker, track.book_depth, track.unit)
 
     def read(start_ns: int) -> Page:
@@ -44,6 +45,9 @@ def pages_of_track(track: StoredTrack) -> Callable[[int], Page]:
         rows = rows.combine_chunks()
         if books is not None and len(rows):
             return Page(times, end_ns, books.add(rows), kind, rows)
+        if track.dated is not None:
+            items = partial(_dated_records, kind, rows, track.unit)
+            return Page(times, end_ns, items, kind, rows.drop_columns(IS_ESTIMATED))
         if kind is not TICK:
             return Page(times, end_ns, partial(_records, kind, rows, track.unit), kind, rows)
         ticks = TickPage(rows, decimals)
@@ -55,9 +59,17 @@ def pages_of_track(track: StoredTrack) -> Callable[[int], Page]:
     return read
 
 
-def _by_exchange_time(track: StoredTrack, needed: Sequence[str] = ()) -> _NextRows:
-    kind = track.pages.kind
+def _next_rows(track: StoredTrack) -> _NextRows:
     span = track.span
+    if track.arrivals is not None:
+        return _retimed(_as_stored(track, span, RECEIPT_COLUMNS), ArrivalBuffer(track.arrivals, span.start_ns).add)
+    if track.dated is not None:
+        return _retimed(_as_stored(track, track.dated.read_span), track.dated.add)
+    return _as_stored(track, span)
+
+
+def _as_stored(track: StoredTrack, span: Range, needed: Sequence[str] = ()) -> _NextRows:
+    kind = track.pages.kind
     unused = {"time", "exchange_trade_id", "is_block", *PROVENANCE} - set(needed) if kind is TICK else set()
     columns = pa.schema(column for column in kind.storage.columns if column.name not in unused)
 
@@ -69,15 +81,13 @@ def _by_exchange_time(track: StoredTrack, needed: Sequence[str] = ()) -> _NextRo
     return read
 
 
-def _by_arrival(track: StoredTrack, arrivals: Arrivals) -> _NextRows:
-    stored = _by_exchange_time(track, RECEIPT_COLUMNS)
-    buffer = ArrivalBuffer(arrivals, track.span.start_ns)
-    read_ns = track.span.start_ns
+def _retimed(stored: _NextRows, add: Callable[[pa.Table, int], tuple[pa.Table, np.ndarray, int]]) -> _NextRows:
+    read_ns = 0
 
     def read(_: int) -> tuple[pa.Table, np.ndarray, int]:
         nonlocal read_ns
         rows, _times, end_ns = stored(read_ns)
-        due = buffer.add(rows, end_ns)
+        due = add(rows, end_ns)
         read_ns = end_ns
         return due
 
@@ -86,6 +96,14 @@ def _by_arrival(track: StoredTrack, arrivals: Arrivals) -> _NextRows:
 
 def _records(kind: Kind, rows: pa.Table, unit: str, start: int, end: int) -> Iterator[Any]:
     return records_of(kind, rows.slice(start, end - start), unit)
+
+
+def _dated_records(kind: Kind, rows: pa.Table, unit: str, start: int, end: int) -> Iterator[Any]:
+    flags = rows[IS_ESTIMATED][start:end].to_pylist()
+    for record, is_estimated in zip(_records(kind, rows, unit, start, end), flags, strict=True):
+        if is_estimated:
+            record.mark_time_as_estimated()
+        yield record
 
 
 def batch_of(window: Window, kind: Kind, *, is_scaled: bool) -> pa.RecordBatch | None:

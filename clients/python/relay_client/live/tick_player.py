@@ -159,6 +159,11 @@ class TickPlayer:
         """The tickers of a list that were left out, because they are neither listed nor stored."""
         return self._playback.unknown
 
+    @property
+    def warning(self) -> str:
+        """Names the topics that share no clock with the others, as far as their rows have been read."""
+        return self._playback.warning
+
     def __iter__(self) -> Iterator[Item]:
         return chain.from_iterable(self._runs()) if self._pace.span_ns(1) is None else self
 

@@ -15,9 +15,11 @@ from relay.protocol.kinds.storage import STORED_TIME
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.recordings import BARS
 from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN, format_ns
+from relay.tables.exchange_clock import ExchangeClock
 from relay.tables.port import StoredSeries
 from relay.tables.quote_joins import ProvedTime
 from relay_client.common.flow import run
+from relay_client.history.exchange_times import CLOCK_COLUMNS, exchange_clock, known_times, with_exchange_times
 from relay_client.history.inventory import read_inventory
 from relay_client.history.lasting_proofs import Proof
 from relay_client.history.record_pages import PAGE_ROWS, RecordPages
@@ -28,10 +30,13 @@ from relay_client.sql.bounds import Bounds
 if TYPE_CHECKING:
     from relay_client.connection.context import ClientContext
 
-__all__ = ["VALIDITY_COLUMNS", "RowStream", "Scope", "stored_series"]
+__all__ = ["COMPUTED_COLUMNS", "RowStream", "Scope", "stored_series"]
 
-VALIDITY_COLUMNS = pa.schema([("valid_until", STORED_TIME), ("valid_until_ns", pa.int64())])
+_VALIDITY_COLUMNS = pa.schema([("valid_until", STORED_TIME), ("valid_until_ns", pa.int64())])
 """Of a quote: the time of the next one, or the end of the time that is proved after it, whichever comes first."""
+_EXCHANGE_COLUMNS = pa.schema([*CLOCK_COLUMNS, ("exchange_until_ns", pa.int64())])
+"""Its time and the end of its validity on the exchange's clock."""
+COMPUTED_COLUMNS = pa.schema([*_VALIDITY_COLUMNS, *_EXCHANGE_COLUMNS])
 _TICKER = pa.field("ticker", pa.dictionary(pa.int8(), pa.string()))
 """A page has one ticker, so it is neither read nor sent for each row."""
 
@@ -123,9 +128,15 @@ class RowStream:
             return iter(run(read_batches(context, topic, **times, timeout_s=timeout_s)))
         reply = run(context.located(timeout_s=timeout_s))
         pages = RecordPages(context, reply, self._kind)
-        names = [name for name in self.schema.names[1:] if name not in VALIDITY_COLUMNS.names]
+        names = [name for name in self.schema.names[1:] if name not in COMPUTED_COLUMNS.names]
         if len(names) < len(self.schema) - 1:
-            return _with_validity(pages, Proof(context, reply, self._kind, series.ticker, series.covered), span, names)
+            proof = Proof(context, reply, self._kind, series.ticker, series.covered)
+            if not set(self.schema.names) & set(_EXCHANGE_COLUMNS.names):
+                return _with_validity(pages, proof, span, names)
+            clock = exchange_clock(context, reply, series.ticker)
+            return (
+                _on_exchange_clock(one, clock) for one in _with_validity(pages, proof, span, [*names, "received_ns"])
+            )
         if not names:
             return self._counted(self._kind, series.ticker, span)
         return pages.each(series.ticker, span, names)
@@ -140,6 +151,11 @@ class RowStream:
         count = unnumbered + sum(one.last - one.first + 1 for one in runs)
         for start in range(0, count, PAGE_ROWS):
             yield pa.table({"none": pa.nulls(min(PAGE_ROWS, count - start))})
+
+
+def _on_exchange_clock(quotes: pa.Table, clock: ExchangeClock) -> pa.Table:
+    until_ns = clock.times_of(quotes, quotes["valid_until_ns"].to_numpy())
+    return with_exchange_times(quotes, clock).append_column("exchange_until_ns", known_times(until_ns))
 
 
 def _with_validity(pages: RecordPages, proof: Proof, span: Range, names: Sequence[str]) -> Iterator[pa.Table]:

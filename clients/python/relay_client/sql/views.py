@@ -18,14 +18,14 @@ from relay_client.common.flow import run
 from relay_client.history.result import BAR_COLUMNS
 from relay_client.sql.bounds import Bounds, analyze
 from relay_client.sql.holes import MISSING_COLUMNS, missing_rows
-from relay_client.sql.streams import VALIDITY_COLUMNS, RowStream, Scope, stored_series
+from relay_client.sql.streams import COMPUTED_COLUMNS, RowStream, Scope, stored_series
 
 __all__ = ["TABLES", "Views"]
 
 _MISSING = "missing"
 _KIND_OF_TABLE = {kind.storage.table: kind for kind in KINDS.values() if kind.storage.number}
 TABLES = {name: kind.storage.columns for name, kind in _KIND_OF_TABLE.items()} | {
-    QUOTE.storage.table: pa.schema([*QUOTE.storage.columns, *VALIDITY_COLUMNS]),
+    QUOTE.storage.table: pa.schema([*QUOTE.storage.columns, *COMPUTED_COLUMNS]),
     BARS: pa.schema(map(OHLC_COLUMNS.field, BAR_COLUMNS)),
     _MISSING: MISSING_COLUMNS,
 }
@@ -99,7 +99,7 @@ class Views:
         if table == _MISSING:
             self.database.register(f"_{table}", missing_rows(self._scope, bounds))
             return f"_{table}", MISSING_COLUMNS.names
-        is_computed = table == BARS or any(name in VALIDITY_COLUMNS.names for name in names)
+        is_computed = table == BARS or any(name in COMPUTED_COLUMNS.names for name in names)
         if is_in_place and not is_computed and (files := self._in_place(table, types, bounds)):
             return files
         stream = RowStream(self._scope, _KIND_OF_TABLE.get(table), TABLES[table], names, bounds)

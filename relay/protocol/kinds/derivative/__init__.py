@@ -14,4 +14,5 @@ KIND = Kind(
     has_state=True,
     value=DerivativeTicker,
     of_contracts=True,
+    may_be_undated=True,
 )

@@ -1,0 +1,41 @@
+"""The exchange's clock of a market, for the calls that order or join its rows."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pyarrow as pa
+
+from relay.protocol.kinds.registry import TICK
+from relay.protocol.v1 import request_pb2
+from relay.tables.exchange_clock import ESTIMATED, EXCHANGE, UNKNOWN, ExchangeClock, is_undated
+from relay.tables.rows_before import Times
+from relay_client.history.book_flows import UpdatePages
+from relay_client.history.record_pages import PAGE_ROWS, RecordPages
+
+if TYPE_CHECKING:
+    from relay_client.connection.context import ClientContext
+
+__all__ = ["CLOCK_COLUMNS", "exchange_clock", "known_times", "with_exchange_times"]
+
+CLOCK_COLUMNS = pa.schema([("exchange_time_ns", pa.int64()), ("quote_clock", pa.string())])
+"""Of a quote: its time at the exchange, and whether that is stated or estimated. Both are null if it is neither."""
+
+
+def exchange_clock(context: ClientContext, reply: request_pb2.ProbeReply, ticker: str) -> ExchangeClock:
+    """Return a market's clock. Its methods block."""
+    trades = RecordPages(context, reply, TICK)
+    books = UpdatePages(context, reply).rows_of(ticker)
+    return ExchangeClock(lambda span, columns: trades.read(ticker, span, PAGE_ROWS, columns), books)
+
+
+def known_times(times: Times) -> pa.Array:
+    """Return converted times as a column, with nulls for those that are not known."""
+    return pa.array(times, mask=times == UNKNOWN)
+
+
+def with_exchange_times(quotes: pa.Table | pa.RecordBatch, clock: ExchangeClock) -> pa.Table | pa.RecordBatch:
+    """Return quotes with the ``CLOCK_COLUMNS``."""
+    times = clock.times_of(quotes)
+    names = pa.array([EXCHANGE, ESTIMATED]).take(pa.array(is_undated(quotes).astype("int8"), mask=times == UNKNOWN))
+    return quotes.append_column("exchange_time_ns", known_times(times)).append_column("quote_clock", names)

@@ -1,0 +1,226 @@
+"""Joins, replays, exports and SQL are judged by the market: takers pay the spread, whatever the host's clock shows."""
+
+import csv
+import gzip
+from decimal import Decimal
+
+import pyarrow.parquet as pq
+import pytest
+
+from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
+from relay.protocol.ranges import Range
+from relay.tables.bulk import BulkWriter
+from relay.tables.quote_joins import QuoteJoin
+from relay.tables.reader import open_tables
+from relay_client import Gap, Quote
+from spark_jobs.batch.research import JoinJob, join_shards, traded_times
+from spark_jobs.batch.shards import Output
+from spark_jobs.imports.job import ImportRequest, run_import
+from tests.integration.relay_client.test_commands import relay
+from tests.support.client_world import ready_world
+from tests.support.reader import running_reader
+from tests.support.research import MS, SPAN, START_NS, Market, made_up_book, manuals_join, store, store_books
+
+SECOND = 10**9
+SHIFTS = {"BEHIND": -2, "EVEN": 0, "AHEAD": 2}
+ALWAYS = {"start": "2020-01-01", "end": "2030-01-01"}
+OTHERS = (
+    "binance-spot-btcusdt-2024",
+    "binance-usdm-alts-2021",
+    "bybit-spot-2026",
+    "coinbase-advanced-btc-usd-2026",
+    "coinbase-exchange-2021",
+    "hyperliquid-btc-2025",
+    "okx-2022",
+)
+RECORDINGS = ["bybit-linear-2026", *(pytest.param(name, marks=pytest.mark.release) for name in OTHERS)]
+
+
+def overtaken_market(name, shift_s, *, has_receipts=True):
+    """Each second a buyer lifts the ask. The quote that this causes arrives up to 9 ms before the trade."""
+    ticker = f"{name}/USDT.BINANCE"
+    quotes, trades = [], []
+    for step in range(200):
+        time_ns = START_NS + step * SECOND
+        arrival_ns = time_ns + shift_s * SECOND + 20 * MS
+        row = {"ticker": ticker, "log_partition": 0, "log_offset": 0}
+        prices = {"bid_price": Decimal(100 + step), "ask_price": Decimal(101 + step), "bid_amount": 1, "ask_amount": 1}
+        quotes.append(row | prices | {"number": step + 1, "time_ns": arrival_ns, "received_ns": arrival_ns})
+        received_ns = (arrival_ns + (step % 10) * MS) * has_receipts
+        row |= {"trade_number": step + 1, "time_ns": time_ns, "received_ns": received_ns, "backfill": False}
+        trades.append(row | {"price": Decimal(100 + step), "amount": 1, "taker_buy": True})
+    return Market(ticker, quotes, trades, quotes[:100] + quotes[110:], trades)
+
+
+MARKETS = [overtaken_market(name, shift_s) for name, shift_s in SHIFTS.items()]
+FETCHED = overtaken_market("FETCHED", 0, has_receipts=False)
+BOOKED = made_up_book("BOOKED/USDT.BINANCE", 1)
+ASKS = [None if step == 0 or 100 <= step <= 110 else 100 + step for step in range(200)]
+each_clock = pytest.mark.parametrize("ticker", [market.ticker for market in MARKETS])
+
+
+@pytest.fixture(scope="module")
+def world(tmp_path_factory):
+    trades = [
+        MARKETS[0].trades[0] | {"ticker": BOOKED.ticker, "trade_number": number, "time_ns": state.time_ns}
+        for number, state in enumerate(BOOKED.states)
+    ]
+    with ready_world(tmp_path_factory.mktemp("clocks")) as running, running_reader(running.tables) as running.reader:
+        store(running.tables, [*MARKETS, FETCHED, Market(BOOKED.ticker, [], [], [], trades)], files=1)
+        store_books(running.tables, [BOOKED])
+        yield running
+
+
+@pytest.fixture
+def client(world):
+    with world.client(reader_endpoint=world.reader) as opened:
+        yield opened
+
+
+def asks_in_replay(items):
+    """Return the ask that a strategy knows at each trade."""
+    asks, ask = [], None
+    for item in items:
+        if isinstance(item, Quote):
+            ask = item.ask_price
+        elif isinstance(item, Gap):
+            ask = None if item.kind == "quote" else ask
+        else:
+            asks.append(ask)
+    return asks
+
+
+@each_clock
+def test_a_join_and_sql_give_the_quote_that_the_trade_has_met(client, ticker):
+    rows = client.ticks(ticker, **SPAN, with_quote=True, markouts="1500ms").to_arrow()
+    assert rows["ask_price"].to_pylist() == manuals_join(client, ticker)["ask_price"].to_pylist() == ASKS
+    assert rows["mid_1500ms"][5].as_py() == Decimal("106.5")
+    assert set(rows["quote_clock"].to_pylist()) == {"estimated", None}
+
+
+@each_clock
+def test_a_replay_plays_a_quote_after_the_trade_that_caused_it(client, ticker):
+    span = {"start": START_NS + 20 * SECOND, "end": START_NS + 150 * SECOND, "unit": "ns"}
+    player = client.replay([ticker, f"{ticker}|quote"], **span)
+    items = list(player)
+    quotes = [item for item in items if isinstance(item, Quote)]
+    assert [(one.time_ns, one.is_time_estimated) for one in quotes] == [
+        (START_NS + step * SECOND + MS, True) for step in (*range(20, 100), *range(110, 150))
+    ]
+    assert asks_in_replay(items)[1:80] == ASKS[21:100]
+    [gap] = player.events()
+    assert (gap.from_ns, gap.to_ns) == (START_NS + 99 * SECOND + MS, START_NS + 110 * SECOND + MS + 1)
+    assert not player.warning
+
+
+def test_a_replay_by_receipt_or_of_one_topic_keeps_the_stored_times(client):
+    ticker = MARKETS[0].ticker
+    span = SPAN | {"start": START_NS - 10 * SECOND}
+    stored = list(client.quotes(ticker, **span))
+    assert list(client.replay(f"{ticker}|quote", **span)) == stored
+    arrived = client.replay([ticker, f"{ticker}|quote"], **span, clock="receipt")
+    assert [item for item in arrived if isinstance(item, Quote)] == stored
+    assert not stored[0].is_time_estimated
+
+
+def test_exports_have_the_estimate_and_say_so(world, tmp_path):
+    ticker = MARKETS[0].ticker
+    expected = [START_NS + (quote["number"] - 1) * SECOND + MS for quote in MARKETS[0].stored_quotes]
+    done = relay(world, "export", ticker, "--kind", "quote", "--output", str(tmp_path / "q.parquet"))
+    assert "the exchange time of 190 rows is estimated" in done.stderr
+    assert pq.read_table(tmp_path / "q.parquet")["exchange_time_ns"].to_pylist() == expected
+    output = tmp_path / "tardis.csv"
+    done = relay(
+        world, "export", ticker, FETCHED.ticker, "--kind", "quote", "--format", "tardis", "--output", str(output)
+    )
+    assert f"{FETCHED.ticker}|quote: 190 rows share no clock" in done.stderr
+    rows = [row for row in csv.DictReader(output.read_text().splitlines()) if row["symbol"] == "BEHINDUSDT"]
+    assert [int(row["timestamp"]) * 1_000 for row in rows] == expected
+    assert int(rows[0]["local_timestamp"]) * 1_000 == MARKETS[0].quotes[0]["received_ns"]
+
+
+def test_without_a_shared_clock_nothing_is_joined_and_the_result_says_so(client, caplog):
+    ticker = FETCHED.ticker
+    ticks = client.ticks(ticker, **SPAN, with_quote=True)
+    assert "200 of 200 trades have no quote" in ticks.warning
+    assert manuals_join(client, ticker)["ask_price"].null_count == 200
+    player = client.replay([ticker, f"{ticker}|quote"], **SPAN)
+    assert f"{ticker}|quote shares no clock" in player.warning
+    assert player.warning in caplog.text
+    assert [item.is_time_estimated for item in player if isinstance(item, Quote)] == [False] * 190
+
+
+def test_without_quotes_a_trade_gets_the_book_strictly_before_it(world, client, tmp_path):
+    rows = client.ticks(BOOKED.ticker, **SPAN, with_quote=True, markouts="100ms").to_arrow()
+    for row in rows.to_pylist():
+        before, later = (BOOKED.at(row["time_ns"] + offset_ns - 1) for offset_ns in (0, 100 * MS))
+        best = (*before.bids[0], *before.asks[0]) if before else (None,) * 4
+        assert (row["bid_price"], row["bid_amount"], row["ask_price"], row["ask_amount"]) == best
+        assert row["mid_100ms"] == (later and (later.bids[0][0] + later.asks[0][0]) / 2)
+        assert row["quote_clock"] == ("book" if before or later else None)
+    assert 0 < rows["bid_price"].null_count < 20
+
+    tables = open_tables(world.tables)
+    join = QuoteJoin(with_quote=True, markouts={"mid_100ms": 100 * MS})
+    trades, quotes, books = (BulkWriter(world.tables).view(kind.storage.table, "") for kind in (TICK, QUOTE, BOOK))
+    for shard in join_shards(tables, traded_times(tables, [BOOKED.ticker], Range(0, 2**62)), join):
+        JoinJob(trades, quotes, Output(f"file://{tmp_path}", {}), join, books).run(shard)
+    assert pq.read_table(tmp_path).to_pylist() == rows.to_pylist()
+
+
+def check_against_the_market(client):
+    """The proved time is that of the quotes or the book, by the exchange's clock or within seconds of it."""
+    series = client.inventory("*")
+    paid, proved = [], []
+    for ticker in {one.ticker for one in series if one.kind == "tick"}:
+        known = [part for one in series if one.ticker == ticker and one.kind != "tick" for part in one.covered]
+        for row in client.ticks(ticker, **ALWAYS, with_quote=True).to_arrow().to_pylist():
+            if any(part.start_ns <= row["time_ns"] < part.end_ns for part in known):
+                proved.append(row["bid_price"] is not None)
+            if row["bid_price"] is not None:
+                mid = (row["bid_price"] + row["ask_price"]) / 2
+                paid.append((row["price"] - mid) / mid * (1 if row["taker_buy"] else -1))
+    assert sum(proved) >= 0.95 * len(proved) > 0
+    assert sum(one < 0 for one in paid) <= 0.03 * len(paid)
+    assert sum(paid) > 0
+
+
+@pytest.mark.parametrize("name", RECORDINGS)
+def test_real_takers_pay_the_spread(tmp_path, recorded_data, name):
+    with ready_world(tmp_path) as world, world.client() as client:
+        run_import(ImportRequest([recorded_data / "books" / f"{name}.gz"], None), world.tables)
+        check_against_the_market(client)
+
+
+def shifted(source, target, symbol, shift_s):
+    """Copy a capture's first 30 s under another name, as a host with another clock would have written it."""
+    first = None
+    with gzip.open(source, "rt") as lines, gzip.open(target, "wt", compresslevel=1) as copy:
+        for line in lines:
+            url, arrow, rest = ("", "", line) if line[0].isdigit() else line.partition("-> ")
+            received, colon, message = rest.partition(": ")
+            first = first or Decimal(received)
+            if Decimal(received) > first + 30:
+                return
+            text = f"{url}{arrow}{Decimal(received) + shift_s}{colon}{message}" + "\n" * (not colon)
+            copy.write(text.replace("BTCUSDT", symbol).replace("btcusdt", symbol.lower()))
+
+
+def test_the_hosts_clock_changes_no_real_quote_by_any_route(tmp_path, recorded_data):
+    answers = []
+    with ready_world(tmp_path) as world, world.client() as client:
+        for name, shift_s in SHIFTS.items():
+            path = tmp_path / f"{name}.gz"
+            shifted(recorded_data / "books" / "binance-spot-btcusdt-2024.gz", path, f"{name}USDT", shift_s)
+            run_import(ImportRequest([path], None), world.tables)
+            ticker = f"{name}/USDT.BINANCE"
+            rows = client.ticks(ticker, **ALWAYS, with_quote=True, markouts="1s").to_arrow()
+            answers.append(rows.select(["bid_amount", "ask_price", "ask_amount", "mid_1s", "quote_clock"]))
+            by_sql = manuals_join(client, ticker)["ask_price"].to_pylist()
+            replayed = asks_in_replay(client.replay([ticker, f"{ticker}|quote"], **ALWAYS))
+            by_route = zip(rows["ask_price"].to_pylist(), by_sql, replayed, strict=True)
+            joined = [set(asks) for asks in by_route if asks[1] is not None]
+            assert len(joined) > 0.95 * len(rows)
+            assert all(len(asks) == 1 for asks in joined)
+        check_against_the_market(client)
+    assert answers[0] == answers[1] == answers[2]

@@ -1,0 +1,76 @@
+"""The estimate of exchange times, on hosts whose clocks step and drift."""
+
+import numpy as np
+import pyarrow as pa
+import pytest
+
+from relay.protocol.kinds.registry import BOOK, TICK
+from relay.tables.exchange_clock import UNKNOWN, ExchangeClock
+
+MS = 10**6
+SECOND = 10**9
+HOUR = 3_600 * SECOND
+START = 480_000 * HOUR
+
+
+def reader(kind, rows):
+    def read(within, columns):
+        inside = [row for row in rows if within.start_ns <= row["time_ns"] < within.end_ns]
+        return pa.Table.from_pylist(inside, kind.storage.columns).select(columns.names), within.end_ns
+
+    return read
+
+
+def message(time_ns, delay_ns, **more):
+    return {"time_ns": time_ns, "received_ns": time_ns + delay_ns, "backfill": False, **more}
+
+
+def clock_of(trades, books=()):
+    return ExchangeClock(reader(TICK, trades), reader(BOOK, books))
+
+
+@pytest.mark.parametrize("step_s", [-200, -2, 2, 200])
+def test_a_step_of_the_hosts_clock_makes_no_row_early_and_keeps_the_order(step_s):
+    def delay(time_ns):
+        return 20 * MS + step_s * SECOND * (time_ns >= START + HOUR + 7 * SECOND)
+
+    times = np.arange(START + HOUR - 900 * SECOND, START + HOUR + 900 * SECOND, SECOND)
+    clock = clock_of([message(time_ns, delay(time_ns)) for time_ns in times.tolist()])
+    received = times + [delay(time_ns) for time_ns in times.tolist()]
+    estimates = clock.to_exchange(received)
+    assert (estimates >= times).all()
+    assert (estimates - times)[[100, -300]].tolist() == [MS, MS]
+    assert (np.diff(clock.to_exchange(np.sort(received))) >= 0).all()
+    assert ((estimates[:, None] < times) == (received[:, None] < clock.to_receipt(times))).all()
+    assert [clock.to_exchange(received[at : at + 1])[0] for at in range(0, 1_800, 50)] == estimates[::50].tolist()
+
+
+def test_a_lone_trade_dates_the_hours_next_to_it_with_a_wider_margin():
+    clock = clock_of([message(START + SECOND, 20 * MS)])
+    times = np.array([START - HOUR - 1, START - HOUR, START + 2 * HOUR - 1, START + 2 * HOUR])
+    assert clock.to_receipt(times).tolist() == [UNKNOWN, times[1] + 15 * MS, times[2] + 15 * MS, UNKNOWN]
+    assert clock.to_exchange(times + 15 * MS).tolist() == [UNKNOWN, times[1], times[2], UNKNOWN]
+
+
+@pytest.mark.parametrize(
+    "trade",
+    [
+        message(START, MS, backfill=True),
+        message(START, MS, fetched_from="api"),
+        message(START, 0),
+        message(START, -START),
+        message(START, HOUR),
+    ],
+)
+def test_a_trade_that_did_not_arrive_live_dates_nothing(trade):
+    assert clock_of([trade]).to_receipt(np.array([START])).tolist() == [UNKNOWN]
+
+
+def test_rows_that_only_repeat_a_book_are_no_messages():
+    books = [
+        message(START, -SECOND, number=1, kind="SNAPSHOT"),
+        message(START + SECOND, 20 * MS, number=2, kind="DELTA"),
+        message(START + 6 * SECOND, 20 * MS - 5 * SECOND, number=3, kind="DELTA"),
+        message(START + 7 * SECOND, -3 * SECOND, number=90, kind="DELTA"),
+    ]
+    assert clock_of([], books).to_receipt(np.array([START])).tolist() == [START + 15 * MS]
