@@ -203,6 +203,7 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
         Args:
             parameters: values for ``?`` or ``$name``.
             tickers, start, end: limit every table, also in a join.
+            timeout: seconds after which the query is stopped with a ``RetryableError``; no limit by default.
             on_progress: called four times a second with the share that is done, or None while that is unknown.
         """
         limits: dict[str, Any] = {"tickers": tickers, "start": start, "end": end}

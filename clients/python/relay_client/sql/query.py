@@ -2,30 +2,35 @@
 
 from __future__ import annotations
 
+import math
 import tempfile
 import threading
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
-from typing import TYPE_CHECKING, Any
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from relay.errors import SettingsError
+from relay.errors import RetryableError, SettingsError
+from relay.protocol.codes import ErrorCode
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import INT64_MAX
-from relay_client.common.arguments import callback, checked_pattern, items, text
+from relay_client.common.arguments import callback, checked_pattern, items, seconds, text
 from relay_client.common.extras import extra
 from relay_client.common.flow import Flow, wait
 from relay_client.common.times import TimeLike, parse_time_ns
+from relay_client.connection.context import ClientContext, Deadline
+from relay_client.sql.script import Statement, needs_narrow_decimals, statements_of
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
-    from relay_client.connection.context import ClientContext
     from relay_client.sql.streams import Scope
     from relay_client.sql.views import Views
 
 __all__ = ["OnShare", "read_sql"]
 
+T = TypeVar("T")
 OnShare = Callable[[float | None], object]
 """Receives the share of a query that is done, from 0 to 1, or None while that is unknown."""
 _QUERY_CHARACTERS_MAX = 1_000_000
@@ -44,7 +49,11 @@ def read_sql(
     on_progress: OnShare | None,
     timeout_s: float | None,
 ) -> Flow[pa.Table]:
-    """Return the result of a query, or raise ``SettingsError`` with DuckDB's message."""
+    """Return the result of a query, or raise ``SettingsError`` with DuckDB's message.
+
+    Raises:
+        RetryableError: TIMEOUT, once the query has been stopped at ``timeout_s``.
+    """
     from relay_client.sql.streams import Scope
 
     extra("duckdb")
@@ -60,6 +69,7 @@ def read_sql(
     given = [tickers] if isinstance(tickers, str) else items("tickers", tickers)
     start_ns = 0 if start is None else parse_time_ns(start, what="start")
     end_ns = INT64_MAX if end is None else parse_time_ns(end, what="end")
+    deadline = Deadline(seconds("timeout", timeout_s, math.inf))
     context.session.check_usable()
     scope = Scope(context, tuple(map(checked_pattern, given)), Range(start_ns, end_ns), timeout_s, threading.Event())
     running = _Query(scope, query, parameters)
@@ -68,9 +78,10 @@ def read_sql(
     pool.shutdown(wait=False)
     try:
         while True:
-            yield from wait(result, timeout_s=_PROGRESS_S)
+            yield from wait(result, timeout_s=min(_PROGRESS_S, deadline.left_s()))
             if result.done():
                 return result.result()
+            deadline.check("the query was stopped before its end")
             if on_progress is not None:
                 on_progress(running.share())
     finally:
@@ -100,41 +111,61 @@ class _Query:
                 self._views.database.interrupt()
 
     def run(self) -> pa.Table:
-        """Try the fastest way first. Each failure that has a remedy gets one more attempt."""
-        from relay_client.sql.views import TABLES
+        """Run the statements in turn, and return the result of the last."""
+        import pyarrow as pa
+
+        from relay_client.sql.views import TABLES, Views
 
         duckdb = self._duckdb
-        is_in_place = True
-        is_narrowed = False
-        while True:
+        with (
+            tempfile.TemporaryDirectory(prefix="relay-sql-") as folder,
+            closing(duckdb.connect(config={"temp_directory": folder})) as database,
+        ):
             try:
-                return self._attempt(is_in_place=is_in_place, is_narrowed=is_narrowed)
+                database.execute(_SETUP)
+                statements = statements_of(database, self._query)
+                views = self._views = Views(database, self._scope, self._query, self._parameters)
+                views.create(is_narrowed=needs_narrow_decimals(statements))
+                for statement in statements[:-1]:
+                    self._remedied(views, statement, partial(database.execute, statement.parsed))
+                if not statements:
+                    return pa.table({})
+                return self._remedied(views, statements[-1], partial(self._result, database, statements[-1]))
             except duckdb.Error as error:
                 if self._views is not None and self._views.failure is not None:
                     raise self._views.failure from None
-                if is_in_place and self._views is not None and self._views.has_lost_files():
-                    # Maintenance has replaced them. A stream goes on in the table's newest version.
-                    is_in_place = False
-                elif not is_narrowed and isinstance(error, duckdb.OutOfRangeException | duckdb.ConversionException):
-                    # DuckDB adds the scales of a product, so with 18 decimals `price * amount` overflows at 100.
-                    is_narrowed = True
-                elif isinstance(error, duckdb.CatalogException):
+                if isinstance(error, duckdb.CatalogException):
                     tables = ", ".join(sorted(TABLES))
                     raise SettingsError(f"the query failed: {error}; the tables are {tables}") from error
-                else:
-                    raise SettingsError(f"the query failed: {error}") from error
+                raise SettingsError(f"the query failed: {error}") from error
 
-    def _attempt(self, *, is_in_place: bool, is_narrowed: bool) -> pa.Table:
+    def _result(self, database: Any, statement: Statement) -> pa.Table:
         import pyarrow as pa
 
-        from relay_client.sql.views import Views
+        result = database.sql(statement.parsed, params=self._parameters)
+        return pa.table({}) if result is None else result.to_arrow_table()
 
-        with (
-            tempfile.TemporaryDirectory(prefix="relay-sql-") as folder,
-            closing(self._duckdb.connect(config={"temp_directory": folder})) as database,
-        ):
-            database.execute(_SETUP)
-            self._views = Views(database, self._scope)
-            self._views.create(self._query, self._parameters, is_in_place=is_in_place, is_narrowed=is_narrowed)
-            result = database.sql(self._query, params=self._parameters)
-            return pa.table({}) if result is None else result.to_arrow_table()
+    def _remedied(self, views: Views, statement: Statement, attempt: Callable[[], T]) -> T:
+        """Try the fastest way first. A failure that has a remedy, and has left nothing behind, gets another attempt."""
+        duckdb = self._duckdb
+        views.give_up(statement.own_table)
+        while True:
+            if self._scope.stopped.is_set():
+                raise InterruptedError("the query was stopped")
+            try:
+                return attempt()
+            except duckdb.Error as error:
+                is_overflow = isinstance(error, duckdb.OutOfRangeException | duckdb.ConversionException)
+                is_lost = views.has_lost_files()
+                if views.failure is not None or not (is_lost or (is_overflow and not views.is_narrowed)):
+                    raise
+                if statement.may_run_again:
+                    views.create(is_narrowed=views.is_narrowed or not is_lost)
+                elif is_lost:
+                    raise RetryableError(
+                        "expected the files that the script began with, but maintenance has replaced some; the "
+                        f"statements before {statement.parsed.query.strip()!a:.80} have run, so go on from there",
+                        code=ErrorCode.STORAGE,
+                    ) from error
+                else:
+                    raise

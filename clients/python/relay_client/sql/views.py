@@ -14,6 +14,7 @@ from relay.protocol.ranges import Range, intersect
 from relay.protocol.recordings import BARS
 from relay.protocol.scaled import INT64_MAX
 from relay.tables.schema import OHLC_COLUMNS
+from relay_client.common.extras import extra
 from relay_client.common.flow import run
 from relay_client.history.result import BAR_COLUMNS
 from relay_client.sql.bounds import Bounds, analyze
@@ -38,11 +39,23 @@ _GLOB = re.compile(r"[*?\[]")
 
 
 class Views:
-    """Creates the views of one attempt, and knows how far their streams are."""
+    """Creates the views of the tables that a script may name, and knows how far their streams are.
 
-    def __init__(self, database: Any, scope: Scope) -> None:
+    Attributes:
+        is_narrowed: decimals have only the scale that they need, which costs a pass over them.
+    """
+
+    def __init__(self, database: Any, scope: Scope, query: str, parameters: Any) -> None:
         self.database = database
+        self.is_narrowed = False
         self._scope = scope
+        self._needs = analyze(database, query, parameters, list(TABLES))
+        lists_tables = _LISTS_TABLES.search(query)
+        self._tables = [
+            table for table in TABLES if table in self._needs.rows or table in query.lower() or lists_tables
+        ]
+        self._given_up: set[str] = set()
+        self._is_in_place = True
         self._streams: list[RowStream] = []
         self._files: list[str] = []
 
@@ -62,36 +75,50 @@ class Views:
         percent = self.database.query_progress()
         return percent / 100 if percent >= 0 else None
 
-    def create(self, query: str, parameters: Any, *, is_in_place: bool, is_narrowed: bool) -> None:
-        """Create a view of each table that the query may name.
+    def give_up(self, name: str) -> None:
+        """Leave a name to a table of the user's. Ours stays in the schema ``market``."""
+        if name not in self._tables or name in self._given_up:
+            return
+        if self.database.execute("SELECT current_database(), current_schema()").fetchall() == [("memory", "main")]:
+            self._given_up.add(name)
+            self.database.execute(f'DROP VIEW IF EXISTS memory.main."{name}"')
 
-        Args:
-            is_in_place: read the files themselves where that is possible.
-            is_narrowed: give decimals only the scale that they need, which costs a pass over them.
-        """
-        needs = analyze(self.database, query, parameters, list(TABLES))
-        self.database.execute("CREATE SCHEMA market")
-        for table, schema in TABLES.items():
-            if not (table in needs.rows or table in query.lower() or _LISTS_TABLES.search(query)):
-                continue
-            types = self._types(schema)
-            bounds = needs.rows.get(table, [])
-            names = [name for name in schema.names if needs.columns is None or name in needs.columns]
-            source, present = self._source(table, names, types, bounds, is_in_place=is_in_place)
-            if is_narrowed:
-                types |= self._narrow_types(source, [name for name in names if name in present], schema)
-            columns = [
-                f'{_quoted(name) if name in present else "NULL"}::{kind} AS "{name}"' for name, kind in types.items()
-            ]
-            rows = f"SELECT {', '.join(columns)} FROM {source}"  # noqa: S608 - our own names
-            self.database.execute(f'CREATE VIEW "{table}" AS {rows}; CREATE VIEW market."{table}" AS {rows}')
+    def create(self, *, is_narrowed: bool) -> None:
+        """Create or replace the views. Once maintenance has replaced a file they are streams, which outlive that."""
+        self.is_narrowed = is_narrowed
+        self._is_in_place &= not self.has_lost_files()
+        self._streams = []
+        self._files = []
+        self.database.execute("CREATE SCHEMA IF NOT EXISTS memory.market")
+        try:
+            for table in self._tables:
+                self._create(table)
+        except extra("duckdb").Error:
+            if not self.has_lost_files():
+                raise
+            self.create(is_narrowed=is_narrowed)
+
+    def _create(self, table: str) -> None:
+        schema = TABLES[table]
+        types = self._types(schema)
+        bounds = self._needs.rows.get(table, [])
+        names = [name for name in schema.names if self._needs.columns is None or name in self._needs.columns]
+        source, present = self._source(table, names, types, bounds)
+        if self.is_narrowed:
+            types |= self._narrow_types(source, [name for name in names if name in present], schema, bounds)
+        columns = [
+            f'{_quoted(name) if name in present else "NULL"}::{kind} AS "{name}"' for name, kind in types.items()
+        ]
+        rows = f"SELECT {', '.join(columns)} FROM {source}"  # noqa: S608 - our own names
+        for place in ("market",) if table in self._given_up else ("main", "market"):
+            self.database.execute(f'CREATE OR REPLACE VIEW memory.{place}."{table}" AS {rows}')
 
     def _types(self, schema: pa.Schema) -> dict[str, str]:
         relation = self.database.from_arrow(schema.empty_table())
         return dict(zip(schema.names, map(str, relation.types), strict=True))
 
     def _source(
-        self, table: str, names: Sequence[str], types: dict[str, str], bounds: Sequence[Bounds], *, is_in_place: bool
+        self, table: str, names: Sequence[str], types: dict[str, str], bounds: Sequence[Bounds]
     ) -> tuple[str, Sequence[str]]:
         """Return what to select from, and its columns."""
         if not bounds:
@@ -100,7 +127,7 @@ class Views:
             self.database.register(f"_{table}", missing_rows(self._scope, bounds))
             return f"_{table}", MISSING_COLUMNS.names
         is_computed = table == BARS or any(name in COMPUTED_COLUMNS.names for name in names)
-        if is_in_place and not is_computed and (files := self._in_place(table, types, bounds)):
+        if self._is_in_place and not is_computed and (files := self._in_place(table, types, bounds)):
             return files
         stream = RowStream(self._scope, _KIND_OF_TABLE.get(table), TABLES[table], names, bounds)
         self._streams.append(stream)
@@ -142,10 +169,15 @@ class Views:
         )
         return scan + (f" WHERE {' AND '.join(conditions)}" if conditions else ""), list(ids)
 
-    def _narrow_types(self, source: str, names: Sequence[str], schema: pa.Schema) -> dict[str, str]:
+    def _narrow_types(
+        self, source: str, names: Sequence[str], schema: pa.Schema, bounds: Sequence[Bounds]
+    ) -> dict[str, str]:
         decimals = [name for name in names if pa.types.is_decimal(schema.field(name).type)]
         if not decimals:
             return {}
+        if source.startswith("read_parquet"):
+            # A file also holds rows that the query does not need, such as a ticker's with more decimals.
+            source = f"(FROM {source}) WHERE {' OR '.join(map(_condition, bounds))}"
         tests = [f'bool_and("{name}" = "{name}"::DECIMAL(38, {scale}))' for name in decimals for scale in _SCALES]
         answers = iter(self.database.execute(f"SELECT {', '.join(tests)} FROM {source}").fetchone())  # noqa: S608
         types = {}
@@ -154,6 +186,11 @@ class Views:
             if fitting:
                 types[name] = f"DECIMAL(38, {fitting[0]})"
         return types
+
+
+def _condition(need: Bounds) -> str:
+    times = f"time_ns >= {need.start_ns} AND time_ns < {need.end_ns}"
+    return times if need.tickers is None else f"{times} AND ticker IN ({', '.join(map(_literal, need.tickers))})"
 
 
 def _quoted(name: str) -> str:
