@@ -149,13 +149,12 @@ def _is_witnessed(span: Mapping[str, Any]) -> bool:
     return bool(span["source"] == SpanSource.FEED and span.get("origin", "").endswith(WITNESSED))
 
 
-def proved(runs: Sequence[Run], spans: Iterable[Span], *, may_overlap: bool = False) -> list[Range]:
-    """Return the time of which every trade is stored, ascending.
+def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
+    """Return the time of which every trade is stored, ascending. Runs that overlap contradict each other.
 
     Args:
         runs: from :func:`joined`. They must include the neighbors of the range in question, or its edges are unknown.
         spans: those that touch that range.
-        may_overlap: reads take one run at a time, as of books. Otherwise an overlap is a contradiction, and unknown.
     """
     spans = list(spans)
     whole, starts, ends = _claims(spans)
@@ -181,9 +180,7 @@ def proved(runs: Sequence[Run], spans: Iterable[Span], *, may_overlap: bool = Fa
             # The next run begins with this state again, dated at its last change or at the subscription.
             limit_ns = witnessed[run.last] if after.first_ns <= run.last_ns else after.first_ns
             end_ns = max(end_ns, min(witnessed[run.last], limit_ns))
-        if after is not None and may_overlap and after.first_ns <= run.last_ns:
-            end_ns = max(end_ns, after.first_ns + 1)
-        elif after is not None:
+        if after is not None:
             holes.append((min(run.last_ns, after.last_ns) if is_local else run.last_ns, after.first_ns))
         known.add_span(start_ns, end_ns - 1)
     for first_ns, last_ns in holes:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 import pyarrow as pa
 
-from relay.protocol.evidence import Run
+from relay.protocol.evidence import Run, Span, spans_of
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import KINDS, TICK
 from relay.protocol.ranges import Range
@@ -17,6 +17,7 @@ from relay.tables.files import is_local
 from relay.tables.filters import spans_of_filter, tickers_filter
 from relay.tables.imported import ImportMark, import_marks
 from relay.tables.inventory import inventory, proved_of
+from relay.tables.missing import evidence_in, missing
 from relay.tables.parallel import in_parallel
 from relay.tables.port import FeedRange, StoredSeries
 from relay.tables.scan_cache import read_cached
@@ -78,6 +79,16 @@ class FeedReads:
         """See :func:`relay.tables.inventory.proved_of`."""
         return proved_of(self._catalog.current(), wanted)
 
+    def missing(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]:
+        """See :func:`relay.tables.missing.missing`."""
+        spans = self.claims(kind, ticker, within=within)
+        return missing(kind, evidence_in(self.snapshot(kind), kind, ticker, within, spans), within)
+
+    def claims(self, kind: Kind, ticker: str, *, within: Range) -> list[Span]:
+        """Return the spans that touch a range and that no gap refutes."""
+        spans = self.read_spans(kind, ticker, within=within)
+        return spans_of(spans, self.read_gaps_of([ticker] if kind.rule.has_gaps else []))
+
     def snapshot(self, kind: Kind) -> SeriesSnapshot:
         """Return the newest version of a kind's table."""
         with storage_errors(f"reading market.{kind.storage.table}"):
@@ -98,7 +109,7 @@ class FeedReads:
             lambda: self.snapshot(kind).prepare(ticker, within),
             lambda: self.read_spans(kind, ticker, within=within),
         ]
-        if kind is TICK:
+        if kind.rule.has_gaps:
             reads.append(lambda: self.read_gaps(ticker))
         in_parallel(lambda read: read(), reads, location=warehouse)
 

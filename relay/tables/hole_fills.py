@@ -8,14 +8,16 @@ import numpy as np
 import pyarrow as pa
 
 from relay.protocol.books.fill import runs_within
-from relay.protocol.books.stored import ReadPage, missing_of
+from relay.protocol.books.stored import ReadPage
 from relay.protocol.evidence import Run, joined, runs_of
+from relay.protocol.kinds.registry import BOOK
 from relay.protocol.ranges import Range
+from relay.tables.missing import evidence_in, missing
 from relay.tables.series_snapshot import SeriesSnapshot
 
 __all__ = ["FreeNumbers", "book_holes", "filled_books"]
 
-_PAGE_ROWS = 16_384
+
 _NEAR_NS = 10**9
 _UNSEEN_NUMBERS = 10**7
 """Only the near end of a neighboring run is read. The run is assumed to extend by this many numbers."""
@@ -60,11 +62,7 @@ class FreeNumbers:
 
 def book_holes(stored: SeriesSnapshot, ticker: str, wanted: Iterable[Range]) -> list[Range]:
     """Return the parts of ascending ranges in which the stored book is not known."""
-
-    def read(within: Range, columns: pa.Schema | None) -> tuple[pa.Table, int]:
-        return stored.page(ticker, within, _PAGE_ROWS, columns)
-
-    return [hole for within in wanted for hole in missing_of(read, within)]
+    return [hole for one in wanted for hole in missing(BOOK, evidence_in(stored, BOOK, ticker, one, ()), one)]
 
 
 def filled_books(source: ReadPage, holes: Iterable[Range], numbers: FreeNumbers) -> Iterator[pa.Table]:

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from functools import cache, partial
@@ -17,12 +16,11 @@ from pyiceberg.catalog import Catalog
 from pyiceberg.expressions import AlwaysTrue, And, BooleanExpression
 from pyiceberg.expressions.parser import parse
 
-from relay.protocol.books.stored import withdrawn_of
-from relay.protocol.evidence import REACH_NS, Run, joined, proved, spans_of_rows
+from relay.protocol.evidence import REACH_NS, Run, spans_of_rows
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import BOOK, KINDS, TICK
+from relay.protocol.kinds.registry import KINDS
 from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, intersect, subtract, union
+from relay.protocol.ranges import Range, intersect, union
 from relay.protocol.recordings import BARS
 from relay.protocol.sources import API, FEED
 from relay.protocol.times import TIME_NS_MAX
@@ -30,6 +28,7 @@ from relay.tables.catalog import open_table, storage_errors
 from relay.tables.coverage import SERIES_FIELDS, SeriesCoverage, coverage_by_series
 from relay.tables.files import is_local
 from relay.tables.filters import equal_filter, since_filter, tickers_filter
+from relay.tables.missing import Evidence, proved_time
 from relay.tables.parallel import in_parallel
 from relay.tables.port import FeedRange, StoredSeries, StoredSource
 from relay.tables.scan_cache import head_manifests, read_cached
@@ -48,7 +47,7 @@ from relay.tables.summary_reads import Question, summary_of
 
 __all__ = ["inventory", "proved_of"]
 
-_PAGE_ROWS = 32_768
+_REBUILT_ROWS_MAX = 100_000
 _DAY_NS = 86_400 * NANOSECONDS
 _LEAD_NS = _DAY_NS
 """Rows from this long before ``since`` are read too, because the last of them proves the time up to the next."""
@@ -85,7 +84,7 @@ def inventory(
         pattern: a ticker, or a pattern with ``*``.
         kind: only this data kind, or "ohlc" for bars.
         since_ns: only what lies at or after this time. Unless it is a midnight in UTC, the files that reach across it
-            are read, to count their rows. Otherwise only the rows before a book's lost update are read.
+            are read, to count their rows. Otherwise only books are read: a few whole, many at the ends of runs.
         allowed: a user's ticker list.
     """
     is_wanted = cache(lambda ticker: fnmatchcase(ticker, pattern) and any(fnmatchcase(ticker, p) for p in allowed))
@@ -128,6 +127,10 @@ class _Tables:
         with storage_errors(f"reading market.{name}"):
             if (table := open_table(self.catalog, name)) is not None:
                 head_manifests(table)
+
+    def snapshot(self, kind: Kind) -> SeriesSnapshot:
+        with storage_errors(f"reading market.{kind.storage.table}"):
+            return SeriesSnapshot(open_table(self.catalog, kind.storage.table), kind.storage)
 
     def rows(self, name: str, matching: BooleanExpression, names: Sequence[str]) -> pa.Table:
         """Return the rows of the wanted tickers in a table of evidence."""
@@ -191,26 +194,31 @@ def _bars(tables: _Tables, since_ns: int) -> Iterator[StoredSeries]:
         yield StoredSeries(ticker, BARS, period, span, tally.rows, tally.size_bytes, *known, tally.sources(period_ns))
 
 
-def _proofs(tables: _Tables, kind: Kind, within: Range, lead_ns: int) -> Iterator[tuple[str, _Tally, list[Range]]]:
-    """Yield each ticker's rows and proved time. Both may reach beyond the range's end."""
-    # The rows are read last. What is committed between the reads can then only leave the answer too cautious.
+def _proofs(
+    tables: _Tables, kind: Kind, within: Range, lead_ns: int, rebuilt_rows_max: int = 0
+) -> Iterator[tuple[str, _Tally, list[Range]]]:
+    """Yield each ticker's rows and proved time. Both may reach beyond the range's end.
+
+    Args:
+        rebuilt_rows_max: up to so many rows in all, books are rebuilt whole and not only at the ends of their runs.
+    """
     matching = And(equal_filter("kind", kind.name), since_filter("end", within.start_ns))
     spans = tables.by_ticker(SPANS_TABLE, matching, SPANS_COLUMNS.names)
     refuting = parse("cause IN ('SILENCE', 'SEQUENCE')")
-    gaps = tables.by_ticker(GAPS_TABLE, refuting, ("first_number", "cause")) if kind is TICK else defaultdict(list)
+    gaps = tables.by_ticker(GAPS_TABLE, refuting, ("first_number", "cause")) if kind.rule.has_gaps else {}
     tallies = tables.tallies(kind.storage.table, within.start_ns, lead_ns, within.end_ns)
+    is_small = sum(tally.rows for tally in tallies.values()) <= rebuilt_rows_max
+    snapshot = tables.snapshot(kind) if kind.rule.rebuilding and tallies else None
     for ticker in {*spans, *(ticker for ticker, _ in tallies)}:
         tally = tallies.get((ticker, 0), _Tally())
-        ranges = proved(joined(tally.runs), spans_of_rows(spans[ticker], gaps[ticker]), may_overlap=kind is BOOK)
-        known = intersect(Range(within.start_ns, 2**63 - 1), ranges)
-        if doubted := _up_to_losses(known, tally.losses_ns):
-            withdrawn = _withdrawn(tables, kind, ticker, doubted)
-            known = [left for part in known for left in subtract(part, withdrawn)]
-        yield ticker, tally, known
+        claims = spans_of_rows(spans[ticker], gaps.get(ticker, ()))
+        read = snapshot.pages_of(ticker) if snapshot else None
+        evidence = Evidence(tally.runs, claims, read, None if is_small else tally.losses_ns)
+        yield ticker, tally, intersect(Range(within.start_ns, 2**63 - 1), proved_time(kind, evidence, within))
 
 
 def _series(tables: _Tables, kind: Kind, since_ns: int) -> Iterator[StoredSeries]:
-    for ticker, tally, ranges in _proofs(tables, kind, Range(since_ns, TIME_NS_MAX), _LEAD_NS):
+    for ticker, tally, ranges in _proofs(tables, kind, Range(since_ns, TIME_NS_MAX), _LEAD_NS, _REBUILT_ROWS_MAX):
         if not (tally.rows or tally.runs):
             continue
         known = tuple(ranges)
@@ -219,20 +227,3 @@ def _series(tables: _Tables, kind: Kind, since_ns: int) -> Iterator[StoredSeries
             yield StoredSeries(
                 ticker, kind.name, 0, span, tally.rows, tally.size_bytes, known, sources=tally.sources(1)
             )
-
-
-def _up_to_losses(known: Sequence[Range], losses_ns: Iterable[int]) -> list[Range]:
-    """Return the known time before each loss. A loss lies inside it where a standby's run overlaps."""
-    found = []
-    for loss_ns in sorted(losses_ns):
-        index = bisect_left(known, loss_ns, key=lambda part: part.end_ns)
-        if index < len(known) and known[index].start_ns < loss_ns:
-            found.append(Range(known[index].start_ns, loss_ns))
-    return found
-
-
-def _withdrawn(tables: _Tables, kind: Kind, ticker: str, doubted: Sequence[Range]) -> list[Range]:
-    """Return the quiet time that a lost update withdraws from a book, which row numbers alone do not show."""
-    with storage_errors(f"reading market.{kind.storage.table}"):
-        snapshot = SeriesSnapshot(open_table(tables.catalog, kind.storage.table), kind.storage)
-    return withdrawn_of(lambda within, columns: snapshot.page(ticker, within, _PAGE_ROWS, columns), doubted)

@@ -11,10 +11,12 @@ import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as f
 
-from relay.protocol.evidence import REACH_NS, Run, Span, joined, proved, runs_of, spans_of
+from relay.protocol.evidence import REACH_NS, Run, Span, joined, runs_of, spans_of
 from relay.protocol.intervals import IntervalSet
+from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range
 from relay.protocol.times import TIME_NS_MAX
+from relay.tables.missing import Evidence, proved_time
 from relay.tables.schema import SPANS_TABLE
 from spark_jobs.batch.selection import BarSelection
 
@@ -41,7 +43,8 @@ def proved_times(
     found = {}
     for ticker, last in finished.items():
         own = pc.field("ticker") == ticker
-        ranges = proved(runs.get(ticker, []), [*spans_of(spans.filter(own), gaps.filter(own)), last])
+        evidence = Evidence(runs.get(ticker, []), [*spans_of(spans.filter(own), gaps.filter(own)), last])
+        ranges = proved_time(TICK, evidence, within)
         found[ticker] = IntervalSet((part.start_ns, part.end_ns - 1) for part in ranges)
     return found
 

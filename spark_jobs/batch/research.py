@@ -11,13 +11,14 @@ from typing import NamedTuple
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.evidence import Span, joined, proved, runs_of, spans_of
+from relay.protocol.evidence import Span
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import BOOK, GAP, QUOTE, TICK
+from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
 from relay.protocol.ranges import Range, intersect, subtract
 from relay.tables.bulk import SeriesView
 from relay.tables.exchange_clock import ExchangeClock
 from relay.tables.feed_reads import FeedReads
+from relay.tables.missing import evidence_in, missing
 from relay.tables.quote_joins import QuoteJoin, QuoteLookup, QuoteSources
 from relay.tables.rows_before import Times
 from relay.tables.series_snapshot import SeriesSnapshot
@@ -74,7 +75,8 @@ class JoinJob:
         def before(within: Range, times: Times, names: Sequence[str]) -> tuple[pa.Table, int]:
             return quotes.before(shard.ticker, within, times, _PAGE_ROWS, _columns(QUOTE, names))
 
-        lookup = QuoteLookup(before, _proved(quotes, QUOTE, shard, self.join.quote_span(shard.span)))
+        near = self.join.quote_span(shard.span)
+        lookup = QuoteLookup(before, subtract(near, _missing(quotes, QUOTE, shard, near)))
         books = (self.books.snapshot() if self.books else SeriesSnapshot(None, BOOK.storage)).pages_of(shard.ticker)
         return QuoteSources(lookup, ExchangeClock(self.trades.snapshot().pages_of(shard.ticker), books), books)
 
@@ -96,9 +98,9 @@ class TradeBarsJob:
 
     def _bars(self, shard: TradeShard, counts: Counter[str]) -> Iterator[pa.Table]:
         snapshot = self.trades.snapshot()
-        missing = subtract(shard.span, _proved(snapshot, TICK, shard, shard.span))
+        holes = _missing(snapshot, TICK, shard, shard.span)
         trades = _pages(snapshot, shard, _columns(TICK, TRADE_COLUMNS))
-        for bars in sized_bars(shard.ticker, trades, by=self.by, size=self.size, missing=missing):
+        for bars in sized_bars(shard.ticker, trades, by=self.by, size=self.size, missing=holes):
             at_holes = pc.sum(pc.equal(bars["closed_by"], "hole")).as_py()
             counts.update(bars=len(bars), ended_by_hole=at_holes, incomplete=pc.sum(bars["incomplete"]).as_py())
             yield bars
@@ -114,7 +116,7 @@ def join_shards(tables: FeedReads, traded: dict[str, Range], join: QuoteJoin) ->
     """Return a task for each ticker and day."""
     shards = []
     for ticker, span in sorted(traded.items()):
-        spans = _spans(tables, QUOTE, ticker, join.quote_span(span))
+        spans = tables.claims(QUOTE, ticker, within=join.quote_span(span))
         for day_ns in range(span.start_ns // _DAY_NS * _DAY_NS, span.end_ns, _DAY_NS):
             [day] = intersect(span, [Range(day_ns, day_ns + _DAY_NS)])
             near = join.quote_span(day)
@@ -125,18 +127,11 @@ def join_shards(tables: FeedReads, traded: dict[str, Range], join: QuoteJoin) ->
 
 def bar_shards(tables: FeedReads, tickers: Iterable[str], within: Range) -> list[TradeShard]:
     """Return one task for each ticker, because a bar begins where the one before has ended."""
-    return [TradeShard(ticker, within, _spans(tables, TICK, ticker, within)) for ticker in sorted(tickers)]
+    return [TradeShard(ticker, within, tables.claims(TICK, ticker, within=within)) for ticker in sorted(tickers)]
 
 
-def _spans(tables: FeedReads, kind: Kind, ticker: str, within: Range) -> list[Span]:
-    spans = tables.read_spans(kind, ticker, within=within)
-    return spans_of(spans, tables.read_gaps(ticker) if kind is TICK else GAP.storage.columns.empty_table())
-
-
-def _proved(snapshot: SeriesSnapshot, kind: Kind, shard: TradeShard, within: Range) -> list[Range]:
-    runs, _ = snapshot.runs(shard.ticker, within)
-    neighbors = runs_of(snapshot.neighbors(shard.ticker, within), kind.storage.number)
-    return intersect(within, proved(joined([*runs, *neighbors]), shard.spans))
+def _missing(snapshot: SeriesSnapshot, kind: Kind, shard: TradeShard, within: Range) -> list[Range]:
+    return missing(kind, evidence_in(snapshot, kind, shard.ticker, within, shard.spans), within)
 
 
 def _pages(snapshot: SeriesSnapshot, shard: TradeShard, columns: pa.Schema) -> Iterator[pa.Table]:

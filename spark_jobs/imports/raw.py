@@ -166,9 +166,7 @@ def _lost(lake: LakeTables, ticker: str, known: Mapping[str, Sequence[Range]]) -
 
 
 def _known(lake: LakeTables, ticker: str, kind: str, within: Range) -> list[Range]:
-    """Return the proved time. That of a book must also be readable, which a span does not ensure."""
-    [proved] = lake.proved_of([FeedRange(ticker, kind, within)])
-    return without(proved, book_holes(lake.snapshot(BOOK), ticker, [within]) if kind == BOOK.name else [])
+    return without([within], lake.missing(KINDS[kind], ticker, within=within))
 
 
 def _with_neighbors(lake: LakeTables, ticker: str, kind: str, within: Range) -> Range:

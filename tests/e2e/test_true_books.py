@@ -86,7 +86,6 @@ def judge_stored(platform, client, server, judge, start_ns, end_ns):
         )
         updates = client.book_updates(ticker, **span)
         report = client.completeness(ticker, **span, kind="book")
-        # The instant at each end of a run is known to a read, but proved by no pair of numbers.
         unknown_ns = sum(one.end_ns - one.start_ns for one in updates.missing)
         assert abs(end_ns - start_ns - report.covered_ns - unknown_ns) <= 2 * len(report.missing_ranges)
         texts = {"start": format_ns(start_ns), "end": format_ns(end_ns)}

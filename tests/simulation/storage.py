@@ -10,12 +10,13 @@ import pyarrow as pa
 
 from relay.errors import AccessError, RetryableError
 from relay.eventlog import PAST_TOPIC
-from relay.protocol.evidence import LOCAL_NUMBERS, WITNESSED, Span, SpanSource, joined, proved, runs_of, spans_of_rows
+from relay.protocol.evidence import LOCAL_NUMBERS, WITNESSED, Span, SpanSource, joined, runs_of, spans_of_rows
 from relay.protocol.kinds.registry import KINDS
-from relay.protocol.ranges import intersect
+from relay.protocol.ranges import Range, intersect
 from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1 import market_pb2
 from relay.tables.coverage import coverage_row
+from relay.tables.missing import Evidence, proved_time
 from relay.tables.rival_runs import without_rivals
 from relay.tables.spans import span_row
 from spark_jobs.past.decode import read_fetched, receipt_of, span_rows
@@ -155,7 +156,7 @@ class Tables(MemoryTables):
         ]
         gaps = [{"first_number": first, "cause": cause} for first, cause in self._gaps[feed]]
         claims = spans_of_rows([*spans, *self._fetched_spans[feed]], gaps)
-        return proved(runs, claims, may_overlap=feed.endswith("|book"))
+        return proved_time(KINDS[split_feed(feed)[1]], Evidence(runs, claims), Range(0, 2**63 - 1))
 
     def _archive(self):
         if self.is_lagging or self.is_away or self._log.is_away:

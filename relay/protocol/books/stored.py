@@ -18,8 +18,9 @@ import pyarrow.compute as pc
 
 from relay.protocol.books.journal import CHECKPOINT_NS, QUIET_NS
 from relay.protocol.books.levels import UNBOUNDED, Bounds, LevelRows, PriceLevels, guessed_depth, is_within, narrowed
-from relay.protocol.books.validity import CROSSED_NS, is_crossed, shows_loss
+from relay.protocol.books.validity import CROSSED_NS, is_crossed
 from relay.protocol.books.withdrawals import ReadPage, Withdrawals, by_number, is_update
+from relay.protocol.evidence import Run
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, subtract, union
@@ -30,6 +31,7 @@ __all__ = [
     "BookPage",
     "ReadPage",
     "Stretch",
+    "begins_whole",
     "last_update_ns",
     "missing_of",
     "pages_of",
@@ -39,7 +41,6 @@ __all__ = [
 ]
 
 HEAD_COLUMNS = pa.schema(map(BOOK.storage.columns.field, ("number", "time_ns", "kind", "part")))
-_END_COLUMNS = pa.schema(map(BOOK.storage.columns.field, ("number", "time_ns", "reason")))
 _WHOLE = pa.array(["SNAPSHOT", "CHECKPOINT"])
 
 
@@ -241,6 +242,12 @@ def _whole_book_before(read: ReadPage, time_ns: int) -> int:
     return max(wholes)[1] if wholes else time_ns
 
 
+def begins_whole(read: ReadPage, number: int, time_ns: int) -> bool:
+    """Return whether a whole book begins with the row of this number and time."""
+    rows, _ = read(Range(time_ns, time_ns + 1), HEAD_COLUMNS)
+    return len(rows) > 0 and number in rows["number"].to_numpy()[_starts(rows)]
+
+
 def stretches_of(read: ReadPage, span: Range) -> Iterator[Stretch]:
     """Yield the stretches of :func:`pages_of`."""
     for stretches, _ in pages_of(read, span):
@@ -256,32 +263,30 @@ def missing_of(read: ReadPage, span: Range) -> list[Range]:
     return list(subtract(span, union(proved)))
 
 
-def withdrawn_of(read: ReadPage, covered: Iterable[Range], *, until_ns: int = 0) -> list[Range]:
-    """Return the time that a loss withdraws from ranges with consecutive numbers, without reading all their rows.
-
-    Args:
-        covered: each ends at the last row of its run, or at ``until_ns``, from where its run may go on.
-    """
+def withdrawn_of(read: ReadPage, run: Run, since_ns: int = 0) -> list[Range]:
+    """Return what is not known at the end of a run that ends in a loss. It reads back to the run's last update."""
     found: list[Range] = []
-    for part in covered:
-        if part.end_ns != until_ns and not _ends_in_loss(read, part.end_ns):
-            continue
-        end_ns = part.end_ns
-        window_ns = QUIET_NS
-        while end_ns > part.start_ns:
-            window = Range(max(part.start_ns, end_ns - window_ns), end_ns)
-            missing = missing_of(read, window)
-            found += missing
-            if missing != [window]:
-                break
-            end_ns = window.start_ns
-            window_ns *= 8
-    return list(union(found))
+    left = Range(max(run.first_ns, since_ns), run.last_ns + 1)
+    window_ns = QUIET_NS
+    while left:
+        window = Range(max(left.start_ns, left.end_ns - window_ns), left.end_ns)
+        found += missing_of(read, window)
+        # Known time would not show the update: it may be known from another run, which overlaps.
+        if _has_update(read, window, run):
+            break
+        left = Range(left.start_ns, window.start_ns)
+        window_ns *= 8
+    return union(found)
 
 
-def _ends_in_loss(read: ReadPage, time_ns: int) -> bool:
-    rows, _ = read(Range(time_ns, time_ns + 1), _END_COLUMNS)
-    return any(map(shows_loss, rows["reason"].drop_null().to_pylist()))
+def _has_update(read: ReadPage, within: Range, run: Run) -> bool:
+    while within:
+        rows, end_ns = read(within, None)
+        numbers = rows["number"].to_numpy()
+        if len(rows) and (is_update(rows) & (numbers >= run.first) & (numbers <= run.last)).any():
+            return True
+        within = Range(end_ns, within.end_ns)
+    return False
 
 
 def last_update_ns(read: ReadPage, cursor: BookCursor) -> int:

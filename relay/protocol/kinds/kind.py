@@ -13,6 +13,7 @@ from google.protobuf.message import Message
 from relay.protocol.times import format_ns
 
 if TYPE_CHECKING:
+    from relay.protocol.kinds.rule import Rule
     from relay.protocol.kinds.storage import Storage
 
 __all__ = ["Kind", "Record", "time_number"]
@@ -95,6 +96,7 @@ class Kind:
         no_feed: of a kind that is only fetched or imported, what to tell a user who asks for it live.
         row_seconds: in a request for its past, so much time counts as one row.
         may_be_undated: some exchanges send it without a time, and its ``timestamp`` is then its ``received_at``.
+        rule_module: the module with its ``RULE``, if consecutive numbers and spans are not all that proves its time.
     """
 
     name: str
@@ -110,6 +112,7 @@ class Kind:
     no_feed: str = ""
     row_seconds: int = 1
     may_be_undated: bool = False
+    rule_module: str = ""
 
     @property
     def feed(self) -> str:
@@ -120,6 +123,14 @@ class Kind:
     def storage(self) -> Storage:
         """Its table. It is loaded on demand, because the gateway and the ingestor have no pyarrow."""
         found: Storage = import_module(f"{self.package}.storage").STORAGE
+        return found
+
+    @cached_property
+    def rule(self) -> Rule:
+        """How its stored rows prove time."""
+        from relay.protocol.kinds.rule import Rule
+
+        found: Rule = import_module(self.rule_module).RULE if self.rule_module else Rule()
         return found
 
     def __reduce__(self) -> tuple[object, ...]:

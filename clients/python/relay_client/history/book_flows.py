@@ -33,10 +33,8 @@ __all__ = [
     "checked_depth",
     "open_book_rows",
     "read_book",
-    "read_book_missing",
     "read_book_updates",
     "read_update_pages",
-    "read_withdrawn",
 ]
 
 SAMPLE_DEPTH_MAX = 1_000
@@ -86,26 +84,6 @@ def read_book(context: ClientContext, ticker: str, at_ns: int, depth: int, *, ti
     received_ns, sequence = map(cursor.value, ("received_ns", "sequence"))
     unit = yield from read_unit_text(context, ticker, timeout_s=timeout_s)
     return Book(ticker, cursor.levels, depth, time_ns, received_ns, sequence, cursor.bounds, unit)
-
-
-def read_book_missing(
-    context: ClientContext, ticker: str, span: Range, *, timeout_s: float | None
-) -> Flow[list[Range]]:
-    """Read the parts of a range in which the book is not known. Row numbers alone do not show withdrawn time."""
-    from relay.protocol.books.stored import missing_of
-
-    ticker, read = yield from open_book_rows(context, ticker, timeout_s)
-    return (yield from call(lambda: missing_of(read, span)))
-
-
-def read_withdrawn(
-    context: ClientContext, ticker: str, covered: Sequence[Range], *, until_ns: int = 0, timeout_s: float | None
-) -> Flow[list[Range]]:
-    """Read the parts of covered ranges that a lost update has withdrawn."""
-    from relay.protocol.books.stored import withdrawn_of
-
-    ticker, read = yield from open_book_rows(context, ticker, timeout_s)
-    return (yield from call(lambda: withdrawn_of(read, covered, until_ns=until_ns)))
 
 
 def read_book_updates(

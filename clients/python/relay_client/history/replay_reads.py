@@ -24,7 +24,7 @@ from relay_client.common.arguments import check_choice, checked_kind, flag
 from relay_client.common.flow import Flow, call
 from relay_client.common.times import TimeLike, parse_range
 from relay_client.connection.context import ClientContext
-from relay_client.history.book_flows import UpdatePages, checked_depth, read_book_missing
+from relay_client.history.book_flows import UpdatePages, checked_depth
 from relay_client.history.fetching import fetch_rows
 from relay_client.history.flows import history_query, known_history
 from relay_client.history.record_pages import RecordPages
@@ -151,8 +151,6 @@ class ReplayReads:
             price, amount = (markets[0].tick_denom, markets[0].base_denom) if markets else (1, 1)
             decimals = len(str(price)) - 1, len(str(amount)) - 1
         missing: Sequence[Range] = reports[ticker].missing_ranges
-        if pages.kind is BOOK:
-            missing = yield from read_book_missing(context, ticker, self._span, timeout_s=timeout_s)
         dated = None
         if pages.kind.may_be_undated and not self._is_by_receipt and len(self._topics) > 1:
             dated, missing = yield from self._dated(pages, ticker, missing)

@@ -8,7 +8,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from relay.protocol.kinds.registry import BOOK
 from relay.protocol.periods import NANOSECONDS, align_up_ns
 from relay.protocol.ranges import Range, describe, intersect, subtract
 from relay.protocol.times import TimeUnit
@@ -19,12 +18,11 @@ from relay_client.common.flow import Flow, call, run, run_async
 from relay_client.common.times import SpanLike, TimeLike, parse_range
 from relay_client.connection.context import ClientContext
 from relay_client.engine.stored.plan import HistoryQuery
-from relay_client.history.book_flows import read_book_missing
 from relay_client.history.derived import Derivable, find_derivable, with_derived
 from relay_client.history.record_pages import PAGE_ROWS, RecordPages
 from relay_client.history.result import BAR_COLUMNS
 from relay_client.history.table_reads import read_history
-from relay_client.history.tick_flows import check_reported, read_reports, upheld
+from relay_client.history.tick_flows import check_reported, read_reports
 from relay_client.market_flows import check_readable
 from relay_client.values.completeness import Completeness
 
@@ -110,12 +108,8 @@ def read_batches(
         kind = checked_kind(wanted.kind)
         report = (yield from read_reports(context, kind, [ticker], span, timeout_s=timeout_s))[ticker]
         yield from check_reported(context, report, timeout_s=timeout_s)
-        report = yield from upheld(context, kind, report, timeout_s=timeout_s)
         read = partial(RecordPages(context, reply, kind).read, ticker, rows=PAGE_ROWS, columns=None)
-        missing = report.missing_ranges
-        if kind is BOOK:
-            missing = tuple((yield from read_book_missing(context, ticker, span, timeout_s=timeout_s)))
-        return StoredBatches(str(wanted), span, kind.storage.columns, missing, report, read)
+        return StoredBatches(str(wanted), span, kind.storage.columns, report.missing_ranges, report, read)
 
     import pyarrow as pa
 

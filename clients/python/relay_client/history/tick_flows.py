@@ -8,16 +8,16 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
 from relay.protocol.codes import ErrorCode
-from relay.protocol.evidence import joined, runs_of, spans_of
+from relay.protocol.evidence import Run, joined, runs_of, spans_of
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import BOOK, GAP, QUOTE, TICK
-from relay.protocol.ranges import Range, subtract
+from relay.protocol.kinds.registry import GAP, QUOTE, TICK
+from relay.protocol.ranges import Range
 from relay.protocol.times import TimeUnit
+from relay.tables.missing import Evidence, proved_time
 from relay_client.common.arguments import checked_kind, checked_ticker, whole
 from relay_client.common.flow import Flow
 from relay_client.common.times import SpanLike, TimeLike, parse_range
-from relay_client.engine.stored.completeness import Completeness, KnownGap, fold_gaps, measure, without
-from relay_client.history.book_flows import read_withdrawn
+from relay_client.engine.stored.completeness import Completeness, KnownGap, fold_gaps, measure
 from relay_client.history.stored_records import StoredRecords
 from relay_client.history.stored_ticks import StoredTicks
 from relay_client.history.units import read_unit_text
@@ -27,21 +27,25 @@ from relay_client.ticker_lists import takes_lists
 if TYPE_CHECKING:
     import pyarrow as pa
 
+    from relay.protocol.books.withdrawals import ReadPage
+    from relay.tables.series_snapshot import SeriesSnapshot
     from relay_client.common.lake import Tables
     from relay_client.connection.context import ClientContext
 
 __all__ = [
     "check_reported",
     "read_completeness",
+    "read_count",
     "read_filled_gaps",
     "read_measured",
     "read_records",
     "read_reports",
     "read_ticks",
     "reports_of",
-    "upheld",
 ]
 
+_Report = Callable[["ReadPage", list[Run], list[Run], int], Completeness]
+"""From a reader of the rows, the runs in the range and next to it, and the count of rows without a number."""
 _LIMIT_MAX = 2**40
 _CACHED_ROWS = 65_536
 """Numbers and times of this many rows stay in the processor's cache while they are compared."""
@@ -87,7 +91,6 @@ def read_records(
     read = partial(_read_rows, kind=found, ticker=ticker, span=span, limit=limit, now_ns=now_ns)
     report, rows = yield from context.read(read, timeout_s=timeout_s)
     yield from check_reported(context, report, timeout_s=timeout_s)
-    report = yield from upheld(context, found, report, timeout_s=timeout_s)
     is_imported = len(rows) and "imported_from" in rows.column_names and not rows["imported_from"].null_count
     is_simulated = not is_imported and (yield from has_simulated_rows(context, ticker, timeout_s))
     result = StoredTicks if found is TICK else StoredRecords
@@ -113,7 +116,7 @@ def read_completeness(
     ticker = checked_ticker(ticker)
     report = (yield from read_reports(context, found, [ticker], span, timeout_s=timeout_s))[ticker]
     yield from check_reported(context, report, timeout_s=timeout_s)
-    return (yield from upheld(context, found, report, timeout_s=timeout_s))
+    return report
 
 
 @takes_lists
@@ -130,26 +133,22 @@ def read_filled_gaps(context: ClientContext, ticker: str, *, timeout_s: float | 
 def read_reports(
     context: ClientContext, kind: Kind, tickers: Sequence[str], span: Range, *, timeout_s: float | None
 ) -> Flow[dict[str, Completeness]]:
-    """Read the completeness of each ticker, mostly from file statistics."""
+    """Read the completeness of each ticker, mostly from file statistics. Books are rebuilt."""
     context.session.check_usable()
     read = partial(reports_of, kind=kind, tickers=tickers, span=span, now_ns=time.time_ns())
     return context.read(read, timeout_s=timeout_s)
+
+
+def read_count(context: ClientContext, kind: Kind, ticker: str, span: Range, *, timeout_s: float | None) -> Flow[int]:
+    """Read how many rows a range has, mostly from file statistics. Unlike a report, this rebuilds no book."""
+    runs, unnumbered = yield from context.read(lambda t: t.read_runs(kind, ticker, within=span), timeout_s=timeout_s)
+    return unnumbered + sum(run.last - run.first + 1 for run in runs)
 
 
 def check_reported(context: ClientContext, report: Completeness, *, timeout_s: float | None) -> Flow[None]:
     """Raise if a report is empty because its ticker is neither stored nor listed."""
     if not (report.stored or report.gaps or report.covered_ns):
         yield from check_readable(context, report.ticker, timeout_s=timeout_s)
-
-
-def upheld(context: ClientContext, kind: Kind, report: Completeness, *, timeout_s: float | None) -> Flow[Completeness]:
-    """Take the withdrawn time of a book out of a report, which row numbers alone do not show."""
-    if kind is not BOOK or not report.covered_ns:
-        return report
-    covered = subtract(report.span, report.missing_ranges)
-    end_ns = report.span.end_ns
-    withdrawn = yield from read_withdrawn(context, report.ticker, covered, until_ns=end_ns, timeout_s=timeout_s)
-    return without(report, withdrawn)
 
 
 def read_measured(
@@ -168,7 +167,7 @@ def read_measured(
     parts = [rows.slice(start, _CACHED_ROWS) for start in range(0, len(rows), _CACHED_ROWS)]
     runs = joined(run for part in parts for run in runs_of(part, number))
     unnumbered = len(rows) - sum(run.last - run.first + 1 for run in runs)
-    return report(runs=runs, unnumbered=unnumbered, neighbors=runs_of(neighbors, number)), rows
+    return report(_reader(tables, snapshot, kind, ticker), runs, runs_of(neighbors, number), unnumbered), rows
 
 
 def _read_rows(
@@ -202,27 +201,41 @@ def reports_of(
         else:
             neighbors = snapshot.neighbors(ticker, span)
             (runs, unnumbered) = snapshot.runs(ticker, span)
-        found[ticker] = report(runs=runs, unnumbered=unnumbered, neighbors=runs_of(neighbors, kind.storage.number))
+        read = _reader(tables, snapshot, kind, ticker)
+        found[ticker] = report(read, runs, runs_of(neighbors, kind.storage.number), unnumbered)
     return found
 
 
-def _claims(
-    tables: Tables, kind: Kind, tickers: Sequence[str], span: Range, now_ns: int
-) -> dict[str, Callable[..., Completeness]]:
-    """Read spans and gaps; return for each ticker the :func:`measure` that still needs its runs."""
+def _reader(tables: Tables, snapshot: SeriesSnapshot | None, kind: Kind, ticker: str) -> ReadPage:
+    if snapshot is not None:
+        return snapshot.pages_of(ticker)
+    return lambda span, columns: tables.read_page(kind, ticker, within=span, rows=_CACHED_ROWS, columns=columns)
+
+
+def _claims(tables: Tables, kind: Kind, tickers: Sequence[str], span: Range, now_ns: int) -> dict[str, _Report]:
+    """Read spans and gaps; return for each ticker what makes its report from its rows."""
     import pyarrow.compute as pc
 
     if len(tickers) == 1:
         tables.prepare(kind, tickers[0], within=span)
     all_spans = tables.read_spans_of(kind, tickers, within=span)
-    all_gaps = tables.read_gaps_of(tickers) if kind is TICK else GAP.storage.columns.empty_table()
-    found: dict[str, Callable[..., Completeness]] = {}
+    all_gaps = tables.read_gaps_of(tickers) if kind.rule.has_gaps else GAP.storage.columns.empty_table()
+
+    def report(
+        ticker: str, spans: pa.Table, gaps: pa.Table, read: ReadPage, runs: list[Run], near: list[Run], unnumbered: int
+    ) -> Completeness:
+        known = proved_time(kind, Evidence([*runs, *near], spans_of(spans, gaps), read), span)
+        folded = fold_gaps(_gap_rows(gaps))
+        return measure(
+            ticker, span, runs=runs, neighbors=near, known=known, gaps=folded, unnumbered=unnumbered, now_ns=now_ns
+        )
+
+    found: dict[str, _Report] = {}
     for ticker in tickers:
         spans, gaps = (
             rows.filter(pc.equal(rows["ticker"], ticker)) if len(rows) else rows for rows in (all_spans, all_gaps)
         )
-        known = fold_gaps(_gap_rows(gaps))
-        found[ticker] = partial(measure, ticker, span, spans=spans_of(spans, gaps), gaps=known, now_ns=now_ns)
+        found[ticker] = partial(report, ticker, spans, gaps)
     return found
 
 

@@ -24,6 +24,7 @@ from relay_client.history.inventory import read_inventory
 from relay_client.history.lasting_proofs import Proof
 from relay_client.history.record_pages import PAGE_ROWS, RecordPages
 from relay_client.history.stored_batches import read_batches
+from relay_client.history.tick_flows import read_count
 from relay_client.live.tick_player import stored_topics
 from relay_client.sql.bounds import Bounds
 
@@ -143,12 +144,7 @@ class RowStream:
 
     def _counted(self, kind: Kind, ticker: str, span: Range) -> Iterator[pa.Table]:
         """The statistics of the files tell how many rows there are, so none is read."""
-        scope = self._scope
-        reading = scope.context.read(
-            lambda tables: tables.read_runs(kind, ticker, within=span), timeout_s=scope.timeout_s
-        )
-        runs, unnumbered = run(reading)
-        count = unnumbered + sum(one.last - one.first + 1 for one in runs)
+        count = run(read_count(self._scope.context, kind, ticker, span, timeout_s=self._scope.timeout_s))
         for start in range(0, count, PAGE_ROWS):
             yield pa.table({"none": pa.nulls(min(PAGE_ROWS, count - start))})
 

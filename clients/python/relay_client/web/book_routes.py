@@ -11,6 +11,7 @@ from pydantic import BaseModel, ConfigDict, Field
 from relay.access.table import Role
 from relay.protocol.books.levels import LEVELS_MAX
 from relay.protocol.kinds.quote.value import QUOTE_NUMBERS
+from relay.protocol.kinds.registry import KINDS
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.time_arguments import checked_every
 from relay_client.async_client import AsyncClient
@@ -20,7 +21,7 @@ from relay_client.history.book_flows import SAMPLE_DEPTH_MAX
 from relay_client.values.book import BookUnavailableError
 from relay_client.web.encoding import Format, table_response, unit_summary
 from relay_client.web.problems import ApiError, parameter
-from relay_client.web.queries import TicksQuery, file_name, iso_text
+from relay_client.web.queries import TicksQuery, file_name, iso_text, stored_count
 from relay_client.web.rights import require
 from relay_client.web.schemas import BOOK, RECORDS
 
@@ -80,7 +81,7 @@ def book_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> APIRo
         """The stored book at the start and its updates, with one row for each level."""
         span = _span(query)
         with parameter("ticker"):
-            stored = (await client.completeness(**span, kind="book")).stored
+            stored = await stored_count(client, KINDS["book"], span)
             query.check_size(stored, rows_max(query.format) // _LEVELS_PER_UPDATE, "updates")
             found = await client.book_updates(**span)
         return await _response(

@@ -11,12 +11,26 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
+from relay.protocol.ranges import Range
+from relay_client.async_client import AsyncClient
 from relay_client.common.arguments import checked_kind, checked_period, checked_ticker
+from relay_client.common.flow import run_async
 from relay_client.common.times import from_ns, parse_range, parse_time_ns
+from relay_client.history.tick_flows import read_count
 from relay_client.web.encoding import Format
 from relay_client.web.problems import ApiError, parameter
 
-__all__ = ["BarSpan", "BarsQuery", "KindSpan", "RecordsQuery", "SpanQuery", "TicksQuery", "file_name", "iso_text"]
+__all__ = [
+    "BarSpan",
+    "BarsQuery",
+    "KindSpan",
+    "RecordsQuery",
+    "SpanQuery",
+    "TicksQuery",
+    "file_name",
+    "iso_text",
+    "stored_count",
+]
 
 _ROW_TIMES_MAX = 86_400
 
@@ -122,3 +136,9 @@ class BarsQuery(BarSpan):
 
     format: Format = "json"
     fetch: bool = Field(True, description="Fetch missing ranges from the exchange first")
+
+
+async def stored_count(client: AsyncClient, kind: Kind, span: dict[str, Any]) -> int:
+    """Return how many rows the range of :meth:`span` has, so that too many are refused before any is read."""
+    within = Range(span["start"], span["end"])
+    return await run_async(read_count(client._context, kind, span["ticker"], within, timeout_s=None))

@@ -14,7 +14,7 @@ from relay.protocol.ranges import Range, intersect, union
 from relay_client.async_client import AsyncClient
 from relay_client.web.encoding import Format, plain, table_response, unit_summary
 from relay_client.web.problems import parameter
-from relay_client.web.queries import RecordsQuery, SpanQuery, TicksQuery, file_name
+from relay_client.web.queries import RecordsQuery, SpanQuery, TicksQuery, file_name, stored_count
 from relay_client.web.rights import require
 from relay_client.web.schemas import RANGES, RECORDS, TICKS
 
@@ -53,8 +53,7 @@ def record_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> API
         require(Role.READ, ticker=query.ticker)
         kind, span = query.records()
         with parameter("ticker"):
-            report = await client.completeness(**span, kind=kind.name)
-            query.check_size(report.stored, rows_max(query.format), "records")
+            query.check_size(await stored_count(client, kind, span), rows_max(query.format), "records")
             found = await client.records(**span, kind=kind.name)
         query.check_size(len(found), rows_max(query.format), "records")
         rows = found.to_arrow().drop_columns(["time", *PROVENANCE])

@@ -5,5 +5,13 @@ from relay.protocol.kinds.kind import Kind
 from relay.protocol.v1 import book_pb2
 
 KIND = Kind(
-    "book", 0x31, book_pb2.BookUpdate, "market-book", __name__, is_repaired=False, has_state=True, value=BookUpdate
+    "book",
+    0x31,
+    book_pb2.BookUpdate,
+    "market-book",
+    __name__,
+    is_repaired=False,
+    has_state=True,
+    value=BookUpdate,
+    rule_module="relay.protocol.books.rule",
 )

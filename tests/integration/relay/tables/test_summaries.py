@@ -170,9 +170,7 @@ def test_a_books_lost_update_withdraws_its_quiet_time_from_the_inventory(lake, r
     rows = table_of(bodies)
     tables.commit_series("books", [tables.series_writer("books").write(rows)])
     [book] = open_tables(lake).inventory("*")
-    whole = proved(runs_of(rows, "number"), [])
-    assert whole
-    assert book.covered == (tuple(whole) if is_upheld else ())
+    assert book.covered == (Range(FIRST_DAY_NS, FIRST_DAY_NS + 60 * 10**9 * is_upheld + 1),)
 
 
 def test_the_coverage_of_a_recording_stays_small_and_can_still_be_cut(lake):

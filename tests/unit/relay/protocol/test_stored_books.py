@@ -112,10 +112,10 @@ def test_a_standbys_run_goes_on_from_a_dead_ingestors_although_that_has_the_late
     assert not updates.missing
     assert [one.bids[0].price for one in updates][-28:] == list(range(3, 31))
     runs = runs_of(table_of(old.bodies), "number")
-    assert proved(runs, [], may_overlap=True) == [Range(T0 + 1, T0 + 30 * S)]
+    assert BOOK.rule.proved(runs, []) == [Range(T0, T0 + 30 * S + 1)]
     assert len(proved(runs, [])) == 2
     meeting = [runs[0]._replace(last_ns=runs[1].first_ns), runs[1]]
-    assert proved(meeting, [], may_overlap=True) == [Range(T0 + 1, T0 + 30 * S)]
+    assert BOOK.rule.proved(meeting, []) == [Range(T0, T0 + 30 * S + 1)]
 
 
 @pytest.mark.parametrize("seed", range(6))
@@ -173,10 +173,10 @@ def test_the_withdrawn_time_is_found_from_the_ends_of_runs():
     one = quiet_for(Recorder().snapshot(0, [[1, 1]]).delta(1, [[2, 1]]), 1, 700)
     one.journal.invalidate("updates are missing between sequence 1 and 3", T0 + 710 * S)
     quiet_for(one.snapshot(720, [[1, 1]]), 720, 800).journal.invalidate("the connection ended", T0 + 810 * S)
-    lost, ended = proved(runs_of(table_of(one.bodies), "number"), [])
-    assert withdrawn_of(one.read(40), [lost, ended]) == [Range(T0 + S + 1, lost.end_ns)]
-    part = Range(T0 + 100 * S, T0 + 203 * S)
-    assert withdrawn_of(one.read(), [part], until_ns=part.end_ns) == [part]
+    lost, ended = runs_of(table_of(one.bodies), "number")
+    assert withdrawn_of(one.read(40), lost) == [Range(T0 + S + 1, lost.last_ns + 1)]
+    assert withdrawn_of(one.read(), lost, T0 + 100 * S) == [Range(T0 + 100 * S, lost.last_ns + 1)]
+    assert withdrawn_of(one.read(), ended) == []
 
 
 def test_a_stored_book_has_the_time_of_its_last_update_and_not_that_of_a_quiet_row():

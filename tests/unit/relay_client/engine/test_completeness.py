@@ -7,7 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.protocol.evidence import Run, Span, runs_of, spans_of
+from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range
+from relay.tables.missing import Evidence, proved_time
 from relay_client.engine.stored.completeness import KnownGap, MissingIds, fold_gaps, measure, past_of
 
 SPAN = Range(0, 1_000)
@@ -55,8 +57,9 @@ def test_what_will_never_come_stays_and_the_parts_that_came_do_not() -> None:
     assert spans(said("OPEN", None, 41), said("UNFILLABLE", None, 41)) == [("UNFILLABLE", None, 41)]
 
 
-def judged(runs=(), *, now_ns=LATER, asked=SPAN, **evidence):
-    return measure("X", asked, runs=list(runs), now_ns=now_ns, **evidence)
+def judged(runs=(), *, now_ns=LATER, asked=SPAN, neighbors=(), spans=(), **more):
+    known = proved_time(TICK, Evidence([*runs, *neighbors], spans), asked)
+    return measure("X", asked, runs=list(runs), neighbors=neighbors, known=known, now_ns=now_ns, **more)
 
 
 def trade(number, time_ns):

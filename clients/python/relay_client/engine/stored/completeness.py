@@ -1,4 +1,4 @@
-"""Measures the stored ticks of a range by the evidence rule, and explains what is missing by the feed's gaps.
+"""Measures the stored ticks of a range against its proved time, and explains what is missing by the feed's gaps.
 
 The last message about a gap gives its state (``proto/spec/0008-live.md``).
 """
@@ -9,13 +9,13 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from itertools import pairwise
 
-from relay.protocol.evidence import LOCAL_NUMBERS, Run, Span, joined, proved
+from relay.protocol.evidence import LOCAL_NUMBERS, Run, joined
 from relay.protocol.id_series import series_base
 from relay.protocol.intervals import IntervalSet
-from relay.protocol.ranges import Range, subtract, union
+from relay.protocol.ranges import Range, subtract
 from relay_client.values.completeness import Completeness, KnownGap, MissingIds
 
-__all__ = ["Completeness", "KnownGap", "MissingIds", "fold_gaps", "measure", "past_of", "without"]
+__all__ = ["Completeness", "KnownGap", "MissingIds", "fold_gaps", "measure", "past_of"]
 
 _PENDING_NS = 30 * 10**9
 """How far a healthy archive may be behind the present: a quiet feed's margin, its heartbeat and a commit."""
@@ -50,7 +50,7 @@ def measure(
     *,
     runs: Sequence[Run],
     neighbors: Sequence[Run] = (),
-    spans: Iterable[Span] = (),
+    known: Sequence[Range],
     gaps: Iterable[KnownGap] = (),
     unnumbered: int = 0,
     now_ns: int,
@@ -59,11 +59,11 @@ def measure(
 
     Args:
         runs, neighbors: the stored trades in the range, and those next to it; ascending.
+        known: the proved time, ascending.
         gaps: from :func:`fold_gaps`. They only explain what is missing, and prove nothing.
         unnumbered: how many trades in the range were imported without ids.
     """
     around = joined([*runs, *neighbors])
-    known = proved(around, spans)
     # The local clock may be behind. The present is later than anything that is stored.
     now_ns = max([now_ns, *(run.last_ns + 1 for run in around[-1:]), *(part.end_ns + 1 for part in known[-1:])])
     span = past_of(asked, now_ns)
@@ -96,16 +96,6 @@ def measure(
         missing_ranges=tuple(unproved),
         lost_ranges=tuple(lost),
         evidence="connection" if is_local else "ids",
-    )
-
-
-def without(report: Completeness, withdrawn: Sequence[Range]) -> Completeness:
-    """Return a report in which parts of the covered time are lost."""
-    return replace(
-        report,
-        covered_ns=report.covered_ns - sum(part.end_ns - part.start_ns for part in withdrawn),
-        missing_ranges=tuple(union([*report.missing_ranges, *withdrawn])),
-        lost_ranges=tuple(union([*report.lost_ranges, *withdrawn])),
     )
 
 

@@ -1,0 +1,45 @@
+"""How a data kind's stored rows prove time. :mod:`relay.tables.missing` applies it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from relay.protocol.evidence import Run, Span, proved
+from relay.protocol.ranges import Range
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+__all__ = ["Rebuilding", "Rule"]
+
+_ReadPage = Callable[[Range, "pa.Schema | None"], tuple["pa.Table", int]]
+
+
+@dataclass(frozen=True, slots=True)
+class Rebuilding:
+    """Of a kind whose rows build on each other, so that only reading them tells which time is known.
+
+    Attributes:
+        missing: returns what of a range is not known, from all its rows.
+        missing_at_edges: returns what of it the ends of runs leave unknown, from few rows. It also gets the runs, and
+            the times of the rows that report a loss.
+    """
+
+    missing: Callable[[_ReadPage, Range], list[Range]]
+    missing_at_edges: Callable[[_ReadPage, Range, Sequence[Run], Collection[int]], list[Range]]
+
+
+@dataclass(frozen=True, slots=True)
+class Rule:
+    """The ``RULE`` in a kind's ``rule_module``. A kind without one has the defaults.
+
+    Attributes:
+        proved: returns the time that runs of consecutive numbers and spans prove.
+        has_gaps: the messages in ``market.gaps`` are about this kind, and can refute its spans.
+    """
+
+    proved: Callable[[Sequence[Run], Iterable[Span]], list[Range]] = proved
+    has_gaps: bool = False
+    rebuilding: Rebuilding | None = None

@@ -1,0 +1,239 @@
+"""Every call, route, export, job and summary gives the same answer to what the same tables lack."""
+
+import json
+import time
+from dataclasses import dataclass
+from decimal import Decimal
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+
+from relay.protocol.books.journal import BookJournal
+from relay.protocol.books.levels import PriceLevels
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
+from relay.protocol.ranges import Range, describe, intersect, subtract
+from relay.protocol.times import format_ns
+from relay.protocol.v1 import recording_pb2
+from relay.tables import inventory
+from relay.tables.bulk import BulkWriter
+from relay.tables.deleted import Deletion
+from relay.tables.deletion import TableDeleter
+from relay.tables.hole_fills import book_holes
+from relay.tables.port import FeedRange
+from relay.tables.quote_joins import QuoteJoin
+from relay.tables.reader import open_tables
+from relay_client import Gap
+from relay_client.common.times import parse_time_ns
+from spark_jobs.batch.books import BookJob
+from spark_jobs.batch.research import JoinJob, TradeBarsJob, bar_shards, join_shards
+from spark_jobs.batch.shards import Output
+from tests.integration.relay_client.test_commands import relay
+from tests.support.books import table_of
+from tests.support.client_world import ready_world
+from tests.support.reader import running_reader
+from tests.support.web import web_server
+
+S = 10**9
+START = 1_750_000_020 * S
+WITHIN = Range(START + S, START + 59 * S)
+SPAN = {"start": WITHIN.start_ns, "end": WITHIN.end_ns, "unit": "ns"}
+TEXTS = {"start": format_ns(WITHIN.start_ns), "end": format_ns(WITHIN.end_ns)}
+
+
+def at(second):
+    return START + second * S
+
+
+def book_run(ticker, first, last, *, crossed=(), quiet=(), end=""):
+    """One ingestor's rows: a snapshot, an update in each second, and a checkpoint at second 40."""
+    bodies = []
+    journal = BookJournal(ticker, store=bodies.append)
+    levels = PriceLevels(0, 0)
+    levels.apply_json(b"[[100, 1]]", b"[[101, 1]]", 0)
+    journal.snapshot(levels, at(first), at(first), None)
+    journal.may_cross = True
+    for second in range(first + 1, last + 1):
+        if second in quiet:
+            journal.quiet(at(second))
+            continue
+        journal.advance(at(second))
+        journal.levels.apply_json(json.dumps([[100, second + 1], [102, int(second in crossed)]]).encode(), b"[]", 0)
+        journal.delta(journal.levels, at(second), at(second), None)
+        if second == 40:
+            journal.checkpoint()
+    if end:
+        journal.invalidate(end, at(last))
+    return bodies
+
+
+def numbered(ticker, kind):
+    """A row in each second, but for those from 10 to 14."""
+    one = Decimal(1)
+    own = dict.fromkeys(("price", "amount", "bid_price", "bid_amount", "ask_price", "ask_amount"), one)
+    own |= {"ticker": ticker, "backfill": False, "log_partition": 0, "log_offset": 0}
+    rows = [
+        own | {kind.storage.number: n + 1, "time": at(n) // 1_000, "time_ns": at(n), "received_ns": at(n) + 5}
+        for n in (*range(10), *range(15, 61))
+    ]
+    return pa.Table.from_pylist(rows, kind.storage.columns)
+
+
+@dataclass
+class Case:
+    ticker: str
+    kind: Kind
+    rows: pa.Table
+    missing: list[Range]
+    has_deletion: bool = False
+
+    @property
+    def topic(self):
+        return f"{self.ticker}|{self.kind.name}"
+
+
+def book_case(name, runs, holes, **more):
+    ticker = f"{name}/USD.KRAKEN"
+    rows = table_of([body for first, last, faults in runs for body in book_run(ticker, first, last, **faults)])
+    return Case(ticker, BOOK, rows, [Range(at(last) + 1, at(first)) for last, first in holes], **more)
+
+
+LOSS = {"quiet": range(11, 21), "end": "updates are missing"}
+BOOKS = [
+    book_case("TAKEOVER", [(0, 20, {}), (12, 60, {})], []),
+    book_case("OUTAGE", [(0, 20, {"end": "the connection ended"}), (30, 60, {})], [(20, 30)]),
+    book_case("CROSSED", [(0, 60, {"crossed": range(20, 30)})], [(24, 40)]),
+    book_case("LOST", [(0, 20, LOSS), (25, 60, {})], [(10, 25)]),
+    book_case("COVERED", [(0, 20, LOSS), (15, 60, {})], [(10, 15)]),
+    book_case("DELETED", [(0, 60, {})], [(19, 40)], has_deletion=True),
+]
+HOLES = [Range(at(9), at(15) + 1), Range(at(19), at(30) + 1)]
+TRADES, QUOTES = (Case("A/USD.KRAKEN", one, numbered("A/USD.KRAKEN", one), HOLES, True) for one in (TICK, QUOTE))
+CASES = [*BOOKS, TRADES, QUOTES]
+each_case = pytest.mark.parametrize("case", CASES, ids=lambda case: case.topic)
+
+
+@pytest.fixture(scope="module")
+def world(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("missing")
+    with ready_world(folder) as running:
+        running.manager.recordings = lambda _: recording_pb2.RecordingReply()
+        writer = BulkWriter(running.tables)
+        for kind in (BOOK, TICK, QUOTE):
+            view = writer.view(kind.storage.table, "")
+            writer.commit(view, [file for case in CASES if case.kind is kind for file in view.write(case.rows)])
+        for case in CASES:
+            if case.has_deletion:
+                deletion = Deletion(case.ticker, case.kind.name, 0, at(20), at(30), time.time_ns())
+                TableDeleter(running.tables).order(case.kind.name, deletion)
+        running.lake = open_tables(running.tables)
+        with running_reader(running.tables) as running.reader, web_server(running.ports, folder) as running.http:
+            yield running
+
+
+def check(case, answers):
+    found = {name: intersect(WITHIN, ranges) for name, ranges in answers.items()}
+    assert found == dict.fromkeys(answers, case.missing)
+
+
+def check_seconds(case, is_known):
+    """For answers that only tell the whole seconds."""
+    holes = case.missing
+    assert is_known == [not any(one.start_ns <= at(n) < one.end_ns for one in holes) for n in range(1, 59)]
+
+
+@each_case
+@pytest.mark.parametrize("way", ["direct", "reader"])
+def test_the_calls(world, case, way):
+    kind = case.kind.name
+    with world.client(reader_endpoint=world.reader if way == "reader" else "off") as client:
+        batches = client.batches(case.topic, **SPAN)
+        events = [item for item in client.replay(case.topic, **SPAN).items() if isinstance(item, Gap)]
+        rows = client.sql("SELECT start_ns, end_ns FROM missing WHERE kind = ?", [kind], tickers=case.ticker)
+        answers = {
+            "completeness": client.completeness(case.ticker, kind=kind, **SPAN).missing_ranges,
+            "records": client.records(case.ticker, kind=kind, **SPAN).missing,
+            "the first record": client.records(case.ticker, kind=kind, limit=1, **SPAN).missing,
+            "batches": batches.missing,
+            "their report": batches.completeness.missing_ranges,
+            "replay": [Range(gap.from_ns, gap.to_ns) for gap in events],
+            "inventory": client.inventory(case.ticker, kind=kind)[0].missing,
+            "sql": [Range(**row) for row in rows.to_pylist()],
+        }
+        if case.kind is BOOK:
+            answers["book_updates"] = client.book_updates(case.ticker, **SPAN).missing
+            check_seconds(case, client.book_samples(case.ticker, **SPAN).to_arrow()["is_valid"].to_pylist())
+        if case.kind is TICK:
+            answers["trade_bars"] = client.trade_bars(case.ticker, by="count", size=5, **SPAN).missing
+    check(case, answers)
+
+
+@each_case
+def test_the_routes(world, case):
+    def get(route, **query):
+        return (
+            world.http.get(f"/api/{route}", params={"ticker": case.ticker, **TEXTS, **query}).raise_for_status().json()
+        )
+
+    def ranges(parts):
+        return [Range(*(parse_time_ns(part[edge]) for edge in ("start", "end"))) for part in parts]
+
+    kind = case.kind.name
+    routes = {"book": ["book-updates"], "quote": ["quotes"], "tick": []}[kind]
+    answers = {route: ranges(get(route)["missing"]) for route in routes}
+    check(case, answers | {"records": ranges(get("records", kind=kind)["missing"])})
+    holes = ranges(one for one in get("spans", kind=kind)["spans"] if one["state"] != "stored")
+    assert holes == [Range(one.start_ns // 1_000 * 1_000, one.end_ns // 1_000 * 1_000) for one in case.missing]
+
+
+@each_case
+def test_an_export(world, case, tmp_path):
+    output = str(tmp_path / "rows.csv")
+    done = relay(world, "export", case.topic, "--start", TEXTS["start"], "--end", TEXTS["end"], "--output", output)
+    assert done.returncode == 0, done.stderr
+    assert done.stderr.partition("; missing ")[2].strip() == describe(case.missing)
+
+
+@each_case
+def test_what_imports_and_fills_ask(world, case):
+    answers = {"missing": world.lake.missing(case.kind, case.ticker, within=WITHIN)}
+    if case.kind is BOOK:
+        answers["holes"] = book_holes(world.lake.snapshot(BOOK), case.ticker, [WITHIN])
+    check(case, answers)
+
+
+@pytest.mark.parametrize("case", [one for one in CASES if "CROSSED" not in one.ticker], ids=lambda case: case.topic)
+def test_summaries_of_any_size(world, case, monkeypatch):
+    """They rebuild only the ends of runs, so a book that stays crossed within one is their known limit."""
+    monkeypatch.setattr(inventory, "_REBUILT_ROWS_MAX", 0)
+    [proved] = world.lake.proved_of([FeedRange(case.ticker, case.kind.name, WITHIN)])
+    [series] = world.lake.inventory(case.ticker, kind=case.kind.name)
+    check(case, {"manager": subtract(WITHIN, proved), "inventory": series.missing})
+
+
+def view_of(world, kind):
+    return BulkWriter(world.tables).view(kind.storage.table, "")
+
+
+@pytest.mark.parametrize("case", BOOKS, ids=lambda case: case.topic)
+def test_the_job_that_samples_books(world, case, tmp_path):
+    job = BookJob(view_of(world, BOOK), Output(f"file://{tmp_path}", {}), every_ns=S, depth=1)
+    for shard in job.shards([case.ticker], WITHIN):
+        job.run(shard)
+    check_seconds(case, pq.read_table(tmp_path)["is_valid"].to_pylist())
+
+
+def test_the_jobs_on_trades(world, tmp_path):
+    ticker = TRADES.ticker
+    trades = view_of(world, TICK)
+    [shard] = bar_shards(world.lake, [ticker], WITHIN)
+    TradeBarsJob(trades, Output(f"file://{tmp_path}/bars", {}), "count", Decimal(100)).run(shard)
+    bars = pq.read_table(tmp_path / "bars").to_pylist()
+    assert [(bar["first_trade_id"] - 1, bar["last_trade_id"] - 1) for bar in bars] == [(1, 9), (15, 19), (30, 58)]
+
+    join = QuoteJoin(with_quote=False, markouts={"later": S // 2})
+    [shard] = join_shards(world.lake, {ticker: WITHIN}, join)
+    JoinJob(trades, view_of(world, QUOTE), Output(f"file://{tmp_path}/joined", {}), join).run(shard)
+    rows = pq.read_table(tmp_path / "joined").to_pylist()
+    assert [row["time_ns"] for row in rows if row["later"] is None] == [hole.start_ns for hole in QUOTES.missing]
