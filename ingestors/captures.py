@@ -10,34 +10,33 @@ from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
 
+from ingestors.capture_holes import CaptureHoles
 from ingestors.engine.feeds.book_quotes import BookQuotes
 from ingestors.engine.feeds.books import BookEngine
 from ingestors.engine.feeds.messages import MessageEngine
 from ingestors.engine.feeds.ordering import InOrder
 from ingestors.engine.feeds.values import BadTrade, BookChange, FeedEvent, Leave, Messages, Trades
-from ingestors.exchanges.capture import CapturedConnection
+from ingestors.exchanges.capture import CapturedConnection, captured_tick
 from ingestors.exchanges.trade_parsing import BAD, UNREADABLE
 from ingestors.raw.parser import RawParser
 from relay.config.exchanges import registered_exchanges
 from relay.errors import SettingsError
+from relay.files.books import SILENCE_MAX_NS, misdated_counts
 from relay.files.capture_lines import CONNECTED, SENT, parse_line
-from relay.files.captures import CapturedTick, CaptureOptions, CaptureSink, exchange_of
+from relay.files.captures import CaptureOptions, CaptureSink, exchange_of
 from relay.files.content import FileContent
 from relay.protocol.books.journal import BookJournal
 from relay.protocol.contracts import AmountUnit
-from relay.protocol.kinds.registry import BOOK, KINDS, QUOTE
-from relay.protocol.scaled import from_scaled
+from relay.protocol.kinds.registry import BOOK, KINDS, QUOTE, TICK
 
 __all__ = ["read_captures"]
 
-_SILENCE_NS = 3 * 10**9
-_BACKLOG_NS = 10**9
 _NATIVE_IDS_MAX = 1_000_000
 _LINE_BYTES_MAX = 256 * 2**20
 
 
 def read_captures(paths: Iterable[Path], options: CaptureOptions, sink: CaptureSink) -> None:
-    """Pass on the trades, books and quotes of captures. Connections that no adapter reads are counted.
+    """Pass on the trades, books and quotes of captures. What is left out is counted.
 
     Raises:
         SettingsError: a file cannot be read.
@@ -48,11 +47,11 @@ def read_captures(paths: Iterable[Path], options: CaptureOptions, sink: CaptureS
         try:
             for number, line in enumerate(_lines(path), 1):  # noqa: B007 - for the error
                 reader.take(line)
+            reader.end_connection()
         except SettingsError as error:
             raise SettingsError(f"{path}: {error}") from error
         except (OSError, EOFError, zlib.error, *UNREADABLE, *BAD, LookupError, TypeError, AttributeError) as error:
             raise SettingsError(f"expected a capture, but {path} cannot be read at line {number}: {error}") from error
-        reader.end_connection()
 
 
 def _lines(path: Path) -> Iterator[bytes]:
@@ -72,15 +71,16 @@ class _Reader:
         self._names: dict[str, dict[str, str]] = {}
         self._journals: dict[str, BookJournal] = {}
         self._books: dict[str, tuple[BookEngine, BookQuotes]] = {}
-        self._series: dict[tuple[str, str], MessageEngine] = {}
+        self._series = _MessageSeries(sink)
+        self._holes = CaptureHoles(self._series.on_hole)
+        self._silent_books: set[str] = set()
         self._native_ids: OrderedDict[tuple[str, str], None] = OrderedDict()
         self._units: dict[str, AmountUnit] = {}
         self._received_ns = 0
-        self._frame_ns = 0
-        self._doubt_until_ns = 0
 
     def take(self, line: bytes) -> None:
         if (parsed := parse_line(line.removesuffix(b"\n"))) is None:
+            self._on_other_line(line)
             return
         url, arrow, received_ns, text = parsed
         if arrow != CONNECTED and self._raw.take(parsed):
@@ -90,14 +90,15 @@ class _Reader:
             self._connect(url)
         elif (connection := self._connection) is not None and arrow != SENT:
             self._received_ns = received_ns
-            if not arrow:
-                self._on_frame(received_ns)
-            events = connection.on_answer(url, text, received_ns) if arrow else connection.on_message(text, received_ns)
+            events = connection.on_answer(url, text, received_ns) if arrow else self._on_frame(connection, text)
             for kind, event in events:
                 self._on_event(connection, kind, event, is_answer=bool(arrow))
+        elif not arrow:
+            self._sink.on_count("", "messages without a connection that an adapter reads")
 
     def end_connection(self) -> None:
         self._raw.end()
+        self._holes.end()
         for ticker, (engine, _) in self._books.items():
             # A fetched snapshot that no delta has followed is still the book of its moment.
             engine.on_timer(self._received_ns + 10**9, is_trading=False)
@@ -106,17 +107,28 @@ class _Reader:
             if not engine.journal.runs:
                 self._sink.on_count(ticker, "books without a snapshot")
             engine.journal.invalidate("the recorded connection ends", self._received_ns)
-        for series in self._series.values():
-            series.on_interrupted()
+            for name in misdated_counts(engine.journal).elements():
+                self._sink.on_count(ticker, name)
+        self._series.end_connection()
+        self._holes = CaptureHoles(self._series.on_hole)
         self._books = {}
+        self._silent_books = set()
         self._connection = None
-        self._frame_ns = 0
 
-    def _on_frame(self, received_ns: int) -> None:
-        """Track silences. A capture has no pings, so frames in the second after a silence are treated as a backlog."""
-        if self._frame_ns and received_ns - self._frame_ns > _SILENCE_NS:
-            self._doubt_until_ns = received_ns + _BACKLOG_NS
-        self._frame_ns = received_ns
+    def _on_other_line(self, line: bytes) -> None:
+        if self._connection is None or not line.strip() or line.startswith(b"configuration: "):
+            return
+        self._sink.on_count("", "damaged lines")
+        self._holes.in_turn(partial(self._series.on_hole, "damaged lines, stored as gaps"))
+
+    def _on_frame(self, connection: CapturedConnection, text: bytes) -> Iterable[tuple[str, FeedEvent]]:
+        if self._holes.on_frame(self._received_ns) > SILENCE_MAX_NS:
+            self._silent_books = set(self._books)
+        parsed_before = connection.parsed_count
+        events = list(connection.on_message(text, self._received_ns))
+        if not events and connection.parsed_count == parsed_before and (left_out := connection.left_out(text)):
+            self._sink.on_count(*left_out)
+        return events
 
     def _connect(self, url: str) -> None:
         self.end_connection()
@@ -135,13 +147,7 @@ class _Reader:
             case BookChange():
                 self._on_book(connection, event, is_answer=is_answer)
             case Trades():
-                for one in event.trades:
-                    if one.native_id and not self._is_new(event.ticker, one.native_id):
-                        continue
-                    numbers = from_scaled(one.price, one.price_decimals), from_scaled(one.amount, one.amount_decimals)
-                    number = one.number if connection.has_trade_ids and not one.native_id else None
-                    tick = CapturedTick(number, one.time_ns, *numbers, one.taker_buy, None, one.native_id)
-                    self._on_tick(connection, event.ticker, tick._replace(received_ns=self._received_ns))
+                self._on_trades(connection, event)
             case Messages():
                 self._on_messages(connection, kind, event)
             case BadTrade(ticker, text):
@@ -150,13 +156,19 @@ class _Reader:
             case Leave(_, text):
                 self._interrupt(kind, "", text)
 
-    def _on_tick(self, connection: CapturedConnection, ticker: str, tick: CapturedTick) -> None:
-        if not connection.needs_unit(ticker):
-            self._sink.on_tick(ticker, tick)
-        elif (unit := self._units.get(ticker)) is not None:
-            self._sink.on_tick(ticker, tick._replace(quote_amount=unit.quote_amount(tick.amount, tick.price)))
-        else:
-            self._sink.on_count(ticker, "trades skipped, because no market list states the contract's size")
+    def _on_trades(self, connection: CapturedConnection, event: Trades) -> None:
+        ticker = event.ticker
+        unit = self._units.get(ticker)
+        for trade in event.trades:
+            has_id = connection.has_trade_ids and not trade.native_id
+            if has_id:
+                self._holes.on_numbered((ticker, TICK.name), previous=trade.number - 1, number=trade.number)
+            if trade.native_id and not self._is_new(ticker, trade.native_id):
+                self._sink.on_count(ticker, "repeated trades, skipped")
+            elif unit is None and connection.needs_unit(ticker):
+                self._sink.on_count(ticker, "trades skipped, because no market list states the contract's size")
+            else:
+                self._sink.on_tick(ticker, captured_tick(trade, unit, has_id=has_id))
 
     def _is_new(self, ticker: str, native_id: str) -> bool:
         """Return whether a trade's native id is new.
@@ -176,9 +188,21 @@ class _Reader:
                 if ticker in ("", name):
                     engine.fail(reason, self._received_ns)
         is_of_quotes = kind == BOOK.name and self._connection is not None and self._connection.has_quotes_from_books
-        for (name, own), series in self._series.items():
-            if ticker in ("", name) and own == (QUOTE.name if is_of_quotes else kind):
-                series.on_interrupted()
+        self._holes.in_turn(partial(self._series.interrupt, QUOTE.name if is_of_quotes else kind, ticker))
+
+    def _check_continuity(self, engine: BookEngine, change: BookChange) -> None:
+        """End a book after a long silence, unless the next delta's number or checksum can show a loss."""
+        if change.sequence is not None and change.previous is not None and not change.is_snapshot:
+            self._holes.on_numbered((change.ticker, BOOK.name), previous=change.previous, number=change.sequence)
+        if change.ticker not in self._silent_books:
+            return
+        self._silent_books.remove(change.ticker)
+        is_checked = change.sequence is not None or change.verify is not None
+        if engine.journal.levels is not None and (change.is_snapshot or not is_checked):
+            self._sink.on_count(change.ticker, "book silences of over 10 s, stored as gaps")
+            engine.fail("the capture is silent", self._received_ns)
+            if self._connection is not None and self._connection.has_quotes_from_books:
+                self._holes.in_turn(partial(self._series.interrupt, QUOTE.name, change.ticker))
 
     def _on_book(self, connection: CapturedConnection, change: BookChange, *, is_answer: bool) -> None:
         ticker = change.ticker
@@ -195,6 +219,8 @@ class _Reader:
             self._books[ticker] = engine, BookQuotes(ticker, journal)
         engine, quotes = self._books[ticker]
         was_valid = engine.journal.levels is not None
+        if not is_answer:
+            self._check_continuity(engine, change)
         engine.on_fetched(change) if is_answer else engine.on_change(change)
         if engine.journal.levels is not None:
             self._sink.on_count(ticker, "checksums that agree") if change.verify else None
@@ -202,22 +228,65 @@ class _Reader:
             self._sink.on_count(ticker, f"book lost: {engine.journal.reason}") if was_valid else None
         if not connection.has_quotes_from_books:
             return
-        if not quotes.is_known and (series := self._series.get((ticker, QUOTE.name))):
-            series.on_interrupted()
+        if not quotes.is_known:
+            self._holes.in_turn(partial(self._series.interrupt, QUOTE.name, ticker))
         if engine.journal.is_dated and (quote := quotes.take()) is not None:
             self._on_messages(connection, QUOTE.name, Messages(ticker, [quote]))
 
     def _on_messages(self, connection: CapturedConnection, kind: str, event: Messages) -> None:
-        if (series := self._series.get((event.ticker, kind))) is None:
-            series = self._series[event.ticker, kind] = MessageEngine(
-                connection.sequencers.get(kind, InOrder), quiet_ns=0
-            )
+        self._holes.on_kind(kind)
+        take = partial(self._series.take, connection, kind, event, self._received_ns, is_backlog=self._holes.is_backlog)
+        self._holes.in_turn(take)
+
+
+class _MessageSeries:
+    """Numbers the quotes, derivative tickers and liquidations, and counts why their runs end."""
+
+    def __init__(self, sink: CaptureSink) -> None:
+        self._sink = sink
+        self._engines: dict[tuple[str, str], MessageEngine] = {}
+        self._running: set[tuple[str, str]] = set()
+
+    def take(
+        self, connection: CapturedConnection, kind: str, event: Messages, received_ns: int, *, is_backlog: bool
+    ) -> None:
+        key = event.ticker, kind
+        if key not in self._engines:
+            self._engines[key] = MessageEngine(connection.sequencers.get(kind, InOrder), quiet_ns=0)
             if KINDS[kind].has_state:
-                series.follow_state()
-        is_in_doubt = self._received_ns < self._doubt_until_ns
-        if is_in_doubt and any(one.timestamp == one.received_at for one in event.messages):
+                self._engines[key].follow_state()
+        engine = self._engines[key]
+        if is_backlog and any(one.timestamp == one.received_at for one in event.messages):
             # It may have waited in the connection, and only its time of receipt is known.
-            series.break_run()
-        series.on_messages(event.messages, self._received_ns)
-        for message in series.take_rows():
+            self._break_run(key, "messages without an exchange time after a silence, stored with gaps")
+        gaps_before = engine.gap_count
+        _, fault = engine.on_messages(event.messages, received_ns)
+        if fault:
+            self._break_run(key, "messages out of sequence, stored as gaps")
+        elif key in self._running and engine.gap_count > gaps_before:
+            self._sink.on_count(event.ticker, f"{kind} messages with a contradicted timestamp, stored as gaps")
+        for message in engine.take_rows():
+            self._running.add(key)
             self._sink.on_row(event.ticker, kind, message.SerializeToString())
+
+    def on_hole(self, reason: str) -> None:
+        for key in sorted(self._running):
+            self._break_run(key, reason)
+
+    def interrupt(self, kind: str, ticker: str) -> None:
+        """End a kind's run of a ticker, or with an empty one those of all."""
+        keys = [(ticker, kind)] if ticker else [key for key in self._engines if key[1] == kind]
+        for key in filter(self._engines.__contains__, keys):
+            self._engines[key].on_interrupted()
+            self._running.discard(key)
+
+    def end_connection(self) -> None:
+        for engine in self._engines.values():
+            engine.on_interrupted()
+        self._running = set()
+
+    def _break_run(self, key: tuple[str, str], reason: str) -> None:
+        self._engines[key].break_run()
+        if key in self._running:
+            self._running.remove(key)
+            self._sink.on_count(key[0], f"{key[1]} {reason}")

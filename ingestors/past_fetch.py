@@ -9,9 +9,10 @@ from functools import partial
 from ingestors.clock import Clock
 from ingestors.engine.slots.job_state import JobResult
 from ingestors.exchanges.exchange import Exchange
-from ingestors.exchanges.past.port import Lack, PastSource, PastTask
+from ingestors.exchanges.past.port import OUT_OF_REACH, Lack, PastSource, PastTask
 from ingestors.log_writer import AttemptLog
 from ingestors.statistics_fetch import Retrying
+from ingestors.unlisted_markets import find_unlisted
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.feeds import market_fault
@@ -49,8 +50,7 @@ class PastFetch:
         """
         is_estimate = self._request.type == DataRequest.PAST_COST
         try:
-            sources = self._sources()
-            task = await self._task(is_estimate=is_estimate)
+            task, sources = await self._task(self._sources(), is_estimate=is_estimate)
             result = await (self._estimate(sources, task) if is_estimate else self._fetch(sources, task))
         except PeerError as error:
             result = JobResult(False, self._rows, error.code, str(error))
@@ -71,11 +71,22 @@ class PastFetch:
             text += ", or recent raw messages with `relay import --raw … --fill`"
         raise PeerError(market_fault(self._request.ticker, self._kind) or text, code=ErrorCode.NOT_IMPLEMENTED)
 
-    async def _task(self, *, is_estimate: bool) -> PastTask:
+    async def _task(self, sources: Sequence[PastSource], *, is_estimate: bool) -> tuple[PastTask, Sequence[PastSource]]:
+        """Return the task and its sources. A market that is no longer listed has only its archives."""
         params = self._request.historical
-        listing = await self._ask(partial(self._exchange.markets.find, self._request.ticker))
         trade = params.trade if params.HasField("trade") else None
-        return PastTask(self._exchange, listing, self._ask, self._emit, is_estimate, trade)
+        task_of = partial(
+            PastTask, self._exchange, ask=self._ask, emit=self._emit, is_estimate=is_estimate, trade=trade
+        )
+        try:
+            listing = await self._ask(partial(self._exchange.markets.find, self._request.ticker))
+        except PeerError as error:
+            if error.code != ErrorCode.UNKNOWN_SYMBOL or not self._missing():
+                raise
+            return await find_unlisted(
+                self._exchange, self._request.ticker, self._kind, self._missing(), task_of, error
+            )
+        return task_of(listing), sources
 
     def _missing(self) -> list[Range]:
         params = self._request.historical
@@ -99,8 +110,8 @@ class PastFetch:
         return JobResult(True, sum(plan.rows for plan in plans), message="; ".join(costs))
 
     async def _fetch(self, sources: Sequence[PastSource], task: PastTask) -> JobResult:
-        lack: Lack | None = None
-        failures: list[PeerError] = []
+        lacks: list[Lack] = []
+        failure: PeerError | None = None
         for source in sources:
             if not (missing := self._missing()):
                 break
@@ -109,19 +120,23 @@ class PastFetch:
                 self._log.notify(plan.cost)
                 lack = await plan.run()
             except PeerError as error:
-                if lack and error.code == ErrorCode.UNSUPPORTED_PERIOD:
-                    # An API that does not reach so far back has not failed, and must not hide the archive's reason.
-                    lack = lack._replace(text=f"{lack.text}; {error}")
-                else:
-                    failures.append(error)
-            if lack and lack.expected_ns and (self._awaited is None or lack.expected_ns < self._awaited.expected_ns):
+                lack = Lack(error.code, str(error))
+                # An API that does not reach so far back has not failed, if an archive had its turn.
+                if error.code not in OUT_OF_REACH or not (lacks or self._rows):
+                    failure = error
+            if lack is None:
+                continue
+            lacks.append(lack)
+            if lack.expected_ns and (self._awaited is None or lack.expected_ns < self._awaited.expected_ns):
                 self._awaited = lack
-        # A source that failed may have what the later ones lack, so its failure is the reason.
-        if failures and self._missing():
-            raise failures[-1]
-        if self._awaited is not None and self._missing():
-            lack = self._awaited
-        return JobResult(True, self._rows, lack.code, lack.text) if lack else JobResult(True, self._rows)
+        if not lacks or not self._missing():
+            return JobResult(True, self._rows)
+        reasons = "; ".join(dict.fromkeys(lack.text for lack in lacks))
+        # A source that failed may have what the others lack, so the fetch is worth repeating.
+        if failure is not None:
+            return JobResult(False, self._rows, failure.code, reasons)
+        code = (self._awaited or lacks[0]).code
+        return JobResult(True, self._rows, ErrorCode.NO_DATA if code in OUT_OF_REACH else code, reasons)
 
     async def _emit(self, record: PastRows) -> None:
         record.ticker = self._request.ticker

@@ -9,13 +9,37 @@ from typing import ClassVar
 
 from ingestors.engine.connections.commands import LiveProtocol
 from ingestors.engine.feeds.ordering import Sequencer
-from ingestors.engine.feeds.values import FeedEvent
+from ingestors.engine.feeds.values import FeedEvent, LiveTrade
 from ingestors.engine.values import Listing
-from relay.files.captures import CaptureOptions
+from ingestors.exchanges.trade_parsing import head_text
+from relay.files.captures import CapturedTick, CaptureOptions
 from relay.protocol.contracts import AmountUnit
+from relay.protocol.scaled import from_scaled
 from relay.protocol.tickers import parse_ticker
 
-__all__ = ["CapturedConnection"]
+__all__ = ["CapturedConnection", "captured_tick"]
+
+_CHANNEL_KEYS = (b"e", b"topic", b"channel", b"type")
+_WITHOUT_DATA = ("subscri", "heartbeat", "status", "pong", "error", "test_request")
+"""How the names of the channels begin that only concern the connection."""
+
+
+def captured_tick(trade: LiveTrade, unit: AmountUnit | None, *, has_id: bool) -> CapturedTick:
+    """Return a parsed trade with all that a feed stores of it."""
+    price = from_scaled(trade.price, trade.price_decimals)
+    amount = from_scaled(trade.amount, trade.amount_decimals)
+    return CapturedTick(
+        trade.number if has_id else None,
+        trade.time_ns,
+        price,
+        amount,
+        trade.taker_buy,
+        None if unit is None else unit.quote_amount(amount, price),
+        trade.exchange_id,
+        trade.is_block,
+        trade.received_ns,
+        trade.sequence,
+    )
 
 
 class CapturedConnection(ABC):
@@ -30,6 +54,7 @@ class CapturedConnection(ABC):
         sequencers: of the kinds that come as ``Messages``.
         has_trade_ids: false once a trade has come without one.
         units: by ticker, as the capture's market lists state them.
+        parsed_count: how often a message was given to a protocol.
     """
 
     is_fetched: ClassVar[bool] = False
@@ -42,6 +67,7 @@ class CapturedConnection(ABC):
         self.names = names
         self.has_trade_ids = True
         self.units: dict[str, AmountUnit] = {}
+        self.parsed_count = 0
         self._protocols: dict[object, LiveProtocol] = {}
         self._subscribed: set[tuple[object, str]] = set()
 
@@ -62,6 +88,19 @@ class CapturedConnection(ABC):
         """Return a REST answer's events, each with its data kind."""
         return ()
 
+    def left_out(self, text: bytes) -> tuple[str, str] | None:
+        """Return a ticker, which may be empty, and the name under which to count a message that no protocol reads.
+
+        Returns:
+            None if it has no market data.
+        """
+        name = next(filter(None, (head_text(text, key) for key in _CHANNEL_KEYS)), "")
+        is_answer = head_text(text, b"event") or head_text(text, b"method").endswith("subscribe")
+        if not name or is_answer or name.startswith(_WITHOUT_DATA):
+            return None
+        # The last part names the market.
+        return "", f"messages of the channel {(name.rpartition('.')[0] or name)[:40]}"
+
     @abstractmethod
     def ticker_of(self, symbol: str) -> str:
         """Return the ticker of a symbol in a message."""
@@ -70,6 +109,7 @@ class CapturedConnection(ABC):
         self, kind: str, make: Callable[[], LiveProtocol], symbols: Iterable[str], text: bytes, received_ns: int
     ) -> Iterator[tuple[str, FeedEvent]]:
         """Yield what a protocol reads in a message, once its markets are subscribed. Each ``make`` is called once."""
+        self.parsed_count += 1
         protocol = self._protocols.get(make) or self._protocols.setdefault(make, make())
         for symbol in symbols:
             if symbol and (make, symbol) not in self._subscribed:

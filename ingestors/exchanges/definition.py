@@ -216,6 +216,7 @@ class ExchangeDefinition(Generic[SettingsT]):
         live: by data kind, such as "tick"; each is given the host that ``open_rest`` returned.
         best_prices: is given that host and the adapter. Without it, their connection alone proves quotes quiet.
         past: by data kind, its sources of past rows, the cheapest first. Those of ticks come before ``past_side``.
+        unlisted_past: further archives, for markets that are no longer listed.
         historical_slots: history jobs at once, by default.
         open_past: only for an exchange with an archive. Otherwise the filler of its ticks serves past trades, if it
             is a :class:`~ingestors.exchanges.trade_paging.PastTradeSource`.
@@ -240,6 +241,7 @@ class ExchangeDefinition(Generic[SettingsT]):
     open_stream: Callable[[AdapterContext[SettingsT], ExchangeAdapter], TradeStream] | None = None
     past: OpenSources = field(default_factory=dict)
     best_prices: Callable[[AdapterContext[SettingsT], HostClient, Any], BestPrices] | None = None
+    unlisted_past: OpenSources = field(default_factory=dict)
 
     def of_segment(self, segment: str) -> ExchangeDefinition[SettingsT]:
         """Return a segment's definition."""

@@ -23,6 +23,8 @@ def make_derivative(
 ) -> DerivativeTicker:
     """Return a change of state for the ordering ``Merged``: None leaves a field as it is, and "" or 0 removes it.
 
+    A price or an open interest of zero is an exchange's placeholder, and removes the field too.
+
     Args:
         time_ns: the exchange's, or 0.
         funding_time_ns: the coming settlement.
@@ -37,12 +39,12 @@ def make_derivative(
         ticker=ticker,
         timestamp=time_ns or received_ns,
         received_at=received_ns,
-        mark_price=mark_price and _checked(mark_price),
-        index_price=index_price and _checked(index_price),
+        mark_price=mark_price and _unless_zero(mark_price),
+        index_price=index_price and _unless_zero(index_price),
         funding_rate=funding_rate and _checked(funding_rate, is_signed=True),
         funding_interval_seconds=funding_interval_seconds,
         funding_time=funding_time_ns,
-        open_interest=open_interest and _checked(open_interest),
+        open_interest=open_interest and _unless_zero(open_interest),
     )
 
 
@@ -63,6 +65,11 @@ def make_liquidation(
         is_long=is_long,
         is_sample=is_sample,
     )
+
+
+def _unless_zero(text: str) -> str:
+    checked = _checked(text)
+    return "" if checked == "0" else checked
 
 
 def _checked(text: str, *, is_signed: bool = False) -> str:

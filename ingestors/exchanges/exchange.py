@@ -54,6 +54,8 @@ class Exchange:
         self.past = past
         self.sources: dict[str, list[PastSource]] = {} if past is None else {TICK.name: [past]}
         """The sources of past rows by data kind, cheapest first."""
+        self.unlisted_sources: dict[str, Sequence[PastSource]] = {}
+        """Those that serve only markets that are no longer listed."""
         self.settling = settling or definition_of(adapter.capabilities.exchange).settling
         self.adapter = adapter
         self.host = host
@@ -137,6 +139,7 @@ def open_exchange(
         one = Exchange(rest.adapter, host=rest.host, clock=clock, settling=config.settling, gate=rest.gate, past=past)
         for kind, open_sources in part.past.items():
             one.sources[kind] = [*open_sources(context, rest), *one.sources.get(kind, ())]
+        one.unlisted_sources = {kind: open_sources(context, rest) for kind, open_sources in part.unlisted_past.items()}
         return one
 
     rest = definition.open_rest(context)

@@ -16,19 +16,19 @@ from ingestors.engine.feeds.books import BookEngine
 from ingestors.engine.feeds.messages import MessageEngine
 from ingestors.engine.feeds.ordering import InOrder, Rising
 from ingestors.engine.feeds.splices import BookSplice, MessageSplice
-from ingestors.engine.feeds.values import BadTrade, BookChange, FeedEvent, Leave, LiveTrade, Messages, Trades
+from ingestors.engine.feeds.values import BadTrade, BookChange, FeedEvent, Leave, Messages, Trades
 from ingestors.engine.values import Listing, ListingStatus
+from ingestors.exchanges.capture import captured_tick
 from ingestors.exchanges.definition import BookSync, ConsecutiveIds, LocalNumbers
 from ingestors.exchanges.trade_parsing import Scale
 from ingestors.raw.recorded_side import RecordedSide
 from relay.files.capture_lines import ANSWER, NOTE, SENT, CaptureLine, message_of
-from relay.files.captures import CapturedTick, CaptureSink
+from relay.files.captures import CaptureSink
 from relay.protocol.books.journal import BookJournal
 from relay.protocol.books.levels import PriceLevels
 from relay.protocol.books.validity import MUTE
 from relay.protocol.kinds.registry import BOOK, KINDS, TICK
 from relay.protocol.ranges import Range, intersect
-from relay.protocol.scaled import from_scaled
 from relay.protocol.v1.book_pb2 import Quote
 
 __all__ = ["RawParser"]
@@ -172,12 +172,13 @@ class _TradeFeed(_Feed):
     def _on_data(self, event: Trades) -> None:
         if self._may_follow_hole():
             self._interrupt("")
+        unit = None if self._listing.unit.is_base else self._listing.unit
         for trade in event.trades:
             if trade.native_id and not event.is_snapshot:
                 self._first_ns = self._first_ns or trade.time_ns
                 self._last_ns = max(self._last_ns, trade.time_ns)
             if self._within.start_ns <= trade.time_ns < self._within.end_ns and self._is_new(trade.native_id):
-                self._sink.on_tick(self._ticker, self._tick(trade))
+                self._sink.on_tick(self._ticker, captured_tick(trade, unit, has_id=not trade.native_id))
 
     def _is_new(self, native_id: str) -> bool:
         """Return whether a native id is new. Trades without one always pass, as the import deduplicates them."""
@@ -188,22 +189,6 @@ class _TradeFeed(_Feed):
         if len(self._seen) > _NATIVE_IDS_MAX:
             self._seen.popitem(last=False)
         return True
-
-    def _tick(self, trade: LiveTrade) -> CapturedTick:
-        price = from_scaled(trade.price, trade.price_decimals)
-        amount = from_scaled(trade.amount, trade.amount_decimals)
-        unit = self._listing.unit
-        return CapturedTick(
-            None if trade.native_id else trade.number,
-            trade.time_ns,
-            price,
-            amount,
-            trade.taker_buy,
-            None if unit.is_base else unit.quote_amount(amount, price),
-            trade.exchange_id,
-            trade.is_block,
-            trade.received_ns,
-        )
 
 
 class _FollowedBook:

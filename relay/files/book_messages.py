@@ -17,9 +17,11 @@ import msgspec
 import pyarrow as pa
 
 from relay.errors import SettingsError
+from relay.files.books import misdated_counts
 from relay.files.content import FileContent
 from relay.files.contracts import without_contract_word
 from relay.files.messages import MessageRows, without_receipts
+from relay.files.source import OtherMarketError
 from relay.protocol.books.journal import BookJournal
 from relay.protocol.books.levels import PriceLevels
 from relay.protocol.books.validity import STEP_NS
@@ -27,8 +29,9 @@ from relay.protocol.kinds.registry import BOOK
 from relay.protocol.market_names import is_name_of
 from relay.protocol.tickers import Ticker
 from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN
+from relay.protocol.venues import own_symbols
 
-__all__ = ["UNPACKING_ERRORS", "BookFile", "BookMessages", "is_book_file", "line_blocks"]
+__all__ = ["UNPACKING_ERRORS", "BookFile", "BookMessages", "book_content", "is_book_file", "line_blocks"]
 
 UNPACKING_ERRORS = (OSError, EOFError, zlib.error, zipfile.BadZipFile)
 _MILLISECOND_NS = 10**6
@@ -36,6 +39,7 @@ _BLOCK_BYTES = 2**20
 _LINE_BYTES_MAX = 16 * 2**20
 _TOPIC = re.compile(rb'\s*\{[^\n]*?"topic": ?"orderbook\.(\d{1,4})\.([^"]+)"')
 _INSTRUMENT = re.compile(rb'\s*\{(?=[^\n]*"action": ?"(?:snapshot|update)")(?![^\n]*"arg")[^\n]*?"instId": ?"([^"]+)"')
+_MEMBER = re.compile(r"(.+)-L2orderbook-")
 _REMEMBERED_LINES = 100_000
 _NO_LEVELS = msgspec.Raw(b"[]")
 
@@ -92,6 +96,18 @@ def is_book_file(path: Path) -> bool:
     return bool(_TOPIC.match(head) or _INSTRUMENT.match(head))
 
 
+def book_content(path: Path, ticker: Ticker, *, symbol: str = "") -> FileContent:
+    """Open a file for a market. OKX packs the books of all futures of a family into one, with a member for each."""
+
+    def is_wanted(member: str) -> bool:
+        found = _MEMBER.match(member)
+        return found is None or _is_market(found[1], ticker, symbol)
+
+    content = FileContent(path, is_wanted=is_wanted)
+    # Without the market's member, another one shows the user what the file holds.
+    return content if content.head else FileContent(path)
+
+
 def line_blocks(text: IO[bytes]) -> Iterator[list[bytes]]:
     """Yield the lines, a megabyte at a time. An overlong one comes in pieces, which are bad lines."""
     while block := text.read(_BLOCK_BYTES):
@@ -129,9 +145,8 @@ class BookMessages:
             self._symbol = found[1].decode(errors="replace")
         else:
             raise SettingsError(f"expected a book message in each line, found {content.head[:60]!r}")
-        is_own = self._symbol == symbol if symbol else _is_market(self._symbol, ticker)
-        if exchange != ticker.exchange or not is_own:
-            raise SettingsError(
+        if exchange != ticker.exchange or not _is_market(self._symbol, ticker, symbol):
+            raise OtherMarketError(
                 f"expected books of {ticker}, found those of {self._symbol[:40]} on {exchange}; pass that market's "
                 "ticker, or its name as --symbol"
             )
@@ -158,6 +173,7 @@ class BookMessages:
     def end(self) -> None:
         """Mark the end of the file, after which the book is unknown."""
         self._journal.invalidate("the file ends", self._journal.received_ns)
+        self.counts += misdated_counts(self._journal)
 
     def _take(self, line: bytes) -> None:
         symbol, is_snapshot, time_ms, sent_ms, sequence, bids, asks = self._parse(line)
@@ -226,11 +242,13 @@ class BookFile:
 
     def __init__(self, path: Path, ticker: Ticker, *, symbol: str = "") -> None:
         self._rows = MessageRows(BOOK)
-        self.content = FileContent(path)
         try:
+            self.content = book_content(path, ticker, symbol=symbol)
             self.book = BookMessages(self.content, ticker, self._rows.add, symbol=symbol)
         except SettingsError as error:
             raise SettingsError(f"{path}: {error}") from error
+        except UNPACKING_ERRORS as error:
+            raise SettingsError(f"{path} is damaged: {error}; download it again") from error
 
     def tables(self) -> Iterator[pa.Table]:
         """Yield the rows in bounded memory."""
@@ -247,8 +265,12 @@ class BookFile:
             yield without_receipts(self._rows.take())
 
 
-def _is_market(symbol: str, ticker: Ticker) -> bool:
+def _is_market(symbol: str, ticker: Ticker, stated: str) -> bool:
     """Return whether a symbol names the ticker. OKX's symbols distinguish spot from contracts; Bybit's do not."""
+    if stated:
+        return symbol == stated
+    if symbol in own_symbols(ticker):
+        return True
     if ticker.exchange == "OKX" and (symbol.count("-") > 1) != bool(ticker.settle):
         return False
     return is_name_of(without_contract_word(symbol, ticker), ticker)

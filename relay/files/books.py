@@ -22,14 +22,14 @@ from relay.protocol.kinds.registry import BOOK
 from relay.protocol.tickers import Ticker
 from relay.protocol.times import format_ns
 
-__all__ = ["BookReader"]
+__all__ = ["SILENCE_MAX_NS", "BookReader", "losses_in", "misdated_counts"]
 
 _SIDES = ("bids", "asks")
 _BESIDE_BAD = ("is_after_bad", "is_before_bad")
 _LOST = "the file has"
 _UPDATE_ROWS_MAX = 1_000_000
 _CLOCK_STEP_MAX_NS = 10**9
-_SILENCE_MAX_NS = 10 * 10**9
+SILENCE_MAX_NS = 10 * 10**9
 """The longest silence allowed between whole books. Files do not mark disconnections; only a delta proves continuity."""
 _WHOLE_BOOKS = ("deribit", "coinbase", "bitmex")
 """The venues whose snapshots contain every level."""
@@ -37,6 +37,19 @@ _CUT_LEVELS_MIN = 20
 """A file does not say whether its snapshot was cut short. No feed is cut to fewer levels than this."""
 _WIDEN_NS = 10**9
 """The minimum interval between widenings of the known range, each of which stores a whole book."""
+_ROUTINE = ("book snapshots", "book refreshed", "checksums that agree")
+
+
+def misdated_counts(journal: BookJournal) -> Counter[str]:
+    """Return, for a report, the updates that a journal has dropped for their timestamps since the last call."""
+    counts = Counter({"updates with a timestamp that their neighbors contradict, stored as gaps": journal.misdated})
+    journal.misdated = 0
+    return +counts
+
+
+def losses_in(counts: Counter[str]) -> Counter[str]:
+    """Return a reader's counts without those of what went well."""
+    return Counter({name: count for name, count in counts.items() if name not in _ROUTINE})
 
 
 class BookReader:
@@ -74,6 +87,7 @@ class BookReader:
                     if self._rows.is_full:
                         yield self._taken()
             self._journal.invalidate("the file ends", received_ns)
+            self._counts += misdated_counts(self._journal)
             if len(self._rows):
                 yield self._taken()
         except ValueError as error:
@@ -131,7 +145,8 @@ class BookReader:
             if not is_snapshot:
                 self._delta(changes, time_ns, received_ns)
             elif not is_damaged:
-                if self._follows_delta:
+                if self._follows_delta and self._journal.levels is not None:
+                    self._counts["snapshots after updates, with a gap before them"] += 1
                     # The files do not mark disconnections, and a snapshot usually follows one.
                     self._journal.invalidate("a new snapshot follows in the file", received_ns)
                 self._replace(changes, None, time_ns, received_ns)
@@ -228,9 +243,9 @@ class BookReader:
             self._counts["updates with a best price outside the known range, where the book is incomplete"] += 1
 
     def _is_gap(self, silence_ns: int) -> bool:
-        if silence_ns > _SILENCE_MAX_NS:
+        if silence_ns > SILENCE_MAX_NS:
             self._counts["silences of over 10 s, stored as gaps"] += 1
-        return silence_ns > _SILENCE_MAX_NS
+        return silence_ns > SILENCE_MAX_NS
 
 
 def _level(side: str, at: int) -> tuple[str, str]:

@@ -46,7 +46,7 @@ class CaptureOptions(NamedTuple):
 
 
 class CapturedTick(NamedTuple):
-    """A trade; ``number`` is None if the exchange has sent no id. Only OKX's contracts need ``quote_amount``."""
+    """A trade; ``number`` is None if the exchange has sent no id. ``quote_amount`` is set if the unit is unusual."""
 
     number: int | None
     time_ns: int
@@ -57,6 +57,7 @@ class CapturedTick(NamedTuple):
     exchange_trade_id: str = ""
     is_block: bool | None = None
     received_ns: int | None = None
+    sequence: int | None = None
 
 
 class CaptureSink(Protocol):

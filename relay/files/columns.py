@@ -18,6 +18,7 @@ __all__ = [
     "Sample",
     "candidate_plans",
     "check_one_market",
+    "extra_column_error",
     "listed",
     "named_layout",
     "parse_roles",
@@ -313,7 +314,7 @@ def _plan(layout: str, roles: _Roles, names: Sequence[str]) -> ColumnPlan:
 def _check_unambiguous(plan: ColumnPlan, header: Sequence[str], sample: Sample, given: _Roles) -> None:
     unused = {at: normal_name(name) for at, name in enumerate(header) if at not in plan.positions.values()}
     if header[-1] == "\0" and sample[-1]:
-        raise SettingsError(f"expected {len(header) - 1} columns as in the header, but row 1 has {len(header)}")
+        raise extra_column_error(header)
     for role, at in plan.positions.items():
         if role not in given and header[at] and header.count(header[at]) > 1:
             raise SettingsError(f"expected one column {header[at]!r}, found several; pass --columns {role}=POSITION")
@@ -357,6 +358,14 @@ def _check_trades(
                     f"expected a known column for the side, found {header[at]!r}; pass --columns ROLE={header[at]} "
                     f"with a role out of {', '.join(SIDES)}, or --columns side=none"
                 )
+
+
+def extra_column_error(header: Sequence[str]) -> SettingsError:
+    """Return the refusal of a file whose rows have one cell more than its header has names."""
+    return SettingsError(
+        f"expected {len(header) - 1} columns as in the header, but row 1 has {len(header)}; pass the roles of all "
+        "columns in order, such as --columns time,-,price,amount"
+    )
 
 
 def check_one_market(plan: ColumnPlan, header: Sequence[str], sample: Sample, noun: str) -> None:

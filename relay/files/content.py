@@ -6,7 +6,7 @@ import gzip
 import io
 import tarfile
 import zipfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path, PurePosixPath
 from typing import IO, Any, Final
@@ -26,14 +26,18 @@ _BLOCK_BYTES = 2**20
 class FileContent:
     """A plain, gzip, tar.gz or zip file that can be read more than once.
 
+    Args:
+        is_wanted: chooses among the members of a tar archive, by their names.
+
     Attributes:
         compression: ``gzip``, ``zip`` or empty.
         head: the first decompressed bytes.
         fraction_read: of the file on disk, by the latest read.
     """
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, *, is_wanted: Callable[[str], bool] = lambda _: True) -> None:
         self.path = path
+        self._is_wanted = is_wanted
         self._size = max(1, path.stat().st_size)
         self.fraction_read = 0.0
         with path.open("rb") as file:
@@ -49,7 +53,7 @@ class FileContent:
                 raise EOFError(str(error)) from error
 
     def _read_head(self) -> bytes:
-        with self.open() as stream:
+        with self.open(is_head=True) as stream:
             return stream.read(_HEAD_BYTES)
 
     @property
@@ -64,8 +68,8 @@ class FileContent:
         return "utf-8-sig"
 
     @contextmanager
-    def open(self) -> Iterator[io.BufferedReader[Any]]:
-        """Open the decompressed bytes."""
+    def open(self, *, is_head: bool = False) -> Iterator[io.BufferedReader[Any]]:
+        """Open the decompressed bytes. With ``is_head``, a tar archive's further members are not looked at."""
         with ExitStack() as stack:
             file = stack.enter_context(self.path.open("rb"))
             inner: Any = file
@@ -75,7 +79,7 @@ class FileContent:
                 inner = stack.enter_context(_only_member(stack.enter_context(zipfile.ZipFile(file))))
             if self._is_tar:
                 archive = stack.enter_context(tarfile.open(fileobj=inner, mode="r:"))
-                inner = stack.enter_context(_TarMember(archive, inner))
+                inner = stack.enter_context(_TarMember(archive, inner, self._is_wanted, is_head=is_head))
             yield io.BufferedReader(_Counted(self, file, inner))
 
     def verify(self) -> None:
@@ -112,12 +116,16 @@ class _Counted(io.RawIOBase):
 
 
 class _TarMember(io.RawIOBase):
-    """The only member of a tar archive. A second member is detected only when the first has been read."""
+    """The only wanted member of a tar archive. A second one is detected only when the first has been read."""
 
-    def __init__(self, archive: tarfile.TarFile, unpacked: IO[bytes]) -> None:
+    def __init__(
+        self, archive: tarfile.TarFile, unpacked: IO[bytes], is_wanted: Callable[[str], bool], *, is_head: bool
+    ) -> None:
         self._unpacked = unpacked
-        self._members = (one for one in archive if one.isfile() and PurePosixPath(one.name).name[:1] != ".")
-        first = next(self._members, None)
+        named = ((one, PurePosixPath(one.name).name) for one in archive if one.isfile())
+        members = (one for one, name in named if name[:1] != "." and is_wanted(name))
+        first = next(members, None)
+        self._members = iter(()) if is_head else members
         self._text: Any = io.BytesIO() if first is None else archive.extractfile(first)
 
     def readinto(self, buffer: Any) -> int:

@@ -24,6 +24,7 @@ __all__ = [
     "check_tardis_market",
     "counts_contracts",
     "doubles_rows",
+    "has_finer_times",
     "has_other_ids",
     "has_own_size",
     "is_alike",
@@ -164,6 +165,11 @@ def has_other_ids(ticker: Ticker, header: Sequence[str], position: int, *, is_st
     return ticker.exchange in ("BYBIT", "HYPERLIQUID")
 
 
+def has_finer_times(ticker: Ticker, header: Sequence[str]) -> bool:
+    """Return whether a file of trades has fractions of the milliseconds that its exchange's socket sends."""
+    return ticker.exchange == "BYBIT" and "trdmatchid" in map(normal_name, header)
+
+
 def is_row_count(ticker: Ticker, ids: Sequence[str]) -> bool:
     """Return whether ids only count a file's rows, as in Bybit's spot archive. Its own have 19 digits."""
     return ticker.exchange == "BYBIT" and all(cell.isdecimal() and len(cell) < 12 for cell in ids)
@@ -192,6 +198,8 @@ def adjusted(
     """Return the values of a kind's roles as the exchange's feed gives them, where a source is known to differ."""
     if plan.layout == "binance-metrics":
         return _metrics(ticker, note, rows)
+    if plan.layout == "deribit-funding":
+        return rows | {"interval_hours": pa.repeat(1, len(rows["time"]))}
     if "exchange" not in rows:
         return _of_one_side(plan, header, ticker, note, rows)
     venues = pc.ascii_lower(rows["exchange"]).fill_null("")

@@ -14,7 +14,7 @@ import pyarrow.csv as arrow_csv
 from relay.errors import SettingsError
 from relay.files.content import FileContent
 from relay.files.forms import LIST_NAMES
-from relay.files.layouts import count_known
+from relay.files.layouts import count_known, name_of_extra
 from relay.files.source import LINE_BYTES_MAX, NoRowsError, RawTable, check_width
 
 __all__ = ["check_lines", "delimited_table"]
@@ -130,7 +130,7 @@ def _header(names: Sequence[str], width: int) -> tuple[str, ...]:
         raise SettingsError(
             f"expected {len(names)} columns as in the header, but row 1 has {width}; no cell may hold a line break"
         )
-    return (*names, "\0")[:width]
+    return (*names, name_of_extra(names) or "\0")[:width]
 
 
 def _blocks(content: FileContent, *, skip_lines: int, limit: int) -> Iterator[bytes]:

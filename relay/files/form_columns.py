@@ -6,7 +6,16 @@ from collections.abc import Sequence
 from functools import partial
 
 from relay.errors import SettingsError
-from relay.files.columns import ColumnPlan, Sample, check_one_market, listed, named_layout, parse_roles, roles_by_name
+from relay.files.columns import (
+    ColumnPlan,
+    Sample,
+    check_one_market,
+    extra_column_error,
+    listed,
+    named_layout,
+    parse_roles,
+    roles_by_name,
+)
 from relay.files.contracts import TARDIS_NAMES
 from relay.files.forms import TIME_ALIASES, KindForm, plain_name
 from relay.files.layouts import ALIASES, LAYOUTS, Layout, normal_name
@@ -51,8 +60,8 @@ def form_plan(
     for role, at in positions.items():
         if role not in given and names[at] and names.count(names[at]) > 1:
             raise SettingsError(f"expected one column {names[at]!r}, found several; pass --columns {role}=POSITION")
-    if names[-1] == "\0" and sample[-1]:
-        raise SettingsError(f"expected {len(names) - 1} columns as in the header, but row 1 has {len(names)}")
+    if names[-1] == "\0" and sample[-1] and layout.name != "given":
+        raise extra_column_error(names)
     plan = ColumnPlan(
         layout.name,
         one.kind.name,

@@ -9,7 +9,7 @@ from typing import Final
 
 from relay.files.forms import FORM_NAMES, plain_name
 
-__all__ = ["ALIASES", "LAYOUTS", "REQUIRED", "ROLES", "SIDES", "Layout", "count_known", "normal_name"]
+__all__ = ["ALIASES", "LAYOUTS", "REQUIRED", "ROLES", "SIDES", "Layout", "count_known", "name_of_extra", "normal_name"]
 
 _ALIASES = {
     "time": "timens timeopen timestamp unix unixtimestamp unixtime epoch opentime opentimestamp klineopentime "
@@ -17,7 +17,7 @@ _ALIASES = {
     "localtime timeperiodstart createdtime mts datum",
     "clock": "time zeit uhrzeit hour",
     "symbol": "ticker symbol pair productid market instrument instrumentid instrumentname instid s",
-    "id": "tradenumber tradeid aggtradeid aggregatetradeid id tid a",
+    "id": "tradenumber tradeseq tradeid aggtradeid aggregatetradeid id tid a",
     "price": "price tradeprice p px",
     "amount": "basevolume baseqty amount size qty quantity volume vol q sz",
     "quote_amount": "quoteamount quoteqty quotequantity",
@@ -116,6 +116,7 @@ LAYOUTS: Final = (
     ),
     Layout("binance-bookticker", "sequence,bid_price,bid_amount,ask_price,ask_amount,time,-", kind="quote"),
     Layout("binance-fundingrate", "time,interval_hours,rate", kind="funding"),
+    Layout("deribit-funding", "time=timestamp,rate=interest_1h", kind="funding"),
     Layout("freqtrade-funding", "time,rate,-,-,-,-", kind="funding"),
     Layout("binance-metrics", "time=create_time,amount=sum_open_interest", kind="openinterest", zone="UTC"),
     Layout("binance-liquidations", "price=average_price,amount=accumulated_fill_quantity", kind="liquidation"),
@@ -123,10 +124,19 @@ LAYOUTS: Final = (
 
 
 def normal_name(name: str) -> str:
-    """Drop case, punctuation, and a trailing zone or unit: ``Open Time (UTC)`` becomes ``opentime``."""
-    plain = plain_name(name)
+    """Drop case, punctuation, and a trailing zone or unit: ``Open Time (UTC)`` becomes ``opentime``.
+
+    A translation after a slash goes too, in whichever encoding it was read.
+    """
+    plain = plain_name(re.sub(r"(?<=[a-z])/[ -~]*[^ -~].*", "", name, flags=re.DOTALL))
     short = re.sub(r"(utc|gmt|ms|us|ns|sec|seconds)$", "", plain)
     return short if plain not in _KNOWN and len(short) > 1 and short in ALIASES["time"] else plain
+
+
+def name_of_extra(header: Iterable[str]) -> str:
+    """Return the name of a last column that a known source leaves out of its header; empty for any other header."""
+    # Bybit's monthly spot files, since March 2025.
+    return "rpi" if tuple(header) == ("id", "timestamp", "price", "volume", "side") else ""
 
 
 def count_known(names: Iterable[str]) -> int:

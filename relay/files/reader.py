@@ -39,13 +39,14 @@ from relay.files.rows import (
     usual_period,
 )
 from relay.files.sides import POSITIVE, side_words
-from relay.files.source import DAMAGE, NoRowsError
+from relay.files.source import DAMAGE, NoRowsError, OtherMarketError
 from relay.files.times import TimeParser, check_zone, find_clock_digits, find_date_order
 from relay.files.units import VolumeUnit, is_all_zero
 from relay.protocol.kinds.form import Cell
 from relay.protocol.market_names import is_name_of
 from relay.protocol.periods import NANOSECONDS, parse_period
 from relay.protocol.tickers import Ticker
+from relay.protocol.venues import own_symbols
 
 __all__ = ["DUPLICATES", "PARTIAL_BARS", "PARTIAL_TRADES", "MarketFile"]
 
@@ -93,6 +94,12 @@ class MarketFile:
         return {role: self._name(at) for role, at in self.plan.positions.items()}
 
     @property
+    def unread_columns(self) -> list[str]:
+        """The named columns that have no role."""
+        used = set(self.plan.positions.values())
+        return [name for at, name in enumerate(self.source.header or ()) if at not in used and name.strip("\0")]
+
+    @property
     def period_seconds(self) -> int | None:
         """The bars' period once the file has been read: as stated, else their most common distance, else None.
 
@@ -129,7 +136,8 @@ class MarketFile:
                 raise self.bad_rows.error(count)
             self.skipped += Counter({BAD_ROWS: self.bad_rows.count})
             if not count:
-                raise SettingsError("expected a file of trades or candles, found no rows with values")
+                skipped = "".join(f"; skipped {number:,} {reason}" for reason, number in self.skipped.items())
+                raise SettingsError(f"expected a file of trades or candles, found no rows with values{skipped}")
 
     def read(self) -> pa.Table:
         """Return all rows, bars by time and trades by id, without duplicates."""
@@ -275,7 +283,7 @@ class MarketFile:
         self._converter = Converter(*common, keeps_empty=plan.is_export)
         if plan.form is not None and self._has_form:
             adjust = partial(adjusted, plan, self.source.header or (), self._ticker, self._note)
-            self._converter = RecordConverter(*common, form=plan.form, adjust=adjust)
+            self._converter = RecordConverter(*common, keeps_empty=plan.is_export, form=plan.form, adjust=adjust)
         if plan.kind == "trades":
             self._find_sides(sample)
         return self._converter.convert(self._batch({r: head[at][:_SAMPLE_ROWS] for r, at in positions.items()}, 0))
@@ -427,7 +435,9 @@ class MarketFile:
         symbol = self._options.symbol
         if symbol:
             return market.casefold() == symbol.casefold()
-        return market == self._alike or is_name_of(without_contract_word(market, self._ticker), self._ticker)
+        if market == self._alike or market.upper() in own_symbols(self._ticker):
+            return True
+        return is_name_of(without_contract_word(market, self._ticker), self._ticker)
 
     def _is_other_market(self, cells: pa.Array) -> pa.Array:
         encoded = cells.cast(pa.string()).dictionary_encode()
@@ -442,7 +452,8 @@ class MarketFile:
         matches = {name.casefold() for name, is_wanted in markets.items() if is_wanted}
         is_guess_among_many = bool(self._alike) and not self._options.symbol and len(markets) > 1
         if (markets and len(matches) != 1) or is_guess_among_many:
-            raise SettingsError(
+            error = SettingsError if matches else OtherMarketError
+            raise error(
                 f"expected one symbol that means {self._options.symbol or self._ticker}, found "
                 f"{listed(list(markets)[:10])}; correct --ticker, or choose one with --symbol"
             )
@@ -457,7 +468,7 @@ class MarketFile:
     def _errors(self) -> Iterator[None]:
         try:
             yield
-        except (BadRowsError, NoRowsError) as error:
+        except (BadRowsError, NoRowsError, OtherMarketError) as error:
             raise type(error)(f"{self.path}: {error}") from error
         except (SettingsError, PeerError) as error:
             raise SettingsError(f"{self.path}: {error}") from error

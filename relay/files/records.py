@@ -29,8 +29,9 @@ from relay.files.rows import any_of
 from relay.files.source import BadCellError
 from relay.protocol.kinds.form import Cell, Columns, Role, own_columns
 
-__all__ = ["RecordConverter"]
+__all__ = ["PLACEHOLDERS", "RecordConverter"]
 
+PLACEHOLDERS = "rows with 0 in place of a value"
 _KEPT = ("time", "received", "number", "order")
 _PERCENT_WORDS = ("%", "percent", "pct")
 
@@ -53,6 +54,9 @@ class RecordConverter(Converter):
         for role in roles:
             self._step(batch, role.name, partial(self._cells, role))
         own = [role for role in self.form.form.roles if role.name in batch.columns]
+        for role in own:
+            if role.is_never_zero and not self.keeps_empty:
+                self._drop_zeros(batch, role)
         # A feed's row without values says that nothing is known, or has lost them.
         shown = [role.name for role in own] + ([] if self.form.kind.no_feed else ["time"])
         batch.skip(pc.invert(any_of(batch.columns[name].is_valid() for name in shown)), "rows without values")
@@ -66,6 +70,15 @@ class RecordConverter(Converter):
         else:
             self._finish(batch)
         return batch
+
+    def _drop_zeros(self, batch: Batch, role: Role) -> None:
+        values = batch.columns[role.name]
+        is_zero = pc.equal(pc.sign(values), 0).fill_null(False)
+        if role.is_needed:
+            batch.skip(is_zero, PLACEHOLDERS)
+        elif is_zero.true_count:
+            batch.skipped[f"zeros in place of {role.name}, which is stored as null"] += is_zero.true_count
+            batch.columns[role.name] = pc.if_else(is_zero, None, values)
 
     def _cells(self, role: Role, columns: Columns) -> pa.Array:
         cells = columns[role.name]

@@ -20,6 +20,7 @@ __all__ = [
     "LINE_BYTES_MAX",
     "BadCellError",
     "NoRowsError",
+    "OtherMarketError",
     "RawTable",
     "check_width",
 ]
@@ -43,6 +44,10 @@ DAMAGE: Final = (
 
 class NoRowsError(SettingsError):
     """A file has a header and nothing else, as that of a day without data."""
+
+
+class OtherMarketError(SettingsError):
+    """A file has only rows of other markets than the wanted one."""
 
 
 class BadCellError(ValueError):

@@ -1,8 +1,9 @@
-"""Tardis's names of exchanges. It gives an exchange's spot markets and its contracts different ones."""
+"""How files name exchanges and markets. Tardis gives an exchange's spot markets and its contracts different names."""
 
 from __future__ import annotations
 
 import re
+from datetime import date, timedelta
 
 from relay.protocol.contracts import AmountUnit
 from relay.protocol.tickers import Ticker
@@ -10,9 +11,12 @@ from relay.protocol.tickers import Ticker
 __all__ = [
     "AGGREGATE_MARK",
     "EXCHANGES_WITH_VENUES",
+    "counts_base",
+    "expiry_of",
     "has_aggregate_ids",
     "is_inverse_future",
     "market_of_venue",
+    "own_symbols",
     "usual_unit",
     "venue_of",
 ]
@@ -30,6 +34,9 @@ _VENUES = {
 _SPOT_SYMBOLS = {"deribit": r"[A-Z0-9]+[_/][A-Z0-9]+", "hyperliquid": r"[^:]*[@/][^:]*"}
 """These have one name, so the symbol decides."""
 EXCHANGES_WITH_VENUES = {exchange for exchange, _ in _VENUES.values()} | set(map(str.upper, _SPOT_SYMBOLS))
+_MONTHS = ("JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC")
+_MONTH_CODES = "FGHJKMNQUVXZ"
+_FRIDAY = 4
 AGGREGATE_MARK = "0"
 """The prefix of an aggregated trade's exported id. It leaves the number unchanged, and no Tardis id has it."""
 
@@ -65,3 +72,65 @@ def venue_of(ticker: Ticker) -> str:
     names = [name for name, market in _VENUES.items() if market == (ticker.exchange, bool(ticker.settle))]
     is_second = "-" in (ticker.settle or "") if ticker.exchange == "OKX" else ticker.settle_asset == ticker.base
     return names[-1 if is_second else 0] if names else ticker.exchange.lower()
+
+
+def counts_base(ticker: Ticker) -> bool:
+    """Return whether a market's amounts are known to be in the base asset, and its prices in the quote asset."""
+    if not ticker.settle:
+        return True
+    is_linear = ticker.settle_asset == ticker.quote and ticker.exchange in EXCHANGES_WITH_VENUES
+    return is_linear and usual_unit(ticker) is not None
+
+
+def expiry_of(ticker: Ticker) -> date | None:
+    """Return the day on which a future expires; None for any other market."""
+    found = re.fullmatch(r"[^-]+-(\d\d)(\d\d)(\d\d)", ticker.settle or "")
+    try:
+        return date(2000 + int(found[1]), int(found[2]), int(found[3])) if found else None
+    except ValueError:
+        return None
+
+
+def own_symbols(ticker: Ticker) -> tuple[str, ...]:
+    """Return what its exchange's rules of naming may call a market, the usual name first; nothing if none is known."""
+    expiry = expiry_of(ticker)
+    has_other_terms = expiry is None and "-" in (ticker.settle or "")
+    if has_other_terms or ticker.settle_asset not in (None, ticker.base, ticker.quote):
+        return ()
+    rules = {"BINANCE": _binance_symbols, "BYBIT": _bybit_symbols, "DERIBIT": _deribit_symbols, "OKX": _okx_symbols}
+    return rules[ticker.exchange](ticker, expiry) if ticker.exchange in rules else ()
+
+
+def _binance_symbols(ticker: Ticker, expiry: date | None) -> tuple[str, ...]:
+    if is_inverse_future(ticker):
+        return ()
+    return (ticker.base + ticker.quote + (f"_{expiry:%y%m%d}" if expiry else ""),)
+
+
+def _bybit_symbols(ticker: Ticker, expiry: date | None) -> tuple[str, ...]:
+    pair = ticker.base + ticker.quote
+    is_usdc = ticker.settle_asset == "USDC"
+    if expiry is None:
+        return (f"{ticker.base}PERP" if is_usdc else pair,)
+    if not is_inverse_future(ticker):
+        return (f"{ticker.base if is_usdc else pair}-{expiry:%d}{_MONTHS[expiry.month - 1]}{expiry:%y}",)
+    # The name has only the month, on whose last Friday it expires.
+    is_last_friday = expiry.weekday() == _FRIDAY and (expiry + timedelta(days=7)).month != expiry.month
+    return (f"{pair}{_MONTH_CODES[expiry.month - 1]}{expiry:%y}",) if is_last_friday else ()
+
+
+def _deribit_symbols(ticker: Ticker, expiry: date | None) -> tuple[str, ...]:
+    pair = ticker.base if is_inverse_future(ticker) and ticker.quote == "USD" else f"{ticker.base}_{ticker.quote}"
+    if not ticker.settle:
+        return (pair,)
+    return (f"{pair}-{expiry.day}{_MONTHS[expiry.month - 1]}{expiry:%y}" if expiry else f"{pair}-PERPETUAL",)
+
+
+def _okx_symbols(ticker: Ticker, expiry: date | None) -> tuple[str, ...]:
+    pair = f"{ticker.base}-{ticker.quote}"
+    if not ticker.settle:
+        return (pair,)
+    term = f"{expiry:%y%m%d}" if expiry else "SWAP"
+    if ticker.settle_asset != "USD":
+        return (f"{pair}-{term}",)
+    return (f"{pair}_UM-{term}", f"{pair}_UM_XPERP-{term}") if expiry else (f"{pair}_UM-{term}",)

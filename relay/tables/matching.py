@@ -15,8 +15,9 @@ from relay.protocol.evidence import LOCAL_NUMBERS
 from relay.protocol.kinds.form import identity_of, own_columns
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import BOOK, TICK
+from relay.protocol.ranges import Range
 
-__all__ = ["Matches", "contents_of", "count_differences", "has_exchange_ids", "is_local", "match_rows"]
+__all__ = ["Matches", "contents_of", "count_differences", "has_exchange_ids", "is_local", "match_rows", "places_in"]
 
 _MILLISECOND_NS = 10**6
 _TRADE_VALUES = ("price", "amount", "taker_buy")
@@ -42,6 +43,13 @@ def is_local(numbers: Any) -> Any:
 def has_exchange_ids(numbers: Any) -> Any:
     """Return which trade numbers are the exchange's consecutive ids."""
     return (numbers >= 0) & ~is_local(numbers)
+
+
+def places_in(ranges: Sequence[Range], times: pa.ChunkedArray | Any) -> Any:
+    """Return for each time the index of the ascending range that holds it, or -1."""
+    edges = np.array([edge for one in ranges for edge in (one.start_ns, one.end_ns)], np.int64)
+    after = edges.searchsorted(np.asarray(times), "right")
+    return np.where(after % 2 == 1, after // 2, -1)
 
 
 def match_rows(kind: Kind, offered: pa.Table, stored: pa.Table) -> Matches:

@@ -37,12 +37,14 @@ class Extent:
 
     Attributes:
         sources: the positions of those files.
+        is_of_books: an archive's file of books may end with the whole book with which the next one begins.
     """
 
     span: Range
     numbers: Range
     received: Range
     sources: tuple[int, ...] = ()
+    is_of_books: bool = False
 
     @property
     def has_receipts(self) -> bool:
@@ -53,7 +55,7 @@ class Extent:
         """Return the extent of both."""
         pairs = (self.span, other.span), (self.numbers, other.numbers), (self.received, other.received)
         span, numbers, received = (Range(min(a.start_ns, b.start_ns), max(a.end_ns, b.end_ns)) for a, b in pairs)
-        return Extent(span, numbers, received, self.sources + other.sources)
+        return Extent(span, numbers, received, self.sources + other.sources, self.is_of_books)
 
     def overlaps(self, later: Extent) -> bool:
         """Return whether an extent that starts later overlaps this one by more than the tolerated edge."""
@@ -66,11 +68,21 @@ class Extent:
         times = rows["time_ns"].to_numpy()
         is_inside = (times >= self.span.start_ns) & (times < self.span.end_ns)
         if not self.has_receipts:
-            return is_inside
+            return is_inside & ~self._is_of_neighbor(rows) if self.is_of_books else is_inside
         received = rows["received_ns"].to_numpy()
         is_before = (received > 0) & (received < self.received.start_ns) & (times < self.span.start_ns + _EDGE_NS)
         is_after = (received >= self.received.end_ns) & (times >= self.span.end_ns - _EDGE_NS)
         return is_inside & ~is_before & ~is_after
+
+    def _is_of_neighbor(self, rows: pa.Table) -> Any:
+        """Tell a neighbor's rows without times of receipt: a run is numbered from the time at which it begins."""
+        times = rows["time_ns"].to_numpy()
+        numbers = rows["number"].to_numpy()
+        # The edges of a short file would be all of it, so it shares only its first and last moment.
+        edge_ns = _EDGE_NS if self.span.end_ns - self.span.start_ns > 4 * _EDGE_NS else 1
+        is_before = (numbers < self.numbers.start_ns) & (times < self.span.start_ns + edge_ns)
+        is_after = (numbers >= self.numbers.end_ns) & (times >= self.span.end_ns - edge_ns)
+        return is_before | is_after
 
 
 def extent_of(rows: pa.Table) -> Extent:

@@ -17,13 +17,16 @@ from relay.errors import SettingsError
 from relay.files.bad_rows import BadRowsError
 from relay.files.book_messages import BookFile, is_book_file
 from relay.files.captures import CapturedTick, read_captures
+from relay.files.contracts import has_finer_times
 from relay.files.conversion import PARTIAL_BARS, PARTIAL_TRADES, ZERO_TRADES
 from relay.files.messages import MessageRows
 from relay.files.reader import MarketFile
+from relay.files.records import PLACEHOLDERS
 from relay.files.rows import ROW_COLUMNS
 from relay.files.series import SeriesOptions, SeriesReader
 from relay.files.source import NoRowsError
 from relay.files.staging import CHUNK_BYTES, Staging
+from relay.files.trade_values import cut_to_milliseconds, with_quote_amounts
 from relay.observability.progress import progress_bar
 from relay.protocol.kinds.registry import BOOK, KINDS, TICK
 from relay.protocol.periods import NANOSECONDS
@@ -160,7 +163,8 @@ class Intake:
         self._stage_captured(ticker, kind, self._messages.pop((ticker, kind)).take())
 
     def _stage_ticks(self, ticker: str) -> None:
-        unit = usual_unit(parse_ticker(ticker))
+        market = parse_ticker(ticker)
+        unit = usual_unit(market)
         counts_quote = unit is not None and unit.is_inverse
         before = self._reading[ticker, "trades"].rows if (ticker, "trades") in self._reading else 0
         rows = [
@@ -175,10 +179,12 @@ class Intake:
                 "exchange_trade_id": tick.exchange_trade_id or None,
                 "is_block": tick.is_block,
                 "received_ns": tick.received_ns,
+                "sequence": tick.sequence,
             }
             for order, tick in enumerate(self._ticks.pop(ticker), before + 1)
         ]
-        self._stage_captured(ticker, "trades", pa.Table.from_pylist(rows, ROW_COLUMNS["trades"]))
+        trades = pa.Table.from_pylist(rows, ROW_COLUMNS["trades"])
+        self._stage_captured(ticker, "trades", with_quote_amounts(trades, market))
 
     def _stage_captured(self, ticker: str, kind: str, rows: pa.Table) -> None:
         if (ticker, kind) not in self._reading:
@@ -223,8 +229,6 @@ class Intake:
             raise empty[0]
         if empty:
             self.counts[str(ticker)]["files without rows, skipped"] += len(empty)
-        if {"bars", "trades"} <= {one.kind for one in self.series}:
-            raise SettingsError("expected only bars or only trades, found both; import them separately")
         if self._series:
             what = " or ".join(dict.fromkeys(one.files[0].noun for one in self.series))
             self.warnings += check_options(request, effective, f"these files of {what}", was_ignored=was_read_before)
@@ -251,7 +255,7 @@ class Intake:
             reader = SeriesReader(file, ticker, options)
         with progress_bar(f"reading {file_name(file.path)}") as show:
             for rows in (
-                file.batches() if reader is None else reader.tables(lambda _: show(file.source.fraction_read()))
+                _batches(file, ticker) if reader is None else reader.tables(lambda _: show(file.source.fraction_read()))
             ):
                 self._series_of(str(ticker), plan.data_kind).add(report, rows)
                 show(file.source.fraction_read())
@@ -264,10 +268,19 @@ class Intake:
             self.counts[str(ticker)] += reader.counts
         if request.complete:
             _check_complete(file)
+        report.unread_columns = [] if plan.is_export else file.unread_columns
         report.bad_rows = file.bad_rows
         report.period_seconds = file.period_seconds if plan.kind == "bars" else None
         report.skipped = file.skipped
         report.notes[:0] = file.notes
+
+
+def _batches(file: MarketFile, ticker: Ticker) -> Iterator[pa.Table]:
+    """Yield bars, or trades as their feed would store them. An export is as it was stored."""
+    if file.plan.kind == "bars" or file.plan.is_export:
+        return file.batches()
+    trades = (with_quote_amounts(rows, ticker) for rows in file.batches())
+    return map(cut_to_milliseconds, trades) if has_finer_times(ticker, file.source.header or ()) else trades
 
 
 def _check_complete(file: MarketFile) -> None:
@@ -282,6 +295,10 @@ def _check_complete(file: MarketFile) -> None:
                 f"{file.path} has {file.skipped[reason]} {reason}, which --complete would record as periods without "
                 "trades; fill them in, or leave out --complete"
             )
+    if file.skipped[PLACEHOLDERS]:
+        raise SettingsError(
+            f"{file.path} has {file.skipped[PLACEHOLDERS]} {PLACEHOLDERS}, so it is not complete; leave out --complete"
+        )
     if bad.count and (plan.data_kind != "bars" or len(bad.times_ns) < bad.count):
         raise SettingsError(
             f"{file.path} has {bad.count} bad rows, so it is not complete, and their place is unknown; "

@@ -21,12 +21,14 @@ from relay.files.bad_rows import LISTED_MAX
 from relay.files.rows import OFF_GRID, OTHER_GRID, is_mostly_on_grid
 from relay.protocol.evidence import Span
 from relay.protocol.intervals import IntervalSet
-from relay.protocol.kinds.registry import KINDS, TICK
+from relay.protocol.kinds.form import forms_of
+from relay.protocol.kinds.registry import BOOK, KINDS, TICK
 from relay.protocol.periods import align_down_ns, align_up_ns, check_period
 from relay.protocol.ranges import Range, union
 from relay.tables import TableSettings
 from relay.tables.bulk import BulkWriter, DataFile, SeriesView
 from relay.tables.folder_source import FolderSource
+from relay.tables.port import FeedRange
 from relay.tables.reader import open_tables
 from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, OHLC_TABLE
 from spark_jobs.imports.feed_runs import EQUAL, NEW, REPLACING, Extent, check_continuation, joined_extents
@@ -78,7 +80,7 @@ def store_staged(
     is_dry_run: bool = False,
 ) -> list[ImportReport]:
     """Write the data files of every series, then commit each series unless one was refused or this is a dry run."""
-    jobs = [_SeriesImport(series, request, run) for series in staged]
+    jobs = [_SeriesImport(series, request, run, tables) for series in staged]
     if tables is None:
         for job in jobs:
             job.write(None)
@@ -119,8 +121,11 @@ def _claim_simulated(jobs: Sequence[_SeriesImport], tables: TableSettings) -> No
 class _SeriesImport:
     """The import of one ticker and kind."""
 
-    def __init__(self, series: StagedSeries, request: ImportRequest, run: ChunkRunner) -> None:
+    def __init__(
+        self, series: StagedSeries, request: ImportRequest, run: ChunkRunner, tables: TableSettings | None
+    ) -> None:
         self._series = series
+        self._tables = tables
         self._request = request
         self._run = run
         self._chunks = series.staging.chunks()
@@ -131,7 +136,11 @@ class _SeriesImport:
         period_seconds = _common_period(series.files) if series.kind == "bars" else 0
         extents: tuple[Extent, ...] = ()
         if self._kind is not None and not self._kind.no_feed:
-            own = (replace(file.extent, sources=(at,)) for at, file in enumerate(series.files) if file.extent)
+            own = (
+                replace(file.extent, sources=(at,), is_of_books=self._kind is BOOK)
+                for at, file in enumerate(series.files)
+                if file.extent
+            )
             extents = joined_extents(own, series.ticker, self._kind)
         self._parameters = ImportParameters(
             series.ticker,
@@ -152,6 +161,7 @@ class _SeriesImport:
         if writer is not None:
             table = OHLC_TABLE if parameters.period_seconds else (self._kind or TICK).storage.table
             self._view = writer.view(table, parameters.ticker, parameters.period_seconds)
+            parameters = replace(parameters, proved=self._proved())
         self._results = self._run(replace(parameters, view=self._view), self._chunks)
         self._unused = [file for result in self._results for file in result.files]
         if (error := _refusal(self._results)) is not None:
@@ -184,6 +194,16 @@ class _SeriesImport:
         if self._view is not None:
             self._view.discard(self._unused)
         self._unused = []
+
+    def _proved(self) -> tuple[Range, ...]:
+        """Return what the tables prove of the files' time, if rows of this kind can contradict that."""
+        kind = self._kind
+        if self._tables is None or kind is None or forms_of(kind)[0].is_exhaustive is None:
+            return ()
+        hull = Range(self._chunks[0].span.start_ns, self._chunks[-1].span.end_ns)
+        with closing(open_tables(self._tables)) as lake:
+            [proved] = lake.proved_of([FeedRange(self.report.ticker, kind.name, hull)])
+        return tuple(proved)
 
     def _commit_rows(self, writer: BulkWriter) -> bool:
         written = self._unused
@@ -286,12 +306,20 @@ def _summarize(report: ImportReport, results: Sequence[ChunkResult], *, is_compl
         report.gap_count = len(_without(wholes, report.covered))
     elif report.files[0].kind == "trades":
         report.is_unproved = not (is_complete or has_ids(results) or all(file.proved for file in report.files))
+        report.gap_count = _id_gaps(results) if has_ids(results) else 0
     elif KINDS[report.files[0].kind].no_feed:
+        gaps = [_without([Range(file.first_ns, file.last_ns)], file.proved) for file in report.files]
         report.is_unproved = not is_complete and any(
-            _without([Range(file.first_ns, file.last_ns)], file.proved)
-            for file in report.files
-            if not file.period_seconds
+            own for file, own in zip(report.files, gaps, strict=True) if not file.period_seconds
         )
+        report.gap_count = sum(map(len, gaps))
+    else:
+        report.gap_count = sum(file.gap_count for file in report.files)
+
+
+def _id_gaps(results: Sequence[ChunkResult]) -> int:
+    edges = pairwise(result.edge_ids for result in results if result.edge_ids)
+    return sum(result.id_gaps for result in results) + sum(late[0] - early[-1] > 1 for early, late in edges)
 
 
 def _without(ranges: Sequence[Range], others: Sequence[Range]) -> list[Range]:

@@ -7,10 +7,12 @@ from dataclasses import asdict, dataclass, field
 from decimal import Decimal
 from typing import Any
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.files.bad_rows import BadRows
+from relay.files.columns import listed
 from relay.protocol.kinds.form import forms_of
 from relay.protocol.kinds.registry import BOOK, KINDS, TICK
 from relay.protocol.periods import format_period
@@ -51,6 +53,7 @@ class FileReport:
         settled_ns: up to when the exchange had settled its bars when the file was last written.
         extent: of rows in a table's columns.
         proved: of a kind without a feed, or of trades without ids, the time of which the file has every row.
+        gap_count: of a feed's rows, how often their numbers are not consecutive.
     """
 
     path: str
@@ -69,6 +72,9 @@ class FileReport:
     settled_ns: int = 0
     extent: Extent | None = None
     proved: list[Range] = field(default_factory=list)
+    unread_columns: list[str] = field(default_factory=list)
+    gap_count: int = 0
+    _last_number: int | None = None
 
     @property
     def noun(self) -> str:
@@ -79,6 +85,10 @@ class FileReport:
         """Update the report with a batch of rows from the reader."""
         if self.kind in KINDS:
             self.extent = extent_of(rows) if self.extent is None else self.extent.widened(extent_of(rows))
+        if self.kind in KINDS and not KINDS[self.kind].no_feed:
+            numbers = rows["number"].to_numpy()
+            self.gap_count += int((np.diff(numbers, prepend=self._last_number or numbers[0]) > 1).sum())
+            self._last_number = int(numbers[-1])
         times = pc.min_max(rows["time_ns" if self.kind in KINDS else "time"]).as_py()
         self.rows += len(rows)
         self.first_ns = min(self.first_ns, times["min"])
@@ -91,6 +101,7 @@ class FileReport:
         """Return the report as a JSON object, with numbers as exact text."""
         names = ("path", "kind", "container", "layout", "columns", "rows", "first_rows", "skipped", "notes")
         return {name: getattr(self, name) for name in names} | {
+            "unread_columns": self.unread_columns,
             "first": format_ns(self.first_ns),
             "last": format_ns(self.last_ns),
         }
@@ -103,6 +114,8 @@ class FileReport:
             "  columns  " + ", ".join(f"{role}={name!r}" for role, name in list(self.columns.items())[:_COLUMNS_SHOWN]),
             *(f"  note     {note}" for note in self.notes),
         ]
+        if self.unread_columns:
+            lines.append(f"  not read {listed(self.unread_columns)}")
         names = [name for name in self.first_rows[0] if any(row.get(name) is not None for row in self.first_rows)]
         table = [names, *([str(row.get(name)) for name in names] for row in self.first_rows)] if with_rows else []
         widths = [max(map(len, column)) for column in zip(*table, strict=True)]
@@ -135,7 +148,7 @@ class ImportReport:
     """What became of one ticker and kind.
 
     Attributes:
-        gap_count: the ranges inside the files that did not become covered.
+        gap_count: the ranges inside the files that their rows do not prove.
         outcomes: of a feed's rows, for each file or group of overlapping files: "new", "equal" or "replaced".
         is_compared: a dry run has compared the rows with the stored ones.
         differences: in such a run of a feed's rows, how many new and how many stored ones have no equal.
@@ -202,7 +215,7 @@ class ImportReport:
             "{ticker} {kind}: {rows:,} rows from {first} to {last}, {outcome}".format_map(one) for one in self.series()
         ]
         if self.files[0].layout == CAPTURE:
-            return summaries + ([self.simulated.line(self.ticker)] if self.simulated else [])
+            return summaries + self._capture_lines()
         lines = [line for file in self.files for line in file.lines(with_rows=self.is_dry_run)]
         lines += [f"skipped {count} {reason}" for reason, count in self.skipped.items()]
         lines += [f"  {line}" for line in self.bad_rows]
@@ -228,13 +241,26 @@ class ImportReport:
             )
         if self.simulated:
             lines.append(self.simulated.line(self.ticker))
-        if self.gap_count:
+        if self.gap_count and not self.period_seconds:
+            lines.append(self._gaps_line())
+        elif self.gap_count:
             effect = "reports them as missing" if self.simulated else "asks the exchange for them"
             lines.append(
                 f"{self.gap_count} gaps between the bars are not covered, so history {effect}; "
                 "if they had no trades, pass --complete"
             )
         return lines
+
+    def _capture_lines(self) -> list[str]:
+        lines = [f"  skipped {count:,} {reason}" for reason, count in self.skipped.items()]
+        if self.gap_count:
+            lines.append(f"  {self._gaps_line()}")
+        if self.is_unproved:
+            lines.append("  the trades have no consecutive ids, so their time counts as not covered")
+        return lines + ([self.simulated.line(self.ticker)] if self.simulated else [])
+
+    def _gaps_line(self) -> str:
+        return f"{self.gap_count:,} gaps between the rows are not covered"
 
     def _difference(self) -> str:
         if self.differences is None:

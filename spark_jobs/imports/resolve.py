@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -12,11 +13,16 @@ import pyarrow.compute as pc
 
 from relay.errors import SettingsError
 from relay.files.rows import any_of, grid_offsets, off_grid_error
+from relay.protocol.kinds.form import forms_of, own_columns
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
+from relay.tables.matching import has_exchange_ids, match_rows, places_in
 from relay.tables.merge import BAR_NUMBERS, differing_bars, fetched_mask
 from relay.tables.schema import OHLC_COLUMNS, STORED_TIME, TICKS_COLUMNS, fitted
+from spark_jobs.imports.contradictions import check_zone, unexpected_error
 
 __all__ = [
     "ADDED",
@@ -100,7 +106,12 @@ def resolve_bars(new: pa.Table, stored: pa.Table, *, period_seconds: int, replac
     """Resolve new bars against stored ones.
 
     Stored bars stay, except incomplete bars made from ticks and, with ``replace``, provisional or differing bars.
+
+    Raises:
+        SettingsError: the bars are the stored ones in another time zone.
     """
+    if not replace:
+        check_zone(*((bars["start"].cast(pa.int64()).to_numpy() * 1_000, bars["close"]) for bars in (new, stored)))
     differs = _is_in(stored, differing_bars(new, stored), "start")
     is_provisional = stored["is_provisional"].fill_null(False)
     is_partial = pc.and_not(stored["incomplete"], fetched_mask(stored))
@@ -134,26 +145,75 @@ def resolve_ticks(new: pa.Table, stored: pa.Table, span: Range, *, replace: bool
     differs = any_of(pc.not_equal(twins[name], stored[name]) for name in ("price", "amount", "taker_buy"))
     is_foreign = pc.and_(is_inside, _is_numbered_otherwise(new, stored, has_twin=twins["time_ns"].is_valid()))
     if pc.any(is_foreign).as_py() and not replace:
+        if (resolution := _stored_under_other_numbers(new, stored)) is not None:
+            return resolution
         first_ns = pc.min(stored.filter(is_foreign)["time_ns"]).as_py()
         raise SettingsError(
             f"expected the file's trade ids to match the stored ones, found trades with other ids from "
-            f"{format_ns(first_ns)} on, which the import would double; pass --replace to store the file's instead"
+            f"{format_ns(first_ns)} on, which the import would double; pass --replace to store the file's instead, "
+            "or --fill for only the missing time"
         )
     yields = pc.and_(pc.and_(pc.or_(differs, is_foreign), is_inside), replace)
     return _resolved(new, stored, "trade_number", differs=differs, yields=yields, is_inside=is_inside)
 
 
-def resolve_rows(new: pa.Table, stored: pa.Table, span: Range, *, replace: bool) -> Resolution:
+def _stored_under_other_numbers(new: pa.Table, stored: pa.Table) -> Resolution | None:
+    """Recognize trades without ids that a feed or a fetch has stored, all of them, with numbers of its own."""
+    if any(has_exchange_ids(trades["trade_number"].to_numpy()).any() for trades in (new, stored)):
+        return None
+    matches = match_rows(TICK, new, stored)
+    if not matches.is_stored.all():
+        return None
+    kept = int(matches.differs.sum())
+    return Resolution(new[:0], False, Counter({UNCHANGED: len(new) - kept, KEPT: kept}))
+
+
+def resolve_rows(
+    kind: Kind, new: pa.Table, stored: pa.Table, span: Range, proved: Sequence[Range], *, replace: bool
+) -> Resolution:
     """Stored rows of a kind without a feed stay, unless ``replace`` is set. Both have the column ``identity``.
 
     Args:
         stored: the rows in ``span`` and near it.
+        proved: by the tables.
+
+    Raises:
+        SettingsError: the rows contradict the stored ones, and ``replace`` is off.
     """
     differs = differing_rows(new.take(pc.index_in(stored["identity"], new["identity"])), stored)
     is_inside = pc.and_(pc.greater_equal(stored["time_ns"], span.start_ns), pc.less(stored["time_ns"], span.end_ns))
-    yields = pc.and_(pc.and_(differs, is_inside), replace)
+    is_displaced = _displaced(kind, new, stored, proved, replace=replace)
+    if not replace and _count(differs):
+        check_zone(*(_series_of(kind, rows) for rows in (new, stored)))
+    yields = pc.and_(pc.and_(pc.or_(differs, is_displaced), is_inside), replace)
     found = _resolved(new, stored, "identity", differs=differs, yields=yields, is_inside=is_inside)
     return Resolution(found.rows.drop_columns("identity").sort_by("number"), found.is_rewrite, found.counts)
+
+
+def _displaced(kind: Kind, new: pa.Table, stored: pa.Table, proved: Sequence[Range], *, replace: bool) -> pa.Array:
+    """Return a mask of the stored rows whose place new ones take, which lie where the tables prove that none is."""
+    form = forms_of(kind)[0]
+    nothing = pa.array(np.zeros(len(stored), bool))
+    if form.is_exhaustive is None or not len(new):
+        return nothing
+    times_ns = new["time_ns"].to_numpy()
+    stored_ns = stored["time_ns"].to_numpy()
+    is_unstored = ~_is_in(new, stored, "identity").to_numpy()
+    is_unexpected = form.is_exhaustive(new) & is_unstored & (places_in(proved, times_ns) >= 0)
+    if not is_unexpected.any():
+        return nothing
+    if not replace:
+        raise unexpected_error(form.noun, times_ns[is_unexpected], stored_ns)
+    is_amid = (stored_ns >= times_ns.min()) & (stored_ns <= times_ns.max())
+    is_unmatched = form.is_exhaustive(stored) & is_amid & ~_is_in(stored, new, "identity").to_numpy()
+    # A file with fewer rows than it would remove only adds some that were overlooked.
+    return pa.array(is_unmatched) if is_unstored.sum() >= is_unmatched.sum() else nothing
+
+
+def _series_of(kind: Kind, rows: pa.Table) -> tuple[Any, pa.ChunkedArray]:
+    """Return the rows' times to the second, in which sources agree, and their first value."""
+    name = next(column.name for column in own_columns(kind) if pa.types.is_decimal(column.type))
+    return rows["time_ns"].to_numpy() // NANOSECONDS * NANOSECONDS, rows[name]
 
 
 def differing_rows(rows: pa.Table, others: pa.Table) -> pa.ChunkedArray:

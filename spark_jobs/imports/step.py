@@ -61,7 +61,11 @@ class InputFile:
 
 @dataclass(frozen=True, slots=True)
 class ImportParameters:
-    """What all chunks share. ``period_seconds`` is 0 unless ``kind`` is ``bars``; ``view`` is None in a dry run."""
+    """What all chunks share. ``period_seconds`` is 0 unless ``kind`` is ``bars``; ``view`` is None in a dry run.
+
+    Attributes:
+        proved: by the tables; only of a kind whose rows can contradict it.
+    """
 
     ticker: str
     kind: str
@@ -73,6 +77,7 @@ class ImportParameters:
     view: SeriesView | None = None
     skip_bad_rows: bool = False
     extents: tuple[Extent, ...] = ()
+    proved: tuple[Range, ...] = ()
 
 
 @dataclass(slots=True)
@@ -82,6 +87,7 @@ class ChunkResult:
     Attributes:
         present, unsettled: ranges with a finished bar, and ranges that must not become covered.
         edge_ids: the lowest and highest trade ids, ascending.
+        id_gaps: how often they are not consecutive.
         outcomes: for a feed's rows, whether each extent is new, equal or replaced.
         error: returned, not raised, so that Spark does not retry the task and bury the message.
     """
@@ -94,6 +100,7 @@ class ChunkResult:
     present: list[Range] = field(default_factory=list)
     unsettled: list[Range] = field(default_factory=list)
     edge_ids: list[int] = field(default_factory=list)
+    id_gaps: int = 0
     bad_rows: list[str] = field(default_factory=list)
     outcomes: dict[Extent, str] = field(default_factory=dict)
     error: RelayError | None = None
@@ -179,6 +186,7 @@ def _ticks(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) ->
     if not len(unique):
         return Resolution(TICKS_COLUMNS.empty_table(), False, Counter())
     ids = result.edge_ids = sorted({*unique["id"][:EDGE_IDS].to_pylist(), *unique["id"][-EDGE_IDS:].to_pylist()})
+    result.id_gaps = int((np.diff(unique["id"].to_numpy()) > 1).sum())
     stored = (
         parameters.view.read(result.span, or_numbers=(ids[0], ids[-1]))
         if parameters.view
@@ -237,4 +245,4 @@ def _timed_rows(parameters: ImportParameters, rows: pa.Table, result: ChunkResul
         result.unsettled.append(Range(int(edges[at - 1]) + 1, int(edges[at])))
     near = Range(result.span.start_ns - SAME_RECORD_NS, result.span.end_ns + SAME_RECORD_NS)
     stored = parameters.view.read(near) if parameters.view else kind.storage.columns.empty_table()
-    return resolve_rows(unique, identified(stored), result.span, replace=parameters.replace)
+    return resolve_rows(kind, unique, identified(stored), result.span, parameters.proved, replace=parameters.replace)

@@ -2,22 +2,20 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Sequence
-from typing import Any
 
 import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
 
 from relay.protocol.books.fill import reader_of
+from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range, subtract
 from relay.tables.hole_fills import FreeNumbers, book_holes, filled_books
+from relay.tables.matching import match_rows
 from relay.tables.series_snapshot import SeriesSnapshot
 
 __all__ = ["lacking_books", "lacking_trades"]
 
-_MILLISECOND_NS = 10**6
 _EDGE_NS = 10**9
 """The times that two sources give the same trade may differ by this much."""
 
@@ -59,7 +57,7 @@ def lacking_trades(
             continue
         own = rows.slice(start, end - start)
         near = stored.read(own["ticker"][0].as_py(), Range(within.start_ns - _EDGE_NS, within.end_ns + _EDGE_NS))
-        new, unmatched_ns = _without(own, near)
+        new, unmatched_ns = _unmatched(own, near)
         if any(within.start_ns + _EDGE_NS <= time_ns < within.end_ns - _EDGE_NS for time_ns in unmatched_ns):
             return None
         if len(new):
@@ -67,28 +65,9 @@ def lacking_trades(
     return pa.concat_tables([rows[:0], *runs])
 
 
-def _without(new: pa.Table, stored: pa.Table) -> tuple[pa.Table, list[int]]:
-    """Return the new trades that are not stored, and the times of the stored ones that are not among the new.
-
-    They are matched by the exchange's id, and otherwise one for one by millisecond, price, amount and side.
-    """
+def _unmatched(new: pa.Table, stored: pa.Table) -> tuple[pa.Table, list[int]]:
+    """Return the new trades that are not stored, and the times of the stored ones that are not among the new."""
     if not len(stored):
         return new, []
-    new_ids = new["exchange_trade_id"]
-    stored_ids = stored["exchange_trade_id"]
-    new = new.filter(pc.invert(pc.is_in(new_ids, stored_ids.drop_null().combine_chunks())))
-    stored = stored.filter(pc.invert(pc.is_in(stored_ids, new_ids.drop_null().combine_chunks())))
-    waiting = Counter(_values(stored))
-    moments = [values[0] for values in waiting]
-    candidates = np.flatnonzero(np.isin(new["time_ns"].to_numpy() // _MILLISECOND_NS, moments))
-    is_new = np.ones(len(new), bool)
-    for index, values in zip(candidates.tolist(), _values(new.take(candidates)), strict=True):
-        if waiting[values] > 0:
-            waiting[values] -= 1
-            is_new[index] = False
-    return new.filter(is_new), [values[0] * _MILLISECOND_NS for values in +waiting]
-
-
-def _values(trades: pa.Table) -> list[tuple[Any, ...]]:
-    moments = (trades["time_ns"].to_numpy() // _MILLISECOND_NS).tolist()
-    return list(zip(moments, *(trades[name].to_pylist() for name in ("price", "amount", "taker_buy")), strict=True))
+    matches = match_rows(TICK, new, stored)
+    return new.filter(~matches.is_stored), stored["time_ns"].filter(~matches.is_offered).to_pylist()

@@ -36,6 +36,7 @@ async def fetch_past(exchange, request, log, clock):
         settling=SettlingTimes(0, 5),
         server_time_ns=server_time_ns,
         sources={"tick": [SimpleNamespace(plan=plan)]} if exchange.has_ids else {},
+        unlisted_sources={},
     )
     attempt = SimpleNamespace(emit_past=emit_past, notify=lambda _: None)
     return await PastFetch(adapted, request, attempt, ask=_ask, clock=clock).run()

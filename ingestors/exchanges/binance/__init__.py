@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from ingestors.engine.feeds.ordering import Rising
-from ingestors.exchanges.binance.archive import BinanceArchive
+from ingestors.exchanges.binance.archive import BinanceArchive, daily_trades
 from ingestors.exchanges.binance.best_prices import open_best_prices
 from ingestors.exchanges.binance.books import BinanceBookProtocol, BinanceQuoteProtocol, fetch_snapshot
 from ingestors.exchanges.binance.errors import DEFAULT_LIMITS, DIALECT
@@ -118,6 +118,7 @@ DEFINITION = ExchangeDefinition(
     settling=SettlingTimes(300, 60),
     historical_slots=3,
     open_past=_open_past,
+    unlisted_past={"tick": lambda context, _rest: daily_trades(context)},
     segments={SEGMENT: USDM},
     segment_of=lambda ticker: SEGMENT if ticker.settle else "",
     best_prices=partial(open_best_prices, "/api/v3/ticker/bookTicker"),

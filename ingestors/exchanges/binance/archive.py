@@ -22,8 +22,13 @@ from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.values import BarsPage, Listing
 from ingestors.exchanges.archives import ArchiveError, ArchiveFile
 from ingestors.exchanges.binance.rest import INTERVALS, bars_page
+from ingestors.exchanges.binance.settings import BinanceSettings
 from ingestors.exchanges.binance.socket import BinanceStream
+from ingestors.exchanges.definition import AdapterContext
 from ingestors.exchanges.network import USER_AGENT
+from ingestors.exchanges.past.files.downloads import Downloads
+from ingestors.exchanges.past.files.source import HOUR_NS, NEIGHBORS_NS, FileSource, days_of
+from ingestors.exchanges.past.port import PastSource, PastTask
 from ingestors.exchanges.trade_parsing import Scale, ticks_ns
 from relay.errors import PeerError
 from relay.observability import Counters
@@ -31,11 +36,12 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
 from relay.protocol.sources import archive_source
+from relay.protocol.times import parse_iso_ns
 
 if TYPE_CHECKING:
     from ingestors.engine.history.past_trades import TradeColumns
 
-__all__ = ["BinanceArchive"]
+__all__ = ["BinanceArchive", "daily_trades"]
 
 _LOG = structlog.get_logger(__name__)
 _DAY_NS = 86_400 * NANOSECONDS
@@ -46,6 +52,32 @@ _FILE_BARS_MIN = 3_000
 _FILE_BYTES_MAX = 32 * 2**30
 _BARS_BYTES_MAX = 64 * 2**20
 _DAMAGE = (zipfile.BadZipFile, zlib.error, EOFError, ValueError, RuntimeError, OSError)
+
+
+def daily_trades(context: AdapterContext[BinanceSettings]) -> list[PastSource]:
+    """Return the source of a spot market's trades that needs no API to find their ids, if the archive is on."""
+    config = context.config
+    if not config.own.archive_url:
+        return []
+    what = f"{config.own.stream}s"
+    root = f"{config.url('archive_url').rstrip('/')}/data/spot/daily/{what}"
+
+    def files(task: PastTask, within: Range) -> Sequence[ArchiveFile]:
+        symbol = quote(task.listing.native_symbol, safe="")
+        return [ArchiveFile(f"{root}/{symbol}/{symbol}-{what}-{day}.zip", span) for day, span in days_of(within)]
+
+    source = FileSource(
+        BinanceArchive.source,
+        "trades",
+        "trades:NumberedTradeFiles",
+        Downloads(config, context.counters, context.transport, has_checksums=True),
+        files,
+        first_ns=parse_iso_ns("2017-07-01T00:00:00Z"),
+        delay_ns=12 * HOUR_NS,
+        reach_ns=NEIGHBORS_NS,
+        is_newest_first=False,
+    )
+    return [source]
 
 
 class BinanceArchive:

@@ -84,6 +84,16 @@ class _Connection(CapturedConnection):
             text = b'{"stream":"%b@%b","data":%b}' % (symbol.lower().encode(), stream.encode(), text)
         return self.parsed(kind, protocol, [symbol], text, received_ns)
 
+    def left_out(self, text: bytes) -> tuple[str, str] | None:
+        event = head_text(text, b"e")
+        symbol = head_text(text, b"s")
+        if event not in ("trade", "aggTrade") or not symbol:
+            return super().left_out(text)
+        ticker = self.names.get(symbol) or self.ticker_of(symbol)
+        if event == "trade":
+            return ticker, "single trades skipped, because a contract's trades are those of the stream aggTrade"
+        return ticker, "aggregated trades skipped, because the connection also has the single ones"
+
     def on_answer(self, url: str, text: bytes, received_ns: int) -> Iterable[tuple[str, FeedEvent]]:
         parts = urlsplit(url)
         if is_usdm(url) != is_usdm(self.url):

@@ -47,13 +47,19 @@ _BOOKS = 4
 _MILLISECOND_NS = 10**6
 
 
+def _stem(task: PastTask) -> str:
+    """Return how the names of a market's files begin. All futures of a family, X-Perps too, share their files."""
+    name = task.listing.exchange_id
+    return f"{name.rpartition('-')[0]}-futureschain" if task.listing.expires_ns else name
+
+
 def _trade_files(task: PastTask, within: Range) -> Sequence[ArchiveFile]:
     days = days_of(within, ahead_ns=_AHEAD_NS)
-    return [ArchiveFile(f"{task.listing.exchange_id}-trades-{day}.zip", span) for day, span in days]
+    return [ArchiveFile(f"{_stem(task)}-trades-{day}.zip", span) for day, span in days]
 
 
 def _book_files(task: PastTask, within: Range) -> Sequence[ArchiveFile]:
-    name = f"{task.listing.exchange_id}-L2orderbook-400lv"
+    name = f"{_stem(task)}-L2orderbook-400lv"
     return [ArchiveFile(f"{name}-{day}.tar.gz", span) for day, span in days_of(within)]
 
 
@@ -121,7 +127,7 @@ def _open_trades(context: AdapterContext[Any], rest: RestSide) -> list[PastSourc
         "trades",
         "trades:NumberedTradeFiles",
         files=_trade_files,
-        delay_ns=DAY_NS,
+        delay_ns=2 * DAY_NS,
         reach_ns=NEIGHBORS_NS,
         is_newest_first=False,
         api_ns=_API_NS,
@@ -133,7 +139,7 @@ def _open_books(context: AdapterContext[Any], rest: RestSide) -> list[PastSource
     if _SWITCH not in context.config.public_data:
         return [SwitchedOff("books", switch_advice(_SWITCH, "Its public archive has them as daily files"))]
     source = _source(context, rest, _BOOKS)
-    return [source("books", "books:BookFiles", files=_book_files, delay_ns=HOUR_NS, is_noted=True)]
+    return [source("books", "books:BookFiles", files=_book_files, delay_ns=3 * DAY_NS, is_noted=True)]
 
 
 def funding_sources(context: AdapterContext[Any], rest: RestSide, api: FundingPages) -> list[PastSource]:

@@ -20,8 +20,8 @@ __all__ = ["open_interest", "price_candle", "read_page"]
 T = TypeVar("T")
 
 
-def read_page(rows: Sequence[Any], read: Callable[[Any], T]) -> list[T]:
-    """Return the valid rows. The time of an invalid one stays missing.
+def read_page(rows: Sequence[Any], read: Callable[[Any], T | None]) -> list[T]:
+    """Return the valid rows. The time of an invalid one stays missing, and so does that of a placeholder.
 
     Raises:
         PeerError: BAD_ANSWER if none is valid, because then the format has changed.
@@ -32,7 +32,7 @@ def read_page(rows: Sequence[Any], read: Callable[[Any], T]) -> list[T]:
             found.append(read(row))
     if rows and not found:
         raise PeerError(f"expected valid rows, got {rows[0]!r:.120}", code=ErrorCode.BAD_ANSWER)
-    return found
+    return [one for one in found if one is not None]
 
 
 def price_candle(kind: Kind, row: Iterable[object]) -> Any:
@@ -45,11 +45,13 @@ def price_candle(kind: Kind, row: Iterable[object]) -> Any:
     return kind.message(period_seconds=FETCHED_SECONDS, **fields, **texts)
 
 
-def open_interest(time_ms: object, amount: object, quote_amount: object = None) -> OpenInterest:
-    """Return a sample. ``amount`` is of one side, in the market's unit."""
+def open_interest(time_ms: object, amount: object, quote_amount: object = None) -> OpenInterest | None:
+    """Return a sample, or None for the placeholder 0. ``amount`` is of one side, in the market's unit."""
     time_ns = from_unit(whole(time_ms), "ms")
     sample = OpenInterest(timestamp=time_ns, number=time_number(time_ns), amount=_amount(amount))
-    if quote_amount is not None:
+    if not stored_number(sample.amount):
+        return None
+    if quote_amount is not None and number(quote_amount):
         sample.quote_amount = _amount(quote_amount)
     return sample
 

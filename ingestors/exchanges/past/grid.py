@@ -66,7 +66,9 @@ class GridPages:
         cost = f"{counted(sum(counts), 'row')} from {name}, in {counted(requests, 'request')}"
         dropped = None
         if ranges[0].start_ns < oldest_ns:
-            text = f"{name} serves nothing from before {format_ns(oldest_ns)}; load older files with `relay import`"
+            text = (
+                f"{name}'s API serves nothing from before {format_ns(oldest_ns)}; load older files with `relay import`"
+            )
             dropped = Lack(ErrorCode.BEFORE_LISTING, text)
         return PastPlan(served, sum(counts), cost, partial(self._run, task, served, dropped))
 

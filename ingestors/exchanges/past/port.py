@@ -4,18 +4,32 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol, runtime_checkable
 
 from google.protobuf.message import Message
 
 from ingestors.engine.values import Listing
 from ingestors.exchanges.port import ExchangeAdapter
+from relay.protocol.codes import ErrorCode
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import plain_text
 from relay.protocol.settling import SettlingTimes
 from relay.protocol.v1.market_pb2 import PastRows, TradeReference
 
-__all__ = ["Lack", "PastPlan", "PastSource", "PastTask", "counted", "rows_record", "with_unit"]
+__all__ = [
+    "OUT_OF_REACH",
+    "ArchiveSource",
+    "Lack",
+    "PastPlan",
+    "PastSource",
+    "PastTask",
+    "counted",
+    "rows_record",
+    "with_unit",
+]
+
+OUT_OF_REACH = (ErrorCode.UNSUPPORTED_PERIOD, ErrorCode.NOT_IMPLEMENTED)
+"""How the exchanges refuse a time whose rows they have dropped."""
 
 
 class _Exchange(Protocol):
@@ -79,6 +93,14 @@ class PastSource(Protocol):
 
     async def plan(self, task: PastTask, ranges: Sequence[Range]) -> PastPlan:
         """Return the plan for fetching ascending ranges."""
+
+
+@runtime_checkable
+class ArchiveSource(Protocol):
+    """A source that may keep a market after its exchange has stopped listing it."""
+
+    async def for_unlisted(self, task: PastTask, ranges: Sequence[Range]) -> PastSource | None:
+        """Return the source of such a market, which expects no help from an API; None if it has nothing of it."""
 
 
 def rows_record(source: str, messages: Iterable[Message], proved: Iterable[Range]) -> PastRows:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from ingestors.engine.feeds.values import LiveTrade, TradeMark
 from ingestors.engine.history.past_trades import TradeWalk, columns_of
 from ingestors.exchanges.archives import LONG_FETCH_REQUESTS, ArchiveError, ArchiveFile
-from ingestors.exchanges.past.port import Lack, PastPlan, PastTask, counted, with_unit
+from ingestors.exchanges.past.port import OUT_OF_REACH, Lack, PastPlan, PastTask, counted, with_unit
 from ingestors.exchanges.past.trades import PastSide
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
@@ -30,8 +30,6 @@ _CALL_TRADES_MAX = 50 * _PAGE_TRADES
 """The most trades in one call. The retry policy counts failures per call, and a filler limits a call's pages."""
 _STEPS_BACK_SECONDS = tuple(60 * 16**n for n in range(7))
 """How far before a range an earlier trade is looked for: a minute, a quarter of an hour, … up to thirty years."""
-_OUT_OF_REACH = (ErrorCode.UNSUPPORTED_PERIOD, ErrorCode.NOT_IMPLEMENTED)
-"""How the exchanges refuse a time whose trades they have dropped."""
 
 
 class _Piece(NamedTuple):
@@ -98,7 +96,14 @@ class TradesFetch:
             await self._check_ids(self._task.trade)
         pieces = []
         for within in ranges:
-            piece = await self._find_piece(within)
+            try:
+                piece = await self._find_piece(within)
+            except PeerError as error:
+                # The later ranges may still be within reach.
+                if error.code not in OUT_OF_REACH or within == ranges[-1]:
+                    raise
+                self._unserved = str(error)
+                continue
             if self._restarted:
                 # The job that stores an attempt gives all its trades one series.
                 return [] if piece is None else [piece]
@@ -174,7 +179,7 @@ class TradesFetch:
             try:
                 found = await self._first_at(since_ns)
             except PeerError as error:
-                if error.code not in _OUT_OF_REACH:
+                if error.code not in OUT_OF_REACH:
                     raise
                 return None
             if found is not None and found[1] < time_ns:
@@ -218,7 +223,7 @@ class TradesFetch:
         try:
             first = await self._ask(partial(first_at, second_ns - NANOSECONDS))
         except PeerError as error:
-            if error.code not in _OUT_OF_REACH:
+            if error.code not in OUT_OF_REACH:
                 raise
             # The stored trade is too old to compare with, but the wanted ones may still be served.
             return

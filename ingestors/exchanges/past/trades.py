@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from functools import partial
 from importlib import import_module
 from typing import NamedTuple
 
@@ -38,6 +39,13 @@ class PastSide(NamedTuple):
         module = await asyncio.to_thread(import_module, "ingestors.exchanges.past.trade_fetch")
         plan: PastPlan = await module.TradesFetch(self, task).plan(ranges)
         return plan
+
+    async def for_unlisted(self, task: PastTask, _ranges: Sequence[Range]) -> PastSide | None:
+        """See :class:`~ingestors.exchanges.past.port.ArchiveSource`. The exchange's usual API is none."""
+        if self.source == API:
+            return None
+        newest = await task.ask(partial(self.trades.newest, task.listing))
+        return None if newest is None else self
 
     async def close(self) -> None:
         """Close the archive's and the API's own connections."""

@@ -67,6 +67,7 @@ class BookJournal:
         crossed_ns: since when, by the local clock, the book has been crossed; 0 if it is not.
         published: the number of the last published message.
         runs: how many have begun.
+        misdated: how often an update was dropped for its timestamp. Its owner may reset it.
     """
 
     def __init__(
@@ -93,6 +94,7 @@ class BookJournal:
         self._timestamps = TimestampCheck()
         self._held: list[bytes] | None = None
         self._is_misdated = False
+        self.misdated = 0
         self.levels: PriceLevels | None = None
         self.bounds = UNBOUNDED
         self.reason = "waiting for the exchange's first snapshot"
@@ -288,6 +290,7 @@ class BookJournal:
             self.published = self._number
             self._send(body)
             self._store(body)
+        self.misdated += self._held is not None
         self._held = None
 
     def state(self, depth: int = 0) -> list[bytes]:
@@ -360,6 +363,7 @@ class BookJournal:
             self._restart(time_ns)
 
     def _restart(self, time_ns: int) -> None:
+        self.misdated += 1
         self._number += 1
         self._undated = []
         self._quiet_ns = 0

@@ -62,6 +62,7 @@ class Role:
         is_needed: a file must have the column.
         may_be_empty: a row may lack the value of a needed column.
         words: of a flag, the values for true and those for false, if they are not the usual ones.
+        is_never_zero: sources write 0 where they have no value.
     """
 
     name: str
@@ -70,6 +71,7 @@ class Role:
     is_needed: bool = False
     may_be_empty: bool = False
     words: tuple[tuple[str, ...], tuple[str, ...]] | None = None
+    is_never_zero: bool = False
 
 
 def _numbered_by_time(rows: pa.Table) -> Any:
@@ -97,6 +99,8 @@ class FileForm:
         identity: returns keys that are equal for one record in two sources; None if its number is.
         proved: returns the starts and ends of the time that ascending table rows prove. Its second argument is
             whether the user states that no row is missing between them.
+        is_exhaustive: returns which table rows are of a sort that proved time has all of, so that a further one
+            contradicts it. None if proved time may get more rows, as it may get finer samples.
     """
 
     noun: str
@@ -117,6 +121,7 @@ class FileForm:
     number: Callable[[pa.Table], Any] = _numbered_by_time
     identity: Callable[[pa.Table], Any] | None = None
     proved: Callable[[pa.Table, bool], tuple[Any, Any]] | None = None
+    is_exhaustive: Callable[[pa.Table], Any] | None = None
 
 
 def own_columns(kind: Kind) -> list[pa.Field]:

@@ -11,8 +11,9 @@ import pyarrow.compute as pc
 
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
+from relay.tables.matching import places_in
 from relay.tables.merge import differing_bars
-from spark_jobs.imports.fill.task import FillTask, places_in, without
+from spark_jobs.imports.fill.task import FillTask, without
 from spark_jobs.imports.resolve import bar_spans
 
 __all__ = ["BarFill"]

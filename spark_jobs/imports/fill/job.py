@@ -15,6 +15,7 @@ from pathlib import Path
 import pyarrow as pa
 
 from relay.errors import RetryableError, SettingsError
+from relay.files.books import losses_in
 from relay.files.reader import DUPLICATES
 from relay.protocol.evidence import Span, SpanSource
 from relay.protocol.kinds.registry import BOOK, KINDS
@@ -68,8 +69,8 @@ def fill_from_files(
         if not request.is_own:
             _check_not_simulated({one.ticker for one in outcome.reports}, tables)
         warnings = list(outcome.warnings)
-        if request.is_own:
-            warnings += [f"{name}: {count:,}" for counts in outcome.counts.values() for name, count in counts.items()]
+        for counts in outcome.counts.values():
+            warnings += [f"{name}: {count:,}" for name, count in losses_in(counts).items()]
         for report in outcome.reports:
             if request.is_own:
                 # Connections that overlap bring the same trades.

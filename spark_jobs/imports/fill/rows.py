@@ -16,8 +16,8 @@ from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, union
 from relay.protocol.times import format_ns
 from relay.tables.hole_fills import FreeNumbers
-from relay.tables.matching import Matches, has_exchange_ids, is_local, match_rows
-from spark_jobs.imports.fill.task import FillTask, UnfitError, places_in
+from relay.tables.matching import Matches, has_exchange_ids, is_local, match_rows, places_in
+from spark_jobs.imports.fill.task import FillTask, UnfitError
 
 __all__ = ["RowFill"]
 

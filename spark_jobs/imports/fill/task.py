@@ -4,10 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any
-
-import numpy as np
-import pyarrow as pa
 
 from relay.protocol.ranges import Range, subtract
 from relay.tables.bulk import SeriesView
@@ -15,7 +11,7 @@ from relay.tables.port import StoredSeries
 from relay.tables.reader import LakeTables
 from spark_jobs.imports.fill.report import FillReport
 
-__all__ = ["FillTask", "UnfitError", "common", "places_in", "without"]
+__all__ = ["FillTask", "UnfitError", "common", "without"]
 
 
 class UnfitError(Exception):
@@ -62,10 +58,3 @@ def without(ranges: Sequence[Range], others: Iterable[Range]) -> list[Range]:
 def common(ranges: Sequence[Range], others: Iterable[Range]) -> list[Range]:
     """Return the parts of ascending ranges that lie inside ``others``."""
     return without(ranges, without(ranges, others))
-
-
-def places_in(ranges: Sequence[Range], times: pa.ChunkedArray | Any) -> Any:
-    """Return for each time the index of the ascending range that holds it, or -1."""
-    edges = np.array([edge for one in ranges for edge in (one.start_ns, one.end_ns)], np.int64)
-    after = edges.searchsorted(np.asarray(times), "right")
-    return np.where(after % 2 == 1, after // 2, -1)

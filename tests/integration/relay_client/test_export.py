@@ -116,14 +116,15 @@ def test_an_export_is_imported_as_the_same_rows(world, tmp_path, options):
     assert (done.returncode, done.stderr.count(": 3 rows\n")) == (0, 2), done.stderr
     (tmp_path / "original").write_text(BARS if "--period" in options else TRADES)
     found, expected = (MarketFile(tmp_path / name, parse_ticker(ETH)).read() for name in (options[0], "original"))
-    names = [name for name in found.column_names if name not in ("order", "received_ns", "backfill")]
+    # The import has computed the quote amounts, which the original lacks.
+    names = [name for name in found.column_names if name not in ("order", "received_ns", "backfill", "quote_amount")]
     assert found.select(names) == expected.select(names)
 
 
 def test_exported_text_has_plain_numbers_and_no_formulas(world, tmp_path):
     relay(world, "export", BTC, "--output", str(tmp_path / "a.csv"))
     first = (tmp_path / "a.csv").read_text().splitlines()[1]
-    assert first.startswith(f"{BTC},7,2023-11-14T22:14:00.000001Z,{T}000001000,42000.5,0.00000001,,true,")
+    assert first.startswith(f"{BTC},7,2023-11-14T22:14:00.000001Z,{T}000001000,42000.5,0.00000001,0.000420005,true,")
     assert ",'=trades.csv," in first
     relay(world, "export", BTC, "--format", "tardis", "--output", str(tmp_path / "a.csv.gz"))
     assert gzip.decompress((tmp_path / "a.csv.gz").read_bytes()).decode().splitlines()[::3] == [

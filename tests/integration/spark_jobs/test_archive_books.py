@@ -175,7 +175,8 @@ def test_a_file_that_was_read_in_vain_is_downloaded_again_only_if_it_has_changed
     lake.change = without_a_line
     first = lake.fetch_missing(BYBIT, "book", late)
     again = lake.fetch_missing(BYBIT, "book", late)
-    assert (again.code, again.message, len(names)) == ("NO_DATA", first.message, 1)
+    reason, _, flaws = first.message.partition("; its files have ")
+    assert (again.code, again.message, len(names), "missing update" in flaws) == ("NO_DATA", reason, 1, True)
     lake.change = None
     monkeypatch.setattr(archive_files, "_DETAILED_NS", 12 * S)
     lake.fetch_missing(BYBIT, "book", late)

@@ -175,11 +175,10 @@ def test_trades_without_ids_and_sides_keep_their_order_and_are_stored_once(lake)
     [
         ((bar_file(range(9)), bar_file(range(9, 999)) + "x,1,1,1,1,1\n"), "row 991"),
         ((bar_file(range(999)) + f"{T0 + 99_999},1,1,1,1,1\n",), "--skip-off-grid"),
-        ((bar_file(range(9)), trade_file(range(9))), "found both"),
         ((trade_file(range(9)), trade_file(range(9_000, 9_009), id_offset=-9_000)), "id=none"),
         ((bar_file([30_000_000, 30_000_001]),), "in the past"),
     ],
-    ids=["row", "grid", "kinds", "ids", "future"],
+    ids=["row", "grid", "ids", "future"],
 )
 def test_a_bad_import_leaves_nothing(lake, contents, cause):
     before = lake.files()

@@ -97,7 +97,7 @@ def test_a_capture_gives_its_expected_books(lake, recorded_data, name, checksums
     counts = report["counts"].values()
     assert sum(one.get("checksums that agree", 0) for one in counts) == checksums
     assert not [name for one in counts for name in one if "lost" in name or "unreadable" in name]
-    assert trades in (None, sum(len(lake.rows(TICK, ticker)) for ticker in report["counts"]))
+    assert trades in (None, sum(len(lake.rows(TICK, ticker)) for ticker in report["counts"] if ticker))
     if name.startswith("binance-spot"):
         # The exchange's own quotes say where the rebuilt best bid is wrong. It must be marked there.
         quotes = lake.rows(QUOTE, BTC).select(["sequence", "bid_price"]).to_pydict()

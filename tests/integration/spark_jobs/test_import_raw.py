@@ -5,6 +5,7 @@ import gzip
 import json
 import time
 from contextlib import asynccontextmanager, closing
+from decimal import Decimal
 from itertools import pairwise
 from operator import itemgetter
 from types import SimpleNamespace
@@ -355,6 +356,11 @@ async def test_trades_of_two_ingestors_are_filled_and_replaced_once(tmp_path, ou
     assert missing(ours, whole, TICK) == []
     values = itemgetter("time_ns", "price", "amount", "taker_buy")
     assert sorted(map(values, ours.rows(TICK, ticker))) == sorted(map(values, right))
+    live = feed.rows(TICK)[-25:-20]
+    parsed = {(row["time_ns"], row["quote_amount"], row["sequence"] or 0) for row in ours.rows(TICK, ticker)}
+    assert {
+        (one.timestamp, Decimal(one.quote_amount).scaleb(-one.quote_decimals), one.sequence) for one in live
+    } <= parsed
 
 
 def content(row, without=()):

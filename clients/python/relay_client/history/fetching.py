@@ -82,11 +82,20 @@ def fetch_cost(
     """Find what is missing in a range, and ask what fetching that takes."""
     ticker = checked_ticker(ticker)
     deadline = Deadline(seconds("timeout", timeout_s, context.settings.history_timeout_seconds))
-    report = yield from read_completeness(
-        context, ticker, kind.name, start=span.start_ns, end=span.end_ns, last=None, unit="ns", timeout_s=timeout_s
-    )
+    unknown: PeerError | None = None
+    try:
+        report = yield from read_completeness(
+            context, ticker, kind.name, start=span.start_ns, end=span.end_ns, last=None, unit="ns", timeout_s=timeout_s
+        )
+        missing: Sequence[Range] = report.missing_ranges
+    except PeerError as error:
+        if error.code != ErrorCode.UNKNOWN_SYMBOL:
+            raise
+        # An archive may keep a market that is no longer listed, which only an ingestor can find out.
+        unknown = error
+        missing = [span]
     # A book's file is read from its start, so all its holes are filled in one pass.
-    ranges = merge_closest(report.missing_ranges, count_max=1 if kind is BOOK else context.settings.requests_max)
+    ranges = merge_closest(missing, count_max=1 if kind is BOOK else context.settings.requests_max)
     if not ranges:
         return RecordFetch(ticker, kind.name, (), 0, "nothing is missing")
     fields = {"type": SubmitHistoricalRequest.PAST_COST, "kind": kind.name}
@@ -95,7 +104,12 @@ def fetch_cost(
         stored = yield from context.read(partial(_neighbor, ticker=ticker, within=ranges[0]), timeout_s=timeout_s)
         if stored is not None:
             requests[0].trade.CopyFrom(stored)
-    ends = yield from _run(RequestRun(context, deadline), requests)
+    try:
+        ends = yield from _run(RequestRun(context, deadline), requests)
+    except PeerError as error:
+        if unknown is None or error.code != ErrorCode.NOT_IMPLEMENTED:
+            raise
+        raise PeerError(f"{unknown}; {error}", code=unknown.code) from error
     count = sum(end.row_count for end in ends)
     noun = "trades" if kind is TICK else "rows"
     text = f"{count:,} {noun} in {len(ends)} ranges"

@@ -14,6 +14,7 @@ from ingestors.exchanges.past.files.downloads import Downloads
 from ingestors.exchanges.past.files.source import DAY_NS, HOUR_NS, NEIGHBORS_NS, FileSource, days_of, months_of
 from ingestors.exchanges.past.port import PastSource, PastTask
 from ingestors.exchanges.settings import ExchangeConfig
+from relay.config.public_data import switch_advice
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import FUNDING, INDEX, OPEN_INTEREST, TICK
 from relay.protocol.periods import NANOSECONDS
@@ -21,7 +22,7 @@ from relay.protocol.ranges import Range
 from relay.protocol.sources import archive_source
 from relay.protocol.times import parse_iso_ns
 
-__all__ = ["open_files"]
+__all__ = ["open_files", "trades_advice"]
 
 _FIRST_NS = parse_iso_ns("2019-12-01T00:00:00Z")
 _ALWAYS_NS = 2**62
@@ -53,6 +54,15 @@ def open_files(kind: Kind, context: AdapterContext[BinanceSettings]) -> list[Pas
         return [monthly("settlements", "rows:FundingFiles", files=files, reach_ns=reach_ns, worth_ns=15 * DAY_NS)]
     reader = "rows:IndexFiles" if kind is INDEX else "rows:MarkFiles"
     return [monthly("candles", reader, files=partial(_candles, root, kind), worth_ns=3 * DAY_NS)]
+
+
+def trades_advice(config: ExchangeConfig[BinanceSettings]) -> str:
+    """Return how to get trades that the API has dropped; empty if the archive is on."""
+    if _root(config):
+        return ""
+    return switch_advice(
+        ARCHIVE, "Its public archive has older ones as aggTrades files, which `relay import` reads too"
+    )
 
 
 def _root(config: ExchangeConfig[BinanceSettings]) -> str:

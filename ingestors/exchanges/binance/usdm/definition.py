@@ -8,6 +8,7 @@ from ingestors.engine.feeds.ordering import Distinct, Rising
 from ingestors.exchanges.binance.best_prices import open_best_prices
 from ingestors.exchanges.binance.errors import DEFAULT_LIMITS, DIALECT
 from ingestors.exchanges.binance.settings import BinanceSettings
+from ingestors.exchanges.binance.usdm.archive import trades_advice
 from ingestors.exchanges.binance.usdm.past import PAST
 from ingestors.exchanges.binance.usdm.rest import UsdmAdapter, UsdmFiller, UsdmPolls, fetch_snapshot
 from ingestors.exchanges.binance.usdm.socket import (
@@ -47,7 +48,7 @@ def _is_listed(config: ExchangeConfig[BinanceSettings]) -> bool:
 
 
 def _open_ticks(context: _Context, host: HostClient) -> LiveSide:
-    ids = ConsecutiveIds(UsdmFiller(host, clock=context.clock))
+    ids = ConsecutiveIds(UsdmFiller(host, clock=context.clock, advice=trades_advice(context.config)))
     return LiveSide(_URL, UsdmTrades, ids, "json aggTrade", dialect="binance aggTrade")
 
 

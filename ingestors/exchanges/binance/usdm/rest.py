@@ -14,14 +14,12 @@ from ingestors.engine.values import Listing, ListingStatus
 from ingestors.exchanges.binance.books import read_snapshot
 from ingestors.exchanges.binance.fills import read_aggregate
 from ingestors.exchanges.binance.rest import BinanceAdapter, Endpoints
-from ingestors.exchanges.binance.settings import ARCHIVE
 from ingestors.exchanges.derivatives import make_derivative
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.market_list import LeftOutError, Listings, make_ticker, read_listings
 from ingestors.exchanges.numbers import as_list, as_object, whole
 from ingestors.exchanges.trade_paging import IdPage, page_by_id, read_rows
 from ingestors.exchanges.trade_parsing import ticks_ns
-from relay.config.exchanges import PUBLIC_DATA
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
@@ -81,9 +79,10 @@ class UsdmAdapter(BinanceAdapter):
 class UsdmFiller:
     """Aggregates by id. Single trades are not used: their ids include insurance fund trades, which REST omits."""
 
-    def __init__(self, host: HostClient, *, clock: Clock) -> None:
+    def __init__(self, host: HostClient, *, clock: Clock, advice: str = "") -> None:
         self._host = host
         self._clock = clock
+        self._advice = advice
 
     async def fill(
         self, listing: Listing, *, first: int, last: int | None, after_time_ns: int
@@ -108,12 +107,8 @@ class UsdmFiller:
         """
         now_ns = ticks_ns(whole(as_object((await self._host.get("/fapi/v1/time")).json, "the time").get("serverTime")))
         if time_ns < now_ns - _TRADES_KEPT_NS:
-            raise PeerError(
-                f"Binance USD-M serves the trades of the last 48 hours, got {format_ns(time_ns)}; load older "
-                f"aggTrades files of data.binance.vision with `relay import --ticker {listing.ticker}`, if their "
-                f"terms ({PUBLIC_DATA[ARCHIVE].terms_url}) allow your use",
-                code=ErrorCode.NOT_IMPLEMENTED,
-            )
+            text = f"Binance USD-M's API serves the trades of the last 48 hours, got {format_ns(time_ns)}"
+            raise PeerError(f"{text}. {self._advice}" if self._advice else text, code=ErrorCode.NOT_IMPLEMENTED)
         rows = await self._rows(listing, startTime=time_ns // _MILLISECOND_NS, limit=1)
         return min(((whole(row["a"]), ticks_ns(whole(row["T"]))) for row in rows), default=None)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -10,8 +11,10 @@ from pathlib import Path
 from ingestors.engine.history.past_books import BookRecords
 from ingestors.exchanges.archives import ArchiveError
 from ingestors.exchanges.past.port import PastTask
-from relay.files.book_messages import UNPACKING_ERRORS, BookMessages, line_blocks
+from relay.files.book_messages import UNPACKING_ERRORS, BookMessages, book_content, line_blocks
+from relay.files.books import losses_in
 from relay.files.content import FileContent
+from relay.files.source import OtherMarketError
 from relay.protocol.books.validity import CROSSED_NS
 from relay.protocol.ranges import Range
 
@@ -27,24 +30,29 @@ class BookFiles:
     def __init__(self, task: PastTask, _ranges: Sequence[Range]) -> None:
         self._task = task
 
-    async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> None:  # noqa: ARG002 - rows prove the time
+    async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> Counter[str]:  # noqa: ARG002 - rows prove the time
         """Follow the book from the file's start to the last wanted time. A truncated file's start is kept."""
         listing = self._task.listing
         records = BookRecords(str(listing.ticker), wanted)
         try:
-            content = await asyncio.to_thread(FileContent, path)
+            content = await asyncio.to_thread(book_content, path, listing.ticker, symbol=listing.exchange_id)
             book = BookMessages(content, listing.ticker, records.add, symbol=listing.exchange_id)
             # Damaged bytes may still unpack to valid lines, and stored rows never change. So the checksum comes first.
             with suppress(EOFError):
                 await asyncio.to_thread(content.verify)
         except UNPACKING_ERRORS as error:
             raise ArchiveError(str(error)) from error
+        except OtherMarketError:
+            if listing.expires_ns is None:
+                raise
+            return Counter({"days with only other futures of the family": 1})
         damage = await self._follow(content, book, records, wanted[-1].end_ns + CROSSED_NS)
         book.end()
         for record in records.finish():
             await self._task.emit(record)
         if damage:
             raise ArchiveError(damage)
+        return losses_in(book.counts)
 
     async def finish(self) -> None:
         """Do nothing: each file is independent."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Sequence
 from decimal import Decimal
 from pathlib import Path
@@ -32,15 +33,16 @@ class _GridFiles:
     def __init__(self, task: PastTask, _ranges: Sequence[Range]) -> None:
         self._task = task
 
-    async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> None:  # noqa: ARG002 - rows prove the time
+    async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> Counter[str]:  # noqa: ARG002 - rows prove the time
         step_ns = self.kind.row_seconds * NANOSECONDS
-        messages = await asyncio.to_thread(_messages, path, self._task.listing, self.kind)
+        messages, left_out = await asyncio.to_thread(_messages, path, self._task.listing, self.kind)
         on_grid = (one for one in messages if not one.timestamp % step_ns)
         kept = [one for one in on_grid if intersect(Range(one.timestamp, one.timestamp + step_ns), wanted)]
         for start in range(0, len(kept), _RECORD_ROWS_MAX):
             rows = kept[start : start + _RECORD_ROWS_MAX]
             proved = union(Range(one.timestamp, one.timestamp + step_ns) for one in rows)
             await self._task.emit(rows_record("", rows, proved))
+        return left_out
 
     async def finish(self) -> None:
         """Do nothing: each file is independent."""
@@ -72,10 +74,11 @@ class FundingFiles:
         self._ranges = ranges
         self._listed: list[Settlement] = []
 
-    async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> None:  # noqa: ARG002 - see finish
+    async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> Counter[str]:  # noqa: ARG002 - see finish
         """Keep the settlements, which are few."""
-        messages = await asyncio.to_thread(_messages, path, self._task.listing, FUNDING)
+        messages, left_out = await asyncio.to_thread(_messages, path, self._task.listing, FUNDING)
         self._listed += [Settlement(one.timestamp, Decimal(one.rate), one.is_special) for one in messages]
+        return left_out
 
     async def finish(self) -> None:
         """Emit the settlements as if an API had returned them."""
@@ -87,8 +90,8 @@ class FundingFiles:
             await self._task.emit(rows_record("", found, proved))
 
 
-def _messages(path: Path, listing: Listing, kind: Kind) -> list[Any]:
-    """Return a file's rows by time, each once. Bad rows, and rows that contradict each other, are left out."""
+def _messages(path: Path, listing: Listing, kind: Kind) -> tuple[list[Any], Counter[str]]:
+    """Return a file's rows by time, each once, and how many were left out, by reason."""
     options = ReadOptions(kind=kind.name, symbol=listing.exchange_id)
     file = MarketFile(path, listing.ticker, options, skip_bad_rows=True)
     found: dict[int, Any] = {}
@@ -98,4 +101,5 @@ def _messages(path: Path, listing: Listing, kind: Kind) -> list[Any]:
             message = kind.message(**kind.storage.series_fields(row))
             if found.setdefault(row["number"], message) != message:
                 contradicted.add(row["number"])
-    return [message for number, message in found.items() if number not in contradicted]
+    left_out = file.skipped + Counter({"times with rows that contradict each other": len(contradicted)})
+    return [message for number, message in found.items() if number not in contradicted], left_out

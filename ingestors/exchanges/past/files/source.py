@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, date, datetime
@@ -37,13 +38,15 @@ _PATIENCE_NS = 7 * DAY_NS
 """A file that is this long overdue is no longer expected."""
 _ABSENT_MAX = 45
 """This many absent files before the oldest existing one show that the market was not listed yet."""
+_PROBES_MAX = 48
+"""An unlisted ticker may be a typo, which must not cost a request for every day of a long range."""
 
 
 class FileReader(Protocol):
     """Emits the wanted rows of one attempt's files. Its class is called with the task and the wanted ranges."""
 
-    async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> None:
-        """Read a file that should hold a span.
+    async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> Counter[str]:
+        """Read a file that should hold a span, and return what was left out of it, by reason.
 
         Raises:
             ArchiveError, SettingsError: it is damaged.
@@ -103,6 +106,22 @@ class FileSource:
         fetch = _Fetch(self, task, served if self.api_ns else ranges, now_ns)
         return PastPlan(served, 0, cost, partial(fetch.run, taken, [one for one in touched if one not in ended]))
 
+    async def for_unlisted(self, task: PastTask, ranges: Sequence[Range]) -> FileSource | None:
+        """See :class:`~ingestors.exchanges.past.port.ArchiveSource`. Some files of the ranges are asked for."""
+        end_ns = await task.ask(partial(task.exchange.server_time_ns, enough_ns=ranges[-1].end_ns))
+        end_ns = min(end_ns, ranges[-1].end_ns, task.listing.expires_ns or end_ns)
+        hull = Range(max(self.first_ns, ranges[0].start_ns), end_ns)
+        files = self.files(task, hull) if hull.start_ns < hull.end_ns else []
+        step = len(files) // _PROBES_MAX + 1
+        for file in files[::-step]:
+            for one in (file, *file.parts):
+                try:
+                    await self.downloads.head(await self.url_of(task, one))
+                except AbsentFileError:
+                    continue
+                return replace(self, api_ns=0)
+        return None
+
     async def check(self, task: PastTask, *, now_ns: int) -> str:
         """Ask for the first bytes of a file that should exist, and return its name.
 
@@ -147,7 +166,9 @@ class _Fetch:
         self._task = replace(task, emit=self._on_record)
         self._missing = list(ranges)
         self._now_ns = now_ns
-        self._faults: list[tuple[ArchiveFile, str]] = []
+        self._absent: list[tuple[ArchiveFile, str]] = []
+        self._damaged: list[tuple[ArchiveFile, str]] = []
+        self._left_out: Counter[str] = Counter()
 
     async def run(self, files: Sequence[ArchiveFile], unfinished: Sequence[ArchiveFile]) -> Lack | None:
         if files:
@@ -183,27 +204,30 @@ class _Fetch:
         except AbsentFileError:
             if any([await self._read(reader, part) for part in file.parts]):
                 return True
-            self._faults.append((file, f"has no file {name}"))
+            self._absent.append((file, f"has no file {name}"))
             return False
         except (ArchiveError, SettingsError) as error:
             reason = str(error).rpartition(f"{name}: ")[2][:200]
             source.downloads.on_damaged(url)
             _LOG.warning("archive_file_skipped", file=name, reason=reason)
-            self._faults.append((file, f"has a damaged file {name} ({reason})"))
+            self._damaged.append((file, f"has a damaged file {name} ({reason})"))
         return True
 
     async def _take(self, reader: FileReader, file: ArchiveFile, url: str, wanted: Sequence[Range]) -> None:
         source = self._source
         notes = source.downloads.unproved
-        key = urlsplit(url).path
+        # One file may hold several markets.
+        key = f"{urlsplit(url).path} {self._task.listing.ticker}"
         version = await asyncio.to_thread(notes.version_lacking, key, wanted)
         if version and version == await source.downloads.version_of(url):
             return
         if version:
             source.downloads.forget(url)
         download = await source.downloads.get(url)
-        await reader.read(download.path, file.span, wanted)
+        left_out = await reader.read(download.path, file.span, wanted)
         unproved = intersect(source.reach_of(file), self._missing)
+        if unproved:
+            self._left_out += left_out
         if source.is_noted and download.version and unproved:
             await asyncio.to_thread(notes.add, key, download.version, unproved)
 
@@ -216,22 +240,34 @@ class _Fetch:
     def _lack(self, unfinished: Sequence[ArchiveFile]) -> Lack | None:
         source = self._source
         archive = f"{self._task.exchange.name}'s archive"
-        faults = [(file, text) for file, text in self._faults if intersect(source.reach_of(file), self._missing)]
+        damaged = self._relevant(self._damaged)
+        absent = self._relevant(self._absent)
+        faults = [*damaged, *absent]
+        left_out = ", ".join(f"{count:,} {reason}" for reason, count in self._left_out.items())
+        flaws = f"; its files have {left_out}" if left_out else ""
         awaited = [*unfinished, *(file for file, _ in faults)]
         due = [file.span.end_ns + source.delay_ns for file in awaited]
         expected_ns = min((one for one in due if one > self._now_ns - _PATIENCE_NS), default=0)
         if faults:
-            others = len({file.span for file, _ in faults}) - 1
+            named = [*damaged[-1:], *absent[-1:]]
+            others = len({file.span for file, _ in faults} - {file.span for file, _ in named})
             more = f"; {others} more absent or damaged" if others else ""
-            return Lack(ErrorCode.NO_DATA, f"{archive} {faults[-1][1]}{more}", expected_ns)
+            return Lack(
+                ErrorCode.NO_DATA, f"{archive} {' and '.join(text for _, text in named)}{more}{flaws}", expected_ns
+            )
         if unfinished:
             text = f"{archive} should have {name_of(unfinished[0].path)} at about {format_ns(expected_ns)}"
-            return Lack(ErrorCode.NO_DATA, text, expected_ns)
+            return Lack(ErrorCode.NO_DATA, text + flaws, expected_ns)
         if not self._missing:
             return None
         if self._missing[-1].end_ns <= source.first_ns:
             return Lack(ErrorCode.BEFORE_LISTING, f"{archive} has no {source.noun} before {format_ns(source.first_ns)}")
-        return Lack(ErrorCode.NO_DATA, f"{archive} does not prove the {source.noun} of {describe(self._missing)}")
+        return Lack(
+            ErrorCode.NO_DATA, f"{archive} does not prove the {source.noun} of {describe(self._missing)}{flaws}"
+        )
+
+    def _relevant(self, faults: Sequence[tuple[ArchiveFile, str]]) -> list[tuple[ArchiveFile, str]]:
+        return [(file, text) for file, text in faults if intersect(self._source.reach_of(file), self._missing)]
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import tempfile
+from collections import Counter
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import closing
 from itertools import pairwise
@@ -24,7 +25,9 @@ from relay.files.contracts import has_own_size
 from relay.files.options import ReadOptions
 from relay.files.reader import MarketFile
 from relay.files.rows import ROW_COLUMNS, unique_trades
+from relay.files.source import OtherMarketError
 from relay.files.staging import Staging
+from relay.files.trade_values import cut_to_milliseconds
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS, plain_text
 from relay.protocol.times import format_ns
@@ -45,15 +48,16 @@ class UnnumberedTradeFiles:
     def __init__(self, task: PastTask, _ranges: Sequence[Range]) -> None:
         self._task = task
 
-    async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> None:
+    async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> Counter[str]:
         """Emit a file's wanted trades, with times cut to the millisecond as on the exchange's socket."""
         from_ns = span.start_ns
         async for rows in _on_thread(_in_order(path, self._task.listing, span)):
-            times = pc.multiply(pc.divide(rows["time"], _MILLISECOND_NS), _MILLISECOND_NS)
-            until_ns = times[-1].as_py() + _MILLISECOND_NS
-            await self._emit(rows.set_column(0, "time", times), intersect(Range(from_ns, until_ns), wanted))
+            trades = cut_to_milliseconds(rows)
+            until_ns = trades["time"][-1].as_py() + _MILLISECOND_NS
+            await self._emit(trades, intersect(Range(from_ns, until_ns), wanted))
             from_ns = until_ns
         await self._emit(ROW_COLUMNS["trades"].empty_table(), intersect(Range(from_ns, span.end_ns), wanted))
+        return Counter()
 
     async def finish(self) -> None:
         """Do nothing: each file is independent."""
@@ -85,13 +89,19 @@ class NumberedTradeFiles:
         self._task = task
         self._walks = [TradeWalk(within, 0, INT64_MAX, quiet_until_ns=0, is_start_proved=False) for within in ranges]
 
-    async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> None:  # noqa: ARG002 - ids prove the time
+    async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> Counter[str]:  # noqa: ARG002 - ids prove the time
         """Emit a file's trades. A repeated trade is taken once, and an id that two trades share is left out."""
-        async for rows in _on_thread(_in_order(path, self._task.listing)):
-            for run in await asyncio.to_thread(self._runs, rows):
-                await self._take(run)
-            if not self._walks:
-                break
+        try:
+            async for rows in _on_thread(_in_order(path, self._task.listing)):
+                for run in await asyncio.to_thread(self._runs, rows):
+                    await self._take(run)
+                if not self._walks:
+                    break
+        except OtherMarketError:
+            # The file of a family of futures lacks those that were not traded that day.
+            if self._task.listing.expires_ns is None:
+                raise
+        return Counter()
 
     async def finish(self) -> None:
         """Do nothing: the time after the last trade stays unproved."""

@@ -23,10 +23,10 @@ FORMS = (
     FileForm(
         "derivative tickers",
         (
-            Role("mark_price", Cell.NUMBER, "markpx"),
-            Role("index_price", Cell.NUMBER, "indexpx"),
+            Role("mark_price", Cell.NUMBER, "markpx", is_never_zero=True),
+            Role("index_price", Cell.NUMBER, "indexpx", is_never_zero=True),
             Role("funding_rate", Cell.RATE, "fundingratetext fundingrate lastfundingrate"),
-            Role("open_interest", Cell.NUMBER, "singleopeninterest"),
+            Role("open_interest", Cell.NUMBER, "singleopeninterest", is_never_zero=True),
             Role("funding_interval_seconds", Cell.INTEGER),
             Role("funding_time_ns", Cell.TIME, "fundingtimestamp nextfundingtime"),
         ),

@@ -41,6 +41,10 @@ def _identity(rows: pa.Table) -> Any:
     return 2 * minutes + rows["is_special"].fill_null(False).to_numpy()
 
 
+def _is_regular(rows: pa.Table) -> Any:
+    return ~rows["is_special"].fill_null(False).to_numpy()
+
+
 def _proved(rows: pa.Table, is_complete: bool) -> tuple[Any, Any]:
     """Return the proved ranges. A settlement that states its interval proves that none is missing before it."""
     regular = rows.filter(pc.invert(rows["is_special"]))
@@ -56,13 +60,16 @@ FORMS = (
         "funding settlements",
         (
             Role(
-                "rate", Cell.RATE, "ratetext realizedrate realfundingrate fundingrate lastfundingrate", is_needed=True
+                "rate",
+                Cell.RATE,
+                "ratetext realizedrate realfundingrate fundingrate lastfundingrate interest1h",
+                is_needed=True,
             ),
             Role("interval_seconds", Cell.INTEGER),
             Role("interval_hours", Cell.INTEGER, "fundingintervalhours"),
             Role("is_special", Cell.FLAG, "ratetype", words=_IS_SPECIAL),
         ),
-        marks="fundingrate lastfundingrate realfundingrate ratetext",
+        marks="fundingrate lastfundingrate realfundingrate ratetext interest1h interest8h",
         names=r"funding|swaprate",
         folders=r"funding[-_]?rates?|swaprates",
         time_aliases="calctime fundingtime fundingratetimestamp settletime",
@@ -73,5 +80,6 @@ FORMS = (
         number=_number,
         identity=_identity,
         proved=_proved,
+        is_exhaustive=_is_regular,
     ),
 )

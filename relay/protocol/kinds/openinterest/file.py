@@ -27,8 +27,13 @@ FORMS = (
     FileForm(
         "samples of open interest",
         (
-            Role("amount", Cell.NUMBER, _AMOUNTS, is_needed=True),
-            Role("quote_amount", Cell.NUMBER, "singleopeninterestvalue sumopeninterestvalue openinterestvalue oiusd"),
+            Role("amount", Cell.NUMBER, _AMOUNTS, is_needed=True, is_never_zero=True),
+            Role(
+                "quote_amount",
+                Cell.NUMBER,
+                "singleopeninterestvalue sumopeninterestvalue openinterestvalue oiusd",
+                is_never_zero=True,
+            ),
         ),
         marks=_AMOUNTS,
         names=r"open[-_ ]?interest|(?<![a-z])(oi|metrics)(?![a-z])",

@@ -1,0 +1,37 @@
+"""Gives imported trades the values that the exchange's feed gives the same trades."""
+
+from __future__ import annotations
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.files.numbers import NUMBER
+from relay.protocol.tickers import Ticker
+from relay.protocol.venues import counts_base
+
+__all__ = ["cut_to_milliseconds", "with_quote_amounts"]
+
+_MILLISECOND_NS = 10**6
+
+
+def with_quote_amounts(trades: pa.Table, ticker: Ticker) -> pa.Table:
+    """Fill absent quote amounts where they are price times amount. One that no column holds exactly stays null."""
+    stated = trades["quote_amount"]
+    if not stated.null_count or not counts_base(ticker):
+        return trades
+    # The two precisions add up to the most that a product may have.
+    prices = trades["price"].cast(pa.decimal256(38, 18))
+    amounts = trades["amount"].cast(pa.decimal256(37, 18), safe=False)
+    exact = pc.multiply(prices, amounts)
+    stored = exact.cast(NUMBER, safe=False)
+    fits = pc.and_(pc.equal(stored.cast(exact.type), exact), pc.less(exact.cast(pa.float64()), 1e19))
+    return _with(trades, "quote_amount", pc.coalesce(stated, pc.if_else(fits, stored, None)))
+
+
+def cut_to_milliseconds(trades: pa.Table) -> pa.Table:
+    """Cut the times, for a file that is finer than its exchange's socket."""
+    return _with(trades, "time", pc.multiply(pc.divide(trades["time"], _MILLISECOND_NS), _MILLISECOND_NS))
+
+
+def _with(trades: pa.Table, name: str, values: pa.ChunkedArray) -> pa.Table:
+    return trades.set_column(trades.schema.get_field_index(name), name, values)

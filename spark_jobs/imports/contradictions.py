@@ -1,0 +1,73 @@
+"""Finds imported rows that the stored ones show to be at the wrong time. No I/O."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+
+from relay.errors import SettingsError
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.times import format_ns
+
+__all__ = ["check_zone", "unexpected_error"]
+
+_QUARTER_NS = 900 * NANOSECONDS
+_ZONE_QUARTERS = sorted(range(-14 * 4, 14 * 4 + 1), key=abs)[1:]
+_ROWS_MIN = 10
+"""Fewer rows may equal others by chance."""
+_SAMPLE_ROWS = 2_000
+_REMEDY = "pass --replace to store the file's rows instead, or --fill for only the missing time. Nothing was stored"
+
+
+def unexpected_error(noun: str, times_ns: Any, stored_ns: Any) -> SettingsError:
+    """Return the refusal of rows at times when the tables prove that there was none."""
+    first_ns = int(times_ns.min())
+    cause = "check --timezone and --ticker"
+    if len(stored_ns):
+        nearest_ns = int(stored_ns[np.abs(stored_ns - first_ns).argmin()])
+        cause = f"the nearest stored one is of {format_ns(nearest_ns)}, so {cause}"
+    return SettingsError(
+        f"expected no other {noun} in time that the tables prove, found {len(times_ns):,} from {format_ns(first_ns)} "
+        f"on, which would be counted in addition; {cause}. If the file is right, {_REMEDY}"
+    )
+
+
+def check_zone(new: tuple[Any, pa.ChunkedArray], stored: tuple[Any, pa.ChunkedArray]) -> None:
+    """Refuse rows that differ from the stored ones of their time, but equal those of another time zone.
+
+    Args:
+        new, stored: the rows' times, and one of their values.
+    """
+    order = np.argsort(stored[0])
+    stored_ns = stored[0][order]
+    stored_values = _comparable(stored[1])[order]
+    values = _comparable(new[1])
+
+    def compared(at: Any, shift_ns: int) -> tuple[Any, Any]:
+        """Return which rows have a stored one after the shift, and which of them equal it."""
+        wanted_ns = new[0][at] - shift_ns
+        places = stored_ns.searchsorted(wanted_ns).clip(max=len(stored_ns) - 1)
+        has_twin = stored_ns[places] == wanted_ns
+        return has_twin, has_twin & (stored_values[places] == values[at])
+
+    if len(stored_ns) < _ROWS_MIN:
+        return
+    has_twin, is_equal = compared(slice(None), 0)
+    differing = np.flatnonzero(has_twin & ~is_equal)[:_SAMPLE_ROWS]
+    if len(differing) < _ROWS_MIN:
+        return
+    for quarters in _ZONE_QUARTERS:
+        has_twin, is_equal = compared(differing, quarters * _QUARTER_NS)
+        if is_equal.sum() >= max(_ROWS_MIN, 0.9 * has_twin.sum()):
+            hours, minutes = divmod(abs(quarters) * 15, 60)
+            side = "earlier" if quarters > 0 else "later"
+            raise SettingsError(
+                f"expected rows that agree with the stored ones, found that they equal those of {hours}:{minutes:02} h "
+                f"{side}; check --timezone and --bar-time. If the file is right, {_REMEDY}"
+            )
+
+
+def _comparable(values: pa.ChunkedArray) -> Any:
+    return values.cast(pa.float64()).to_numpy()

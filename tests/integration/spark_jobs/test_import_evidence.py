@@ -1,0 +1,227 @@
+"""An import stores what a feed or a fetch stores, refuses contradictions, and counts what it leaves out."""
+
+import gzip
+import json
+from decimal import Decimal
+
+import pytest
+
+from ingestors.exchanges.derivatives import make_derivative
+from relay.errors import SettingsError
+from relay.protocol.kinds.registry import BOOK, FUNDING, OPEN_INTEREST, TICK
+from relay.protocol.ranges import Range
+from relay.protocol.tickers import parse_ticker
+from spark_jobs.imports.job import ImportRequest, import_files, run_import
+from tests.integration.spark_jobs.test_import_books import PERPETUAL, Lake
+from tests.integration.spark_jobs.test_import_kinds import LEVELS, missing, saved
+from tests.support.archives import MIDNIGHT, ArchiveLake, S
+from tests.unit.relay.files.test_kinds import HOUR, TRADED, T, table
+
+BYBIT = "BTC/USDT:USDT.BYBIT"
+OTHERS = ("BTC/USD:BTC.BYBIT", "BTC/USDT.BYBIT", "BTC/USDT.OKX", PERPETUAL)
+
+
+@pytest.fixture
+def lake(tmp_path):
+    return Lake(tmp_path)
+
+
+def checked(folder, name, content, ticker=None):
+    """Return the outcome of a dry run, which needs no tables."""
+    path = folder / name
+    path.write_bytes(content if isinstance(content, bytes) else content.encode())
+    return import_files(ImportRequest([path], ticker and parse_ticker(ticker)), None)
+
+
+def usdm_capture(tenths, *, has_trades):
+    """A quote every 100 ms, and perhaps a trade after every fifth."""
+    lines = [f"wss://fstream.binance.com/stream <-> {T // 1_000}"]
+    for n in tenths:
+        head = {"s": "BTCUSDT", "E": T + 100 * n, "T": T + 100 * n}
+        messages = [head | {"e": "bookTicker", "u": n + 1, "b": "5", "B": str(n + 1), "a": "6", "A": "1"}]
+        if has_trades and n % 5 == 4:
+            messages.append(head | {"e": "aggTrade", "a": n // 5 + 1, "p": "5", "q": "2", "m": True})
+        lines += [f"{(T + 100 * n + 7) / 1_000:.3f}: {json.dumps(one, separators=(',', ':'))}" for one in messages]
+    return "\n".join([*lines, ""])
+
+
+@pytest.mark.parametrize(
+    ("tenths", "has_trades", "reasons"),
+    [
+        ([*range(30), *range(330, 360)], False, ["quote silences of over 10 s, stored as gaps"]),
+        ([*range(30), *range(50, 80)], True, ["quote silences in which numbered messages are missing, stored as gaps"]),
+        ([*range(30), *range(80, 110)], False, []),
+    ],
+    ids=["long", "short with lost trades", "quiet"],
+)
+def test_quotes_do_not_bridge_a_hole_in_a_capture(tmp_path, tenths, has_trades, reasons):
+    outcome = checked(tmp_path, "capture", usdm_capture(tenths, has_trades=has_trades))
+    quotes = outcome.reports[0]
+    assert (quotes.files[0].rows, quotes.gap_count) == (60, len(reasons))
+    assert list(outcome.counts.get(PERPETUAL, ())) == reasons
+
+
+def test_cuts_in_a_real_capture_are_gaps_of_its_quotes_and_its_single_trades_are_counted(tmp_path, recorded_data):
+    kept = []
+    first = 0.0
+    with gzip.open(recorded_data / "books" / "binance-usdm-btcusdt-2024.gz", "rb") as lines:
+        for line in lines:
+            received = float(line.partition(b":")[0]) if line[:1].isdigit() else first
+            first = first or received
+            if received - first > 45:
+                break
+            if not (5 <= received - first < 7 or 10 <= received - first < 40):
+                kept.append(line)
+    outcome = checked(tmp_path, "capture", b"".join(kept))
+    assert [one.gap_count for one in outcome.reports if one.files[0].kind == "quote"] == [2]
+    [count] = [count for name, count in outcome.counts[PERPETUAL].items() if name.startswith("single trades")]
+    assert count == sum(b'"e":"trade"' in line for line in kept) > 0
+
+
+def test_what_no_adapter_reads_of_a_capture_is_counted(tmp_path):
+    other = f'{T // 1_000 + 1}: {{"e":"kline","s":"BTCUSDT"}}\n{T // 1_000 + 1}: {{"result":null,"id":1}}\n'
+    outcome = checked(tmp_path, "capture", usdm_capture(range(5), has_trades=False) + other + '"B":"7"}\n')
+    assert outcome.counts[""] == {"messages of the channel kline": 1, "damaged lines": 1}
+
+
+def test_a_captured_trade_has_the_values_of_a_live_one(lake):
+    trade = {"T": T, "s": "BTCUSDT", "S": "Buy", "v": "0.5", "p": "7.25", "i": "a-1", "BT": False, "seq": 91}
+    message = {"topic": "publicTrade.BTCUSDT", "type": "snapshot", "ts": T, "data": [trade]}
+    text = f"wss://stream.bybit.com/v5/public/linear <-> {T // 1_000}\n{T // 1_000 + 1}: {json.dumps(message)}\n"
+    lake.load(saved(lake, "capture", text))
+    rows = lake.rows(TICK, BYBIT).select(["quote_amount", "sequence", "exchange_trade_id"]).to_pylist()
+    assert rows == [{"quote_amount": Decimal("3.625"), "sequence": 91, "exchange_trade_id": "a-1"}]
+
+
+@pytest.mark.parametrize("ticker", [BYBIT, *(pytest.param(one, marks=pytest.mark.release) for one in OTHERS)])
+def test_an_archives_trades_are_the_same_by_fetch_and_by_import(tmp_path, ticker):
+    fetched = ArchiveLake(tmp_path / "fetched")
+    imported = ArchiveLake(tmp_path / "imported")
+    paths = []
+
+    def keep(name, packed):
+        paths.append(tmp_path / name)
+        paths[-1].write_bytes(packed)
+        return packed
+
+    fetched.change = keep
+    span = Range(MIDNIGHT + 3_600 * S, MIDNIGHT + 7_200 * S)
+    fetched.fetch_missing(ticker, "tick", span)
+    run_import(ImportRequest(paths, parse_ticker(ticker)), imported.settings.tables())
+    names = ["time_ns", "price", "amount", "quote_amount", "taker_buy", "exchange_trade_id", "sequence"]
+    ours, theirs = (one.rows(ticker, "tick").select(names).to_pylist() for one in (fetched, imported))
+    assert ours == [row for row in theirs if span.start_ns <= row["time_ns"] < span.end_ns] != []
+    if ticker == BYBIT:
+        fetched.fetch_missing(ticker, "tick", Range(MIDNIGHT, MIDNIGHT + 86_400 * S))
+        report = run_import(ImportRequest(paths[:1], parse_ticker(ticker)), fetched.settings.tables())
+        assert report.counts == {"already stored": len(theirs)}
+
+
+def test_a_quote_amount_that_no_column_holds_exactly_stays_null(lake):
+    rows = ("0.0000000001,0.0000000001", "99999999999,99999999999", "0.5,0.25")
+    text = table("time,price,amount", lambda n: f"{T + n},{rows[n]}", 3)
+    lake.load(saved(lake, "a.csv", text), "--ticker", "A/B.OTHER")
+    assert lake.rows(TICK, "A/B.OTHER")["quote_amount"].to_pylist() == [None, None, Decimal("0.125")]
+
+
+def test_misdated_rows_of_a_book_are_counted(tmp_path):
+    lines = LEVELS.splitlines(keepends=True)
+    for at in (100, 200):
+        time_us = (T + 500 * (at - 1)) * 1_000
+        lines[at] = lines[at].replace(str(time_us), str(time_us - 7_000_000), 1)
+    outcome = checked(tmp_path, "book.csv", "".join(lines), PERPETUAL)
+    assert [count for name, count in outcome.counts[PERPETUAL].items() if "timestamp" in name] == [2]
+    assert "2 gaps between the rows are not covered" in outcome.lines()
+
+
+def test_placeholders_are_missing_and_counted(lake):
+    path = saved(lake, "oi.csv", table("time,open_interest", lambda n: f"{T + 300_000 * n},{'0E-8' if n == 1 else 7}"))
+    with pytest.raises(SettingsError, match="leave out --complete"):
+        lake.load(path, "--ticker", PERPETUAL, "--complete")
+    report = lake.load(path, "--ticker", PERPETUAL)
+    assert (report["added"], report["skipped"], report["gaps"]) == (3, {"rows with 0 in place of a value": 1}, 1)
+    assert missing(lake, OPEN_INTEREST, T + 300_001, T + 300_001)
+    text = table("time,mark_price,open_interest", lambda n: f"{T + n},5,{n}")
+    [states] = checked(lake.folder, "states.csv", text, PERPETUAL).reports
+    assert [row["open_interest"] for row in states.files[0].first_rows] == [None, "1", "2", "3"]
+    assert states.skipped.total() == 1
+    live = make_derivative(PERPETUAL, time_ns=1, received_ns=2, mark_price="5", open_interest="0.00")
+    assert (live.mark_price, live.open_interest) == ("5", "")
+
+
+def test_settlements_in_local_time_do_not_double_the_proved_ones(lake):
+    head = "calc_time,funding_interval_hours,last_funding_rate"
+    lake.load(saved(lake, "a.csv", table(head, lambda n: f"{T + 8 * n * HOUR},8,0.0001", 30)), "--ticker", PERPETUAL)
+    local = saved(lake, "b.csv", table("time,funding_rate", lambda n: f"{T + (8 * n + 3) * HOUR},0.0001", 30))
+    with pytest.raises(SettingsError, match=r"found 29 from 2024-01-01T03:00.*--timezone"):
+        lake.load(local, "--ticker", PERPETUAL)
+    special = table("time,funding_rate,is_special", lambda _: f"{T + HOUR},0.01,true", 1)
+    assert lake.load(saved(lake, "c.csv", special), "--ticker", PERPETUAL)["added"] == 1
+    assert lake.load(local, "--ticker", PERPETUAL, "--replace")["replaced"] == 29
+    assert len(lake.rows(FUNDING, PERPETUAL)) == 32
+
+
+@pytest.mark.parametrize(
+    ("head", "cells"), [("open_interest", "{0}"), ("open,high,low,close,volume", "{0},{0},{0},{0},1")]
+)
+def test_rows_that_equal_the_stored_ones_of_another_hour_are_refused(lake, head, cells):
+    def shifted(hours):
+        text = table(f"time,{head}", lambda n: f"{T + hours * HOUR + 300_000 * n},{cells.format(100 + n)}", 100)
+        return saved(lake, f"{hours}.csv", text)
+
+    lake.load(shifted(0), "--ticker", PERPETUAL)
+    with pytest.raises(SettingsError, match="equal those of 3:00 h earlier; check --timezone"):
+        lake.load(shifted(3), "--ticker", PERPETUAL)
+
+
+@pytest.mark.parametrize(("step_ms", "order"), [(300, 1), (300_000, 1), (300_000, -1)])
+def test_daily_files_of_books_are_imported_one_after_another(lake, step_ms, order):
+    def line(n, kind):
+        data = {"s": "BTCUSDT", "b": [["5", str(n + 1)]], "a": [["6", "2"]], "u": 5_000 + n}
+        times = {"ts": T + n * step_ms + 5, "cts": T + n * step_ms}
+        return json.dumps({"topic": "orderbook.200.BTCUSDT", "type": kind, **times, "data": data}) + "\n"
+
+    def day(first):
+        deltas = (line(n, "delta") for n in range(first + 1, first + 11))
+        return saved(lake, f"{first}.data", "".join([line(first, "snapshot"), *deltas, line(first + 10, "snapshot")]))
+
+    days = [day(0), day(10)][::order]
+    outcomes = [lake.load(path, "--ticker", BYBIT)["series"][0]["outcome"] for path in (*days, days[0])]
+    assert outcomes == ["new", "new", "equal"]
+    books = lake.books(BYBIT, [(T + n * step_ms) * 10**6 + 1 for n in (9, 10, 11)])
+    assert [book.bids[0].amount for book in books] == [10, 11, 12]
+    assert len(lake.rows(BOOK, BYBIT)) > 20
+
+
+@pytest.mark.parametrize(
+    ("ticker", "content"),
+    [
+        ("BTC/USDT.BYBIT", f"id,timestamp,price,volume,side\n1,{T},82529.9,0.0045,sell,0\n"),
+        ("DOGE/USDT:USDT-260605.BYBIT", f"timestamp,symbol,side,size,price\n{T},DOGEUSDT-05JUN26,Buy,51,0.104\n"),
+        ("BTC/USD:BTC-250926.BYBIT", f"timestamp,symbol,side,size,price\n{T},BTCUSDU25,Buy,51,90000\n"),
+        ("BTC/USD:BTC-250704.DERIBIT", f"timestamp,symbol,side,size,price\n{T},BTC-4JUL25,Buy,50,90000\n"),
+        ("BTC/USDT.OKX", f"trade_id/撮合id,side/交易方向,size/数量,price/价格,created_time/成交时间\n7,buy,4,5,{T}\n"),
+    ],
+)
+def test_the_archives_own_names_and_headers_need_no_option(tmp_path, ticker, content):
+    assert checked(tmp_path, "a.csv", content.encode("gbk"), ticker).reports[0].counts["added"] == 1
+
+
+def test_deribits_saved_answers_keep_their_numbers_and_rates(tmp_path):
+    def answer(name, result):
+        return checked(tmp_path, name, json.dumps({"result": result}), "BTC/USD:BTC.DERIBIT").reports[0]
+
+    trade = {"amount": 10.0, "direction": "sell", "instrument_name": "BTC-PERPETUAL", "price": 5.5, "timestamp": T}
+    [file] = answer("a.json", {"trades": [trade | {"trade_id": "43", "trade_seq": 29}]}).files
+    assert (file.first_rows[0]["id"], file.unread_columns) == (29, ["trade_id"])
+    rates = [{"index_price": 5, "interest_1h": 0.25, "interest_8h": 0.5, "timestamp": T + n * HOUR} for n in range(3)]
+    report = answer("funding.json", rates)
+    assert (report.files[0].first_rows[0]["rate"], report.is_unproved) == ("0.25", False)
+    with pytest.raises(SettingsError, match="--kind funding"):
+        answer("b.json", rates)
+
+
+def test_bars_and_trades_are_imported_by_one_command(lake):
+    trades = saved(lake, "trades.csv", table("time,price,amount", lambda n: f"{T + n},10,2"))
+    reports = lake.load(saved(lake, "bars.csv", TRADED), trades, "--ticker", PERPETUAL)["reports"]
+    assert [(one["kind"], one["added"]) for one in reports] == [("bars", 4), ("trades", 4)]
