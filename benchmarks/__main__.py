@@ -34,6 +34,7 @@ NAMES = (
     "half_capacity",
     "mixed",
     "books",
+    "limits",
     "triggers",
     "spark_scaling",
     "rings",

@@ -43,6 +43,7 @@ nav:
       - docs/cluster.md
       - docs/reader.md
       - docs/sizing.md
+      - docs/limits.md
       - docs/performance.md
   - Reference:
       - docs/api.md

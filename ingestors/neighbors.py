@@ -1,7 +1,8 @@
 """Lets the ingestors of one machine stay within the limits that exchanges set for an address, together.
 
-Each keeps a file in a common folder with what it uses, and reads those of the others. The times in it are by the
-monotonic clock, which the processes and containers of a machine share.
+Each process keeps a file in a common folder with what it uses, and reads those of the others. The file stays when the
+process ends, because the exchange goes on counting its attempts. The times in it are by the monotonic clock, which the
+processes and containers of a machine share.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ import msgspec
 import structlog
 
 from ingestors.clock import Clock
+from ingestors.engine.budget import BudgetUse, HostBudget
 from ingestors.engine.connections.address import AddressUse
 from ingestors.exchanges.exchange import Exchange
 
@@ -24,13 +26,36 @@ __all__ = ["share_address"]
 _LOG = structlog.get_logger(__name__)
 _EVERY_NS = 250_000_000
 _GONE_NS = 10 * 10**9
+_KEPT_NS = 900 * 10**9
+"""Longer than any window in which an exchange counts."""
 
 
 class _Note(msgspec.Struct):
-    """What one ingestor uses, by exchange and socket host."""
+    """What one ingestor uses: by exchange and socket host, and by exchange and segment for REST."""
 
     written_ns: int
     exchanges: dict[str, dict[str, AddressUse]]
+    budgets: dict[str, dict[str, BudgetUse]] = {}
+    wall_ns: int = 0
+    has_ended: bool = False
+
+    @property
+    def matters_until_ns(self) -> int:
+        pauses = [use.paused_until_ns for uses in self.exchanges.values() for use in uses.values()]
+        bans = [max(use) for uses in self.budgets.values() for use in uses.values()]
+        return max([self.written_ns + _KEPT_NS, *pauses, *bans])
+
+    def ended(self, now: _Note) -> _Note:
+        """Return what still counts. A reboot resets the one clock, and the other may have been set back."""
+        age_ns = max(0, now.wall_ns - self.wall_ns, now.written_ns - self.written_ns)
+        shift_ns = now.written_ns - age_ns - self.written_ns
+        exchanges = {
+            name: {host: use.ended(shift_ns) for host, use in uses.items()} for name, uses in self.exchanges.items()
+        }
+        budgets = {
+            name: {part: use.shifted(shift_ns) for part, use in uses.items()} for name, uses in self.budgets.items()
+        }
+        return _Note(self.written_ns + shift_ns, exchanges, budgets, has_ended=True)
 
 
 async def share_address(
@@ -39,46 +64,78 @@ async def share_address(
     """Keep the budgets of the exchanges in step with those of the other ingestors, until it is cancelled."""
     if folder is None:
         return
-    path = folder / f"{hashlib.sha256(ingestor_id.encode()).hexdigest()[:16]}.json"
+    path = folder / f"{hashlib.sha256(ingestor_id.encode()).hexdigest()[:16]}-{clock.wall_ns()}.json"
+    # Not on a thread: no request may go before the earlier ones are known.
+    own = _note_of(exchanges, clock)
+    _apply(_read_others(path, own), exchanges, own.written_ns)
     is_reported = False
     try:
         while True:
-            uses = {name: {host: one.use for host, one in x.addresses.items()} for name, x in exchanges.items()}
-            own = _Note(clock.monotonic_ns(), uses)
+            own = _note_of(exchanges, clock)
             try:
-                await asyncio.to_thread(_write, path, own)
+                await asyncio.to_thread(_write, path, own, ".draft")
             except OSError as error:
                 if not is_reported:
                     _LOG.warning("address_not_shared", folder=str(folder), reason=error.strerror)
                 is_reported = True
-            _apply(await asyncio.to_thread(_read_others, path, own.written_ns), exchanges)
+            _apply(await asyncio.to_thread(_read_others, path, own), exchanges, clock.monotonic_ns())
             await clock.sleep_ns(_EVERY_NS)
     finally:
+        last = _note_of(exchanges, clock)
+        last.has_ended = True
         with suppress(OSError):
-            path.unlink()
+            # A thread may still be writing the other draft.
+            _write(path, last, ".last")
 
 
-def _write(path: Path, note: _Note) -> None:
+def _budgets_of(exchange: Exchange) -> dict[str, HostBudget]:
+    parts = {"": exchange, **exchange.segments}
+    return {name: part.gate.budget for name, part in parts.items() if part.gate is not None}
+
+
+def _note_of(exchanges: Mapping[str, Exchange], clock: Clock) -> _Note:
+    return _Note(
+        clock.monotonic_ns(),
+        {name: {host: one.use for host, one in exchange.addresses.items()} for name, exchange in exchanges.items()},
+        {name: {part: one.use for part, one in _budgets_of(exchange).items()} for name, exchange in exchanges.items()},
+        clock.wall_ns(),
+    )
+
+
+def _write(path: Path, note: _Note, draft_suffix: str) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
-    draft = path.with_suffix(".draft")
+    draft = path.with_suffix(draft_suffix)
     draft.write_bytes(msgspec.json.encode(note))
     draft.replace(path)
 
 
-def _read_others(path: Path, now_ns: int) -> list[_Note]:
+def _read_others(path: Path, own: _Note) -> list[_Note]:
+    """Return the notes that still matter, and remove the others."""
     notes = []
     for other in path.parent.glob("*.json"):
-        if other != path:
-            with suppress(OSError, msgspec.DecodeError):
-                notes.append(msgspec.json.decode(other.read_bytes(), type=_Note))
-    return [note for note in notes if abs(now_ns - note.written_ns) < _GONE_NS]
+        if other == path:
+            continue
+        with suppress(OSError, msgspec.DecodeError):
+            note = msgspec.json.decode(other.read_bytes(), type=_Note)
+            is_predecessor = other.stem.partition("-")[0] == path.stem.partition("-")[0]
+            if note.has_ended or is_predecessor or abs(own.written_ns - note.written_ns) >= _GONE_NS:
+                note = note.ended(own)
+            if note.matters_until_ns > own.written_ns:
+                notes.append(note)
+            else:
+                other.unlink()
+    return notes
 
 
-def _apply(notes: list[_Note], exchanges: Mapping[str, Exchange]) -> None:
+def _apply(notes: list[_Note], exchanges: Mapping[str, Exchange], now_ns: int) -> None:
     for name, exchange in exchanges.items():
-        others = [note.exchanges[name] for note in notes if name in note.exchanges]
-        for part in (exchange, *exchange.segments.values()):
-            if part.gate is not None:
-                part.gate.budget.sharers = 1 + len(others)
+        others = [note for note in notes if name in note.exchanges]
+        running = [note.exchanges[name] for note in others if not note.has_ended]
+        ended = [note.exchanges[name] for note in others if note.has_ended]
+        for part, budget in _budgets_of(exchange).items():
+            budget.sharers = 1 + len(running)
+            for note in others:
+                if (use := note.budgets.get(name, {}).get(part)) is not None:
+                    budget.inherit(use, now_ns, has_ended=note.has_ended)
         for host, address in exchange.addresses.items():
-            address.share([uses[host] for uses in others if host in uses])
+            address.share([one[host] for one in running if host in one], [one[host] for one in ended if host in one])

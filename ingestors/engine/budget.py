@@ -4,17 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from relay.protocol.backoff import backoff_ns
 from relay.protocol.periods import NANOSECONDS
 
-__all__ = ["BACKOFF_FIRST_NS", "BACKOFF_MAX_NS", "MINUTE_NS", "BudgetLimits", "HostBudget", "Jitter"]
+__all__ = ["BACKOFF_FIRST_NS", "BACKOFF_MAX_NS", "MINUTE_NS", "BudgetLimits", "BudgetUse", "HostBudget", "Jitter"]
 
 MINUTE_NS = 60 * NANOSECONDS
 BACKOFF_FIRST_NS = 5 * NANOSECONDS
 BACKOFF_MAX_NS = 60 * NANOSECONDS
 _MARGIN_SHARE = 10
 """1/N of a minute's weight is left to other programs on the same address."""
+_LEAD_SHARE = 4
+"""1/N of a minute's weight may be used at its start. The rest becomes free evenly."""
+_OBSERVED_NS = 15 * NANOSECONDS
+_CLOSE_NS = NANOSECONDS // 2
+"""Between two answers that are further apart, other programs may have used much."""
 
 Jitter = Callable[[int], int]
 """Returns a whole number of [0, n)."""
@@ -32,12 +38,33 @@ class BudgetLimits:
         assert self.weight_per_minute > 0  # noqa: S101 - relations of bounds
 
 
+class _Report(NamedTuple):
+    minute: int
+    weight: int
+    time_ns: int
+
+
+class BudgetUse(NamedTuple):
+    """What a process leaves to the next: when its bucket is full again, and the ends of a pause and of a ban."""
+
+    full_ns: int = 0
+    paused_until_ns: int = 0
+    banned_until_ns: int = 0
+
+    def shifted(self, shift_ns: int) -> BudgetUse:
+        """Return it with its times moved."""
+        return BudgetUse(*(time_ns and time_ns + shift_ns for time_ns in self))
+
+
 class HostBudget:
     """Token bucket with one shared pause.
 
     A refused request (429) pauses every caller until the time that the host named, or a growing back-off with
     jitter; afterwards the bucket starts empty, so that waiting callers go one by one. A ban (418) is kept apart:
     callers ask :meth:`banned_ns` and give their jobs back instead of waiting.
+
+    Where the host reports what the address has used in its minute, that total may only rise along a line. So no
+    request waits for the next minute, and whatever another program uses is given up to it.
 
     Args:
         limits: until the host reports its own.
@@ -58,7 +85,13 @@ class HostBudget:
         self._weights: dict[str, int] = {}
         self._in_flight = 0
         self._was_alone = False
-        self._used: tuple[int, int] | None = None
+        self._used: _Report | None = None
+        self._differences: dict[str, int] = {}
+        self._reported_weight = 0
+        self._own_weight = 0
+        self._first_report: _Report | None = None
+        """The first of this minute, less all that this process had used."""
+        self._others_per_minute = 0
         self._minute_end_ns: int | None = None
         self._minute_weight = 0
         self.sharers = 1
@@ -67,6 +100,37 @@ class HostBudget:
     def limits(self) -> BudgetLimits:
         """The limits in force."""
         return self._limits
+
+    @property
+    def usable_per_minute(self) -> int:
+        """The weight that this process can use in a minute, if no other program takes any."""
+        return self._rate() if self._minute_end_ns is None else self._allowed()
+
+    @property
+    def part_per_minute(self) -> int:
+        """The weight of a minute, split evenly among the processes at this address."""
+        return max(1, self._limits.weight_per_minute // self.sharers)
+
+    @property
+    def free_per_minute(self) -> int:
+        """What other programs have lately left of :attr:`usable_per_minute`; at least a tenth."""
+        return max(self.usable_per_minute - self._others_per_minute, self.usable_per_minute // 10)
+
+    @property
+    def use(self) -> BudgetUse:
+        """What outlasts this process."""
+        lacking = max(0, self._burst() * MINUTE_NS - self._tokens)
+        full_ns = 0 if self._refilled_ns is None else self._refilled_ns + lacking // self._rate()
+        return BudgetUse(full_ns, self._paused_until_ns, self._banned_until_ns)
+
+    def inherit(self, use: BudgetUse, now_ns: int, *, has_ended: bool) -> None:
+        """Obey what another process at this address was told. If it has ended, go on with its bucket."""
+        self._paused_until_ns = max(self._paused_until_ns, use.paused_until_ns)
+        self._banned_until_ns = max(self._banned_until_ns, use.banned_until_ns)
+        if has_ended and use.full_ns > now_ns and self._used is None:
+            self._refill(now_ns)
+            left = self._burst() * MINUTE_NS - (use.full_ns - now_ns) * self._rate()
+            self._tokens = min(self._tokens, max(0, left))
 
     def set_limits(self, limits: BudgetLimits) -> None:
         """Take limits that the host or the settings give."""
@@ -81,19 +145,24 @@ class HostBudget:
         """Return how long a request of this weight must wait; 0 when it may go now."""
         self._refill(now_ns)
         pause_ns = max(0, self._paused_until_ns - now_ns)
-        allowed = self._limits.weight_per_minute - self._limits.weight_per_minute // _MARGIN_SHARE
-        if self._minute_end_ns is not None and self._minute_weight and self._minute_weight + weight > allowed:
-            pause_ns = max(pause_ns, self._minute_end_ns - now_ns)
+        if self._minute_weight:
+            pause_ns = max(pause_ns, self._line_wait_ns(weight, now_ns, lead=self._allowed() // _LEAD_SHARE))
         lacking = min(weight, self._burst()) * MINUTE_NS - self._tokens
         if lacking <= 0:
             return pause_ns
         return max(pause_ns, -(-lacking // self._rate()))
+
+    def spare_wait_ns(self, weight: int, now_ns: int) -> int:
+        """Return how long a request must wait to use only what no process at this address has a better use for."""
+        self._refill(now_ns)
+        return self._line_wait_ns(weight, now_ns, lead=0)
 
     def take(self, weight: int, now_ns: int) -> None:
         """Spend the weight of a request that goes now."""
         self._refill(now_ns)
         self._tokens -= weight * MINUTE_NS
         self._minute_weight += weight
+        self._own_weight += weight
         self._was_alone = self._in_flight == 0
         self._in_flight += 1
 
@@ -110,9 +179,11 @@ class HostBudget:
         minute = (now_ns if host_ns is None else host_ns) // MINUTE_NS
         if host_ns is not None:
             self._count_minute(used_weight, end_ns=now_ns + MINUTE_NS - host_ns % MINUTE_NS)
-        if alone and self._used is not None and self._used[0] == minute and used_weight > self._used[1]:
-            self._weights[endpoint] = used_weight - self._used[1]
-        self._used = (minute, used_weight)
+        self._watch_others(_Report(minute, used_weight - self._own_weight, now_ns))
+        last = self._used
+        if alone and last is not None and last.minute == minute and used_weight > last.weight:
+            self._learn(endpoint, used_weight - last.weight, is_close=now_ns - last.time_ns <= _CLOSE_NS)
+        self._used = _Report(minute, used_weight, now_ns)
         left = max(0, self._limits.weight_per_minute - used_weight)
         self._tokens = min(self._tokens, left * MINUTE_NS)
 
@@ -146,6 +217,32 @@ class HostBudget:
         """Return how long the host's ban still lasts, 0 when there is none."""
         return max(0, self._banned_until_ns - now_ns)
 
+    def _learn(self, endpoint: str, difference: int, *, is_close: bool) -> None:
+        """Take the rise of the address's count. It includes what others have used, so it is only an upper bound."""
+        is_repeated = is_close and self._differences.get(endpoint) == difference
+        if is_repeated or difference < self._weights.get(endpoint, 0):
+            self._weights[endpoint] = difference
+        if is_close:
+            self._differences[endpoint] = difference
+
+    def _watch_others(self, report: _Report) -> None:
+        first = self._first_report
+        if first is None or first.minute != report.minute:
+            self._first_report = report
+        elif (elapsed_ns := report.time_ns - first.time_ns) >= _OBSERVED_NS:
+            self._others_per_minute = max(0, report.weight - first.weight) * MINUTE_NS // elapsed_ns
+
+    def _allowed(self) -> int:
+        return self._limits.weight_per_minute - self._limits.weight_per_minute // _MARGIN_SHARE
+
+    def _line_wait_ns(self, weight: int, now_ns: int, *, lead: int) -> int:
+        """Return when a line from ``lead`` at the minute's start to all that is allowed at its end has room."""
+        if self._minute_end_ns is None:
+            return 0
+        allowed = self._allowed()
+        left = max(0, allowed - self._minute_weight - weight)
+        return max(0, self._minute_end_ns - left * MINUTE_NS // (allowed - lead) - now_ns)
+
     def _rate(self) -> int:
         return self._share_of(self._limits.weight_per_minute)
 
@@ -159,16 +256,17 @@ class HostBudget:
         ahead_ns = MINUTE_NS if self._minute_end_ns is None else end_ns - self._minute_end_ns
         if ahead_ns > MINUTE_NS // 2:
             self._minute_end_ns = end_ns
-            self._minute_weight = used_weight
+            self._minute_weight = self._reported_weight = used_weight
         elif ahead_ns > -MINUTE_NS // 2:
-            # Our own count includes requests that are still on their way.
             self._minute_end_ns = end_ns
-            self._minute_weight = max(self._minute_weight, used_weight)
+            self._reported_weight = max(self._reported_weight, used_weight)
+            # Our own count includes requests that are still on their way.
+            self._minute_weight = max(self._reported_weight, self._minute_weight if self._in_flight else 0)
 
     def _refill(self, now_ns: int) -> None:
         if self._minute_end_ns is not None and now_ns >= self._minute_end_ns:
             self._minute_end_ns = now_ns + MINUTE_NS - (now_ns - self._minute_end_ns) % MINUTE_NS
-            self._minute_weight = 0
+            self._minute_weight = self._reported_weight = 0
         if self._refilled_ns is None:
             self._refilled_ns = now_ns
         elapsed_ns = max(0, now_ns - self._refilled_ns)

@@ -40,6 +40,7 @@ __all__ = [
     "Ordering",
     "PastSide",
     "RestSide",
+    "ShallowSnapshots",
     "SteadyState",
     "TradeStream",
 ]
@@ -109,17 +110,37 @@ class LocalNumbers(NamedTuple):
         return trades[-1].number if trades else None
 
 
+class ShallowSnapshots(NamedTuple):
+    """Cheap snapshots of few levels, from which quiet books start while many wait.
+
+    Attributes:
+        has_asked: returns whether a recorded URL is that of such a request.
+    """
+
+    fetch: Callable[[Listing], Awaitable[BookChange]]
+    levels: int
+    weight: int
+    has_asked: Callable[[str], bool]
+
+
 @dataclass(frozen=True)
 class BookSync:
     """The ordering of a protocol that returns ``BookChange`` events. For the kind "quote", the book gives the quotes.
 
     Attributes:
         fetch: gets a snapshot by REST. Without it, one comes on the stream after each subscription.
+        weight: of that request.
         turns: of all books that use this ordering.
     """
 
     fetch: Callable[[Listing], Awaitable[BookChange]] | None = None
-    turns: SnapshotTurns = field(default_factory=SnapshotTurns, init=False, compare=False)
+    weight: int = 0
+    shallow: ShallowSnapshots | None = None
+    turns: SnapshotTurns = field(init=False, compare=False)
+
+    def __post_init__(self) -> None:
+        least = self.weight if self.shallow is None else self.shallow.weight
+        object.__setattr__(self, "turns", SnapshotTurns((self.weight, least)))
 
 
 @dataclass(frozen=True)
@@ -142,7 +163,7 @@ class BestPrices(NamedTuple):
     Attributes:
         fetch: returns the quotes of those markets that the exchange has.
         markets_max: of one request; None for any number.
-        pause_ns: between two requests.
+        pause_ns: between two requests, beside what the host's budget imposes.
         has_amounts: REST and the channel of quotes both follow the exact amounts.
     """
 

@@ -6,18 +6,18 @@ import asyncio
 import contextlib
 from collections import Counter
 from collections.abc import Callable, Iterator
+from contextvars import ContextVar
 from dataclasses import replace
 
 from ingestors.clock import Clock
-from ingestors.engine.budget import MINUTE_NS, HostBudget
+from ingestors.engine.budget import HostBudget
 from ingestors.engine.outcomes import UNEXPLAINED_403_MAX, CallOutcome, ExchangeError, OutcomeKind, blocked
+from ingestors.engine.request_plan import Need, RequestPlan, Ticket
 from relay.observability import Counters
 
-__all__ = ["HostGate", "optional_endpoint"]
+__all__ = ["HostGate", "needed_as", "optional_endpoint"]
 
-
-_BACKGROUND_SHARE = 3
-"""Background requests get 1/N of the budget."""
+_NEED = ContextVar("need", default=Need.FETCH)
 
 
 class HostGate:
@@ -34,11 +34,8 @@ class HostGate:
         self._clock = clock
         self._counters = counters
         self._setting = setting
-        self._queue = asyncio.Lock()
-        self._background_queue = asyncio.Lock()
-        self._background_due_ns = 0
-        self.background_pause_ns = 0
-        """The longest pause that a background request has called for."""
+        self.plan = RequestPlan(budget)
+        self._parked: dict[Ticket, asyncio.Event] = {}
         self._unexplained = Counter[str]()
         self.budget = budget
         self.host = name
@@ -48,27 +45,27 @@ class HostGate:
         self.on_answer: Callable[[str, bytes], None] | None = None
         """Called with the URL and body of every answer."""
 
-    async def admit(self, weight: int, *, is_background: bool = False) -> None:
-        """Wait for the budget, first come first served.
+    async def admit(self, weight: int) -> None:
+        """Wait for the budget, in the class that :func:`needed_as` has set.
 
         Raises:
             ExchangeError: BANNED, without a request, for as long as a ban lasts.
         """
-        if is_background:
-            await self._pace_background(weight)
-        async with self._queue:
-            while True:
-                now_ns = self._clock.monotonic_ns()
-                if banned_ns := self.budget.banned_ns(now_ns):
-                    raise ExchangeError(
-                        CallOutcome(OutcomeKind.BANNED, f"{self.host} has banned this address", banned_ns)
-                    )
-                wait_ns = self.budget.wait_ns(weight, now_ns)
-                if wait_ns == 0:
-                    self.budget.take(weight, now_ns)
-                    return
+        ticket = self.plan.add(_NEED.get(), weight, self._clock.monotonic_ns())
+        try:
+            if (wait_ns := self._wait_ns(ticket)) != 0:
                 self._counters.add(f"{self._name}.waits")
-                await self._clock.sleep_ns(wait_ns)
+            while wait_ns != 0:
+                if wait_ns is None:
+                    await self._parked.setdefault(ticket, asyncio.Event()).wait()
+                else:
+                    await self._clock.sleep_ns(wait_ns)
+                wait_ns = self._wait_ns(ticket)
+            self.plan.take(ticket, self._clock.monotonic_ns())
+        finally:
+            self._parked.pop(ticket, None)
+            self.plan.remove(ticket, self._clock.monotonic_ns())
+            self._wake_firsts()
 
     def check(self, outcome: CallOutcome, endpoint: str = "") -> None:
         """Apply an outcome to the whole host.
@@ -99,13 +96,26 @@ class HostGate:
             self.budget.ban(outcome.wait_ns or 0, now_ns)
         raise ExchangeError(outcome)
 
-    async def _pace_background(self, weight: int) -> None:
-        async with self._background_queue:
-            if (wait_ns := self._background_due_ns - self._clock.monotonic_ns()) > 0:
-                await self._clock.sleep_ns(wait_ns)
-            interval_ns = _BACKGROUND_SHARE * weight * MINUTE_NS // self.budget.limits.weight_per_minute
-            self.background_pause_ns = max(self.background_pause_ns, interval_ns)
-            self._background_due_ns = self._clock.monotonic_ns() + interval_ns
+    def _wait_ns(self, ticket: Ticket) -> int | None:
+        now_ns = self._clock.monotonic_ns()
+        if banned_ns := self.budget.banned_ns(now_ns):
+            raise ExchangeError(CallOutcome(OutcomeKind.BANNED, f"{self.host} has banned this address", banned_ns))
+        return self.plan.wait_ns(ticket, now_ns)
+
+    def _wake_firsts(self) -> None:
+        for first in self.plan.firsts:
+            if (event := self._parked.pop(first, None)) is not None:
+                event.set()
+
+
+@contextlib.contextmanager
+def needed_as(need: Need) -> Iterator[None]:
+    """Give the requests that are made inside a class. The adapters between need not know of it."""
+    token = _NEED.set(need)
+    try:
+        yield
+    finally:
+        _NEED.reset(token)
 
 
 @contextlib.contextmanager

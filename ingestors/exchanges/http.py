@@ -133,7 +133,6 @@ class HostClient:
         weight: int = 1,
         endpoint: str = "",
         headers: Mapping[str, str] | None = None,
-        is_background: bool = False,
         body: Mapping[str, object] | None = None,
     ) -> JsonResponse:
         """GET and decode JSON, after waiting for the budget.
@@ -143,7 +142,6 @@ class HostClient:
             weight: of the endpoint as documented; the learned one wins.
             endpoint: name under which its weight is learned and its refusals are counted, else the path.
             headers: beside the usual ones.
-            is_background: one of many requests that must leave most of the budget to others.
             body: sent as JSON with POST, for an exchange that takes its queries that way.
 
         Raises:
@@ -152,7 +150,7 @@ class HostClient:
         endpoint = endpoint or path
 
         async def ask(base_url: str) -> JsonResponse:
-            await self.gate.admit(self.budget.weight_of(endpoint, weight), is_background=is_background)
+            await self.gate.admit(self.budget.weight_of(endpoint, weight))
             outcome, response = await self._request(base_url + path, params, endpoint, headers, body)
             self.gate.check(outcome, endpoint)
             return response

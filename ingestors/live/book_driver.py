@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 import structlog
 
@@ -11,10 +11,13 @@ from ingestors.engine.feeds.books import BookAction, BookEngine
 from ingestors.engine.feeds.values import BadTrade, BookChange, Carried, Connected, Disconnected, SocketEvent, Stalled
 from ingestors.engine.values import Listing, ListingStatus
 from ingestors.exchanges.definition import BookSync
+from ingestors.exchanges.host_gate import needed_as
+from ingestors.exchanges.snapshot_turns import BookDemand
 from ingestors.exchanges.trade_parsing import Scale
 from ingestors.live.feed import FeedDependencies
 from relay.errors import RelayError
 from relay.protocol.books.journal import BookJournal
+from relay.protocol.books.levels import UNBOUNDED
 
 __all__ = ["BookDriver"]
 
@@ -29,6 +32,7 @@ class BookDriver:
         resubscribe: makes the exchange start the ticker again.
         on_fetched: called when a fetch has ended, with or without success.
         is_shadow: returns whether another attempt has the book.
+        leave_lane: gives the book back to the engine.
     """
 
     def __init__(
@@ -41,8 +45,9 @@ class BookDriver:
         on_fetched: Callable[[], None] = lambda: None,
         *,
         is_shadow: Callable[[], bool] = lambda: False,
+        leave_lane: Callable[[], None] = lambda: None,
     ) -> None:
-        self._is_shadow = is_shadow
+        self._leave_lane = leave_lane
         self._on_fetched = on_fetched
         scale = Scale.of(listing)
         self._listing = listing
@@ -57,13 +62,27 @@ class BookDriver:
         )
         self._fetching: asyncio.Task[None] | None = None
         self._is_requesting = False
-        self._missed = 0
+        self._usual_size = 0
+        self._demand = BookDemand(shared.monotonic_ns(), is_shadow)
+        if sync.fetch is not None:
+            sync.turns.add(self._demand)
+
+    @property
+    def is_due(self) -> bool:
+        """Whether :meth:`on_timer` may have something to do."""
+        return self.engine.has_deadline or self._may_deepen()
+
+    def on_taken(self, count: int) -> None:
+        """A lane has applied so many deltas."""
+        self._demand.size += count * self._usual_size
 
     def on_event(self, event: SocketEvent) -> None:
         """Take what the ticker's socket delivered."""
         engine = self.engine
         if type(event) is BookChange:
-            self._missed = self._missed + 1 if engine.journal.levels is None else 0
+            size = len(event.bids) + len(event.asks or b"")
+            self._demand.size += size
+            self._usual_size = (7 * (self._usual_size or size) + size) // 8
             if event.time_ns - event.received_ns > _AHEAD_NS_MAX:
                 engine.fail("the exchange's time is more than 10 minutes ahead of this clock", event.received_ns)
             else:
@@ -84,8 +103,31 @@ class BookDriver:
 
     def on_timer(self, status: ListingStatus) -> None:
         """Do what is due."""
-        if not self.engine.has_deadline:
-            return
+        if self.engine.has_deadline:
+            self._meet_deadline(status)
+        if not self.engine.has_deadline and self._may_deepen():
+            self._begin_fetch(is_deepening=True)
+
+    def stop(self) -> None:
+        """End the book."""
+        if self._fetching is not None:
+            self._fetching.cancel()
+        self._sync.turns.remove(self._demand)
+        self.engine.on_disconnected("the feed has ended", self._shared.wall_ns())
+
+    def _may_deepen(self) -> bool:
+        """A second snapshot of a book that has no time yet would begin a new run."""
+        is_idle = self._fetching is None or self._fetching.done()
+        return is_idle and self._is_shallow() and self.engine.journal.is_dated
+
+    def _is_shallow(self) -> bool:
+        """Return whether it is valid, and a deeper snapshot would widen its range."""
+        shallow = self._sync.shallow
+        journal = self.engine.journal
+        is_cut = shallow is not None and self.engine.limit == shallow.levels and journal.bounds != UNBOUNDED
+        return is_cut and journal.levels is not None
+
+    def _meet_deadline(self, status: ListingStatus) -> None:
         now_ns = self._shared.wall_ns()
         if not self._is_requesting:
             self.engine.on_unrequested(now_ns)
@@ -93,21 +135,38 @@ class BookDriver:
         if action is BookAction.RESUBSCRIBE:
             self._resubscribe()
         elif action is BookAction.FETCH:
-            self._fetching = asyncio.get_running_loop().create_task(self._fetch())
+            self._begin_fetch(is_deepening=False)
 
-    def stop(self) -> None:
-        """End the book."""
-        if self._fetching is not None:
-            self._fetching.cancel()
-        self.engine.on_disconnected("the feed has ended", self._shared.wall_ns())
+    def _begin_fetch(self, *, is_deepening: bool) -> None:
+        earlier = self._fetching
+        if earlier is not None:
+            # If it still waits, it was to deepen the book, which now has a greater need.
+            earlier.cancel()
+        self._demand.is_deepening = is_deepening
+        self._demand.has_depth = self.engine.journal.levels is not None and not self._is_shallow()
+        self._fetching = asyncio.get_running_loop().create_task(self._take_turn(earlier))
 
-    async def _fetch(self) -> None:
-        if self._sync.fetch is None:
-            return
+    async def _take_turn(self, earlier: asyncio.Task[None] | None) -> None:
+        if earlier is not None and not earlier.done():
+            await asyncio.wait([earlier])
+        demand = self._demand
+        turns = self._sync.turns
+        fetch = self._sync.fetch
+        async with turns.turn(demand, self._shared.monotonic_ns) as need:
+            if demand.is_deepening:
+                self._leave_lane()
+                if not self._is_shallow() or not self.engine.begin_refresh():
+                    return
+            if self._sync.shallow is not None and not turns.is_full_depth(demand):
+                fetch = self._sync.shallow.fetch
+            if fetch is not None:
+                with needed_as(need):
+                    await self._fetch(fetch)
+
+    async def _fetch(self, fetch: Callable[[Listing], Awaitable[BookChange]]) -> None:
+        self._is_requesting = True
         try:
-            async with self._sync.turns.turn(lambda: (not self._is_shadow(), self._missed)):
-                self._is_requesting = True
-                snapshot = await self._sync.fetch(self._listing)
+            snapshot = await fetch(self._listing)
         except Exception as error:  # noqa: BLE001 - the engine must hear of every failure, or it would wait for ever
             _LOG.warning(
                 "book_snapshot_failed",

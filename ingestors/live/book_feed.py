@@ -74,7 +74,14 @@ class BookFeed(Feed):
             amount_unit=self._amount_unit(),
         )
         self._driver = BookDriver(
-            listing, self._journal, sync, shared, resubscribe, self._wake, is_shadow=lambda: self.is_shadow
+            listing,
+            self._journal,
+            sync,
+            shared,
+            resubscribe,
+            self._wake,
+            is_shadow=lambda: self.is_shadow,
+            leave_lane=self._leave_lane,
         )
         self._depths: dict[bytes, _Depth] = {}
         self._joiners: dict[bytes, None] = {}
@@ -189,7 +196,7 @@ class BookFeed(Feed):
 
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
         self._leave_lane()
-        if self._driver.engine.has_deadline:
+        if self._driver.is_due:
             self._wake()
         self._check(self._shared.monotonic_ns())
         if wall_ns:
@@ -285,6 +292,7 @@ class BookFeed(Feed):
         for messages, count in records:
             self._batch.add_framed(messages, count)
             taken += count
+        self._driver.on_taken(taken)
         self._driver.engine.advance(RunState._make(state), received_ns)
         if self._driver.engine.has_deadline:
             self._wake()

@@ -243,7 +243,6 @@ class LiveConnections:
         self._backlog.put(partial(self._on_pong, ping_number), number, [], received_ns)
 
     def socket_ended(self, number: int, text: str) -> None:
-        self._address.disconnect((self, number))
         self._note_end(number, text)
         if self._sockets.pop(number, None) is None:
             return
@@ -257,12 +256,12 @@ class LiveConnections:
         if (kept := self._kept.pop(number, None)) is not None:
             kept.ended(text)
 
-    def _on_read(self, number: int, received_ns: int) -> bool:
+    def _on_read(self, number: int, received_ns: int, messages: int = 0) -> bool:
         waited_ns = max(0, self._clock.wall_ns() - received_ns)
-        return self._plan.on_read(number, self._clock.monotonic_ns() - waited_ns)
+        return self._plan.on_read(number, self._clock.monotonic_ns() - waited_ns, messages)
 
     def _on_messages(self, number: int, messages: list[bytes], received_ns: int) -> None:
-        is_prompt = self._on_read(number, received_ns)
+        is_prompt = self._on_read(number, received_ns, len(messages))
         if self._batched is not None and self.lanes is None and len(messages) > 1:
             with self._batched():
                 for data in messages:
@@ -360,9 +359,7 @@ class LiveConnections:
         self._paths[number] = command.path
         socket = LiveSocket(number, self, wall_ns=self._clock.wall_ns, bounds=self._bounds)
         try:
-            while wait_ns := self._address.connect_wait_ns(self._clock.monotonic_ns()):
-                await self._clock.sleep_ns(wait_ns)
-            outcome = self._address.connect((self, number), self._clock.monotonic_ns()) or await open_socket(
+            outcome = await open_socket(
                 socket,
                 self._base_url + command.path,
                 wall_ns=self._clock.wall_ns(),
@@ -380,16 +377,16 @@ class LiveConnections:
             del self._paths[number]
         if outcome is None:
             return
-        self._address.disconnect((self, number))
         self._unexplained = self._unexplained + 1 if outcome.is_unexplained_403 else 0
         if outcome.kind is OutcomeKind.BLOCKED or self._unexplained > UNEXPLAINED_403_MAX:
             outcome = blocked(outcome, host=self._host, setting=self._setting, advice=self._advice)
         self._counters.add(f"{self._prefix}.connects.failed")
-        _LOG.warning("socket_refused", exchange=self._exchange, kind=str(outcome.kind), reason=outcome.message)
+        # An outage is probed every second.
+        if not outcome.is_unreachable or outcome.message != self._address.gate.failure:
+            _LOG.warning("socket_refused", exchange=self._exchange, kind=str(outcome.kind), reason=outcome.message)
         self._execute(self._plan.on_open_failed(number, outcome, self._clock.monotonic_ns()))
 
     def _close(self, command: CloseSocket) -> None:
-        self._address.disconnect((self, command.connection))
         self._note_end(command.connection, command.text)
         socket = self._sockets.pop(command.connection, None)
         opening = self._opening.pop(command.connection, None)

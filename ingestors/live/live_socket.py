@@ -22,6 +22,8 @@ from ingestors.live.frame_splitter import FrameSplitter
 __all__ = ["LiveSocket", "SocketBounds", "SocketOwner", "open_socket"]
 
 _OPEN_SECONDS = 15
+_TCP_SECONDS = 5
+"""After that the system repeats its attempts so rarely that it would miss the network's return."""
 _CLOSE_SECONDS = 1
 _NEXT_ADDRESS_SECONDS = 0.25
 """RFC 8305: how long an address may take before the next one is tried beside it."""
@@ -217,6 +219,14 @@ async def open_socket(
         proxy_url: empty for the proxy of the environment.
     """
     proxy = proxy_for(url, proxy_url)
+    has_connected = False
+
+    async def connect(target: WSParsedURL) -> sockets.socket:
+        nonlocal has_connected
+        connected = await _connect(target)
+        has_connected = True
+        return connected
+
     try:
         async with asyncio.timeout(_OPEN_SECONDS):
             await ws_connect(
@@ -227,7 +237,7 @@ async def open_socket(
                 enable_auto_pong=True,
                 extra_headers={"User-Agent": USER_AGENT, **(headers or {})},
                 ssl_context=trust_store(),
-                socket_factory=_connect,
+                socket_factory=connect,
                 proxy=proxy,
                 proxy_ssl_context=trust_store() if proxy and proxy.startswith("https") else None,
                 max_redirects=0 if headers else 2,
@@ -236,14 +246,17 @@ async def open_socket(
     except WSHandshakeError as error:
         return _refusal(error, wall_ns)
     except (OSError, TimeoutError, WSError, ValueError) as error:
-        return CallOutcome(OutcomeKind.TRANSIENT, f"no connection to {describe_failure(error, url, proxy)}")
+        text = f"no connection to {describe_failure(error, url, proxy)}"
+        # Behind a proxy that has answered, it is not known whether the exchange has seen the attempt.
+        return CallOutcome(OutcomeKind.TRANSIENT, text, is_unreachable=not has_connected)
     return None
 
 
 async def _connect(url: WSParsedURL) -> sockets.socket:
     """Connect to the first address that answers; uvloop's ``create_connection`` would wait for each in turn."""
     addresses = await asyncio.get_running_loop().getaddrinfo(url.host, url.port, type=sockets.SOCK_STREAM)
-    return await start_connection(addresses, happy_eyeballs_delay=_NEXT_ADDRESS_SECONDS)
+    async with asyncio.timeout(_TCP_SECONDS):
+        return await start_connection(addresses, happy_eyeballs_delay=_NEXT_ADDRESS_SECONDS)
 
 
 def _refusal(error: WSHandshakeError, wall_ns: int) -> CallOutcome:

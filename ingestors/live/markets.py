@@ -29,7 +29,7 @@ from relay.config.exchanges import registered_exchanges
 from relay.errors import SettingsError
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.registry import KINDS, TICK
+from relay.protocol.kinds.registry import BOOK, KINDS, TICK
 from relay.protocol.periods import NANOSECONDS
 
 if TYPE_CHECKING:
@@ -128,7 +128,7 @@ def open_live(
         jitter=jitter,
         deliver=deliver,
         fetch_latest=ids.filler.newest if ids else local.newest if local else None,
-        rules=replace(rules, has_local_numbers=local is not None),
+        rules=replace(rules, has_local_numbers=local is not None, has_books=kind == BOOK.name),
         bounds=bounds,
         headers=parts.headers,
         lanes=lanes,
@@ -142,14 +142,15 @@ def open_live(
         prices = definition.best_prices(context, exchange.host, exchange.adapter)
         market = replace(market, best_prices=prices, clock_lead_ns=exchange.host.clock_lead_ns)
     if isinstance(parts.ordering, BookSync) and parts.ordering.fetch is not None and (gate := exchange.gate):
-        return replace(market, snapshot_ns=lambda: gate.background_pause_ns)
+        return replace(market, weight_per_minute=gate.plan.per_minute)
     return market
 
 
 def _keeping_answers(ordering: Ordering, stream: RawStream) -> Ordering:
     """Return the ordering with its snapshots and polls kept as raw messages. Gap fills can be fetched again."""
     if isinstance(ordering, BookSync) and ordering.fetch is not None:
-        return BookSync(stream.keeping(ordering.fetch))
+        shallow = ordering.shallow and ordering.shallow._replace(fetch=stream.keeping(ordering.shallow.fetch))
+        return BookSync(stream.keeping(ordering.fetch), ordering.weight, shallow)
     if isinstance(ordering, SteadyState) and ordering.poll is not None:
         return SteadyState(stream.keeping(ordering.poll))
     return ordering

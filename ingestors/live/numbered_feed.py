@@ -24,7 +24,9 @@ from ingestors.engine.feeds.values import (
     Trades,
 )
 from ingestors.engine.outcomes import ExchangeError
+from ingestors.engine.request_plan import Need
 from ingestors.exchanges.definition import LocalNumbers
+from ingestors.exchanges.host_gate import needed_as
 from ingestors.live.feed_runtime import FeedRuntime
 from ingestors.live.lanes import Lane
 from relay.protocol.backoff import backoff_ns
@@ -187,7 +189,9 @@ class NumberedFeed(FeedRuntime):
 
     async def _fetch_recent(self) -> None:
         try:
-            bridge = self._bridged(await self._ordering.recent(self._listing))
+            with needed_as(Need.FEED):
+                recent = await self._ordering.recent(self._listing)
+            bridge = self._bridged(recent)
         except ExchangeError as error:
             self._shared.counters.add("live.fills.failed")
             _LOG.warning("recent_trades_failed", ticker=self._records.ticker, reason=str(error))

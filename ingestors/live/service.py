@@ -13,12 +13,14 @@ from typing import Any, cast
 import structlog
 
 from ingestors.clock import Clock
+from ingestors.engine.budget import MINUTE_NS
 from ingestors.engine.feeds.commands import FeedPhase, GapFillRules
 from ingestors.engine.feeds.local_numbers import LocalNumbering
 from ingestors.engine.feeds.messages import MessageEngine
 from ingestors.engine.feeds.records import FeedRecords
 from ingestors.engine.feeds.trades import FeedEngine
 from ingestors.engine.feeds.values import TradeMark
+from ingestors.engine.request_plan import Need
 from ingestors.engine.slots.job_state import JobKey, JobResult
 from ingestors.engine.slots.log_watermark import Logged, LogWatermark
 from ingestors.engine.values import Listing, ListingStatus
@@ -90,7 +92,7 @@ class LiveMarket:
     Attributes:
         find: looks a listing up by ticker; raises ``RelayError`` when it is unknown or the exchange is unreachable.
         feed: how trades come and whose ids they have, such as ``sbe trade`` or ``json aggTrade``.
-        snapshot_ns: returns how much of the host's budget a book's snapshot takes, as time.
+        weight_per_minute: returns how much of the host's budget a class of requests gets.
         clock_lead_ns: returns by how much the wall clock is ahead of the exchange's at most.
     """
 
@@ -100,7 +102,7 @@ class LiveMarket:
     feed: str = "json trade"
     settling_ns: int = 0
     sends_changes_only: bool = False
-    snapshot_ns: Callable[[], int] = lambda: 0
+    weight_per_minute: Callable[[Need], int] = lambda _: 1
     best_prices: BestPrices | None = None
     clock_lead_ns: Callable[[], int] = lambda: INT64_MAX
 
@@ -181,7 +183,7 @@ class LiveService:
             if isinstance(feed, BookFeed | BookQuoteFeed):
                 ticker, kind = split_feed(name)
                 by_market[feed_name(segment_name(ticker), kind)] += 1
-        return max((count * self._markets[name].snapshot_ns() for name, count in by_market.items()), default=0)
+        return max((count * _spare_snapshot_ns(self._markets[name]) for name, count in by_market.items()), default=0)
 
     def handover_of(self, key: JobKey) -> Handover | None:
         """Return an attempt's part in handovers; None before its feed has started."""
@@ -217,18 +219,20 @@ class LiveService:
             return f"the channel is mute: {status['reason'] or 'subscribing again'}"
         if status["state"] not in (FeedPhase.CONNECTING.value, FeedPhase.DOWN.value):
             return ""
-        if wait := self._snapshot_wait(request):
+        if wait := self._snapshot_wait(request, feed):
             return wait
         what = "no book" if isinstance(feed, BookFeed) else "no connection to the exchange"
         return f"{what}: {status['reason'] or 'connecting'}"
 
-    def _snapshot_wait(self, request: work_pb2.DataRequest) -> str:
+    def _snapshot_wait(self, request: work_pb2.DataRequest, feed: Feed) -> str:
         """Say how long the snapshots of a feed's host will take, if that is long."""
         market = self._markets[feed_name(segment_name(request.ticker), request.realtime.kind or TICK.name)]
-        count = market.ordering.turns.count if isinstance(market.ordering, BookSync) else 0
-        if not (minutes := round(count * market.snapshot_ns() / 60e9)):
+        if not isinstance(market.ordering, BookSync) or feed.fault:
             return ""
-        return snapshot_wait_notice(minutes)
+        need = Need.SPARE if feed.is_shadow else Need.FEED
+        wait_ns = market.ordering.turns.wait_ns(need, market.weight_per_minute(need), self._clock.monotonic_ns())
+        minutes = round(wait_ns / MINUTE_NS)
+        return snapshot_wait_notice(minutes) if minutes else ""
 
     def log_error(self, request: work_pb2.DataRequest) -> str:
         """Return why the event log refuses the records of a job's feed; empty if it takes them."""
@@ -561,6 +565,12 @@ class LiveService:
             else:
                 self._shared.forwarder.is_prepared = True
                 return
+
+
+def _spare_snapshot_ns(market: LiveMarket) -> int:
+    """Return how long a shadow's snapshot takes, if it gets a third of what is free."""
+    weight = market.ordering.weight if isinstance(market.ordering, BookSync) else 0
+    return 3 * weight * MINUTE_NS // market.weight_per_minute(Need.FEED)
 
 
 async def _check_listing(market: LiveMarket, listing: Listing, feed: Feed) -> None:

@@ -12,8 +12,10 @@ from ingestors.engine.feeds.commands import FeedPhase
 from ingestors.engine.feeds.messages import MessageEngine
 from ingestors.engine.feeds.records import FeedRecords
 from ingestors.engine.feeds.values import Connected, Messages, SocketEvent
+from ingestors.engine.request_plan import Need
 from ingestors.engine.values import Listing
 from ingestors.exchanges.definition import SteadyState
+from ingestors.exchanges.host_gate import needed_as
 from ingestors.live.feed import FeedDependencies
 from ingestors.live.message_feed import MessageFeed
 from relay.errors import RelayError
@@ -25,6 +27,8 @@ _LOG = structlog.get_logger(__name__)
 _SILENCE_NS = 10 * NANOSECONDS
 _POLL_NS = 10 * NANOSECONDS
 _POLLED_VALID_NS = 60 * NANOSECONDS
+_QUEUED_VALID_NS = 180 * NANOSECONDS
+"""Holds while no poll has failed: with many contracts, each waits long for its turn in the budget."""
 _SILENT = "the exchange has confirmed the subscription, but sends nothing"
 
 
@@ -48,6 +52,7 @@ class StateFeed(MessageFeed):
         self._heard_ns = shared.monotonic_ns()
         self._poll_due_ns = 0
         self._polled_ns = 0
+        self._valid_ns = _POLLED_VALID_NS
         self._is_silent = False
 
     def on_event(self, event: SocketEvent) -> None:
@@ -56,7 +61,7 @@ class StateFeed(MessageFeed):
         if isinstance(event, Messages):
             self._is_silent = False
             self._engine.on_connected()
-            is_valid = self._heard_ns - self._polled_ns < _POLLED_VALID_NS
+            is_valid = self._heard_ns - self._polled_ns < self._valid_ns
             for message in event.messages:
                 for name, value in self._polled.items():
                     # An empty value removes the field.
@@ -93,10 +98,13 @@ class StateFeed(MessageFeed):
 
     async def _ask(self, poll: Callable[[Listing], Any]) -> None:
         try:
-            message = await poll(self._listing)
+            with needed_as(Need.POLL):
+                message = await poll(self._listing)
         except (RelayError, ValueError, LookupError, TypeError) as error:
+            self._valid_ns = _POLLED_VALID_NS
             self._shared.counters.add(f"live.{self._kind.name}.polls_failed")
             _LOG.warning("poll_failed", ticker=self._records.ticker, reason=str(error)[:200])
             return
         self._polled = {field.name: value for field, value in message.ListFields() if field.name != "ticker"}
         self._polled_ns = self._shared.monotonic_ns()
+        self._valid_ns = _QUEUED_VALID_NS

@@ -11,8 +11,10 @@ import structlog
 from ingestors.clock import Clock
 from ingestors.engine.feeds.values import Connected, Messages, SocketEvent, Stalled
 from ingestors.engine.feeds.witness import BOOK_RULES, QUOTE_RULES, ChannelWatch, Sighting
+from ingestors.engine.request_plan import Need
 from ingestors.engine.values import Listing
 from ingestors.exchanges.definition import BestPrices
+from ingestors.exchanges.host_gate import needed_as
 from ingestors.exchanges.quotes import best_of
 from ingestors.live.feed import Feed
 from relay.errors import RelayError
@@ -26,6 +28,10 @@ __all__ = ["Channel", "Witnesses"]
 _LOG = structlog.get_logger(__name__)
 _LATE_NS = 3 * 10**9
 _AT_ONCE = 64
+_REQUESTS_AT_ONCE = 4
+"""Where each market needs a request, so that the budget sets the pace, and not the round trip."""
+_BOOK_DELAY_NS = 60 * 10**9
+"""Books give way to quotes for so long. Their witnesses only notice a fault, and those of quotes prove time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,21 +185,22 @@ class Witnesses:
     def _due_ns(self, one: _Watched) -> int:
         return one.watch.poll_due_ns(is_waiting=one.channel.feed.is_waiting)
 
+    def _place_ns(self, one: _Watched) -> int:
+        return self._due_ns(one) + (_BOOK_DELAY_NS if one.channel.kind == BOOK.name else 0)
+
     async def _poll(self, source: str, prices: BestPrices) -> None:
         """Ask for the markets that are due, the longest waiting first, until none is."""
         try:
             while True:
                 now_ns = self._clock.monotonic_ns()
                 own = [one for one in self._watched.values() if one.channel.source == source]
-                due = sorted((one for one in own if self._is_due(one, now_ns)), key=self._due_ns)
+                due = sorted((one for one in own if self._is_due(one, now_ns)), key=self._place_ns)
                 if not due:
                     return
-                tickers = {one.ticker for one in due[: prices.markets_max]}
-                if prices.markets_max is None:
-                    # The others come along for nothing, and are then due together.
-                    tickers.update(one.ticker for one in own if one.watch.is_settled(now_ns))
                 self._asked_ns[source] = now_ns
-                await self._ask(prices, [one for one in own if one.ticker in tickers], now_ns)
+                groups = [[one for one in own if one.ticker in group] for group in _groups(prices, due, own, now_ns)]
+                with needed_as(Need.WITNESS):
+                    await asyncio.gather(*(self._ask(prices, group, now_ns) for group in groups))
                 del self._asked_ns[source]
                 await self._clock.sleep_ns(prices.pause_ns)
         finally:
@@ -227,6 +234,15 @@ class Witnesses:
         if sighting is Sighting.PRESENT_STATE and channel.begins_empty and not channel.feed.is_in_doubt:
             channel.note({"quote": quote.SerializeToString()})
             channel.deliver(Messages(one.ticker, [quote]))
+
+
+def _groups(prices: BestPrices, due: Sequence[_Watched], own: Sequence[_Watched], now_ns: int) -> list[set[str]]:
+    """Return the tickers of each of the next requests."""
+    tickers = list(dict.fromkeys(one.ticker for one in due))
+    if (size := prices.markets_max) is None:
+        # The others come along for nothing, and are then due together.
+        return [{*tickers, *(one.ticker for one in own if one.watch.is_settled(now_ns))}]
+    return [set(tickers[start : start + size]) for start in range(0, len(tickers), size)[:_REQUESTS_AT_ONCE]]
 
 
 def _is_comparable(one: _Watched) -> bool:

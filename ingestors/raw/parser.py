@@ -196,7 +196,8 @@ class _FollowedBook:
 
     def __init__(self, listing: Listing, sync: BookSync, journal: BookJournal, time_ns: int) -> None:
         scale = Scale.of(listing)
-        self.engine = BookEngine(journal, (scale.price_decimals, scale.amount_decimals), is_fetched=bool(sync.fetch))
+        decimals = scale.price_decimals, scale.amount_decimals
+        self.engine = BookEngine(journal, decimals, is_fetched=bool(sync.fetch), is_recorded=True)
         self.engine.on_connected(time_ns)
         self._is_trading = listing.status is ListingStatus.ACTIVE
         self._restored: tuple[int, int, int | None] = (0, 0, None)
@@ -273,6 +274,9 @@ class _BookFeed(_Feed):
         if "book" in note:
             self._book.restore(note["book"], line.time_ns)
         elif line.arrow == ANSWER and (fetch := self._sync.fetch) is not None:
+            if (shallow := self._sync.shallow) is not None and shallow.has_asked(line.url):
+                # Otherwise its few levels would pass for the whole book.
+                fetch = shallow.fetch
             if (snapshot := self._side.fetched(fetch, self._listing, line)) is None:
                 self._sink.on_count(self._ticker, "answers that are no snapshot")
             else:

@@ -216,8 +216,9 @@ class SimulatedExchange:
     def _socket_side(self, stand_in: StandIn, root: web.Application) -> SocketSide:
         feeds = stand_in.feeds(self.markets(stand_in.name))
         limits = self._socket_limits
+        published = stand_in.published if limits.are_published else None
         side = SocketSide(
-            SocketHub(stand_in.name, feeds, limits=limits, faults=self.socket_faults),
+            SocketHub(stand_in.name, feeds, limits=limits, faults=self.socket_faults, published=published),
             partial(stand_in.session, feeds, limits),
             clock=self._clock,
             wall_clock=self._wall_clock,

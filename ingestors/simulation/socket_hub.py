@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Protocol
 
+from ingestors.simulation.address_guard import AddressGuard, PublishedLimits
 from ingestors.simulation.books.model import ModelBook
 from ingestors.simulation.books.stream import BookSession, BookStream
 from ingestors.simulation.market_feed import MarketFeed, SocketSession
@@ -42,11 +43,19 @@ class SocketHub:
 
     Args:
         feeds: its markets, by the name that sessions use.
+        published: the exchange's own limits, which hold beside ``limits``.
     """
 
     def __init__(
-        self, name: str, feeds: Mapping[str, MarketFeed], *, limits: SessionLimits, faults: SocketFaultSchedule
+        self,
+        name: str,
+        feeds: Mapping[str, MarketFeed],
+        *,
+        limits: SessionLimits,
+        faults: SocketFaultSchedule,
+        published: PublishedLimits | None = None,
     ) -> None:
+        self._guard = None if published is None else AddressGuard(published)
         self.name = name
         self.feeds = feeds
         self.limits = limits
@@ -82,12 +91,34 @@ class SocketHub:
         if len(seen) >= self.limits.connects_max:
             return False
         seen.append(wall_ns)
-        return True
+        return self._guard is None or self._guard.on_handshake(wall_ns) is None
+
+    def answer(self, client: ClientConnection, text: bytes, moment: Moment) -> Sequence[ToSend]:
+        """Return the session's answer to a message, or the exchange's refusal."""
+        session = client.session
+        if self._guard is None or session not in self._clients:
+            return session.received(text, moment)
+        if (refusal := self._guard.on_message(session, moment.wall_ns)) is not None:
+            return [refusal]
+        items = session.received(text, moment)
+        books = sum(session in feed.book.sessions for feed in self.feeds.values())
+        trades = sum(session in feed.sessions for feed in self.feeds.values())
+        refusal = self._guard.on_subscriptions(session, streams=trades + books, books=books)
+        return items if refusal is None else [refusal]
+
+    def answer_ping(self, client: ClientConnection, moment: Moment) -> Sequence[ToSend]:
+        """Return what follows a ping frame besides the pong."""
+        refusal = None
+        if self._guard is not None and client.session in self._clients:
+            refusal = self._guard.on_message(client.session, moment.wall_ns, is_ping=True)
+        return client.session.pinged(moment) if refusal is None else [refusal]
 
     def add(self, client: ClientConnection, moment: Moment) -> None:
         """Add a new connection and send its opening messages."""
         self.connects += 1
         self._clients[client.session] = client
+        if self._guard is not None:
+            self._guard.add(client.session, moment.wall_ns)
         items = list(client.session.opened(moment))
         if self._system != "online":
             items = list(client.session.notice(self._system, moment))
@@ -95,6 +126,8 @@ class SocketHub:
 
     def remove(self, client: ClientConnection) -> None:
         """Forget a connection that is gone."""
+        if self._guard is not None:
+            self._guard.remove(client.session)
         if self._clients.pop(client.session, None) is not None:
             client.session.left()
 
@@ -178,7 +211,8 @@ class SocketHub:
     def _send_heartbeat(self, moment: Moment) -> None:
         is_mute = self.faults.holds(_KIND.MUTE, self.name, channel="heartbeats")
         for client in list(self._clients.values()):
-            items = client.session.turned(moment)
+            close = None if self._guard is None else self._guard.on_timer(client.session, moment.wall_ns)
+            items = client.session.turned(moment) if close is None else [close]
             if is_mute:
                 items = [item for item in items if isinstance(item, CloseSession)]
             elif self.faults.holds(_KIND.NO_PING, self.name):

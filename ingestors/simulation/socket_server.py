@@ -111,10 +111,10 @@ class SocketSide:
             return
         payload = data.encode() if isinstance(data, str) else data
         if kind in (WSMsgType.TEXT, WSMsgType.BINARY):
-            items = client.session.received(payload, self.moment())
+            items = self._hub.answer(client, payload, self.moment())
         elif kind == WSMsgType.PING:
             self._pong(client, payload)
-            items = client.session.pinged(self.moment())
+            items = self._hub.answer_ping(client, self.moment())
         elif kind == WSMsgType.PONG:
             items = client.session.ponged(payload, self.moment())
         else:

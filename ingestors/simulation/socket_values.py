@@ -27,6 +27,7 @@ class SessionLimits:
         heartbeat_ms: Kraken when idle, Coinbase on its heartbeat channels.
         snapshot_trades: newest trades that a snapshot repeats.
         unsent_bytes_max: a client that takes so little in that more would have to be kept is cut off.
+        are_published: each exchange also enforces its own published limits, as if all clients had one address.
     """
 
     binance_streams_max: int = 1_024
@@ -41,6 +42,7 @@ class SessionLimits:
     heartbeat_ms: int = 1_000
     snapshot_trades: int = 50
     unsent_bytes_max: int = 64 * 2**20
+    are_published: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cache
 from importlib import import_module
 
 from aiohttp import web
 
+from ingestors.simulation.address_guard import PublishedLimits
 from ingestors.simulation.answers import RestShape
 from ingestors.simulation.market_feed import MarketFeed, SocketSession
 from ingestors.simulation.records import MarketSource
@@ -37,6 +38,7 @@ class StandIn:
         read_captured: returns the trades in a decoded message of a capture. Without it the adapter reads them.
         reads: whether it reads a captured connection to its exchange, by the URL.
         serves: whether it serves a replayed market of its exchange, by the symbol.
+        published: the limits of its sockets for one address.
     """
 
     name: str
@@ -49,6 +51,7 @@ class StandIn:
     read_captured: Callable[[object], Iterable[CapturedTrade]] | None = None
     reads: Callable[[str], bool] = lambda _: True
     serves: Callable[[str], bool] = lambda _: True
+    published: PublishedLimits = field(default_factory=PublishedLimits)
 
 
 @cache

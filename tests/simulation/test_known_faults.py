@@ -46,20 +46,21 @@ def _leases_end_during_a_refused_handshake(world):
 def _gate_keeps_its_own_flag(monkeypatch):
     admits = ConnectGate.admits
 
-    def flagged_admits(self, now_ns, *, is_trying):
-        is_admitted = admits(self, now_ns, is_trying=getattr(self, "is_trying", False))
+    def flagged_admits(self, *arguments, room):
+        is_held = self.failure and getattr(self, "is_trying", False)
+        is_admitted = admits(self, *arguments, room=0 if is_held else room)
         self.is_trying = getattr(self, "is_trying", False) or is_admitted
         return is_admitted
 
     def clearing(method):
-        def cleared(self, *arguments):
+        def cleared(self, *arguments, **options):
             self.is_trying = False
-            return method(self, *arguments)
+            return method(self, *arguments, **options)
 
         return cleared
 
     monkeypatch.setattr(ConnectGate, "admits", flagged_admits)
-    monkeypatch.setattr(ConnectGate, "refused", clearing(ConnectGate.refused))
+    monkeypatch.setattr(ConnectGate, "failed", clearing(ConnectGate.failed))
     monkeypatch.setattr(ConnectGate, "succeeded", clearing(ConnectGate.succeeded))
 
 

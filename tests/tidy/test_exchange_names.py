@@ -15,6 +15,7 @@ EXEMPT = {
     "defaults": (
         "relay/protocol/tickers.py",
         "relay/protocol/settling.py",
+        "relay/protocol/feed_limits.py",
         "ingestors/simulation/limits.py",
         "ingestors/simulation/socket_values.py",
     ),

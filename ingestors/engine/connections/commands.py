@@ -69,6 +69,7 @@ class PlanRules:
         sweep_ns: how often tickers are checked.
         needs_proof: the connections carry a state, such as books, which is valid only while they are proved.
         has_local_numbers: they carry trades without consecutive ids, so no id shows a loss.
+        has_books: they carry the kind "book".
     """
 
     tickers_max: int = 200
@@ -86,6 +87,7 @@ class PlanRules:
     sweep_ns: int = _SECOND_NS // 2
     needs_proof: bool = False
     has_local_numbers: bool = False
+    has_books: bool = False
 
 
 @dataclass(frozen=True, slots=True)

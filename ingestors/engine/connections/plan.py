@@ -26,7 +26,7 @@ from ingestors.engine.connections.commands import (
     PollLatest,
 )
 from ingestors.engine.connections.drain import Drain
-from ingestors.engine.connections.reconnect import ConnectGate, retry_wait_ns
+from ingestors.engine.connections.reconnect import Rank, retry_wait_ns
 from ingestors.engine.connections.state import ConnectionPhase, ConnectionState, SendWindow
 from ingestors.engine.connections.ticker_watch import TickerWatch
 from ingestors.engine.feeds.proof import ConnectionProof
@@ -54,9 +54,10 @@ from relay.protocol.scaled import INT64_MAX
 
 __all__ = ["ConnectionPlan"]
 
-_REFUSALS = (OutcomeKind.THROTTLED, OutcomeKind.BANNED, OutcomeKind.BLOCKED, OutcomeKind.MAINTENANCE)
 _REJECTIONS_MAX = 6
 _MARGIN_MAX_NS = 600_000_000_000
+_BUSY_MESSAGES = 2_000
+"""A connection with so many messages a second gets no further market."""
 
 _SWEPT_TICKERS = 250
 _SWEEP_FACTOR_MAX = 4
@@ -84,7 +85,6 @@ class ConnectionPlan:
         self._rules = rules
         self._jitter = jitter
         self._limits = make_protocol().limits
-        self._gate = ConnectGate(self._limits, rules, jitter=jitter)
         self._tickers_max = min(self._limits.tickers_max, rules.tickers_max)
         self._connections: dict[int, ConnectionState] = {}
         self._watches: dict[str, TickerWatch] = {}
@@ -92,6 +92,7 @@ class ConnectionPlan:
         self._shared_window = self._new_window()
         self._made = 0
         self._swept_ns = 0
+        self._now_ns = 0
 
     @property
     def open_connections(self) -> int:
@@ -139,16 +140,19 @@ class ConnectionPlan:
         return "" if (watch := self._watches.get(ticker)) is None else watch.fault
 
     def add(self, listing: Listing, now_ns: int) -> None:
-        """Add a market. The next tick subscribes it."""
+        """Add a market to the least busy connection that has room. The next tick subscribes it."""
         ticker = str(listing.ticker)
         if ticker in self._watches:
             return
         self._watches[ticker] = TickerWatch(listing, active_ns=now_ns)
-        for connection in self._connections.values():
-            if connection.has_room(self._tickers_max):
-                connection.put(listing)
-                return
-        self._new_connection({ticker: listing}, due_ns=now_ns)
+        roomy = (one for one in self._connections.values() if one.has_room(self._tickers_max))
+        calmest = min(roomy, key=lambda one: one.activity, default=None)
+        # Where connections are scarce, each is filled.
+        if calmest is None or (calmest.activity >= _BUSY_MESSAGES and self._limits.connections_max is None):
+            self._new_connection({ticker: listing}, due_ns=now_ns)
+        else:
+            calmest.put(listing)
+            calmest.obstacle = ""
 
     def remove(self, ticker: str) -> list[PlanCommand]:
         """Remove a market."""
@@ -169,33 +173,37 @@ class ConnectionPlan:
         connection = self._connections.get(number)
         if connection is None:
             return []
-        self._gate.succeeded()
+        self._address.opened(connection.key, now_ns)
         connection.opened(now_ns, needs_proof=self._rules.needs_proof)
         connection.on_frame(received_ns, now_ns)
-        life_ns = self._limits.lifetime_ns
+        life_ns = self._address.lifetime.ns
         if life_ns is not None:
             margin_ns = min(life_ns // 10, _MARGIN_MAX_NS)
             connection.end_ns = now_ns + life_ns - margin_ns - self._jitter(margin_ns + 1)
         return connection.send_due(now_ns)
 
     def on_open_failed(self, number: int, outcome: CallOutcome, now_ns: int) -> list[PlanCommand]:
-        """A connection did not come up; a refusal of this address makes all others wait as well."""
+        """A connection did not come up. The others of the address wait until one has."""
         connection = self._connections.get(number)
         if connection is None:
             return []
-        wait_ns = outcome.wait_ns or 0
-        if outcome.kind in _REFUSALS:
-            wait_ns = self._gate.refused(outcome.wait_ns, now_ns) - now_ns
-        commands = self._lost(connection, LostCause.DISCONNECT, outcome.message, now_ns, wait_ns=wait_ns)
+        self._address.gate.failed(connection.key, outcome, now_ns, rules=self._rules, jitter=self._jitter)
+        if outcome.is_unreachable:
+            # It is not this connection's fault, and the gate spaces the probes.
+            connection.failures = 0
+        commands = self._lost(connection, LostCause.DISCONNECT, outcome.message, now_ns, wait_ns=outcome.wait_ns or 0)
         if outcome.kind is OutcomeKind.BLOCKED:
             for ticker in [one for one in connection.listings if not self._serving(one)]:
                 commands += [Refused(ticker, outcome.code, outcome.message), *self._drop(ticker, is_refused=True)]
         return commands
 
-    def on_read(self, number: int, read_ns: int) -> bool:
+    def on_read(self, number: int, read_ns: int, messages: int = 0) -> bool:
         """The next frames were read at this time. Return whether that was on time, however long they waited since."""
         connection = self._connections.get(number)
-        if connection is None or connection.proof is None:
+        if connection is None:
+            return False
+        connection.messages += messages
+        if connection.proof is None:
             return False
         connection.proof.on_read(read_ns)
         return connection.proof.is_read_promptly
@@ -259,7 +267,11 @@ class ConnectionPlan:
     def on_closed(self, number: int, now_ns: int, text: str = "the connection ended") -> list[PlanCommand]:
         """A connection has ended, whoever ended it and however."""
         connection = self._connections.get(number)
-        return [] if connection is None else self._lost(connection, LostCause.DISCONNECT, text, now_ns)
+        if connection is None:
+            return []
+        if connection.phase is ConnectionPhase.OPEN:
+            self._address.lifetime.on_closed(now_ns - connection.opened_ns, now_ns)
+        return self._lost(connection, LostCause.DISCONNECT, text, now_ns)
 
     def on_poll(self, ticker: str, last_number: int | None, now_ns: int, reached: int | None = None) -> None:
         """The exchange reported which trade is a silent market's newest; None if it has none."""
@@ -274,6 +286,7 @@ class ConnectionPlan:
 
     def on_timer(self, now_ns: int, *, is_behind: bool = False) -> list[PlanCommand]:
         """Do what is due; ``is_behind`` says that messages wait to be processed, so silence proves nothing."""
+        self._now_ns = now_ns
         commands: list[PlanCommand] = []
         for connection in tuple(self._connections.values()):
             if connection.number not in self._connections:
@@ -297,6 +310,8 @@ class ConnectionPlan:
     def close(self) -> list[PlanCommand]:
         """End everything."""
         numbers = list(self._connections)
+        for connection in self._connections.values():
+            self._address.disconnect(connection.key, self._now_ns)
         self._connections.clear()
         self._watches.clear()
         return [CloseSocket(number, "closed") for number in numbers]
@@ -317,12 +332,23 @@ class ConnectionPlan:
         """Begin an attempt that is due, or give up one that has had no result by its deadline."""
         if connection.phase is ConnectionPhase.OPENING:
             return self._leave(connection, Leave(LostCause.DISCONNECT, "the attempt to connect did not end"), now_ns)
-        is_trying = any(one.phase is ConnectionPhase.OPENING for one in self._connections.values())
-        if not self._gate.admits(now_ns, is_trying=is_trying):
+        if connection.window.is_paused(now_ns) and self._limits.subscribe_within_ns is not None:
+            return []
+        rank = Rank(connection.replaces is None, not self._rules.has_books, connection.activity)
+        overlap = 0 if connection.replaces is None else len(connection.listings)
+        if not self._address.connect(connection.key, rank, now_ns, overlap=overlap):
+            self._explain_wait(connection, now_ns)
             return []
         connection.phase = ConnectionPhase.OPENING
         connection.due_ns = now_ns + self._rules.open_ns
         return [OpenSocket(connection.number, connection.protocol.endpoint(tuple(connection.listings.values())))]
+
+    def _explain_wait(self, connection: ConnectionState, now_ns: int) -> None:
+        obstacle = self._address.obstacle(now_ns)
+        if obstacle and obstacle != connection.obstacle:
+            connection.obstacle = obstacle
+            for ticker in connection.listings:
+                self._watches[ticker].on_failed(obstacle)
 
     def _maintain(self, connection: ConnectionState, now_ns: int) -> list[PlanCommand]:
         if connection.is_silent(now_ns):
@@ -505,12 +531,12 @@ class ConnectionPlan:
         if connection.successor is None and connection.retire_ns is None and connection.replaces is None:
             successor = self._new_connection(dict(connection.listings), due_ns=due_ns)
             successor.replaces = connection.number
+            successor.usual_activity = connection.activity
             connection.successor = successor.number
 
     def _retire(self, connection: ConnectionState) -> list[PlanCommand]:
         """Close a connection that is not needed any more."""
-        del self._connections[connection.number]
-        self._unlink(connection)
+        self._forget(connection, self._now_ns)
         for ticker in connection.listings:
             self._watches[ticker].serving.discard(connection.number)
         is_waiting = connection.phase is ConnectionPhase.WAITING
@@ -520,8 +546,7 @@ class ConnectionPlan:
         self, connection: ConnectionState, cause: LostCause, text: str, now_ns: int, *, wait_ns: int = 0
     ) -> list[PlanCommand]:
         """Handle a lost connection: its tickers use another one, or get a new one after the retry wait."""
-        del self._connections[connection.number]
-        old, successor = self._unlink(connection)
+        old, successor = self._forget(connection, now_ns)
         followed = connection.books | connection.confirmed if self._rules.needs_proof else connection.books
         commands: list[PlanCommand] = []
         for ticker in connection.listings:
@@ -542,14 +567,19 @@ class ConnectionPlan:
         due_ns = now_ns + max(retry_wait_ns(failures, self._rules, self._jitter), wait_ns)
         again = self._new_connection(connection.listings, due_ns=due_ns)
         again.failures = failures
+        again.usual_activity = connection.activity
         if old is not None:
             again.replaces = old.number
             old.successor = again.number
             old.retire_ns = None
         return commands
 
-    def _unlink(self, connection: ConnectionState) -> tuple[ConnectionState | None, ConnectionState | None]:
-        """Detach a connection from its handover; return its predecessor and its successor."""
+    def _forget(
+        self, connection: ConnectionState, now_ns: int
+    ) -> tuple[ConnectionState | None, ConnectionState | None]:
+        """Remove a connection, also from its handover; return its predecessor and its successor."""
+        del self._connections[connection.number]
+        self._address.disconnect(connection.key, now_ns)
         old = self._connections.get(connection.replaces) if connection.replaces is not None else None
         successor = self._connections.get(connection.successor) if connection.successor is not None else None
         if old is not None:
@@ -557,13 +587,14 @@ class ConnectionPlan:
             old.drain = Drain()
         if successor is not None:
             successor.replaces = None
+            self._address.end_overlap(successor.key)
         return old, successor
 
     def _new_connection(self, listings: dict[str, Listing], *, due_ns: int) -> ConnectionState:
         self._made += 1
         window = self._shared_window if self._limits.is_rate_shared else self._new_window()
         connection = self._connections[self._made] = ConnectionState(
-            self._made, self._make_protocol(), listings, window, due_ns=due_ns
+            self._made, self._make_protocol(), listings, window, (self, self._made), due_ns=due_ns
         )
         return connection
 

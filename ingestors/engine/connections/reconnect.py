@@ -1,15 +1,32 @@
-"""When to connect again: waits that grow with jitter, pauses that the exchange imposes, connects in a window."""
+"""When an address may connect: waits with jitter, one probe during an outage, and the exchange's window of attempts."""
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections import deque
+from collections.abc import Hashable, Sequence
+from typing import NamedTuple
 
 from ingestors.engine.budget import Jitter
 from ingestors.engine.connections.commands import PlanRules
 from ingestors.engine.feeds.values import LiveLimits
+from ingestors.engine.outcomes import CallOutcome, OutcomeKind
 from relay.protocol.backoff import backoff_ns
 
-__all__ = ["ConnectGate", "retry_wait_ns"]
+__all__ = ["ConnectGate", "Rank", "retry_wait_ns"]
+
+_SECOND_NS = 1_000_000_000
+_REFUSALS = (OutcomeKind.THROTTLED, OutcomeKind.BANNED, OutcomeKind.BLOCKED, OutcomeKind.MAINTENANCE)
+_MARGIN_SHARE = 10
+"""1/N of the attempts in a window is left to other programs at the address."""
+_PROBE_SHARE = 4
+"""Probes that reach the exchange take 1/N of its window at most."""
+_PROBE_NS = 5 * _SECOND_NS
+"""An attempt that has no result after this holds up no other."""
+_LOST_PROBE_NS = _SECOND_NS
+"""The same while the exchange is out of reach, where it has most likely been lost on the way."""
+_ASKING_NS = _SECOND_NS // 2
+"""A connection that has not asked for so long has given up its place."""
 
 
 def retry_wait_ns(failures: int, rules: PlanRules, jitter: Jitter) -> int:
@@ -19,55 +36,126 @@ def retry_wait_ns(failures: int, rules: PlanRules, jitter: Jitter) -> int:
     return _drawn(backoff_ns(rules.retry_ns, failures - 2, max_ns=rules.retry_max_ns), jitter)
 
 
-class ConnectGate:
-    """Admits connection attempts from this address; after a refusal one at a time, until one succeeds.
+class Rank(NamedTuple):
+    """A connection's place among those that wait; the highest goes first.
 
-    Args:
-        limits: attempts in a window.
-        jitter: returns a whole number of [0, n).
+    Attributes:
+        is_missed: it replaces no connection that still works.
+        has_no_books: books need the most connections, and a snapshot besides.
+        activity: messages a second on the connection that it follows.
     """
 
-    def __init__(self, limits: LiveLimits, rules: PlanRules, *, jitter: Jitter) -> None:
-        self._limits = limits
-        self._rules = rules
-        self._jitter = jitter
-        self._taken: deque[int] = deque()
-        self._paused_until_ns = 0
-        self._refusals = 0
+    is_missed: bool = True
+    has_no_books: bool = True
+    activity: int = 0
 
-    def admits(self, now_ns: int, *, is_trying: bool) -> bool:
-        """Return whether an attempt may go now, and count it when it may.
+
+class ConnectGate:
+    """Admits the attempts of all kinds and segments to one host. After a failure one probes, until one succeeds.
+
+    Attributes:
+        failure: why the last attempt has failed; empty after a success.
+        paused_until_ns: the end of a pause that the exchange has imposed.
+    """
+
+    def __init__(self, limits: LiveLimits) -> None:
+        self._limits = limits
+        self._reached: deque[int] = deque()
+        self._trying: dict[Hashable, int] = {}
+        self._asking: dict[Hashable, tuple[Rank, int]] = {}
+        self._others_ns: Sequence[int] = ()
+        self._sharers = 1
+        self._failures = 0
+        self._refusals = 0
+        self._failed_ns: int | None = None
+        self._succeeded_ns = 0
+        self._probe_ns = 0
+        self._patience_ns = _PROBE_NS
+        self.failure = ""
+        self.paused_until_ns = 0
+
+    @property
+    def attempts_ns(self) -> tuple[int, ...]:
+        """The times of the recent attempts that the exchange has counted, or may yet count."""
+        return (*self._reached, *self._trying.values())
+
+    def share(self, others_ns: Sequence[int], *, sharers: int, paused_until_ns: int) -> None:
+        """Take the attempts and pauses of the other processes at this address, also of those that have ended."""
+        self._others_ns = sorted(others_ns)
+        self._sharers = sharers
+        self.paused_until_ns = max(self.paused_until_ns, paused_until_ns)
+
+    def admits(self, key: Hashable, rank: Rank, now_ns: int, *, room: int) -> bool:
+        """Return whether an attempt may go now. Ask at every tick until it may; then :meth:`finished` must follow.
 
         Args:
-            is_trying: another attempt is under way. The gate keeps no flag for this, since an attempt can be
-                cancelled without a result.
+            room: for how many attempts the address's other limits have room.
         """
-        if now_ns < self._paused_until_ns or (self._refusals and is_trying):
+        self._asking[key] = rank, now_ns
+        room = min(room, self.window_room(now_ns))
+        if self._failures:
+            is_probing = any(now_ns - began_ns < self._patience_ns for began_ns in self._trying.values())
+            room = min(room, 0 if is_probing or now_ns < self._probe_ns else 1)
+        if room <= 0 or now_ns < self.paused_until_ns:
             return False
-        while self._taken and self._taken[0] <= now_ns - self._limits.connects_window_ns:
-            self._taken.popleft()
-        if len(self._taken) >= self._limits.connects_max:
+        ahead = sum(other > rank and now_ns - asked_ns < _ASKING_NS for other, asked_ns in self._asking.values())
+        if ahead >= room:
             return False
-        self._taken.append(now_ns)
+        del self._asking[key]
+        self._trying[key] = now_ns
         return True
 
-    def refused(self, wait_ns: int | None, now_ns: int) -> int:
-        """The exchange wants no connections from here; pause all, and return until when.
+    def window_room(self, now_ns: int) -> int:
+        """Return how many attempts the exchange's window has room for."""
+        since_ns = now_ns - self._limits.connects_window_ns
+        while self._reached and self._reached[0] <= since_ns:
+            self._reached.popleft()
+        own = len(self._reached) + sum(began_ns > since_ns for began_ns in self._trying.values())
+        others = len(self._others_ns) - bisect_right(self._others_ns, since_ns)
+        most = self._limits.connects_max - self._limits.connects_max // _MARGIN_SHARE
+        # The reports of the others lag, so each keeps to its part as well.
+        return min(most - own - others, max(1, most // self._sharers) - own)
 
-        Args:
-            wait_ns: as the exchange reported; None when it did not.
-            now_ns: monotonic.
-        """
-        if wait_ns is None:
-            longest_ns = backoff_ns(self._rules.refused_ns, self._refusals, max_ns=self._rules.retry_max_ns)
-            wait_ns = _drawn(longest_ns, self._jitter)
-        self._refusals += 1
-        self._paused_until_ns = max(self._paused_until_ns, now_ns + wait_ns)
-        return self._paused_until_ns
+    def finished(self, key: Hashable, now_ns: int) -> None:
+        """An attempt is over, or no longer wanted. It counts from now: the exchange may only just have seen it."""
+        self._asking.pop(key, None)
+        if self._trying.pop(key, None) is not None:
+            self._reached.append(now_ns)
 
-    def succeeded(self) -> None:
-        """Forget earlier refusals."""
+    def succeeded(self, key: Hashable, now_ns: int) -> None:
+        """A connection is up, so the others may follow."""
+        self.finished(key, now_ns)
+        self._failures = 0
         self._refusals = 0
+        self._succeeded_ns = now_ns
+        self.failure = ""
+
+    def failed(self, key: Hashable, outcome: CallOutcome, now_ns: int, *, rules: PlanRules, jitter: Jitter) -> None:
+        """An attempt has failed. One that has not reached the exchange costs nothing, and is soon repeated."""
+        began_ns = self._trying.pop(key, now_ns)
+        if not outcome.is_unreachable:
+            self._reached.append(now_ns)
+        elif began_ns < self._succeeded_ns:
+            # The outage that it shows is over.
+            return
+        self.failure = outcome.message
+        # Attempts that were under way together are one failure, not many.
+        is_new = not self._failures or self._failed_ns is None or began_ns > self._failed_ns
+        self._failed_ns = now_ns
+        self._failures += is_new
+        if outcome.kind in _REFUSALS:
+            self._refusals += is_new or not self._refusals
+            longest_ns = backoff_ns(rules.refused_ns, self._refusals - 1, max_ns=rules.retry_max_ns)
+            wait_ns = _drawn(longest_ns, jitter) if outcome.wait_ns is None else outcome.wait_ns
+            self.paused_until_ns = max(self.paused_until_ns, now_ns + wait_ns)
+        retry_ns = retry_wait_ns(self._failures, rules, jitter)
+        if outcome.is_unreachable:
+            self._patience_ns = _LOST_PROBE_NS
+            self._probe_ns = began_ns + min(retry_ns, rules.retry_ns)
+        else:
+            sustained_ns = _PROBE_SHARE * self._limits.connects_window_ns // self._limits.connects_max
+            self._patience_ns = _PROBE_NS
+            self._probe_ns = now_ns + min(retry_ns, sustained_ns)
 
 
 def _drawn(wait_ns: int, jitter: Jitter) -> int:

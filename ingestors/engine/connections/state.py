@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Hashable
 from dataclasses import dataclass, field
 from enum import Enum
 
@@ -20,6 +21,7 @@ _SECOND_NS = 1_000_000_000
 
 
 _PAUSE_MAX_NS = 30 * _SECOND_NS
+_MEASURED_NS = 10 * _SECOND_NS
 _DRAINED_NS = 2 * _SECOND_NS
 """A connection without a trade for this long has no backlog on the way."""
 _LAG_KEPT_NS = 30 * _SECOND_NS
@@ -43,13 +45,13 @@ class SendWindow:
         self.rejections = 0
         """Since subscriptions were last all confirmed; each halves the rate and doubles the pause."""
 
-    def take(self, now_ns: int, *, is_ping: bool = False) -> bool:
-        """Return whether a message may be sent now, and count it if so."""
+    def take(self, key: Hashable, now_ns: int, *, is_ping: bool = False) -> bool:
+        """Return whether a connection may send a message now, and count it if so."""
         while self._sent and self._sent[0] <= now_ns - _SECOND_NS:
             self._sent.popleft()
         if self.is_paused(now_ns) or len(self._sent) >= max(1, self._per_second >> self.rejections):
             return False
-        if not self._address.send(now_ns, is_ping=is_ping):
+        if not self._address.send(now_ns, is_ping=is_ping, key=key):
             return False
         self._sent.append(now_ns)
         return True
@@ -81,8 +83,12 @@ class ConnectionState:
         number: never used again.
         protocol: its side of the exchange's protocol.
         listings: subscribed or to be, by ticker.
+        key: names it to the address's budget.
         failures: attempts in a row that did not live long.
         due_ns: connect no earlier.
+        obstacle: why it waits, as its tickers were last told.
+        messages: how many have come.
+        usual_activity: messages a second of the connection that it follows.
         replaces: the connection that is closed when everything is confirmed here.
         successor: the connection that will replace this one.
         fresh: listings to subscribe at the next tick.
@@ -104,8 +110,12 @@ class ConnectionState:
     protocol: LiveProtocol
     listings: dict[str, Listing]
     window: SendWindow
+    key: Hashable
     failures: int = 0
     due_ns: int = 0
+    obstacle: str = ""
+    messages: int = 0
+    usual_activity: int = 0
     replaces: int | None = None
     successor: int | None = None
     phase: ConnectionPhase = ConnectionPhase.WAITING
@@ -133,6 +143,12 @@ class ConnectionState:
     def is_complete(self) -> bool:
         """Whether every subscription is confirmed."""
         return self.phase is ConnectionPhase.OPEN and len(self.confirmed) == len(self.listings)
+
+    @property
+    def activity(self) -> int:
+        """Its messages a second, or those of its predecessor until it has lived long enough to tell."""
+        lived_ns = self.active_ns - self.opened_ns
+        return self.usual_activity if lived_ns < _MEASURED_NS else self.messages * _SECOND_NS // lived_ns
 
     def opened(self, now_ns: int, *, needs_proof: bool = False) -> None:
         """It is connected: everything is to be subscribed."""
@@ -202,7 +218,10 @@ class ConnectionState:
 
     def has_room(self, tickers_max: int) -> bool:
         """Return whether a market may be added."""
-        return self.successor is None and self.retire_ns is None and len(self.listings) < tickers_max
+        # A successor may have to wait until the old connection has ended.
+        is_held_up = self.replaces is not None and self.phase is ConnectionPhase.WAITING
+        is_leaving = self.successor is not None or self.retire_ns is not None
+        return not is_held_up and not is_leaving and len(self.listings) < tickers_max
 
     def put(self, listing: Listing) -> None:
         """Add a market."""
@@ -251,11 +270,11 @@ class ConnectionState:
             self._outbox.extend(self.protocol.subscribe(fresh))
         self._outbox.extend(self.protocol.on_timer(now_ns))
         commands: list[PlanCommand] = []
-        if self.proof is not None and self.proof.is_ping_due(now_ns) and self.window.take(now_ns, is_ping=True):
+        if self.proof is not None and self.proof.is_ping_due(now_ns) and self._may_ping(now_ns):
             commands.append(SendPing(self.number, self.proof.on_ping(now_ns)))
-        if self.drain.joined_ns and self.drain.is_ping_due and self.window.take(now_ns, is_ping=True):
+        if self.drain.joined_ns and self.drain.is_ping_due and self._may_ping(now_ns):
             commands.append(SendPing(self.number, self.drain.on_ping(now_ns)))
-        while self._outbox and self.window.take(now_ns):
+        while self._outbox and self.window.take(self.key, now_ns):
             commands.append(SendText(self.number, self._outbox.popleft()))
         if self._outbox:
             # Nothing that waits here can be confirmed yet.
@@ -265,7 +284,7 @@ class ConnectionState:
     def ping_due(self, now_ns: int) -> list[PlanCommand]:
         """Return a ping once the connection has been silent for half of the silence limit."""
         is_due = now_ns - self.active_ns >= self.protocol.limits.silence_ns // 2
-        if self._is_pinged or not is_due or not self.window.take(now_ns, is_ping=True):
+        if self._is_pinged or not is_due or not self._may_ping(now_ns):
             return []
         self._is_pinged = True
         return [SendPing(self.number)]
@@ -275,3 +294,6 @@ class ConnectionState:
         if self.proof is not None and self.proof.is_dead(now_ns):
             return True
         return now_ns - self.active_ns >= self.protocol.limits.silence_ns
+
+    def _may_ping(self, now_ns: int) -> bool:
+        return self.window.take(self.key, now_ns, is_ping=True)

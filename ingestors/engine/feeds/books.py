@@ -40,6 +40,8 @@ _QUIET_MARGIN_NS = 5 * _SECOND_NS
 """How long the exchange may take to send an update."""
 _OVERLAP_NS = 3 * _SECOND_NS
 _REFRESH_NS = 5 * _SECOND_NS
+_UNASKED_NS = 10 * _SECOND_NS
+"""How much older than its arrival a snapshot may be that comes unasked."""
 
 
 class BookAction(Enum):
@@ -56,10 +58,12 @@ class BookEngine:
     Args:
         decimals: of prices and amounts, at least.
         is_fetched: snapshots come by REST.
+        is_recorded: they may come unasked, so the recent deltas are kept for them.
         count: called with the name of a counter.
 
     Attributes:
         safe: the lowest best bid and the highest best ask that need no new snapshot.
+        limit: the most levels that the last snapshot could have on a side.
     """
 
     def __init__(
@@ -68,11 +72,14 @@ class BookEngine:
         decimals: tuple[int, int],
         *,
         is_fetched: bool = False,
+        is_recorded: bool = False,
         count: Callable[[str], None] = lambda _: None,
     ) -> None:
         self.journal = journal
         self._decimals = decimals
         self._is_fetched = is_fetched
+        self._is_recorded = is_recorded
+        self.limit = 0
         self._count = count
         self._buffered: deque[BookChange] = deque()
         self._fetched: BookChange | None = None
@@ -182,6 +189,17 @@ class BookEngine:
             self._on_delta(journal.levels, change)
         if self._is_fetched and (self._wants_refresh or journal.levels is None):
             self._buffer(change)
+        elif self._is_fetched and self._is_recorded:
+            self._buffer(change)
+            self._drop_older(change.received_ns - _UNASKED_NS)
+
+    def begin_refresh(self) -> bool:
+        """Fetch a snapshot for a book that needs none, as after :attr:`BookAction.FETCH`; return whether it may."""
+        if self.has_deadline or self._is_fetching or self._ended:
+            return False
+        self._wants_refresh = self._is_fetching = True
+        self._is_fetch_interrupted = False
+        return True
 
     def on_fetched(self, snapshot: BookChange) -> None:
         """Take a snapshot from REST. It is used once the stream has reached it."""
@@ -208,9 +226,7 @@ class BookEngine:
 
     def on_unrequested(self, now_ns: int) -> None:
         """Drop stale buffered deltas while no snapshot request runs. The last is kept to detect a stale snapshot."""
-        buffered = self._buffered
-        while len(buffered) > 1 and now_ns - buffered[0].received_ns > _STALE_NS:
-            self._buffered_bytes -= _size(buffered.popleft())
+        self._drop_older(now_ns - _STALE_NS)
 
     def on_timer(self, now_ns: int, *, is_trading: bool = True) -> BookAction | None:
         """Do what is due. The book of a market that is not trading may be crossed."""
@@ -263,6 +279,11 @@ class BookEngine:
             self._buffered_bytes -= _size(self._buffered.popleft())
         if self._fetched is not None and (change.sequence or 0) >= (self._fetched.sequence or 0):
             self._join(self._fetched)
+
+    def _drop_older(self, since_ns: int) -> None:
+        buffered = self._buffered
+        while len(buffered) > 1 and buffered[0].received_ns < since_ns:
+            self._buffered_bytes -= _size(buffered.popleft())
 
     def _on_delta(self, levels: PriceLevels, change: BookChange) -> None:
         journal = self.journal
@@ -337,6 +358,7 @@ class BookEngine:
             self._reject(fault, snapshot.received_ns)
             return
         self._count("refreshed")
+        self.limit = snapshot.limit
         self._forget_deltas()
         journal.snapshot(levels, journal.time_ns if journal.is_dated else 0, journal.received_ns, number, bounds)
         self._wants_refresh = False
@@ -365,6 +387,7 @@ class BookEngine:
         self._connection = snapshot.connection or self._connection
         self._first_sequence = None
         self._count("snapshots")
+        self.limit = snapshot.limit
         bounds = narrowed(levels, UNBOUNDED, snapshot.limit)
         was_crossed = journal.crossed_ns > 0
         journal.snapshot(

@@ -235,14 +235,15 @@ class LiveLimits:
     Attributes:
         tickers_max: subscriptions on one connection.
         messages_per_second_max: that we may send on one connection.
-        connects_max, connects_window_ns: new connections per address.
-        lifetime_ns: age at which the exchange closes a connection, which is replaced earlier. None for no bound.
+        connects_max, connects_window_ns: new connections per address. A tenth is left to other programs.
+        lifetime_ns: age at which the exchange closes a connection, which is replaced earlier. None if unknown.
         silence_ns: no frame of any kind for so long means that the connection is dead.
-        subscribe_within_ns: of the connection's start. None for no bound.
+        subscribe_within_ns: of its start, or the exchange closes a connection. None for no bound.
         is_rate_shared: ``messages_per_second_max`` holds for an address, of all kinds and segments together.
         polls_per_minute: REST requests that checking on silent markets may take.
         connections_max, subscriptions_max: for an address, of all kinds and segments together. None for no bound.
-        books_max: on one connection. Coinbase refuses many more than 16, and a snapshot delays every book behind it.
+        books_max: on one connection, where a snapshot delays every book behind it.
+        messages_per_minute_max: a further bound of a rate that is shared.
     """
 
     tickers_max: int
@@ -257,3 +258,4 @@ class LiveLimits:
     connections_max: int | None = None
     subscriptions_max: int | None = None
     books_max: int = 16
+    messages_per_minute_max: int | None = None

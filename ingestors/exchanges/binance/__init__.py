@@ -7,7 +7,7 @@ from functools import partial
 from ingestors.engine.feeds.ordering import Rising
 from ingestors.exchanges.binance.archive import BinanceArchive, daily_trades
 from ingestors.exchanges.binance.best_prices import open_best_prices
-from ingestors.exchanges.binance.books import BinanceBookProtocol, BinanceQuoteProtocol, fetch_snapshot
+from ingestors.exchanges.binance.books import BinanceBookProtocol, BinanceQuoteProtocol, book_sync
 from ingestors.exchanges.binance.errors import DEFAULT_LIMITS, DIALECT
 from ingestors.exchanges.binance.fills import BinanceFiller
 from ingestors.exchanges.binance.rest import BinanceAdapter
@@ -18,7 +18,6 @@ from ingestors.exchanges.binance.usdm.definition import USDM
 from ingestors.exchanges.binance.usdm.rest import SEGMENT
 from ingestors.exchanges.definition import (
     AdapterContext,
-    BookSync,
     ConsecutiveIds,
     ExchangeDefinition,
     LiveSide,
@@ -87,11 +86,10 @@ def _open_ticks(context: AdapterContext[BinanceSettings], host: HostClient) -> L
 
 
 def _open_books(context: AdapterContext[BinanceSettings], host: HostClient) -> LiveSide:
-    fetch = partial(fetch_snapshot, host, context.clock, context.config.own.book_depth)
     return LiveSide(
         "socket_url",
         BinanceBookProtocol,
-        BookSync(fetch),
+        book_sync(host, context.clock, context.config.own.book_depth),
         "json depth",
         advice=_socket_advice(context),
         dialect="binance depth",

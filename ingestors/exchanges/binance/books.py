@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from functools import partial
+from urllib.parse import parse_qs, urlsplit
 
 import msgspec
 
@@ -10,12 +12,13 @@ from ingestors.clock import Clock
 from ingestors.engine.feeds.values import BadTrade, BookChange, FeedEvent, Messages
 from ingestors.engine.values import Listing
 from ingestors.exchanges.binance.socket import BinanceProtocol
+from ingestors.exchanges.definition import BookSync, ShallowSnapshots
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.numbers import as_list, as_object, whole
 from ingestors.exchanges.quotes import make_quote
 from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, SequenceNumber, excerpt, head_text, ticks_ns
 
-__all__ = ["BinanceBookProtocol", "BinanceQuoteProtocol", "OtherStream", "fetch_snapshot", "read_snapshot"]
+__all__ = ["BinanceBookProtocol", "BinanceQuoteProtocol", "OtherStream", "book_sync", "read_snapshot", "snapshots_from"]
 
 _WEIGHTS = {100: 5, 500: 25, 1_000: 50, 5_000: 250}
 
@@ -102,11 +105,25 @@ class BinanceQuoteProtocol(OtherStream):
         return (Messages(scale.ticker, (quote,)),)
 
 
-async def fetch_snapshot(host: HostClient, clock: Clock, limit: int, listing: Listing) -> BookChange:
-    """Return a snapshot. It is a background request, so that many books leave most of the budget to history."""
-    params: dict[str, str | int] = {"symbol": listing.native_symbol, "limit": limit}
-    answer = await host.get("/api/v3/depth", params, weight=_WEIGHTS[limit], is_background=True)
-    return read_snapshot(str(listing.ticker), answer.json, clock.wall_ns(), limit)
+def book_sync(host: HostClient, clock: Clock, depth: int) -> BookSync:
+    """Return how spot books get their snapshots."""
+    return snapshots_from(host, clock, "/api/v3/depth", _WEIGHTS, depth)
+
+
+def snapshots_from(host: HostClient, clock: Clock, path: str, weights: Mapping[int, int], depth: int) -> BookSync:
+    """Return the snapshots of an endpoint. ``weights`` is by the number of levels."""
+
+    async def fetch(limit: int, listing: Listing) -> BookChange:
+        params: dict[str, str | int] = {"symbol": listing.native_symbol, "limit": limit}
+        answer = await host.get(path, params, weight=weights[limit], endpoint=f"{path}?limit={limit}")
+        return read_snapshot(str(listing.ticker), answer.json, clock.wall_ns(), limit)
+
+    def is_shallow(url: str) -> bool:
+        return parse_qs(urlsplit(url).query).get("limit") == [str(least)]
+
+    least = min(weights)
+    shallow = ShallowSnapshots(partial(fetch, least), least, weights[least], is_shallow) if least < depth else None
+    return BookSync(partial(fetch, depth), weights[depth], shallow)
 
 
 def read_snapshot(ticker: str, answer: object, received_ns: int, limit: int) -> BookChange:

@@ -29,6 +29,8 @@ BinanceStream = Literal["trade", "aggTrade"]
 
 LIMITS = LiveLimits(
     tickers_max=1_024,
+    # A lost connection costs a snapshot for each.
+    books_max=100,
     # Five are allowed, and answers to the exchange's pings count as well.
     messages_per_second_max=3,
     connects_max=300,

@@ -79,6 +79,7 @@ class BybitProtocol(ChannelProtocol):
 
     limits = LiveLimits(
         tickers_max=200,
+        books_max=100,
         messages_per_second_max=10,
         connects_max=500,
         connects_window_ns=300 * NANOSECONDS,

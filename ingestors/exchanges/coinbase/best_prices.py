@@ -17,13 +17,11 @@ from relay.protocol.v1.book_pb2 import Quote
 
 __all__ = ["open_best_prices"]
 
-_PAUSE_NS = 500_000_000
-
 
 def open_best_prices(context: AdapterContext[CoinbaseSettings], host: HostClient, _adapter: object) -> BestPrices:
     """Return the source of the API that the settings choose."""
     fetch = _of_advanced_trade if context.config.own.api == "advanced" else _of_exchange
-    return BestPrices(partial(fetch, host, context.clock), markets_max=1, pause_ns=_PAUSE_NS)
+    return BestPrices(partial(fetch, host, context.clock), markets_max=1, pause_ns=0)
 
 
 async def _of_exchange(host: HostClient, clock: Clock, listings: Sequence[Listing]) -> list[Quote]:

@@ -10,6 +10,7 @@ from ingestors.engine.history.trades_reader import TradesWanted
 from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.markets.day_statistics import DayStatistics, StatisticsPage
 from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
+from ingestors.engine.request_plan import Need
 from ingestors.engine.values import (
     BarsPage,
     Capabilities,
@@ -20,7 +21,7 @@ from ingestors.engine.values import (
     Trade,
     TradesPage,
 )
-from ingestors.exchanges.host_gate import optional_endpoint
+from ingestors.exchanges.host_gate import needed_as, optional_endpoint
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.listing_search import ListingSearch
 from ingestors.exchanges.market_list import Listings, make_ticker, read_listings
@@ -121,7 +122,8 @@ class CoinbaseAdapter:
         known = by_native_symbol(listings)
 
         async def fetch(symbol: str) -> StatisticsPage:
-            answer = await self._host.get(f"/products/{symbol}/stats", endpoint="stats", is_background=True)
+            with needed_as(Need.POLL):
+                answer = await self._host.get(f"/products/{symbol}/stats", endpoint="stats")
             entry = as_object(answer.json, "24 h statistics")
             return read_statistics([(symbol, entry)], known, partial(read_coinbase_stats, time_ns=now_ns()))
 

@@ -17,12 +17,10 @@ from relay.protocol.v1.book_pb2 import Quote
 
 __all__ = ["open_best_prices"]
 
-_PAUSE_NS = 250_000_000
-
 
 def open_best_prices(context: AdapterContext[Any], host: HostClient, _adapter: object) -> BestPrices:
     """Return the source."""
-    return BestPrices(partial(_fetch, host, context.clock), markets_max=1, pause_ns=_PAUSE_NS)
+    return BestPrices(partial(_fetch, host, context.clock), markets_max=1, pause_ns=0)
 
 
 async def _fetch(host: HostClient, clock: Clock, listings: Sequence[Listing]) -> list[Quote]:

@@ -18,13 +18,10 @@ from relay.protocol.v1.book_pb2 import Quote
 
 __all__ = ["open_best_prices"]
 
-_PAUSE_NS = 500_000_000
-"""Spot and perpetuals then take a fifth of the address's weight each, at most."""
-
 
 def open_best_prices(context: AdapterContext[Any], host: HostClient, _adapter: object) -> BestPrices:
     """Return the source."""
-    return BestPrices(partial(_fetch, host, context.clock), markets_max=1, pause_ns=_PAUSE_NS)
+    return BestPrices(partial(_fetch, host, context.clock), markets_max=1, pause_ns=0)
 
 
 async def _fetch(host: HostClient, clock: Clock, listings: Sequence[Listing]) -> list[Quote]:

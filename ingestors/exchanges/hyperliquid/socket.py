@@ -84,11 +84,14 @@ class HyperliquidProtocol(ChannelProtocol):
         connections_max=10,
         subscriptions_max=1_000,
         # The limit is 2,000 a minute for all connections of all kinds.
-        messages_per_second_max=30,
+        messages_per_minute_max=1_900,
+        messages_per_second_max=200,
         is_rate_shared=True,
-        connects_max=28,
+        connects_max=30,
         connects_window_ns=60 * NANOSECONDS,
         silence_ns=45 * NANOSECONDS,
+        # Not documented: recorders see the close "Expired" after 10,002 to 10,592 s.
+        lifetime_ns=10_000 * NANOSECONDS,
         polls_per_minute=6,
     )
     ping = b'{"method":"ping"}'

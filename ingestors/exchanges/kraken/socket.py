@@ -36,6 +36,7 @@ __all__ = ["LIMITS", "KrakenProtocol", "socket_symbol"]
 
 LIMITS = LiveLimits(
     tickers_max=200,
+    books_max=100,
     # The limit is not published.
     messages_per_second_max=5,
     polls_per_minute=6,

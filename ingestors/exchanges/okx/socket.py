@@ -87,6 +87,8 @@ class OkxProtocol(ChannelProtocol):
 
     limits = LiveLimits(
         tickers_max=200,
+        # "Order book channel" recommends fewer than 30 of this depth.
+        books_max=29,
         messages_per_second_max=3,
         connects_max=3,
         connects_window_ns=NANOSECONDS,

@@ -30,6 +30,7 @@ needs_cargo = pytest.mark.skipif(not shutil.which("cargo"), reason="no cargo: th
         ("churn", 10, "proxy_rate_to_relay_subscribing_200_topics"),
         ("web", 2, "http_to_sdk_1440_bars"),
         ("import_files", 4, "read_to_pyarrow"),
+        ("limits", 33, "snapshots to what the rest allows"),
         ("live_parse", 16, "time_Binance_to_plain"),
         pytest.param("rings", 42, "in_turn_ours_to_ceiling", marks=needs_accelerator),
         pytest.param("udp", 8, "pyzmq_to_python_rate", marks=[needs_accelerator, needs_cargo]),

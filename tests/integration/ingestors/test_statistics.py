@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable
 from decimal import Decimal
+from unittest.mock import patch
 
 import pytest
 
+from ingestors.engine.request_plan import Need, RequestPlan
 from ingestors.engine.slots.job_state import JobResult
 from ingestors.simulation.day_window import day_window
 from ingestors.simulation.faults import FaultKind, HttpFault
@@ -78,12 +80,13 @@ def test_one_whole_market_call_is_enough_where_there_is_one() -> None:
 NO_BULK = HttpFault(FaultKind.ERROR, path="/products/stats", status=404)
 
 
-def test_coinbase_takes_one_call_or_a_third_of_the_budget_for_the_same_rows() -> None:
+def test_coinbase_takes_one_call_or_a_poll_of_each_product_for_the_same_rows() -> None:
     bulk, used, _ = asyncio.run(_fetch("COINBASE"))
     assert used.counters.get("coinbase.answers.ok") == 2
-    single, used, _ = asyncio.run(_fetch("COINBASE", faults=[NO_BULK]))
+    with patch.object(RequestPlan, "add", autospec=True, side_effect=RequestPlan.add) as queued:
+        single, _, _ = asyncio.run(_fetch("COINBASE", faults=[NO_BULK]))
     assert single.rows == bulk.rows > 3
-    assert sum(used.clock.slept_ns) >= (single.rows - 1) * 300_000_000
+    assert sum(call.args[1] is Need.POLL for call in queued.call_args_list) == single.rows
 
 
 def test_a_failed_call_is_repeated_by_itself() -> None:

@@ -11,6 +11,7 @@ from typing import Any
 import click
 
 from relay.errors import PeerError, RelayError, RetryableError, StorageError
+from relay.protocol.feed_limits import RecordedFeeds, limit_warnings
 from relay.protocol.periods import format_period
 from relay_client.cli.data import percent
 from relay_client.cli.options import connection_options, json_option, note_simulation, open_client
@@ -136,11 +137,22 @@ def _shares(
 def _started(client: Client, names: set[str], timeout: int | None) -> list[Recording]:
     """Feeds take a moment to get their slots. What still waits after that is worth reporting."""
     deadline_s = time.monotonic() + _START_S
+    warned = set()
     while True:
-        entries = [entry for entry in client.recordings.list(timeout=timeout) if entry.name in names]
+        listed = client.recordings.list(timeout=timeout)
+        entries = [entry for entry in listed if entry.name in names]
+        added = {ticker.rpartition(".")[2] for entry in entries for ticker in entry.tickers}
+        for exchange, warning in _beyond_limits(listed).items():
+            if exchange in added and exchange not in warned:
+                warned.add(exchange)
+                click.echo(warning, err=True)
         if time.monotonic() > deadline_s or not any(entry.problems or entry.feeds_without_standby for entry in entries):
             return entries
         time.sleep(0.25)
+
+
+def _beyond_limits(entries: Sequence[Recording]) -> dict[str, str]:
+    return limit_warnings(RecordedFeeds(entry.tickers, entry.kinds, entry.standby) for entry in entries)
 
 
 def _show(entries: Sequence[Recording], shares: Sequence[_Shares | None]) -> None:
@@ -165,6 +177,8 @@ def _show(entries: Sequence[Recording], shares: Sequence[_Shares | None]) -> Non
     for entry in entries:
         _show_holes(entry)
         _show_problems(entry)
+    for warning in _beyond_limits(entries).values():
+        click.echo(warning, err=True)
 
 
 def _state(entry: Recording) -> str:

@@ -15,16 +15,27 @@ from ingestors.exchanges.binance.stand_in.sbe import KEY_HEADER, SIMULATED_KEY, 
 from ingestors.exchanges.binance.stand_in.socket import BinanceSession
 from ingestors.exchanges.binance.stand_in.usdm import UsdmRest, UsdmSession
 from ingestors.exchanges.trade_parsing import ticks_ns
+from ingestors.simulation.address_guard import PublishedLimits, Rate
 from ingestors.simulation.captures import captured_row
 from ingestors.simulation.market_feed import MarketFeed, SocketSession
 from ingestors.simulation.records import MarketSource
-from ingestors.simulation.socket_values import SessionLimits
+from ingestors.simulation.socket_values import CloseSession, SessionLimits
 from ingestors.simulation.stand_in import CapturedTrade, StandIn
 from relay.protocol.contracts import is_contract
 
 __all__ = ["STAND_INS"]
 
 _PATHS = BinanceSettings.simulated_paths
+_PUBLISHED = PublishedLimits(
+    handshakes=Rate(300, 300),
+    streams_max=1_024,
+    messages=Rate(5),
+    counts_pings=True,
+    life_seconds=86_400,
+    too_fast=CloseSession(1008, "Too many requests"),
+    too_many=CloseSession(1008, "Too many streams"),
+)
+"""``web-socket-streams.md``, "WebSocket Limits"."""
 _BASES = ("BTC", "ETH", "SOL", "DOGE", "PEPE", "BTTC", "MATIC", "POL")
 _UNITS_NS = {"MILLISECOND": 10**6, "MICROSECOND": 10**3}
 
@@ -83,6 +94,7 @@ STAND_INS = (
         read_captured=_read_captured,
         reads=lambda url: not is_usdm(url) and "//dstream" not in url,
         serves=lambda symbol: not is_contract(symbol),
+        published=_PUBLISHED,
     ),
     StandIn(
         "binance-usdm",
@@ -95,5 +107,6 @@ STAND_INS = (
         read_captured=_read_usdm,
         reads=is_usdm,
         serves=is_contract,
+        published=_PUBLISHED,
     ),
 )

@@ -10,7 +10,7 @@ from ingestors.exchanges.binance.errors import DEFAULT_LIMITS, DIALECT
 from ingestors.exchanges.binance.settings import BinanceSettings
 from ingestors.exchanges.binance.usdm.archive import trades_advice
 from ingestors.exchanges.binance.usdm.past import PAST
-from ingestors.exchanges.binance.usdm.rest import UsdmAdapter, UsdmFiller, UsdmPolls, fetch_snapshot
+from ingestors.exchanges.binance.usdm.rest import UsdmAdapter, UsdmFiller, UsdmPolls, book_sync
 from ingestors.exchanges.binance.usdm.socket import (
     UsdmBooks,
     UsdmFastBooks,
@@ -21,7 +21,6 @@ from ingestors.exchanges.binance.usdm.socket import (
 )
 from ingestors.exchanges.definition import (
     AdapterContext,
-    BookSync,
     ConsecutiveIds,
     ExchangeDefinition,
     LiveSide,
@@ -53,10 +52,10 @@ def _open_ticks(context: _Context, host: HostClient) -> LiveSide:
 
 
 def _open_books(context: _Context, host: HostClient) -> LiveSide:
-    fetch = partial(fetch_snapshot, host, context.clock, context.config.own.book_depth)
+    sync = book_sync(host, context.clock, context.config.own.book_depth)
     if context.config.own.book_channel == "fast":
-        return LiveSide(_URL, UsdmFastBooks, BookSync(fetch), "json depth@0ms", dialect="binance usdm depth")
-    return LiveSide(_URL, UsdmBooks, BookSync(fetch), "json depth", dialect="binance usdm depth")
+        return LiveSide(_URL, UsdmFastBooks, sync, "json depth@0ms", dialect="binance usdm depth")
+    return LiveSide(_URL, UsdmBooks, sync, "json depth", dialect="binance usdm depth")
 
 
 def _open_quotes(_context: _Context, _host: HostClient) -> LiveSide:

@@ -8,12 +8,13 @@ from dataclasses import replace
 from typing import Any
 
 from ingestors.clock import Clock
-from ingestors.engine.feeds.values import BookChange, LiveTrade, TradeMark
+from ingestors.engine.feeds.values import LiveTrade, TradeMark
 from ingestors.engine.outcomes import ExchangeError
 from ingestors.engine.values import Listing, ListingStatus
-from ingestors.exchanges.binance.books import read_snapshot
+from ingestors.exchanges.binance.books import snapshots_from
 from ingestors.exchanges.binance.fills import read_aggregate
 from ingestors.exchanges.binance.rest import BinanceAdapter, Endpoints
+from ingestors.exchanges.definition import BookSync
 from ingestors.exchanges.derivatives import make_derivative
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.market_list import LeftOutError, Listings, make_ticker, read_listings
@@ -26,7 +27,7 @@ from relay.protocol.periods import NANOSECONDS
 from relay.protocol.times import format_ns
 from relay.protocol.v1.contract_pb2 import DerivativeTicker
 
-__all__ = ["SEGMENT", "UsdmAdapter", "UsdmFiller", "UsdmPolls", "fetch_snapshot"]
+__all__ = ["SEGMENT", "UsdmAdapter", "UsdmFiller", "UsdmPolls", "book_sync"]
 
 SEGMENT = "usdm"
 _ENDPOINTS = Endpoints("/fapi/v1", klines_weight=5, trades_weight=20, statistics_weight=40)
@@ -129,7 +130,7 @@ class UsdmPolls:
 
     async def __call__(self, listing: Listing) -> DerivativeTicker:
         symbol = listing.native_symbol
-        answer = await self._host.get("/fapi/v1/openInterest", {"symbol": symbol}, is_background=True)
+        answer = await self._host.get("/fapi/v1/openInterest", {"symbol": symbol})
         hours = None if listing.expires_ns else await self._intervals()
         return make_derivative(
             str(listing.ticker),
@@ -146,7 +147,7 @@ class UsdmPolls:
                 self._hours = None
                 self._due_ns = self._clock.monotonic_ns() + _INTERVALS_FRESH_NS
                 try:
-                    answer = await self._host.get("/fapi/v1/fundingInfo", is_background=True)
+                    answer = await self._host.get("/fapi/v1/fundingInfo")
                 except ExchangeError:
                     return None
                 rows = as_list(answer.json, "fundingInfo")
@@ -154,9 +155,6 @@ class UsdmPolls:
             return self._hours
 
 
-async def fetch_snapshot(host: HostClient, clock: Clock, limit: int, listing: Listing) -> BookChange:
-    """Return a book's snapshot, of at most 1,000 levels."""
-    limit = min(limit, max(_DEPTH_WEIGHTS))
-    params: dict[str, str | int] = {"symbol": listing.native_symbol, "limit": limit}
-    answer = await host.get("/fapi/v1/depth", params, weight=_DEPTH_WEIGHTS[limit], is_background=True)
-    return read_snapshot(str(listing.ticker), answer.json, clock.wall_ns(), limit)
+def book_sync(host: HostClient, clock: Clock, depth: int) -> BookSync:
+    """Return how books get their snapshots, of at most 1,000 levels."""
+    return snapshots_from(host, clock, "/fapi/v1/depth", _DEPTH_WEIGHTS, min(depth, max(_DEPTH_WEIGHTS)))

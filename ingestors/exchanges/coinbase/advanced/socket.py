@@ -38,11 +38,13 @@ __all__ = ["LIMITS", "CoinbaseAdvancedProtocol"]
 
 LIMITS = LiveLimits(
     tickers_max=100,
+    # Not documented: 32 are refused with "too many L2 streams".
+    books_max=16,
     # Eight a second are allowed for an address; the margin covers messages that arrive bunched.
     messages_per_second_max=6,
     is_rate_shared=True,
-    connects_max=100,
-    connects_window_ns=60 * NANOSECONDS,
+    connects_max=8,
+    connects_window_ns=NANOSECONDS,
     silence_ns=10 * NANOSECONDS,
     subscribe_within_ns=5 * NANOSECONDS,
 )

@@ -10,6 +10,7 @@ from ingestors.exchanges.coinbase.settings import CoinbaseSettings
 from ingestors.exchanges.coinbase.socket import is_bought
 from ingestors.exchanges.coinbase.stand_in.rest import CoinbaseRest
 from ingestors.exchanges.coinbase.stand_in.socket import CoinbaseSession
+from ingestors.simulation.address_guard import PublishedLimits, Rate
 from ingestors.simulation.captures import captured_row
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.records import MarketSource
@@ -19,6 +20,16 @@ from relay.protocol.times import parse_iso_ns
 __all__ = ["STAND_INS"]
 
 _PATHS = CoinbaseSettings.simulated_paths
+_PUBLISHED = PublishedLimits(
+    handshakes=Rate(8, burst=20),
+    address_messages=Rate(8, burst=20),
+    counts_pings=True,
+    books_max=30,
+    subscribe_within_seconds=5,
+    too_fast=b'{"type":"error","message":"rate limit exceeded"}',
+    too_many=b'{"type":"error","message":"too many L2 streams requested in a single session"}',
+)
+"""The page "Rate Limits". It does not say whether pings count, and users put the limit of books at 16 to 31."""
 _SYMBOLS = ("BTC/USD", "ETH/USD", "SOL/USD", "XRP/USD", "DOGE/USD", "SHIB/USD", "BTC/USDC")
 
 
@@ -54,6 +65,7 @@ STAND_INS = (
         _feeds,
         lambda feeds, limits, _: CoinbaseSession(feeds, limits=limits),
         read_captured=_read_captured,
+        published=_PUBLISHED,
     ),
     StandIn(
         "coinbase-advanced",
@@ -63,5 +75,6 @@ STAND_INS = (
         _feeds,
         lambda feeds, limits, _: CoinbaseAdvancedSession(feeds, limits=limits),
         read_captured=_read_advanced,
+        published=_PUBLISHED,
     ),
 )

@@ -5,12 +5,15 @@ from __future__ import annotations
 from ingestors.exchanges.deribit import DeribitSettings
 from ingestors.exchanges.deribit.stand_in.rest import DeribitRest
 from ingestors.exchanges.deribit.stand_in.socket import DeribitSession
+from ingestors.simulation.address_guard import PublishedLimits, Rate
 from ingestors.simulation.plain_rest import feeds_by
 from ingestors.simulation.stand_in import StandIn
 
 __all__ = ["STAND_INS"]
 
 _PATHS = DeribitSettings.simulated_paths
+_PUBLISHED = PublishedLimits(connections_max=32, messages=Rate(20, burst=100))
+"""The page "Rate Limits". A request without credit ends the session."""
 
 STAND_INS = (
     StandIn(
@@ -20,5 +23,6 @@ STAND_INS = (
         {"deribit": _PATHS["socket_url"]},
         feeds_by(DeribitRest.name_of),
         lambda feeds, limits, _: DeribitSession(feeds, limits=limits),
+        published=_PUBLISHED,
     ),
 )

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from ingestors.exchanges.kraken.settings import KrakenSettings
 from ingestors.exchanges.kraken.stand_in.rest import KrakenRest
 from ingestors.exchanges.kraken.stand_in.socket import KrakenSession
+from ingestors.simulation.address_guard import PublishedLimits, Rate
 from ingestors.simulation.captures import captured_row
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.stand_in import CapturedTrade, StandIn
@@ -17,6 +18,8 @@ from relay.protocol.times import parse_iso_ns
 __all__ = ["STAND_INS"]
 
 _PATHS = KrakenSettings.simulated_paths
+_PUBLISHED = PublishedLimits(handshakes=Rate(150, 600), ban_seconds=600)
+"""The guide "Spot Websockets Introduction"."""
 _SYMBOLS = ("BTC/USDT", "ETH/USDT", "SOL/USDT", "XRP/ETH", "BTC/USD", "ETH/USD", "SOL/USD", "XRP/USD", "DOGE/USD")
 
 
@@ -49,5 +52,6 @@ STAND_INS = (
         lambda markets: {symbol: MarketFeed(symbol, source) for symbol, source in markets.items()},
         lambda feeds, limits, _: KrakenSession(feeds, limits=limits),
         read_captured=_read_captured,
+        published=_PUBLISHED,
     ),
 )

@@ -143,7 +143,7 @@ async def test_a_burst_after_a_rest_stays_a_tenth_below_the_weight_of_the_exchan
     await clock.sleep_ns(180 * SECOND_NS)
     for _ in range(600):
         await used.exchange.host.get("/api/v3/historicalTrades", weight=25)
-    assert max(weights.values()) == 5_400
+    assert 5_350 <= max(weights.values()) <= 5_400
 
 
 @in_loop

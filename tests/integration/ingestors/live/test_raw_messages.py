@@ -16,14 +16,14 @@ from ingestors.captures import read_captures
 from ingestors.clock import system_clock
 from ingestors.raw.folder import RawBounds, RawFolder
 from ingestors.raw.keeper import RawKeeper
-from ingestors.raw.streams import RawStream
+from ingestors.raw.streams import RawStream, watch_answers
 from ingestors.settings import IngestorSettings
 from relay.files.capture_lines import message_of, parse_line
 from relay.files.captures import CaptureOptions
 from relay.files.raw.extract import RawSelection, write_capture
 from relay.observability import Counters
 from relay.protocol.ranges import Range
-from relay.protocol.v1.book_pb2 import Quote
+from relay.protocol.v1.book_pb2 import BookUpdate, Quote
 from tests.support.live import listing
 from tests.support.processes import eventually
 from tests.support.stand_in import in_loop
@@ -170,3 +170,44 @@ async def test_parsing_again_knows_a_first_quote_from_rest_and_a_channel_that_wa
     read_captures([tmp_path / "capture.gz"], CaptureOptions(), sink)
     runs = [[row.sequence for _, row in run] for _, run in groupby(enumerate(rows), lambda one: one[1].number - one[0])]
     assert runs == [[0, 2, 3], [7, 8], [9, 10]]
+
+
+@in_loop
+async def test_parsing_again_knows_the_range_of_a_shallow_snapshot_and_follows_its_deepening(tmp_path):
+    ticker = str(BTC.ticker)
+    keeper = RawKeeper(IngestorSettings(raw_path=tmp_path), [], clock=system_clock(), counters=Counters())
+    stream = keeper.stream("BINANCE", "", "book", "wss://example.invalid", is_cumulative=True)
+    stream.add(BTC)
+    connection = stream.opened(1, "")
+    began_ns = time.time_ns()
+    gate = SimpleNamespace(url="https://example.invalid")
+    watch_answers(gate)
+
+    async def answer(_listing, limit, sequence):
+        bids = [[str(5_000 - level), "1"] for level in range(limit)]
+        body = json.dumps({"lastUpdateId": sequence, "bids": bids, "asks": [["5001", "1"]]})
+        gate.on_answer(f"https://example.invalid/api/v3/depth?symbol=BTCUSDT&limit={limit}", body.encode())
+
+    def receive(sequence):
+        levels = {"b": [["5000", str(sequence)]], "a": []}
+        data = {"e": "depthUpdate", "E": time.time_ns() // 1_000, "s": "BTCUSDT", "U": sequence, "u": sequence} | levels
+        connection.received([json.dumps({"stream": "btcusdt@depth@100ms", "data": data}).encode()], time.time_ns())
+
+    connection.sent(b'{"method":"SUBSCRIBE","params":["btcusdt@depth@100ms"]}')
+    await stream.keeping(answer)(BTC, 100, 1)
+    for sequence in (2, 3, 4):
+        receive(sequence)
+    await stream.keeping(answer)(BTC, 1_000, 3)
+    receive(5)
+    await keeper.close()
+    with (tmp_path / "capture.gz").open("wb") as file:
+        write_capture(tmp_path, RawSelection(ticker, Range(began_ns, time.time_ns()), "book"), file)
+    rows = []
+    sink = SimpleNamespace(
+        on_row=lambda _, __, body: rows.append(BookUpdate.FromString(body)),
+        on_proved=lambda *_: None,
+        on_count=lambda *_: None,
+    )
+    read_captures([tmp_path / "capture.gz"], CaptureOptions(), sink)
+    snapshots = [row for row in rows if row.kind == BookUpdate.SNAPSHOT]
+    assert [row.complete_from // 10**row.price_decimals for row in snapshots] == [4_901, 4_001]

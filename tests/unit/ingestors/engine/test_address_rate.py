@@ -1,13 +1,11 @@
 """An exchange that counts socket messages for each address gets one rate from all kinds."""
 
-import pytest
-
 from ingestors.engine.connections.address import AddressBudget
 from ingestors.engine.connections.commands import OpenSocket, PlanRules, SendPing, SendText
 from ingestors.engine.connections.plan import ConnectionPlan
 from ingestors.engine.values import Listing
 from ingestors.exchanges.coinbase.socket import CoinbaseProtocol
-from ingestors.exchanges.hyperliquid.socket import HyperliquidBooks, HyperliquidQuotes, HyperliquidTrades
+from ingestors.exchanges.hyperliquid.socket import HyperliquidBooks, HyperliquidTrades
 from ingestors.exchanges.kraken.books import KrakenQuoteProtocol
 from relay.protocol.tickers import parse_ticker
 
@@ -38,16 +36,9 @@ def most_in_a_second(found):
     return max(sum(first <= one < first + SECOND_NS for one in times_ns) for first in times_ns)
 
 
-@pytest.mark.parametrize(
-    ("protocols", "rules", "allowed"),
-    [
-        ((HyperliquidTrades, HyperliquidBooks, HyperliquidQuotes), PlanRules(), 2_000 // 60),
-        ((CoinbaseProtocol,) * 3, PlanRules(tickers_max=2), 8),
-    ],
-)
-def test_all_kinds_together_stay_within_the_rate_of_the_address(protocols, rules, allowed):
-    found = sent([(protocol, 20, rules) for protocol in protocols], seconds=8)
-    assert most_in_a_second(found) <= allowed
+def test_all_kinds_together_stay_within_the_rate_of_the_address():
+    found = sent([(CoinbaseProtocol, 20, PlanRules(tickers_max=2))] * 3, seconds=8)
+    assert most_in_a_second(found) <= 8
     assert {index for _, index, _ in found} == {0, 1, 2}
 
 

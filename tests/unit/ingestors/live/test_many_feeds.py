@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from ingestors.engine.feeds.values import Connected, Disconnected, LostCause
-from ingestors.exchanges.snapshot_turns import SnapshotTurns
+from ingestors.exchanges.snapshot_turns import BookDemand, SnapshotTurns
 from ingestors.live.heartbeats import Heartbeats
 from relay.observability import Counters
 from relay.protocol.v1.market_pb2 import Heartbeat
@@ -112,22 +112,25 @@ def test_the_busiest_book_is_next_and_a_cancelled_one_costs_no_turn():
     async def scenario():
         turns = SnapshotTurns()
         answer = asyncio.Event()
-        missed = dict.fromkeys(range(12), 0)
+        books = [BookDemand(0) for _ in range(12)]
+        clock = SimpleNamespace(ns=0)
         started = []
 
         async def fetch(number):
-            async with turns.turn(lambda: missed[number]):
+            async with turns.turn(books[number], lambda: clock.ns):
                 started.append(number)
                 await answer.wait()
 
-        tasks = [asyncio.create_task(fetch(number)) for number in missed]
+        tasks = [asyncio.create_task(fetch(number)) for number in range(12)]
         await asyncio.sleep(0)
-        assert (started, turns.count) == ([0, 1, 2, 3], 12)
-        missed |= {11: 9, 9: 8, 5: 7}
+        assert started == [0, 1, 2, 3]
+        for number, size in {11: 900, 9: 800, 5: 700}.items():
+            books[number].size = size
+        clock.ns = SECOND_NS
         tasks[0].cancel()
         tasks[11].cancel()
         answer.set()
         await asyncio.gather(*tasks, return_exceptions=True)
-        return started[4:], turns.count
+        return started[4:]
 
-    assert asyncio.run(scenario()) == ([9, 5, 4, 6, 7, 8, 10], 0)
+    assert asyncio.run(scenario()) == [9, 5, 4, 6, 7, 8, 10]

@@ -1,0 +1,36 @@
+"""The age at which an exchange closes its connections, as declared or as learned from the closes."""
+
+from __future__ import annotations
+
+from collections import deque
+
+__all__ = ["Lifetime"]
+
+_SHORTEST_NS = 15 * 60 * 10**9
+_CLOSES = 3
+_SPREAD_SHARE = 8
+"""Ages that differ by less than 1/N are alike."""
+
+
+class Lifetime:
+    """Learns from three closes in a row at about the same age. A wrong guess only costs needless replacements.
+
+    Attributes:
+        ns: None while none is known.
+    """
+
+    def __init__(self, declared_ns: int | None) -> None:
+        self.ns = declared_ns
+        self._ages_ns: deque[int] = deque(maxlen=_CLOSES)
+        self._closed_ns: int | None = None
+
+    def on_closed(self, age_ns: int, now_ns: int) -> None:
+        """The other side has ended a connection of this age."""
+        # An outage ends many connections of one age at once, so closes count only if they are far apart.
+        if age_ns < _SHORTEST_NS or (self._closed_ns is not None and now_ns - self._closed_ns < age_ns // 2):
+            return
+        self._closed_ns = now_ns
+        self._ages_ns.append(age_ns)
+        shortest_ns = min(self._ages_ns)
+        if len(self._ages_ns) == _CLOSES and max(self._ages_ns) - shortest_ns <= shortest_ns // _SPREAD_SHARE:
+            self.ns = min(shortest_ns, self.ns or shortest_ns)

@@ -1,0 +1,133 @@
+"""Whose request goes next to a host: by what its delay loses for good, and so that no class starves (decision 0088).
+
+The classes that wait divide the budget by their shares (self-clocked fair queuing). Within a class the oldest is next.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from dataclasses import dataclass, field
+from enum import Enum
+
+from ingestors.engine.budget import MINUTE_NS, HostBudget
+from relay.protocol.periods import NANOSECONDS
+
+__all__ = ["Need", "RequestPlan", "Ticket"]
+
+
+class Need(Enum):
+    """What a request is for."""
+
+    FEED = "feed"
+    """A feed loses data while it waits: a book's snapshot, or recent trades that will soon be out of reach."""
+    WITNESS = "witness"
+    """It proves the silence of a channel."""
+    POLL = "poll"
+    """One of many, such as each contract's open interest."""
+    FETCH = "fetch"
+    """The answer will still be there later: history, gap fills, market lists."""
+    SPARE = "spare"
+    """Nobody misses it yet: a standby's snapshot, or a deeper one of a quiet book."""
+
+
+_SHARES = {Need.FEED: 10, Need.WITNESS: 4, Need.POLL: 6, Need.FETCH: 2, Need.SPARE: 1}
+_TAG_UNIT = 60
+"""A multiple of every share."""
+_ENDLESS = (Need.WITNESS, Need.POLL)
+"""These may never be done, so each takes at most two thirds, and leaves the rest to the user's other programs."""
+_ENDLESS_BURST_NS = NANOSECONDS
+_SPARE_SHARE = 6
+"""A spare request gives way to other processes only until it would get less than 1/N of the budget."""
+
+
+@dataclass(slots=True, eq=False)
+class Ticket:
+    """A request that waits."""
+
+    need: Need
+    weight: int
+
+
+@dataclass(slots=True)
+class _Queue:
+    """One class. ``tag`` is the virtual time at which its first request is due, and ``since_ns`` when that was set."""
+
+    tickets: deque[Ticket] = field(default_factory=deque)
+    tag: int = 0
+    since_ns: int = 0
+    paced_until_ns: int = 0
+    is_ready: bool = False
+    """Its first request stands back no longer. That lasts, since others now wait for it."""
+
+
+class RequestPlan:
+    """The requests that wait for one budget; times are monotonic."""
+
+    def __init__(self, budget: HostBudget) -> None:
+        self._budget = budget
+        self._queues = {need: _Queue() for need in Need}
+        self._tag = 0
+
+    @property
+    def firsts(self) -> list[Ticket]:
+        """The first request of each class. Only these may have become the next when another has left."""
+        return [queue.tickets[0] for queue in self._queues.values() if queue.tickets]
+
+    def per_minute(self, need: Need) -> int:
+        """Return the weight that a class gets in a minute, while the same others wait."""
+        # The others take little, or give way.
+        rivals = {need, *(one.need for one in self.firsts if one.need in (Need.FEED, Need.POLL, Need.FETCH))}
+        return max(1, self._budget.free_per_minute * _SHARES[need] // sum(_SHARES[one] for one in rivals))
+
+    def add(self, need: Need, weight: int, now_ns: int) -> Ticket:
+        """Queue a request. :meth:`remove` must follow."""
+        ticket = Ticket(need, weight)
+        queue = self._queues[need]
+        queue.tickets.append(ticket)
+        if len(queue.tickets) == 1:
+            self._advance(queue, now_ns)
+        return ticket
+
+    def wait_ns(self, ticket: Ticket, now_ns: int) -> int | None:
+        """Return when a request should ask again: 0 if it may go, and None if another must leave first."""
+        queue = self._queues[ticket.need]
+        if queue.tickets[0] is not ticket:
+            return None
+        if not queue.is_ready and (held_ns := self._held_ns(ticket, now_ns)):
+            return held_ns
+        queue.is_ready = True
+        ready = (one for one in self._queues.values() if one.tickets and one.is_ready)
+        if min(ready, key=lambda one: one.tag) is not queue:
+            return None
+        return self._budget.wait_ns(ticket.weight, now_ns)
+
+    def take(self, ticket: Ticket, now_ns: int) -> None:
+        """Spend the weight of the request that goes now."""
+        queue = self._queues[ticket.need]
+        self._budget.take(ticket.weight, now_ns)
+        self._tag = max(self._tag, queue.tag)
+        if ticket.need in _ENDLESS:
+            pause_ns = 3 * ticket.weight * MINUTE_NS // (2 * self._budget.part_per_minute)
+            queue.paced_until_ns = max(queue.paced_until_ns, now_ns - _ENDLESS_BURST_NS) + pause_ns
+
+    def remove(self, ticket: Ticket, now_ns: int) -> None:
+        """A request has gone, or was given up."""
+        queue = self._queues[ticket.need]
+        was_first = queue.tickets[0] is ticket
+        queue.tickets.remove(ticket)
+        if was_first and queue.tickets:
+            self._advance(queue, now_ns)
+
+    def _advance(self, queue: _Queue, now_ns: int) -> None:
+        first = queue.tickets[0]
+        queue.tag = self._tag + first.weight * _TAG_UNIT // _SHARES[first.need]
+        queue.since_ns = now_ns
+        queue.is_ready = not self._held_ns(first, now_ns)
+
+    def _held_ns(self, first: Ticket, now_ns: int) -> int:
+        """Return how long a class still stands back, whoever else waits."""
+        queue = self._queues[first.need]
+        if first.need is not Need.SPARE:
+            return max(0, queue.paced_until_ns - now_ns)
+        patience_ns = _SPARE_SHARE * first.weight * MINUTE_NS // self._budget.usable_per_minute
+        return max(0, min(queue.since_ns + patience_ns - now_ns, self._budget.spare_wait_ns(first.weight, now_ns)))

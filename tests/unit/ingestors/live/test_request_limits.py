@@ -1,0 +1,93 @@
+"""Books, polls and witnesses within a host's limit of requests, in virtual time."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+
+from ingestors.engine.budget import HostBudget
+from ingestors.engine.feeds.witness import Best
+from ingestors.exchanges.coinbase.errors import DEFAULT_LIMITS
+from ingestors.exchanges.definition import BestPrices
+from ingestors.exchanges.host_gate import HostGate
+from ingestors.live.witnesses import Channel, Witnesses
+from relay.observability import Counters
+from relay.protocol.recordings import planned_wait_seconds
+from relay.protocol.v1.book_pb2 import Quote
+from tests.support.limited_binance import BTC, LimitedBinance
+from tests.support.limited_ingestor import Recorder
+from tests.support.live import listing
+from tests.support.virtual_time import CLOCK, elapse, now, seconds_until, virtually
+
+
+@virtually(0.1)
+async def test_the_busiest_books_are_deep_first_and_the_others_start_shallow_and_are_deepened():
+    with LimitedBinance(130).serving() as server:
+        async with Recorder(server, {"book": 130}) as recorder:
+            await elapse(45)
+            depths = recorder.depths()
+            assert {depths[symbol] for symbol in server.busiest[:40]} == {1_000}
+            assert set(depths.values()) == {100, 1_000}
+            assert await seconds_until(lambda: set(recorder.depths().values()) == {1_000}, most=90, every=1) <= 90
+            assert {feed.interruptions for feed in recorder.service._feeds.values()} == {1}
+    assert (server.outside, server.refused) == (0, 0)
+
+
+@virtually(0.1)
+async def test_a_busy_book_is_refreshed_in_time_while_others_wait_beside_another_program_and_the_wait_is_right():
+    with LimitedBinance(100).serving() as server:
+        server.weight_max = 2_400
+        server.other_weight = 960
+        async with Recorder(server, {"book": 100}) as recorder:
+            await elapse(45)
+            waiting = next(symbol for symbol, depth in recorder.depths().items() if not depth)
+            told = planned_wait_seconds(recorder.problem(waiting))
+            took = await seconds_until(lambda: all(recorder.depths().values()), most=300, every=1)
+    assert told == pytest.approx(took, rel=1 / 3)
+    assert sum(symbol == BTC for _, symbol, _ in server.snapshots) > 1
+    assert (server.outside, server.refused) == (0, 0)
+
+
+@virtually(0.1)
+async def test_polls_of_open_interest_and_snapshots_both_keep_a_rate():
+    with LimitedBinance(300, is_usdm=True).serving() as server:
+        async with Recorder(server, {"book": 60, "derivative": 300}, segment="usdm") as recorder:
+            assert await seconds_until(lambda: all(recorder.depths().values()), most=60, every=1) <= 60
+            await elapse(45 - now())
+    assert min(len(server.polls.get(symbol, ())) for symbol in server.busiest) >= 1
+    assert (server.outside, server.refused) == (0, 0)
+
+
+@virtually(0.05)
+async def test_where_each_market_needs_a_request_150_silent_ones_stay_proved_beside_history():
+    gate = HostGate("X", HostBudget(DEFAULT_LIMITS, jitter=lambda _: 0), clock=CLOCK, counters=Counters())
+    pages = []
+    notes = []
+
+    async def fetch(listings):
+        await gate.admit(1)
+        await elapse(0.2)
+        return [Quote(ticker=str(listings[0].ticker), bid_price=1, bid_amount=1, ask_price=2, ask_amount=1)]
+
+    async def fetch_history():
+        while True:
+            await gate.admit(1)
+            pages.append(now())
+
+    best = Best.of((1, 1, 2, 1), (0, 0))
+    feed = SimpleNamespace(
+        heard=lambda _: 1, best=best, is_in_doubt=False, is_waiting=False, on_witnessed=lambda *_, **__: None
+    )
+    witnesses = Witnesses(lambda _: None, CLOCK, Counters())
+    prices = BestPrices(fetch, markets_max=1, pause_ns=0)
+    for number in range(150):
+        market = listing(f"C{number}/USD.X")
+        witnesses.add(Channel(market, "quote", feed, "X", prices, False, None, None, CLOCK.wall_ns, int, notes.append))
+    history = asyncio.create_task(fetch_history())
+    for _ in range(120):
+        await witnesses.look()
+        await elapse(1)
+    history.cancel()
+    witnesses.close()
+    assert notes == []
+    assert len(pages) >= 2 * DEFAULT_LIMITS.weight_per_minute // 4
