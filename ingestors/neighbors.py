@@ -58,6 +58,10 @@ class _Note(msgspec.Struct):
         return _Note(self.written_ns + shift_ns, exchanges, budgets, has_ended=True)
 
 
+_Ended = dict[tuple[Path, int], _Note]
+"""Ended notes as they were first read, by file and time. While the wall clock is behind, they would not age."""
+
+
 async def share_address(
     folder: Path | None, ingestor_id: str, exchanges: Mapping[str, Exchange], *, clock: Clock
 ) -> None:
@@ -67,7 +71,8 @@ async def share_address(
     path = folder / f"{hashlib.sha256(ingestor_id.encode()).hexdigest()[:16]}-{clock.wall_ns()}.json"
     # Not on a thread: no request may go before the earlier ones are known.
     own = _note_of(exchanges, clock)
-    _apply(_read_others(path, own), exchanges, own.written_ns)
+    ended: _Ended = {}
+    _apply(_read_others(path, own, ended), exchanges, own.written_ns)
     is_reported = False
     try:
         while True:
@@ -78,7 +83,7 @@ async def share_address(
                 if not is_reported:
                     _LOG.warning("address_not_shared", folder=str(folder), reason=error.strerror)
                 is_reported = True
-            _apply(await asyncio.to_thread(_read_others, path, own), exchanges, clock.monotonic_ns())
+            _apply(await asyncio.to_thread(_read_others, path, own, ended), exchanges, clock.monotonic_ns())
             await clock.sleep_ns(_EVERY_NS)
     finally:
         last = _note_of(exchanges, clock)
@@ -109,7 +114,7 @@ def _write(path: Path, note: _Note, draft_suffix: str) -> None:
     draft.replace(path)
 
 
-def _read_others(path: Path, own: _Note) -> list[_Note]:
+def _read_others(path: Path, own: _Note, ended: _Ended) -> list[_Note]:
     """Return the notes that still matter, and remove the others."""
     notes = []
     for other in path.parent.glob("*.json"):
@@ -119,7 +124,7 @@ def _read_others(path: Path, own: _Note) -> list[_Note]:
             note = msgspec.json.decode(other.read_bytes(), type=_Note)
             is_predecessor = other.stem.partition("-")[0] == path.stem.partition("-")[0]
             if note.has_ended or is_predecessor or abs(own.written_ns - note.written_ns) >= _GONE_NS:
-                note = note.ended(own)
+                note = ended.setdefault((other, note.written_ns), note.ended(own))
             if note.matters_until_ns > own.written_ns:
                 notes.append(note)
             else:

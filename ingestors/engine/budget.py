@@ -176,6 +176,9 @@ class HostBudget:
         self._was_alone = False
         if used_weight is None:
             return
+        if host_ns is not None and host_ns % MINUTE_NS < NANOSECONDS and self._minute_end_ns is not None:
+            # The host may have counted it in the minute before, whose total would stop all requests of this one.
+            return
         minute = (now_ns if host_ns is None else host_ns) // MINUTE_NS
         if host_ns is not None:
             self._count_minute(used_weight, end_ns=now_ns + MINUTE_NS - host_ns % MINUTE_NS)

@@ -8,7 +8,7 @@ import logging
 import socket as sockets
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Any, Protocol
 
 from aiohappyeyeballs import start_connection
 from picows import WSCloseCode, WSError, WSFrame, WSHandshakeError, WSListener, WSMsgType, WSTransport, ws_connect
@@ -33,6 +33,7 @@ _GOING = (WSMsgType.TEXT, WSMsgType.BINARY, WSMsgType.CONTINUATION)
 _QUIET = logging.getLogger(f"{__name__}.frames")
 _QUIET.addHandler(logging.NullHandler())
 _QUIET.propagate = False
+_LOOKUPS: dict[tuple[asyncio.AbstractEventLoop, str, int], asyncio.Future[Any]] = {}
 
 
 @dataclass(frozen=True, slots=True)
@@ -254,9 +255,26 @@ async def open_socket(
 
 async def _connect(url: WSParsedURL) -> sockets.socket:
     """Connect to the first address that answers; uvloop's ``create_connection`` would wait for each in turn."""
-    addresses = await asyncio.get_running_loop().getaddrinfo(url.host, url.port, type=sockets.SOCK_STREAM)
+    addresses = await asyncio.shield(_look_up(url.host, url.port))
     async with asyncio.timeout(_TCP_SECONDS):
         return await start_connection(addresses, happy_eyeballs_delay=_NEXT_ADDRESS_SECONDS)
+
+
+def _look_up(host: str, port: int) -> asyncio.Future[Any]:
+    """Return the lookup that is under way, or a new one. None can be cancelled, so an outage would pile them up."""
+    loop = asyncio.get_running_loop()
+    key = (loop, host, port)
+
+    def forget(lookup: asyncio.Future[Any]) -> None:
+        del _LOOKUPS[key]
+        if not lookup.cancelled():
+            # Nobody may be waiting any more, and asyncio would log the error.
+            lookup.exception()
+
+    if key not in _LOOKUPS:
+        _LOOKUPS[key] = asyncio.ensure_future(loop.getaddrinfo(host, port, type=sockets.SOCK_STREAM))
+        _LOOKUPS[key].add_done_callback(forget)
+    return _LOOKUPS[key]
 
 
 def _refusal(error: WSHandshakeError, wall_ns: int) -> CallOutcome:

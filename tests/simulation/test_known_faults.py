@@ -46,9 +46,9 @@ def _leases_end_during_a_refused_handshake(world):
 def _gate_keeps_its_own_flag(monkeypatch):
     admits = ConnectGate.admits
 
-    def flagged_admits(self, *arguments, room):
+    def flagged_admits(self, *arguments, room, endpoint):
         is_held = self.failure and getattr(self, "is_trying", False)
-        is_admitted = admits(self, *arguments, room=0 if is_held else room)
+        is_admitted = admits(self, *arguments, room=0 if is_held else room, endpoint=endpoint)
         self.is_trying = getattr(self, "is_trying", False) or is_admitted
         return is_admitted
 

@@ -113,11 +113,12 @@ class AddressBudget:
             self._started(key)
         return True
 
-    def connect(self, key: Hashable, rank: Rank, now_ns: int, *, overlap: int = 0) -> bool:
+    def connect(self, key: Hashable, rank: Rank, now_ns: int, *, overlap: int = 0, endpoint: Hashable = None) -> bool:
         """Return whether a connection may be opened now, and count it if so. Ask at every tick until it may.
 
         Args:
             overlap: how many subscriptions it repeats of a connection that it replaces.
+            endpoint: the same for the connections of one kind and segment.
         """
         if not self._has_subscriptions(overlap) or (self._has_neighbors and self._reports < _REPORTS_UNTIL_KNOWN):
             return False
@@ -126,7 +127,7 @@ class AddressBudget:
             # What is opened now can subscribe within half of the time.
             in_time = _larger_part(self._rate()) * self._limits.subscribe_within_ns // (2 * _SECOND_NS)
             room = min(room, max(1, in_time) - len(self._starting))
-        if not self.gate.admits(key, rank, now_ns, room=room):
+        if not self.gate.admits(key, rank, now_ns, room=room, endpoint=endpoint):
             return False
         self._connections.add(key)
         self._starting.add(key)

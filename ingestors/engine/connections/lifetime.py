@@ -34,3 +34,9 @@ class Lifetime:
         shortest_ns = min(self._ages_ns)
         if len(self._ages_ns) == _CLOSES and max(self._ages_ns) - shortest_ns <= shortest_ns // _SPREAD_SHARE:
             self.ns = min(shortest_ns, self.ns or shortest_ns)
+
+    def on_lived(self, age_ns: int) -> None:
+        """A connection has ended at this age, whoever ended it. Much younger closes had another cause, then."""
+        longest_ns = max(self._ages_ns, default=0)
+        if age_ns > longest_ns + longest_ns // _SPREAD_SHARE:
+            self._ages_ns.clear()

@@ -336,7 +336,7 @@ class ConnectionPlan:
             return []
         rank = Rank(connection.replaces is None, not self._rules.has_books, connection.activity)
         overlap = 0 if connection.replaces is None else len(connection.listings)
-        if not self._address.connect(connection.key, rank, now_ns, overlap=overlap):
+        if not self._address.connect(connection.key, rank, now_ns, overlap=overlap, endpoint=self):
             self._explain_wait(connection, now_ns)
             return []
         connection.phase = ConnectionPhase.OPENING
@@ -579,6 +579,8 @@ class ConnectionPlan:
     ) -> tuple[ConnectionState | None, ConnectionState | None]:
         """Remove a connection, also from its handover; return its predecessor and its successor."""
         del self._connections[connection.number]
+        if connection.phase is ConnectionPhase.OPEN:
+            self._address.lifetime.on_lived(now_ns - connection.opened_ns)
         self._address.disconnect(connection.key, now_ns)
         old = self._connections.get(connection.replaces) if connection.replaces is not None else None
         successor = self._connections.get(connection.successor) if connection.successor is not None else None

@@ -5,6 +5,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Hashable, Sequence
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from ingestors.engine.budget import Jitter
@@ -50,8 +51,31 @@ class Rank(NamedTuple):
     activity: int = 0
 
 
+class _Asking(NamedTuple):
+    endpoint: Hashable
+    rank: Rank
+    asked_ns: int
+
+
+@dataclass(slots=True)
+class _Failing:
+    """An endpoint whose last attempt has failed.
+
+    Attributes:
+        is_alone: it has failed both before and after another's success.
+        closed_until_ns: the end of the maintenance that it has announced.
+    """
+
+    first_ns: int
+    last_ns: int
+    is_alone: bool = False
+    closed_until_ns: int = 0
+
+
 class ConnectGate:
     """Admits the attempts of all kinds and segments to one host. After a failure one probes, until one succeeds.
+
+    One endpoint of a host can fail by itself, so the endpoints take turns to probe.
 
     Attributes:
         failure: why the last attempt has failed; empty after a success.
@@ -62,7 +86,10 @@ class ConnectGate:
         self._limits = limits
         self._reached: deque[int] = deque()
         self._trying: dict[Hashable, int] = {}
-        self._asking: dict[Hashable, tuple[Rank, int]] = {}
+        self._asking: dict[Hashable, _Asking] = {}
+        self._endpoints: dict[Hashable, Hashable] = {}
+        """Those of the attempts under way."""
+        self._failing: dict[Hashable, _Failing] = {}
         self._others_ns: Sequence[int] = ()
         self._sharers = 1
         self._failures = 0
@@ -85,24 +112,31 @@ class ConnectGate:
         self._sharers = sharers
         self.paused_until_ns = max(self.paused_until_ns, paused_until_ns)
 
-    def admits(self, key: Hashable, rank: Rank, now_ns: int, *, room: int) -> bool:
+    def admits(self, key: Hashable, rank: Rank, now_ns: int, *, room: int, endpoint: Hashable = None) -> bool:
         """Return whether an attempt may go now. Ask at every tick until it may; then :meth:`finished` must follow.
 
         Args:
             room: for how many attempts the address's other limits have room.
+            endpoint: the same for the connections of one kind and segment.
         """
-        self._asking[key] = rank, now_ns
+        if (failing := self._failing.get(endpoint)) is not None and now_ns < failing.closed_until_ns:
+            return False
+        self._asking[key] = _Asking(endpoint, rank, now_ns)
         room = min(room, self.window_room(now_ns))
         if self._failures:
             is_probing = any(now_ns - began_ns < self._patience_ns for began_ns in self._trying.values())
             room = min(room, 0 if is_probing or now_ns < self._probe_ns else 1)
         if room <= 0 or now_ns < self.paused_until_ns:
             return False
-        ahead = sum(other > rank and now_ns - asked_ns < _ASKING_NS for other, asked_ns in self._asking.values())
+        place = self._place(self._asking[key])
+        ahead = sum(
+            now_ns - other.asked_ns < _ASKING_NS and self._place(other) > place for other in self._asking.values()
+        )
         if ahead >= room:
             return False
         del self._asking[key]
         self._trying[key] = now_ns
+        self._endpoints[key] = endpoint
         return True
 
     def window_room(self, now_ns: int) -> int:
@@ -119,11 +153,13 @@ class ConnectGate:
     def finished(self, key: Hashable, now_ns: int) -> None:
         """An attempt is over, or no longer wanted. It counts from now: the exchange may only just have seen it."""
         self._asking.pop(key, None)
+        self._endpoints.pop(key, None)
         if self._trying.pop(key, None) is not None:
             self._reached.append(now_ns)
 
     def succeeded(self, key: Hashable, now_ns: int) -> None:
         """A connection is up, so the others may follow."""
+        self._failing.pop(self._endpoints.get(key), None)
         self.finished(key, now_ns)
         self._failures = 0
         self._refusals = 0
@@ -139,6 +175,9 @@ class ConnectGate:
             # The outage that it shows is over.
             return
         self.failure = outcome.message
+        failing = self._failing.setdefault(self._endpoints.get(key), _Failing(now_ns, now_ns))
+        failing.last_ns = now_ns
+        failing.is_alone = failing.first_ns < self._succeeded_ns
         # Attempts that were under way together are one failure, not many.
         is_new = not self._failures or self._failed_ns is None or began_ns > self._failed_ns
         self._failed_ns = now_ns
@@ -147,7 +186,10 @@ class ConnectGate:
             self._refusals += is_new or not self._refusals
             longest_ns = backoff_ns(rules.refused_ns, self._refusals - 1, max_ns=rules.retry_max_ns)
             wait_ns = _drawn(longest_ns, jitter) if outcome.wait_ns is None else outcome.wait_ns
-            self.paused_until_ns = max(self.paused_until_ns, now_ns + wait_ns)
+            if outcome.kind is OutcomeKind.MAINTENANCE:
+                failing.closed_until_ns = now_ns + wait_ns
+            else:
+                self.paused_until_ns = max(self.paused_until_ns, now_ns + wait_ns)
         retry_ns = retry_wait_ns(self._failures, rules, jitter)
         if outcome.is_unreachable:
             self._patience_ns = _LOST_PROBE_NS
@@ -156,6 +198,13 @@ class ConnectGate:
             sustained_ns = _PROBE_SHARE * self._limits.connects_window_ns // self._limits.connects_max
             self._patience_ns = _PROBE_NS
             self._probe_ns = now_ns + min(retry_ns, sustained_ns)
+
+    def _place(self, asking: _Asking) -> tuple[int, Rank]:
+        """Return what orders the waiting connections; the highest goes first."""
+        failing = self._failing.get(asking.endpoint)
+        if failing is not None and (failing.is_alone or self._failures):
+            return -1 - failing.last_ns, asking.rank
+        return 0, asking.rank
 
 
 def _drawn(wait_ns: int, jitter: Jitter) -> int:

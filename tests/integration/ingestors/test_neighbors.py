@@ -85,3 +85,26 @@ def test_a_ban_and_an_empty_bucket_outlast_a_reboot(tmp_path):
     asyncio.run(run(new, wall_ns=501 * MINUTE_NS, monotonic_ns=MINUTE_NS))
     assert new.gate.budget.banned_ns(MINUTE_NS) == 9 * MINUTE_NS
     assert new.gate.budget.wait_ns(1, MINUTE_NS) > 0
+
+
+def test_a_ban_ends_although_the_wall_clock_is_behind_after_a_reboot(tmp_path):
+    async def run(exchange, *, wall_ns):
+        """Let a minute pass at each turn, for half an hour."""
+        minutes = []
+
+        async def sleep_ns(_):
+            minutes.append(1)
+            if len(minutes) == 30:
+                raise asyncio.CancelledError
+
+        def now_ns():
+            return len(minutes) * MINUTE_NS
+
+        clock = replace(system_clock(), wall_ns=lambda: wall_ns + now_ns(), monotonic_ns=now_ns, sleep_ns=sleep_ns)
+        await asyncio.wait([asyncio.create_task(share_address(tmp_path, "one", {"X": exchange}, clock=clock))])
+
+    old, new = _exchange(), _exchange()
+    old.gate.budget.ban(10 * MINUTE_NS, 30 * MINUTE_NS)
+    asyncio.run(run(old, wall_ns=500 * MINUTE_NS))
+    asyncio.run(run(new, wall_ns=300 * MINUTE_NS))
+    assert new.gate.budget.banned_ns(0) == 10 * MINUTE_NS

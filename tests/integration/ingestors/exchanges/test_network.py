@@ -11,10 +11,12 @@ from email.utils import formatdate
 import certifi
 import httpx
 import pytest
+from picows.url import parse_url
 
 from ingestors.engine.outcomes import ExchangeError
 from ingestors.exchanges import http, network
 from ingestors.exchanges.binance.rest import BinanceAdapter
+from ingestors.live import live_socket
 from ingestors.simulation.server import SimulatedExchange
 from relay.errors import SettingsError
 from tests.support.ingestors import bench, history_request, minutes
@@ -104,6 +106,25 @@ async def test_a_socket_tries_the_second_address_when_the_first_drops_packets():
             await used.add(BTC)
             await eventually(lambda: used.is_connected(BTC), what="the subscription")
             await used.close()
+
+
+@in_loop
+async def test_attempts_share_a_lookup_that_hangs():
+    asked = []
+
+    async def resolve(host, *_, **__):
+        asked.append(host)
+        await asyncio.Event().wait()
+
+    asyncio.get_running_loop().getaddrinfo = resolve
+    url = parse_url("ws://localhost:1")
+    for _ in range(3):
+        attempt = asyncio.create_task(live_socket._connect(url))
+        await eventually(lambda: asked, what="the lookup")
+        await asyncio.sleep(0)
+        attempt.cancel()
+        await asyncio.wait([attempt])
+    assert asked == ["localhost"]
 
 
 @pytest.mark.parametrize(

@@ -86,3 +86,11 @@ def test_a_ban_is_kept_apart_from_waiting() -> None:
     assert budget.banned_ns(5) == 720 * NANOSECONDS
     assert budget.banned_ns(720 * NANOSECONDS + 5) == 0
     assert budget.wait_ns(1, 5) == 0
+
+
+def test_the_last_minutes_total_in_an_answer_of_the_next_does_not_stop_that_minute() -> None:
+    budget = _budget(BudgetLimits(weight_per_minute=6_000, burst_weight=6_000))
+    for now_ns, used_weight in ((59 * NANOSECONDS, 5_300), (MINUTE_NS, 5_350)):
+        budget.take(50, now_ns)
+        budget.answered("depth", used_weight=used_weight, now_ns=now_ns, host_ns=now_ns)
+    assert budget.wait_ns(50, MINUTE_NS + NANOSECONDS) == 0

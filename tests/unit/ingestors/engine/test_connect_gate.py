@@ -2,7 +2,11 @@
 
 from dataclasses import replace
 
+import pytest
+
+from ingestors.engine.connections.commands import PlanRules
 from ingestors.engine.connections.lifetime import Lifetime
+from ingestors.engine.connections.reconnect import ConnectGate, Rank
 from ingestors.engine.feeds.values import Leave, LostCause, Subscribed
 from ingestors.engine.outcomes import CallOutcome, OutcomeKind
 from tests.support.live import SECOND_NS
@@ -110,3 +114,28 @@ def test_neither_one_outage_nor_closes_at_any_age_are_a_lifetime():
     for day, hours in enumerate((5, 2, 9, 3), 1):
         lifetime.on_closed(hours * HOUR_NS, day * 24 * HOUR_NS)
     assert lifetime.ns is None
+
+
+def test_a_daily_cut_soon_after_each_replacement_is_no_lifetime():
+    lifetime = Lifetime(24 * HOUR_NS)
+    for day in range(1, 10):
+        lifetime.on_lived(23 * HOUR_NS)
+        lifetime.on_closed(HOUR_NS, day * 24 * HOUR_NS)
+    assert lifetime.ns == 24 * HOUR_NS
+
+
+@pytest.mark.parametrize("outcome", [UNREACHABLE, CallOutcome(OutcomeKind.MAINTENANCE, "HTTP 503")])
+def test_an_endpoint_that_keeps_failing_does_not_hold_up_the_hosts_others(outcome):
+    gate = ConnectGate(replace(LIMITS, connects_max=3, connects_window_ns=SECOND_NS))
+    books = set(range(10))
+    for now_ns in range(0, 210 * SECOND_NS, SECOND_NS // 10):
+        for key in "abcde":
+            if gate.admits(key, Rank(activity=1_000), now_ns, room=3, endpoint="trades"):
+                gate.failed(key, outcome, now_ns, rules=PlanRules(), jitter=lambda _: 0)
+                gate.finished(key, now_ns)
+        if now_ns >= 200 * SECOND_NS:
+            for key in sorted(books):
+                if gate.admits(key, Rank(has_no_books=False), now_ns, room=3, endpoint="books"):
+                    gate.succeeded(key, now_ns)
+                    books.remove(key)
+    assert not books
