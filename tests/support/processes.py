@@ -24,6 +24,8 @@ T = TypeVar("T")
 
 
 _PORTS = range(10_000, 32_000)
+_LOAD_FACTOR = 2
+"""Deadlines only end a hang. Beside other lanes, a job gets so little of a core that its start takes two minutes."""
 
 
 def free_port() -> int:
@@ -69,6 +71,7 @@ def wait_until(
     condition: Callable[[], object], *, what: str, deadline_s: float = 60.0, every_s: float = 0.02
 ) -> object:
     """Return the first truthy value of a condition, or fail with what was waited for."""
+    deadline_s *= _LOAD_FACTOR
     end = time.monotonic() + deadline_s
     while True:
         cpu_s = time.process_time()
@@ -84,6 +87,7 @@ def wait_until(
 
 async def eventually(condition: Callable[[], T], *, what: str, deadline_s: float = 60.0) -> T:
     """Like :func:`wait_until`, inside a running asyncio loop."""
+    deadline_s *= _LOAD_FACTOR
     end = time.monotonic() + deadline_s
     while True:
         value = condition()
