@@ -110,6 +110,10 @@ def _binance_symbols(ticker: Ticker, expiry: date | None) -> tuple[str, ...]:
 def _bybit_symbols(ticker: Ticker, expiry: date | None) -> tuple[str, ...]:
     pair = ticker.base + ticker.quote
     is_usdc = ticker.settle_asset == "USDC"
+    settles_in = ticker.base if ticker.quote == "USD" else ticker.quote
+    if ticker.settle and (ticker.quote not in ("USD", "USDT", "USDC") or ticker.settle_asset != settles_in):
+        # It would get another contract's name, whose amounts have another unit.
+        return ()
     if expiry is None:
         return (f"{ticker.base}PERP" if is_usdc else pair,)
     if not is_inverse_future(ticker):

@@ -18,6 +18,8 @@ _ZONE_QUARTERS = sorted(range(-14 * 4, 14 * 4 + 1), key=abs)[1:]
 _ROWS_MIN = 10
 """Fewer rows may equal others by chance."""
 _SAMPLE_ROWS = 2_000
+_CHANCE_SHARE = 0.75
+"""Where fewer rows agree as they are, a part of the file may be shifted, as by daylight saving time."""
 _REMEDY = "pass --replace to store the file's rows instead, or --fill for only the missing time. Nothing was stored"
 
 
@@ -58,9 +60,16 @@ def check_zone(new: tuple[Any, pa.ChunkedArray], stored: tuple[Any, pa.ChunkedAr
     differing = np.flatnonzero(has_twin & ~is_equal)[:_SAMPLE_ROWS]
     if len(differing) < _ROWS_MIN:
         return
+    equal_share = is_equal.sum() / has_twin.sum()
+
+    def is_chance(shift_ns: int) -> bool:
+        """A stablecoin's rows equal most others, whatever the shift."""
+        has_twin, is_equal = compared(slice(None), shift_ns)
+        return bool(equal_share > _CHANCE_SHARE and is_equal.sum() <= equal_share * has_twin.sum())
+
     for quarters in _ZONE_QUARTERS:
         has_twin, is_equal = compared(differing, quarters * _QUARTER_NS)
-        if is_equal.sum() >= max(_ROWS_MIN, 0.9 * has_twin.sum()):
+        if is_equal.sum() >= max(_ROWS_MIN, 0.9 * has_twin.sum()) and not is_chance(quarters * _QUARTER_NS):
             hours, minutes = divmod(abs(quarters) * 15, 60)
             side = "earlier" if quarters > 0 else "later"
             raise SettingsError(

@@ -204,10 +204,14 @@ def _displaced(kind: Kind, new: pa.Table, stored: pa.Table, proved: Sequence[Ran
         return nothing
     if not replace:
         raise unexpected_error(form.noun, times_ns[is_unexpected], stored_ns)
-    is_amid = (stored_ns >= times_ns.min()) & (stored_ns <= times_ns.max())
-    is_unmatched = form.is_exhaustive(stored) & is_amid & ~_is_in(stored, new, "identity").to_numpy()
-    # A file with fewer rows than it would remove only adds some that were overlooked.
-    return pa.array(is_unmatched) if is_unstored.sum() >= is_unmatched.sum() else nothing
+    # A stored row gives way only where it stands alone between two new ones. Elsewhere the file merely lacks it, and
+    # its time would stay proved without it.
+    order = np.argsort(times_ns)
+    is_new = np.concatenate(([False], is_unstored[order], [False]))
+    places = times_ns[order].searchsorted(stored_ns)
+    is_unmatched = form.is_exhaustive(stored) & ~_is_in(stored, new, "identity").to_numpy()
+    is_alone = np.bincount(places[is_unmatched], minlength=len(is_new))[places] == 1
+    return pa.array(is_unmatched & is_alone & is_new[places] & is_new[places + 1])
 
 
 def _series_of(kind: Kind, rows: pa.Table) -> tuple[Any, pa.ChunkedArray]:

@@ -170,3 +170,18 @@ def test_a_timeout_ends_a_query_and_the_rest_of_its_script(client, own):
 def test_parameters_belong_to_the_last_statement_and_an_empty_script_gives_nothing(client):
     assert client.sql("CREATE TABLE a AS SELECT 1 AS n; SELECT n + ? FROM a", [2])[0][0].as_py() == 3
     assert client.sql("-- nothing").num_columns == 0
+
+
+def test_a_query_before_the_last_statement_runs_to_its_end(client, own):
+    assert client.sql("DESCRIBE ticks; FROM ticks; SELECT 2 AS two", **OWN).to_pylist() == [{"two": 2}]
+    guard = "SELECT CASE WHEN range = 999999 THEN error('guard') END FROM range(1000000)"
+    with pytest.raises(SettingsError, match="guard"):
+        client.sql(f"ATTACH '{own}' AS own; {guard}; INSERT INTO own.trades VALUES (1)", **OWN)
+    assert contents(own)[0] == 0
+
+
+def test_a_multiple_of_a_price_does_not_round_the_users_table(client):
+    script = (
+        "CREATE TABLE a AS SELECT price FROM ticks; INSERT INTO a VALUES (0.000000001234); SELECT min(2*price) FROM a"
+    )
+    assert client.sql(script, **OWN)[0].to_pylist() == [Decimal("0.000000002468")]

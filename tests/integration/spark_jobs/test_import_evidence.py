@@ -11,6 +11,7 @@ from relay.errors import SettingsError
 from relay.protocol.kinds.registry import BOOK, FUNDING, OPEN_INTEREST, TICK
 from relay.protocol.ranges import Range
 from relay.protocol.tickers import parse_ticker
+from relay.protocol.venues import own_symbols
 from spark_jobs.imports.job import ImportRequest, import_files, run_import
 from tests.integration.spark_jobs.test_import_books import PERPETUAL, Lake
 from tests.integration.spark_jobs.test_import_kinds import LEVELS, missing, saved
@@ -225,3 +226,31 @@ def test_bars_and_trades_are_imported_by_one_command(lake):
     trades = saved(lake, "trades.csv", table("time,price,amount", lambda n: f"{T + n},10,2"))
     reports = lake.load(saved(lake, "bars.csv", TRADED), trades, "--ticker", PERPETUAL)["reports"]
     assert [(one["kind"], one["added"]) for one in reports] == [("bars", 4), ("trades", 4)]
+
+
+def test_replace_keeps_the_settlements_that_a_file_merely_lacks(lake):
+    head = "calc_time,funding_interval_hours,last_funding_rate"
+    lake.load(saved(lake, "a.csv", table(head, lambda n: f"{T + 8 * n * HOUR},8,0.0001", 30)), "--ticker", PERPETUAL)
+    hours = sorted([12, 100, *(8 * n for n in range(60) if not 10 <= n < 20)])
+    text = table("time,funding_rate", lambda n: f"{T + hours[n] * HOUR},0.0001", len(hours))
+    lake.load(saved(lake, "b.csv", text), "--ticker", PERPETUAL, "--replace")
+    assert len(lake.rows(FUNDING, PERPETUAL)) == 62
+
+
+def test_a_stablecoins_bars_are_not_taken_for_those_of_another_time_zone(lake):
+    def bars(count, is_high):
+        def row(n):
+            return f"{T + 60_000 * n},1.0001,1.0002,1.0,{'1.0002' if is_high(n) else '1.0001'},5"
+
+        return saved(lake, f"{count}.csv", table("time,open,high,low,close,volume", row, count))
+
+    lake.load(bars(720, lambda n: n % 11 == 0), "--ticker", "USDC/USDT.BINANCE")
+    assert lake.load(bars(1_440, lambda n: n % 11 == 0 and n > 130), "--ticker", "USDC/USDT.BINANCE")["added"] == 720
+
+
+@pytest.mark.parametrize(
+    ("ticker", "symbols"),
+    [("GONE/USD:GONE.BYBIT", ["GONEUSD"]), ("GONE/USD:USD.BYBIT", []), ("GON/EUSD:EUSD.BYBIT", [])],
+)
+def test_a_mistyped_contract_does_not_get_anothers_name(ticker, symbols):
+    assert list(own_symbols(parse_ticker(ticker))) == symbols

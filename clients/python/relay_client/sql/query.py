@@ -91,6 +91,14 @@ def read_sql(
             yield from wait(result, timeout_s=_PROGRESS_S)
 
 
+def _result(database: Any, statement: Statement, parameters: Any = None) -> pa.Table:
+    """Run a statement. DuckDB computes a result only as it is read, and a script may rely on its errors."""
+    import pyarrow as pa
+
+    result = database.sql(statement.parsed, params=parameters)
+    return pa.table({}) if result is None else result.to_arrow_table()
+
+
 class _Query:
     def __init__(self, scope: Scope, query: str, parameters: Any) -> None:
         self._scope = scope
@@ -127,10 +135,11 @@ class _Query:
                 views = self._views = Views(database, self._scope, self._query, self._parameters)
                 views.create(is_narrowed=needs_narrow_decimals(statements))
                 for statement in statements[:-1]:
-                    self._remedied(views, statement, partial(database.execute, statement.parsed))
+                    self._remedied(views, statement, partial(_result, database, statement))
                 if not statements:
                     return pa.table({})
-                return self._remedied(views, statements[-1], partial(self._result, database, statements[-1]))
+                last = statements[-1]
+                return self._remedied(views, last, partial(_result, database, last, self._parameters))
             except duckdb.Error as error:
                 if self._views is not None and self._views.failure is not None:
                     raise self._views.failure from None
@@ -138,12 +147,6 @@ class _Query:
                     tables = ", ".join(sorted(TABLES))
                     raise SettingsError(f"the query failed: {error}; the tables are {tables}") from error
                 raise SettingsError(f"the query failed: {error}") from error
-
-    def _result(self, database: Any, statement: Statement) -> pa.Table:
-        import pyarrow as pa
-
-        result = database.sql(statement.parsed, params=self._parameters)
-        return pa.table({}) if result is None else result.to_arrow_table()
 
     def _remedied(self, views: Views, statement: Statement, attempt: Callable[[], T]) -> T:
         """Try the fastest way first. A failure that has a remedy, and has left nothing behind, gets another attempt."""

@@ -53,11 +53,13 @@ class Statement:
     @property
     def multiplies(self) -> bool:
         """Whether it has a product, other than with a small number, which cannot overflow by itself."""
-        triples = zip(self.words, self.words[1:], self.words[2:], strict=False)
-        return "multiply" in self.words or any(
-            word == "*" and before not in _BEFORE_STAR and not _SMALL_NUMBER.fullmatch(after)
-            for before, word, after in triples
-        )
+        words = ["", "", *self.words, ""]
+        for at, word in enumerate(words):
+            if word != "*" or words[at - 1] in _BEFORE_STAR or _SMALL_NUMBER.fullmatch(words[at + 1]):
+                continue
+            if not _SMALL_NUMBER.fullmatch(words[at - 1]) or words[at - 2] in ("*", "/"):
+                return True
+        return "multiply" in words
 
 
 def statements_of(database: Any, script: str) -> list[Statement]:
