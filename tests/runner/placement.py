@@ -1,6 +1,7 @@
 """Which tier and which lane the tests are in. A key is a folder, a file, a function or a case; the longest counts."""
 
 _TOO_SLOW_FOR_QUICK = (
+    "tests/tidy/test_exchange_names.py",
     "tests/tidy/test_generated_docs.py",
     "tests/unit/containers",
     "tests/unit/ingestors/engine/test_book_truth.py",
@@ -15,6 +16,7 @@ _TOO_SLOW_FOR_QUICK = (
     "tests/unit/relay/test_access.py",
     "tests/unit/relay_accel",
     "tests/unit/relay_client/common/test_arguments.py",
+    "tests/unit/relay_client/test_typed_subscriptions.py",
     "tests/unit/spark_jobs/bars/test_bars_properties.py",
     "tests/unit/spark_jobs/test_decode.py",
     "tests/unit/spark_jobs/test_sharding.py",
