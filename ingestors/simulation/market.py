@@ -109,7 +109,7 @@ class ModelledMarket:
         place = (minute - _MONDAY_MINUTES) % WEEK_MINUTES
         start = int(self._week.first[place])
         end = int(self._week.first[place + 1])
-        inside = int(np.searchsorted(self._week.offset_ns[start:end], offset_ns, side="left"))
+        inside = int(self._week.offset_ns[start:end].searchsorted(offset_ns, side="left"))
         return self._count_before(minute) - self._listed_count + inside
 
     def position_of(self, trade_id: int) -> int:

@@ -83,6 +83,10 @@ class SocketHub:
         """Whether any trades or books are asked for."""
         return any(feed.sessions or feed.book.sessions for feed in self.feeds.values())
 
+    def has_trade_before(self, time_ns: int) -> bool:
+        """Return whether a subscribed market has a trade to send before a time."""
+        return any(feed.source.position_at(time_ns) > feed.position for feed in self.feeds.values() if feed.sessions)
+
     def admits(self, address: str, *, wall_ns: int) -> bool:
         """Count a handshake; False when the address makes too many."""
         seen = self._handshakes.setdefault(address, deque())

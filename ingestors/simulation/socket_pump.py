@@ -34,14 +34,14 @@ class SocketPump:
         self._wall_clock = wall_clock
 
     async def run(self) -> None:
-        """Run turns until cancelled: each millisecond while subscribed, and with no pause in a replay at full speed."""
+        """Run turns until cancelled: each millisecond around trades, and with no pause in a replay at full speed."""
         while True:
             is_moving = self._move()
             trades = self.turn()
             if is_moving and trades:
                 await asyncio.sleep(0)
             else:
-                await asyncio.sleep(_TURN_SECONDS if any(hub.is_subscribed for hub in self.hubs) else _IDLE_SECONDS)
+                await asyncio.sleep(_TURN_SECONDS if self._is_busy() else _IDLE_SECONDS)
 
     def turn(self) -> int:
         """Send what is due and return how many trades there were."""
@@ -53,6 +53,13 @@ class SocketPump:
         while self.turn():  # noqa: ASYNC110 - each turn does work
             # A long step takes seconds, and an ingestor withholds its books if its pings go unanswered.
             await asyncio.sleep(0)
+
+    def _is_busy(self) -> bool:
+        """Return whether a long pause would delay a trade. A thousand empty turns a second cost a tenth of a core."""
+        if self.replay is not None:
+            return any(hub.is_subscribed for hub in self.hubs)
+        until_ns = self._clock() + int((_IDLE_SECONDS + _TURN_SECONDS) * 1e9)
+        return any(hub.has_trade_before(until_ns) for hub in self.hubs if hub.clients)
 
     def _move(self) -> bool:
         if self.replay is None or not self.replay.is_running:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from functools import lru_cache
+from typing import NamedTuple
 
 import numpy as np
+import numpy.typing as npt
 
 from ingestors.simulation.records import BookStep, MarketSource
-from ingestors.simulation.week_pattern import draw, purpose_key
+from ingestors.simulation.week_pattern import Integers, draw, purpose_key
 
 __all__ = ["STEP_NS", "ModelBook"]
 
@@ -17,6 +19,15 @@ _LEVEL_STEPS = 40
 """How many steps a level keeps its amount. The best levels change at every step."""
 _SPACING_PARTS = 20_000
 _SEQUENCE_STEP = 4
+_BEST = [0, _LEVELS]
+"""The places of the best bid and the best ask in a ladder."""
+
+
+class _Ladder(NamedTuple):
+    """The prices of all bids and then of all asks, the best first, and the step at which each amount changes."""
+
+    prices: Integers
+    phases: Integers
 
 
 class ModelBook:
@@ -31,7 +42,10 @@ class ModelBook:
         first = market.trades(0, 1)
         self._spacing = max(1, first[0].price_units // _SPACING_PARTS) if first else 1
         self._lot = max(1, first[0].size_units // 100) if first else 1
-        self._levels = lru_cache(maxsize=2)(self._levels_at)
+        # Most steps have the same last trade as the one before.
+        self._best_bid = lru_cache(maxsize=2)(self._best_bid_after)
+        self._ladder = lru_cache(maxsize=16)(self._ladder_from)
+        self._columns = lru_cache(maxsize=2)(self._columns_at)
 
     def reset_sequence(self, position: int) -> None:
         """Count from near zero again, as an exchange may after maintenance."""
@@ -49,7 +63,12 @@ class ModelBook:
         return self._step(position, *self._scaled(position, is_finer=position >= self._finer_from), is_snapshot=True)
 
     def step(self, position: int) -> BookStep:
-        before, after = (self._scaled(at, is_finer=position >= self._finer_from) for at in (position - 1, position))
+        is_finer = position >= self._finer_from
+        old_prices, old_amounts = self._columns(position - 1)
+        prices, amounts = self._columns(position)
+        if prices is old_prices and not is_finer:
+            return self._step(position, *_sides(prices, amounts, amounts != old_amounts), is_snapshot=False)
+        before, after = (self._scaled(at, is_finer=is_finer) for at in (position - 1, position))
         bids, asks = (
             dict.fromkeys(old.keys() - new.keys(), 0) | dict(new.items() - old.items())
             for old, new in zip(before, after, strict=True)
@@ -69,26 +88,40 @@ class ModelBook:
         return BookStep(position * STEP_NS, sequence, sequence - _SEQUENCE_STEP, decimals, bids, asks, is_snapshot)
 
     def _scaled(self, position: int, *, is_finer: bool) -> tuple[dict[int, int], dict[int, int]]:
+        prices, amounts = self._columns(position)
         if not is_finer:
-            bids, asks = self._levels(position)
-            return dict(bids), dict(asks)
-        bids, asks = ({10 * price: amount for price, amount in side.items()} for side in self._levels(position))
+            return _sides(prices, amounts, prices > 0)
+        bids, asks = _sides(10 * prices, amounts, prices > 0)
         if bids and position >= self._finer_from:
             bids[max(bids) + 5] = self._lot
         return bids, asks
 
-    def _levels_at(self, position: int) -> tuple[dict[int, int], dict[int, int]]:
-        count = self._market.position_at(position * STEP_NS + 1)
-        if not (last := self._market.trades(max(0, count - 1), count)):
-            return {}, {}
-        bid = last[0].price_units - last[0].taker_buy
-        spacing = self._spacing
-        sides = []
-        for best, sign in ((bid, -1), (bid + 1, 1)):
-            grid = sign * (sign * best // spacing + np.arange(1, _LEVELS, dtype=np.int64)) * spacing
-            prices = np.concatenate(([best], grid))
-            rounds = (position + draw(self._key, prices, _LEVEL_STEPS)) // _LEVEL_STEPS
-            rounds[0] = position
-            amounts = self._lot * (1 + draw(self._key, prices * 1_000_003 + rounds, 1_000))
-            sides.append(dict(zip(prices[prices > 0].tolist(), amounts[prices > 0].tolist(), strict=True)))
-        return sides[0], sides[1]
+    def _columns_at(self, position: int) -> tuple[Integers, Integers]:
+        """Return a ladder's prices and their amounts."""
+        prices, phases = self._ladder(self._best_bid(self._market.position_at(position * STEP_NS + 1)))
+        rounds = (position + phases) // _LEVEL_STEPS
+        rounds[_BEST] = position
+        return prices, self._lot * (1 + draw(self._key, prices * 1_000_003 + rounds, 1_000))
+
+    def _best_bid_after(self, count: int) -> int | None:
+        last = self._market.trades(max(0, count - 1), count)
+        return last[0].price_units - last[0].taker_buy if last else None
+
+    def _ladder_from(self, bid: int | None) -> _Ladder:
+        prices = np.zeros(2 * _LEVELS, np.int64)
+        if bid is not None:
+            steps = np.arange(1, _LEVELS, dtype=np.int64)
+            for place, best, sign in zip(_BEST, (bid, bid + 1), (-1, 1), strict=True):
+                prices[place] = best
+                prices[place + 1 : place + _LEVELS] = sign * (sign * best // self._spacing + steps) * self._spacing
+        return _Ladder(prices, draw(self._key, prices, _LEVEL_STEPS))
+
+
+def _sides(
+    prices: Integers, amounts: Integers, is_wanted: npt.NDArray[np.bool_]
+) -> tuple[dict[int, int], dict[int, int]]:
+    """Return some of a ladder's levels, as bids and asks. A price below 1 is no level."""
+    places = np.flatnonzero(is_wanted & (prices > 0))
+    levels = list(zip(prices[places].tolist(), amounts[places].tolist(), strict=True))
+    bids = int(places.searchsorted(_LEVELS))
+    return dict(levels[:bids]), dict(levels[bids:])
