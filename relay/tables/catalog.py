@@ -180,17 +180,17 @@ def _check_not_lost(catalog: Catalog, name: str) -> None:
 
 def _add_missing_columns(table: Table, columns: pa.Schema) -> None:
     """Add columns, and allow null in columns that need it. Neither rewrites a row."""
-
-    def is_outdated(column: pa.Field) -> bool:
-        found = next((field for field in table.schema().fields if field.name == column.name), None)
-        return found is None or (column.nullable and found.required)
-
-    while missing := list(filter(is_outdated, columns)):
+    while missing := _outdated(columns, table):
         try:
             with table.update_schema() as change:
                 change.union_by_name(pa.schema(missing))
         except CommitFailedException:
             table.refresh()  # another process is adding the same columns
+
+
+def _outdated(columns: pa.Schema, table: Table) -> list[pa.Field]:
+    is_required = {field.name: field.required for field in table.schema().fields}
+    return [one for one in columns if one.name not in is_required or (one.nullable and is_required[one.name])]
 
 
 def _add_shared_spec(table: Table) -> None:

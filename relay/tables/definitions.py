@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Any, NamedTuple
 
 import pyarrow as pa
@@ -48,6 +49,7 @@ class TableDefinition(NamedTuple):
     order: SortOrder
 
 
+@lru_cache
 def define_table(name: str, columns: pa.Schema) -> TableDefinition:
     """Return the definition of a table with these columns."""
     schema = iceberg_schema(columns)

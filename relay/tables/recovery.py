@@ -16,7 +16,6 @@ from pyiceberg.catalog.sql import IcebergTables as CatalogRow
 from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.exceptions import NamespaceAlreadyExistsError, ValidationError
 from pyiceberg.manifest import read_manifest_list
-from pyiceberg.serializers import FromInputFile
 from pyiceberg.table import Table
 from pyiceberg.table.metadata import TableMetadata
 from sqlalchemy import delete, insert, select, update
@@ -24,6 +23,7 @@ from sqlalchemy.exc import IntegrityError
 from sqlalchemy.orm import Session
 
 from relay.tables.files import SyncedFileIO, is_local, plain_path, sync_path
+from relay.tables.metadata_files import read_metadata
 from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, OHLC_TABLE
 from relay.tables.versions import version_number
 
@@ -197,7 +197,7 @@ def files_of(
 
 
 def _metadata(path: Path) -> TableMetadata:
-    return FromInputFile.table_metadata(SyncedFileIO().new_input(str(path)))
+    return read_metadata(SyncedFileIO().new_input(str(path)))
 
 
 def _path(location: str) -> Path:

@@ -8,42 +8,42 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from copy import copy
-from typing import Any, Self
+from typing import Any
 
 from pyiceberg.catalog.sql import IcebergTables as CatalogRow
 from pyiceberg.catalog.sql import SqlCatalog
+from pyiceberg.exceptions import NoSuchTableError
 from pyiceberg.table import CommitTableResponse, StagedTable, Table
-from pyiceberg.table.metadata import TableMetadataV2
 from pyiceberg.table.update import TableRequirement, TableUpdate
 from sqlalchemy import event
 from sqlalchemy.exc import DatabaseError
 
+from relay.tables.metadata_files import read_metadata
 from relay.tables.settings import catalog_timeout_s
 
 __all__ = ["TimedSqlCatalog"]
-
-
-class _SharedMetadata(TableMetadataV2):
-    """Table metadata that shares its snapshots. PyIceberg deep-copies them for each update, but never mutates them."""
-
-    def __deepcopy__(self, memo: dict[int, Any] | None = None) -> Self:
-        return copy(self)
 
 
 class TimedSqlCatalog(SqlCatalog):
     """An SQL catalog that fails when its server is silent, and that several processes may create at once."""
 
     def _convert_orm_to_iceberg(self, orm_table: CatalogRow) -> Table:
-        """Parse a table's metadata once for each version; the cost grows with its snapshots."""
+        """Read a table's metadata once for each version; the cost grows with its snapshots."""
         name = orm_table.table_namespace, orm_table.table_name
         table = self._loaded.get(name)
         if table is None or table.metadata_location != orm_table.metadata_location:
-            table = super()._convert_orm_to_iceberg(orm_table)
-            if isinstance(table.metadata, TableMetadataV2):
-                table.metadata = _SharedMetadata.model_construct(**dict(table.metadata))
+            table = self._read_table(orm_table)
             self._loaded[name] = table
         # A commit or a refresh changes the object that it is called on.
         return copy(table)
+
+    def _read_table(self, row: CatalogRow) -> Table:
+        location = row.metadata_location
+        if not location:
+            raise NoSuchTableError(f"the catalog names no metadata file for {row.table_namespace}.{row.table_name}")
+        metadata = read_metadata(self._load_file_io(location=location).new_input(location))
+        identifier = (*self.identifier_to_tuple(row.table_namespace), row.table_name)
+        return Table(identifier, metadata, location, self._load_file_io(metadata.properties, location), self)
 
     def commit_table(
         self, table: Table, requirements: tuple[TableRequirement, ...], updates: tuple[TableUpdate, ...]
