@@ -42,7 +42,7 @@ def pytest_collection_modifyitems(items):
 
 def pytest_collection_finish(session):
     """Not a fixture: on a busy machine the archive takes longer than the first test may."""
-    if not session.config.option.collectonly and any(item.path.parent.name == "e2e" for item in session.items):
+    if not session.config.option.collectonly and any("e2e" in item.path.parts for item in session.items):
         with tempfile.TemporaryDirectory() as folder:
             ensure_class_archive(Path(folder))
 

@@ -1,11 +1,11 @@
-"""The platform on the embedded event log. ``RELAY_UP_EVENT_LOG=embedded`` runs all other end-to-end tests on it."""
+"""A damaged batch in either event log, and a folder that changes its log."""
 
 from contextlib import closing
 
 import pytest
 
 from relay_client import Tick
-from tests.e2e import test_kill_matrix, test_live, test_triggers
+from tests.e2e import test_kill_matrix, test_triggers
 from tests.support.accelerator import accelerator
 from tests.support.kafka import flip_batches
 from tests.support.platform import Platform
@@ -13,16 +13,6 @@ from tests.support.processes import wait_until
 
 accelerator()
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900)]
-
-
-def test_history_ticks_and_triggers_go_on_when_the_log_is_killed(tmp_path):
-    with closing(Platform(tmp_path / "data", "--event-log", "embedded")) as platform:
-        test_kill_matrix.test_a_request_ends_once_whatever_dies(platform, "kafka", "logged")
-        test_live.test_every_trade_comes_once_whatever_part_dies_while_ticks_flow(platform, "kafka")
-        test_triggers.test_a_trigger_makes_its_ticker_live_and_fires_once_a_bar(platform, "")
-        damage_a_batch(platform, "eventlog")
-        assert "the event log has skipped damaged records" in platform.command("status").stdout
-    assert not (platform.folder / "kafka").exists()
 
 
 def damage_a_batch(platform, log_folder):

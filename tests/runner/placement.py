@@ -34,7 +34,7 @@ DEFAULTS = {
     "tests/simulation": "test",
     "tests/conformance/test_table_reader.py": "test",
     "tests/integration/relay/tables": "test",
-    "tests/e2e/test_books.py": "test",
+    "tests/e2e/embedded/test_books.py": "test",
 }
 """The tier of tests that have no marker."""
 
@@ -46,10 +46,8 @@ PLACED = {
 
 LANES = {
     "tests/e2e": "shared-platform",
-    "tests/e2e/test_archives.py": "own-platforms",
-    "tests/e2e/test_books.py": "own-platforms",
+    "tests/e2e/embedded": "own-platforms",
     "tests/e2e/test_embedded_log.py": "own-platforms",
-    "tests/e2e/test_extensions.py": "own-platforms",
     "tests/e2e/test_keys.py": "own-platforms",
     "tests/e2e/test_hard_disks.py": "own-platforms",
     "tests/e2e/test_install.py": "own-platforms",

@@ -11,10 +11,11 @@ import os
 import signal
 import subprocess
 import sys
+import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-__all__ = ["ForkedRelay"]
+__all__ = ["ForkedRelay", "preload_tables", "run_forked"]
 
 _PRELOAD = [
     "relay.cli.gateway",
@@ -23,17 +24,44 @@ _PRELOAD = [
     "relay.gateway.settings",
     "relay.observability",
 ]
+_PRELOAD_TABLES = [
+    "pandas",
+    "relay.supervisor.commands",
+    "relay.tables.reader",
+    "relay.tables.sql_catalog",
+    "relay_client.cli",
+    "spark_jobs.imports.job",
+]
 _CONTEXT = multiprocessing.get_context("forkserver")
 _CONTEXT.set_forkserver_preload(_PRELOAD)
+
+
+def preload_tables() -> None:
+    """Also import what commands need to read and write tables, if nothing has been forked yet. It takes seconds."""
+    _CONTEXT.set_forkserver_preload([*_PRELOAD, *_PRELOAD_TABLES])
+
+
+def run_forked(
+    arguments: Sequence[str], *, environment: Mapping[str, str], deadline_s: float
+) -> subprocess.CompletedProcess[str]:
+    """Run a command to its end."""
+    with tempfile.TemporaryDirectory() as folder:
+        output, errors = Path(folder, "output"), Path(folder, "errors")
+        process = ForkedRelay(arguments, log=output, errors=errors, environment=environment)
+        code = process.wait(deadline_s)
+        return subprocess.CompletedProcess(["relay", *arguments], code, output.read_text(), errors.read_text())
 
 
 class ForkedRelay:
     """A `relay` command with its output in a file; the same methods as ``Process``."""
 
-    def __init__(self, arguments: Sequence[str], *, log: Path, environment: Mapping[str, str]) -> None:
+    def __init__(
+        self, arguments: Sequence[str], *, log: Path, environment: Mapping[str, str], errors: Path | None = None
+    ) -> None:
         self.log = log
+        outputs = str(log), str(errors or log)
         everything = {**os.environ, **environment}
-        self._child = _CONTEXT.Process(target=_run, args=(list(arguments), str(log), everything), daemon=True)
+        self._child = _CONTEXT.Process(target=_run, args=(list(arguments), outputs, everything), daemon=True)
         self._child.start()
 
     @property
@@ -54,6 +82,10 @@ class ForkedRelay:
     def terminate(self, deadline_s: float = 60.0) -> int:
         """SIGTERM, wait for the end, return the exit code."""
         self._child.terminate()
+        return self.wait(deadline_s)
+
+    def wait(self, deadline_s: float) -> int:
+        """Return the exit code, or kill the process at the deadline."""
         self._child.join(deadline_s)
         if self._child.exitcode is None:
             self.kill()
@@ -65,13 +97,12 @@ class ForkedRelay:
         return "\n".join(self.log.read_text(errors="replace").splitlines()[-30:])
 
 
-def _run(arguments: list[str], log: str, environment: dict[str, str]) -> None:
+def _run(arguments: list[str], outputs: tuple[str, str], environment: dict[str, str]) -> None:
     """In the child."""
     os.setsid()
-    output = os.open(log, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
-    os.dup2(output, 1)
-    os.dup2(output, 2)
+    for descriptor, path in enumerate(outputs, 1):
+        os.dup2(os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600), descriptor)
     os.environ.clear()
     os.environ.update(environment)
     sys.argv = ["relay", *arguments]

@@ -27,6 +27,7 @@ from relay.supervisor.settings import Ports
 from relay.tables import TableSettings
 from relay.tables.reader import LakeTables, open_tables
 from relay_client import Client, ClientSettings
+from tests.support.forked import preload_tables, run_forked
 from tests.support.processes import Process, free_port, wait_until
 
 __all__ = ["MINUTE_NS", "RELAY", "Platform"]
@@ -47,6 +48,7 @@ class Platform:
     """
 
     def __init__(self, folder: Path, *arguments: str, cluster_port: int = 0, is_demo: bool = False) -> None:
+        preload_tables()
         self.folder, self.arguments = folder, arguments
         folder.mkdir(parents=True, exist_ok=True)
         if not is_demo and not any(folder.iterdir()):
@@ -212,9 +214,17 @@ class Platform:
             settings=ClientSettings(request_port=self.ports["request"], subscribe_port=self.ports["subscribe"])
         )
 
-    def command(self, *arguments: str, deadline_s: float = 120) -> subprocess.CompletedProcess[str]:
-        """Run a `relay` command against this platform."""
+    def command(
+        self, *arguments: str, deadline_s: float = 240, is_forked: bool = True
+    ) -> subprocess.CompletedProcess[str]:
+        """Run a `relay` command against this platform.
+
+        Args:
+            is_forked: False if it must import everything itself, as for the plugins of its environment.
+        """
         environment = {**os.environ, **self.environment, "RELAY_CONFIG": str(self.folder / "run" / "relay.toml")}
+        if is_forked:
+            return run_forked(arguments, environment=environment, deadline_s=deadline_s)
         return subprocess.run(
             [*RELAY, *arguments], env=environment, capture_output=True, text=True, timeout=deadline_s, check=False
         )

@@ -1,7 +1,6 @@
 """Bybit's archive through the whole platform: reads that fetch, and a recording that fills its past by itself."""
 
 import time
-from contextlib import closing
 
 import pytest
 
@@ -12,7 +11,6 @@ from relay.tables.port import FeedRange
 from relay_client import BookUnavailableError
 from tests.e2e.test_other_exchanges import fields, true_trades
 from tests.support.books import step_levels
-from tests.support.platform import Platform
 from tests.support.processes import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900)]
@@ -23,27 +21,16 @@ TICKER = "BTC/USDT:USDT.BYBIT"
 MIDNIGHT = (time.time_ns() // DAY_NS - 1) * DAY_NS
 
 
-@pytest.fixture(scope="module")
-def served(tmp_path_factory):
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("RELAY_UP_EXCHANGES", "BYBIT")
-        patch.setenv("RELAY_INGESTOR_PUBLIC_DATA", "bybit-archive")
-        running = Platform(tmp_path_factory.mktemp("archives") / "data", "--event-log", "embedded")
-    with closing(running):
-        running.wait_ready()
-        yield running
-
-
 def market_of(ticker):
     return SimulatedExchange().markets("bybit")[ticker.rpartition(".")[0]]
 
 
-def test_every_read_of_books_fetches_what_is_missing(served, tmp_path):
+def test_every_read_of_books_fetches_what_is_missing(platform, tmp_path):
     true = market_of(TICKER).book
     at_ns = MIDNIGHT - 90 * SECOND_NS
     span = {"start": format_ns(MIDNIGHT - 100 * SECOND_NS), "end": format_ns(MIDNIGHT - 50 * SECOND_NS)}
     progress = []
-    with served.client() as client:
+    with platform.client() as client:
         with pytest.raises(BookUnavailableError):
             client.book(TICKER, at=format_ns(at_ns))
         book = client.book(TICKER, at=format_ns(at_ns), fetch=True, on_progress=progress.append)
@@ -64,23 +51,23 @@ def test_every_read_of_books_fetches_what_is_missing(served, tmp_path):
         *_, last = client.replay(f"{TICKER}|book", fetch=True, books=True, **later)
         levels = [list(map(tuple, side)) for side in (last.bids, last.asks)]
         assert tuple(levels) == step_levels(true.state(true.position_at(MIDNIGHT - 35 * SECOND_NS - 1)), 200)
-    shown = served.command("book", TICKER, "--at", format_ns(MIDNIGHT + 70 * SECOND_NS), "--fetch")
+    shown = platform.command("book", TICKER, "--at", format_ns(MIDNIGHT + 70 * SECOND_NS), "--fetch")
     assert (shown.returncode, "spread" in shown.stdout) == (0, True), shown.stderr
     bounds = "--start", span["start"], "--end", span["end"]
     output = "--format", "tardis", "--output", str(tmp_path / "books.csv.gz")
-    assert "updates have no time of receipt" in served.command("export", f"{TICKER}|book", *bounds, *output).stderr
+    assert "updates have no time of receipt" in platform.command("export", f"{TICKER}|book", *bounds, *output).stderr
 
 
-def test_a_recording_fills_its_past_without_a_client(served):
+def test_a_recording_fills_its_past_without_a_client(platform):
     ticker = "ETH/USDT:USDT.BYBIT"
     span = Range(MIDNIGHT - 60 * SECOND_NS, MIDNIGHT + 60 * SECOND_NS)
     kinds = "--kind", "tick", "--kind", "book"
-    added = served.command("record", "add", ticker, *kinds, "--since", format_ns(span.start_ns))
+    added = platform.command("record", "add", ticker, *kinds, "--since", format_ns(span.start_ns))
     assert added.returncode == 0, added.stderr
-    lake = served.lake()
+    lake = platform.lake()
     wanted = [FeedRange(ticker, kind, span) for kind in ("tick", "book")]
     wait_until(lambda: list(map(list, lake.proved_of(wanted))) == [[span]] * 2, what="both kinds", deadline_s=400)
     bounds = {"start": span.start_ns, "end": span.end_ns, "unit": "ns"}
-    with served.client() as client:
+    with platform.client() as client:
         assert list(map(fields, client.ticks(ticker, **bounds))) == true_trades(market_of(ticker), span)
         assert client.book_updates(ticker, **bounds).status == "OK"

@@ -5,7 +5,6 @@ import csv
 import json
 import time
 import uuid
-from contextlib import closing
 from functools import partial
 from itertools import islice
 
@@ -29,7 +28,7 @@ from relay_client import (
     when,
 )
 from tests.support.books import levels_of, model_levels, played
-from tests.support.platform import RELAY, Platform
+from tests.support.platform import RELAY
 from tests.support.processes import Process, wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900)]
@@ -38,19 +37,11 @@ BINANCE, KRAKEN, COINBASE = TICKERS = ("BTC/USDT.BINANCE", "ETH/USD.KRAKEN", "BT
 SECOND_NS = 10**9
 
 
-@pytest.fixture(scope="module")
-def platform(tmp_path_factory):
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("RELAY_GATEWAY_UDP_UNICAST_CLIENTS", "4")
-        running = Platform(tmp_path_factory.mktemp("data"), "--event-log", "embedded")
-    with closing(running):
-        with running.client() as client:
-            for ticker in TICKERS:
-                client.recordings.add(ticker, kinds=["book", "quote", "tick"])
-        yield running
-        assert running.command("down").returncode == 0
-        wait_until(lambda: running.process.returncode is not None, what="the supervisor to end")
-        assert running.process.returncode == 0
+@pytest.fixture(scope="module", autouse=True)
+def _recorded(platform):
+    with platform.client() as client:
+        for ticker in TICKERS:
+            client.recordings.add(ticker, kinds=["book", "quote", "tick"])
 
 
 def is_true(book, depth=10):

@@ -6,38 +6,23 @@ import os
 import subprocess
 import sys
 import time
-from contextlib import closing
 from decimal import Decimal
-from pathlib import Path
 
 import pytest
 
 from ingestors.simulation.listings import MODEL_MARKETS
 from ingestors.simulation.market import ModelledMarket
-from tests.support.platform import MINUTE_NS, Platform
+from tests.support.platform import MINUTE_NS
 from tests.support.processes import wait_until
 
-REGISTRY_LINES = """
-[relay.exchanges]
-TOY = tests.toy.exchange
-[relay.kinds]
-bid = tests.toy.bid
-"""
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900)]
+
 TICKER = "BTC/USD.TOY"
 
 
-@pytest.fixture(scope="module")
-def platform(tmp_path_factory):
-    """A platform whose processes see the registry lines as those of an installed package."""
-    site = tmp_path_factory.mktemp("site")
-    (package := site / "toy-1.dist-info").mkdir()
-    (package / "METADATA").write_text("Metadata-Version: 2.1\nName: toy\nVersion: 1\n")
-    (package / "entry_points.txt").write_text(REGISTRY_LINES)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("PYTHONPATH", f"{site}{os.pathsep}{Path(__file__).parents[2]}", prepend=os.pathsep)
-        patch.setenv("RELAY_UP_EXCHANGES", "TOY")
-        with closing(Platform(tmp_path_factory.mktemp("data"), "--event-log", "embedded")) as running:
-            yield running
+@pytest.fixture(autouse=True)
+def _plugins(plugin_path, monkeypatch):
+    monkeypatch.setenv("PYTHONPATH", plugin_path, prepend=os.pathsep)
 
 
 def values(ticks):
@@ -81,7 +66,7 @@ def test_a_new_kind_is_read_live_replayed_stored_and_fetched(platform):
         [sys.executable, "-m", "tests.toy.read_bids", *ports], capture_output=True, text=True, timeout=280, check=False
     )
     assert done.returncode == 0, done.stderr
-    watched = platform.command("watch", "ETH/USD.TOY|bid", "--count", "1", "--json")
+    watched = platform.command("watch", "ETH/USD.TOY|bid", "--count", "1", "--json", is_forked=False)
     assert json.loads(watched.stdout).keys() == {"kind", "time", "ticker", "bid"}, watched.stderr
 
 
@@ -90,7 +75,7 @@ def test_a_new_kind_is_imported_exported_and_undone(platform, tmp_path):
     (tmp_path / "own.csv").write_text("Time;Bid\n2024-01-01T00:00:00Z;10,5\n2024-01-01T00:00:01Z;-0,25\n")
 
     def run(*arguments):
-        done = platform.command(*arguments)
+        done = platform.command(*arguments, is_forked=False)
         assert done.returncode == 0, done.stderr
         return done.stdout
 
