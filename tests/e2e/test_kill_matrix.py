@@ -24,13 +24,8 @@ pytestmark = pytest.mark.e2e
 
 PARTS = ("gateway", "manager", "ingestor", "kafka", "history")
 STEPS = ("fetching", "logged", "hinted")
-IN_CI = {
-    ("gateway", "logged"),
-    ("manager", "hinted"),
-    ("ingestor", "fetching"),
-    ("kafka", "fetching"),
-    ("history", "logged"),
-}
+IN_CI = {("gateway", "logged"), ("manager", "hinted"), ("ingestor", "fetching")}
+"""The chaos test kills the two parts that run on Java during requests, and each of their starts is costly."""
 TICKER = "ETH/USDT.BINANCE"
 ROWS = 2_500
 DAYS = itertools.count()

@@ -8,9 +8,14 @@ from decimal import Decimal
 import pytest
 
 from relay.errors import PeerError
+from relay.manager.store_sqlite import SqliteJobStore
+from relay.protocol.ranges import Range
 from relay.protocol.times import parse_iso_ns
+from relay.tables.reader import open_tables
+from relay.tables.relocation import relocate_tables
 from relay_client import Bar, HistoryJoined
 from relay_client.common.times import from_ns
+from tests.support.lake import lake_in
 from tests.support.platform import MINUTE_NS, Platform
 from tests.support.processes import wait_until
 
@@ -117,7 +122,16 @@ def test_a_recording_fetches_trades_back_to_its_start(platform):
             client.recordings.remove(ticker)
 
 
-def test_a_backup_of_the_running_platform_opens_with_its_rows_recordings_and_deletions(platform, tmp_path):
+def recordings_and_closes(folder, ticker):
+    with closing(SqliteJobStore(folder / "manager" / "jobs.sqlite")) as store:
+        recordings = [one.name for one in store.load().recordings]
+    relocate_tables(lake_in(folder / "lake"))
+    with closing(open_tables(lake_in(folder / "lake"))) as tables:
+        return recordings, tables.read_bars(ticker, 60, within=Range(0, 4 * 10**18))["close"].to_pylist()
+
+
+@pytest.mark.parametrize("opened_by", ["tables", pytest.param("platform", marks=pytest.mark.release)])
+def test_a_backup_of_the_running_platform_opens_with_its_rows_recordings_and_deletions(platform, tmp_path, opened_by):
     platform.wait_ready()
     ticker, hour = "MATIC/USDT.BINANCE", {"start": "2023-05-01T00:00Z", "end": "2023-05-01T01:00Z"}
     with platform.client() as client:
@@ -130,6 +144,9 @@ def test_a_backup_of_the_running_platform_opens_with_its_rows_recordings_and_del
         done = platform.command("backup", str(tmp_path / "copy"))
         client.recordings.remove(TICKER)
     assert done.returncode == 0, done.stderr
+    if opened_by == "tables":
+        assert recordings_and_closes(tmp_path / "copy", ticker) == ([TICKER], [bar.close for bar in bars[:50]])
+        return
     with closing(Platform(tmp_path / "copy", "--event-log", "embedded")) as restored, restored.client() as client:
         assert [entry.name for entry in client.recordings.list()] == [TICKER]
         assert list(client.history(ticker, fetch=False, **hour)) == bars[:50]

@@ -68,8 +68,9 @@ def test_status_shows_every_part_and_a_second_supervisor_is_refused_with_the_hol
     assert {"gateway", "manager", "ingestor", "history"} <= set(json.loads(stat.stdout))
 
 
-def test_a_killed_supervisor_leaves_no_orphan_and_the_next_start_shows_bars_and_has_the_old_ones_still(tmp_path: Path):
-    platform = Platform(tmp_path / "data")
+@pytest.mark.parametrize("log", ["embedded", pytest.param("kafka", marks=pytest.mark.release)])
+def test_a_killed_supervisor_leaves_no_orphan_and_the_next_start_has_the_old_bars(tmp_path: Path, log: str):
+    platform = Platform(tmp_path / "data", "--event-log", log)
     start_ns = parse_iso_ns("2025-03-01")
     within = Range(start_ns, start_ns + 120 * MINUTE_NS)
     first = platform.outcome(platform.submit("BTC/USDT.BINANCE", within))

@@ -187,7 +187,7 @@ class Platform:
             assert reply is None or reply.status in (*accepted, request_pb2.SubmitResponse.UNAVAILABLE), reply
             return reply is not None and reply.status in accepted
 
-        wait_until(sent, what="the request to be accepted", deadline_s=120)
+        wait_until(sent, what="the request to be accepted", deadline_s=120, every_s=0.25)
         return request.request_id
 
     def outcome(self, request_id: str, *, deadline_s: float = 180) -> Status:
@@ -199,7 +199,7 @@ class Platform:
                 return None
             return reply
 
-        found = wait_until(ended, what=f"request {request_id} to end", deadline_s=deadline_s)
+        found = wait_until(ended, what=f"request {request_id} to end", deadline_s=deadline_s, every_s=0.25)
         assert isinstance(found, Status)
         return found
 
