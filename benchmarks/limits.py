@@ -3,12 +3,20 @@
 from __future__ import annotations
 
 import logging
+import sys
 import tempfile
+import time
+from collections.abc import Coroutine
+from functools import partial
 from pathlib import Path
+from typing import Any
+from unittest.mock import patch
 
 import structlog
 
 from benchmarks.report import Report
+from ingestors.engine.connections.commands import PlanRules
+from relay.protocol.recordings import planned_wait_seconds
 from tests.support.limited_binance import LimitedBinance
 from tests.support.limited_exchange import LimitedExchange
 from tests.support.limited_ingestor import KINDS, Recorder, Subscriber
@@ -26,11 +34,19 @@ _MARKETS = {
     "HYPERLIQUID": 140,
 }
 """About what each lists. Of Hyperliquid, as many as fit with standbys and the replacement of a connection."""
+_CONTRACTS = 720
 _QUICK_MARKETS = 30
-_DAY_MARKETS = 20
-"""A day costs too much CPU at full size, and only a limit of subscriptions makes a replacement depend on the size."""
+_DAY_SECONDS = 86_400 + 600
+_DAY_MARKETS = 10
+"""Of an exchange without a lifetime. It replaces no connection, so more markets would only cost more CPU."""
+_DAY_RULES = partial(PlanRules, sweep_ns=60 * 10**9, poll_ns=3_600 * 10**9, poll_max_ns=86_400 * 10**9)
+"""These markets never trade, and checking on them at the usual pace would be most of a day's CPU."""
+_IN_MEMORY = "/dev/shm" if Path("/dev/shm").is_dir() else None
+"""The ingestors rewrite their notes four times in each virtual second."""
 _BUSIEST = 50
 _WAIT_SECONDS = 900
+_SETTLED_SECONDS = 5
+"""Before that, books are still being subscribed, and the wait that is shown leaves them out."""
 
 
 def run(*, quick: bool) -> Report:
@@ -44,20 +60,29 @@ def run(*, quick: bool) -> Report:
     before = structlog.get_config()
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.ERROR))
     try:
+        books = 2 * _BUSIEST if quick else _MARKETS["BINANCE"]
+        _play(report, _books(report, books))
+        _play(report, _beside_another(report, books, minutes=1 if quick else 5))
+        _play(report, _contracts(report, _QUICK_MARKETS if quick else _CONTRACTS))
         for name, whole in _MARKETS.items():
             count = _QUICK_MARKETS if quick else whole
-            run_virtually(_outages(report, name, count, (10,) if quick else (10, 60, 600)))
-            with tempfile.TemporaryDirectory() as folder:
-                run_virtually(_starts(report, name, count, Path(folder), apart=5 if quick else 120))
-            if not quick:
-                run_virtually(_day(report, name, count), step=1)
-        books = 2 * _BUSIEST if quick else _MARKETS["BINANCE"]
-        run_virtually(_books(report, books))
-        run_virtually(_beside_another(report, books, minutes=1 if quick else 5))
-        run_virtually(_contracts(report, _QUICK_MARKETS if quick else 720))
+            _play(report, _outages(report, name, count, (10,) if quick else (10, 60, 600)))
+            with tempfile.TemporaryDirectory(dir=_IN_MEMORY) as folder:
+                _play(report, _starts(report, name, count, Path(folder), apart=5 if quick else 120))
+        if not quick:
+            _days(report)
     finally:
         structlog.configure(**before)
     return report
+
+
+def _play(report: Report, scenario: Coroutine[Any, Any, None], *, step: float = 0.05) -> None:
+    """Run a scenario, and show its results at once, because all of them take long."""
+    known = set(report.lines())
+    began = time.process_time()
+    run_virtually(scenario, step=step)
+    lines = [line for line in report.lines() if line not in known]
+    sys.stderr.write("\n".join([*lines, f"  ({time.process_time() - began:.0f} s of CPU)\n"]))
 
 
 async def _outages(report: Report, name: str, count: int, lengths: tuple[int, ...]) -> None:
@@ -99,18 +124,31 @@ async def _starts(report: Report, name: str, count: int, folder: Path, *, apart:
         report.ratio(f"{name}: refusals in starts", server.guard.refusals.total(), goal_max=0)
 
 
-async def _day(report: Report, name: str, count: int) -> None:
+def _days(report: Report) -> None:
+    with patch("ingestors.live.markets.PlanRules", _DAY_RULES):
+        for name, count in {**_MARKETS, "BINANCE-USDM": _CONTRACTS}.items():
+            with tempfile.TemporaryDirectory(dir=_IN_MEMORY) as folder:
+                _play(report, _day(report, name, count, Path(folder)), step=1)
+
+
+async def _day(report: Report, name: str, count: int, folder: Path) -> None:
+    """Where subscriptions are limited, standbys compete for the room that a replacement needs, so they take part."""
     server = LimitedExchange(name, count)
     if server.published.life_seconds is None:
-        return
-    if server.published.subscriptions_max is None:
         server = LimitedExchange(name, _DAY_MARKETS)
     with server.serving():
-        ingestor = Subscriber(server)
-        await elapse(86_400 + 600)
-        report.add(f"{name}: a day", markets=len(server.listings), handshakes=len(server.handshakes))
-        report.ratio(f"{name}: holes in a day", ingestor.interruptions, goal_max=0)
-        await ingestor.stop()
+        if server.published.subscriptions_max is None:
+            ingestors = [Subscriber(server)]
+        else:
+            ingestors = [Subscriber(server, folder=folder, name=str(seed), seed=seed) for seed in (1, 2)]
+        await elapse(_DAY_SECONDS)
+        markets = len(server.listings)
+        report.add(f"{name}: a day", markets=markets, ingestors=len(ingestors), handshakes=len(server.handshakes))
+        down = sum(markets - len(up) for one in ingestors for up in one.up.values())
+        report.ratio(f"{name}: holes in a day", down + sum(one.interruptions for one in ingestors), goal_max=0)
+        report.ratio(f"{name}: refusals in a day", server.guard.refusals.total(), goal_max=0)
+        for one in ingestors:
+            await one.stop()
 
 
 async def _books(report: Report, count: int) -> None:
@@ -128,14 +166,19 @@ async def _books(report: Report, count: int) -> None:
 async def _time_books(report: Report, case: str, server: LimitedBinance, recorder: Recorder, *, goals: bool) -> None:
     began = now()
     busiest = valid = float("inf")
+    told: dict[float, int] = {}
     while max(busiest, valid) > _WAIT_SECONDS > now() - began:
         await elapse(1)
         depths = recorder.depths()
         if all(depths[symbol] == 1_000 for symbol in server.busiest[:_BUSIEST]):
             busiest = min(busiest, now() - began)
-        if all(depths.values()):
+        if (waiting := next((symbol for symbol, depth in depths.items() if not depth), None)) is None:
             valid = min(valid, now() - began)
+        elif seconds := planned_wait_seconds(recorder.problem(waiting)):
+            told[now() - began] = seconds
     report.add(case, books=len(server.assets), busiest_at_full_depth_s=busiest, all_valid_s=valid)
+    errors = [abs(seconds / (valid - at) - 1) for at, seconds in told.items() if at >= _SETTLED_SECONDS]
+    report.ratio(f"{case}: largest error of a wait shown", max(errors, default=0), goal_max=0.33)
     if goals:
         report.ratio(f"{case}: busiest, to 60 s", busiest / 60, goal_max=1)
         report.ratio(f"{case}: all, to 300 s", valid / 300, goal_max=1)
@@ -154,7 +197,7 @@ async def _beside_another(report: Report, count: int, *, minutes: int) -> None:
 
 async def _contracts(report: Report, count: int) -> None:
     with LimitedBinance(count, is_usdm=True).serving() as server:
-        async with Recorder(server, {"book": count, "derivative": count}, segment="usdm") as recorder:
+        async with Recorder(server, {"book": count, "derivative": count}) as recorder:
             await _time_books(report, "USD-M books beside open interest", server, recorder, goals=False)
             during = _poll_seconds(server)
             await elapse(90)

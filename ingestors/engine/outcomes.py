@@ -36,6 +36,9 @@ UNEXPLAINED_403_MAX = 5
 ERROR_TEXT_MAX = 16_384
 """How much of an error body is read; a firewall's page gives its reason far from the top."""
 _BAN_STATUS = 418
+_TOO_FREQUENT = "access too frequent"
+_TOO_FREQUENT_NS = 600 * NANOSECONDS
+"""A 403 with these words is a ban, and only the exchange's documents give its length."""
 _MARKUP = re.compile(r"<(script|style)\b.*?(?:</\1>|$)|<[^<>]*>|[\x00-\x1f\x7f]", re.DOTALL | re.IGNORECASE)
 _LOCATION = re.compile(
     r"\b(countr(y|ies)|jurisdictions?|territor(y|ies)|geo.?(block|restrict|fenc|graphic)\w*|error (code:? )?1009"
@@ -157,6 +160,9 @@ def classify(
     body = " ".join(_MARKUP.sub(" ", answer.text).split())
     if answer.status == 403 and _LOCATION.search(body.replace("_", " ")):
         kind = OutcomeKind.BLOCKED
+    elif answer.status == 403 and _TOO_FREQUENT in body.lower():
+        kind = OutcomeKind.BANNED
+        wait_ns = max(wait_ns or 0, _TOO_FREQUENT_NS)
     return CallOutcome(
         kind, f"the exchange answered HTTP {answer.status} ({kind}): {body[:200]}", wait_ns, answer.status
     )

@@ -23,8 +23,14 @@ class AliasedConnections:
     def lane_of(self, listing: Listing) -> Lane | None:
         return self._placed(listing).lane_of(listing)
 
-    def add(self, listing: Listing, consumer: EventConsumer, reached: ReachedId | None = None) -> None:
-        self._placed(listing).add(listing, consumer, reached)
+    def add(
+        self,
+        listing: Listing,
+        consumer: EventConsumer,
+        reached: ReachedId | None = None,
+        count: Callable[[], int] = int,
+    ) -> None:
+        self._placed(listing).add(listing, consumer, reached, count)
 
     def remove(self, ticker: str) -> None:
         self._of(ticker).remove(ticker)

@@ -144,8 +144,14 @@ class LiveConnections:
         """Return the lane of a market that is about to be added, if the accelerator reads these messages."""
         return None if self.lanes is None else self.lanes.of(listing)
 
-    def add(self, listing: Listing, consumer: EventConsumer | None = None, reached: ReachedId | None = None) -> None:
-        """Subscribe a market; its events come from now on."""
+    def add(
+        self,
+        listing: Listing,
+        consumer: EventConsumer | None = None,
+        reached: ReachedId | None = None,
+        count: Callable[[], int] = int,
+    ) -> None:
+        """Subscribe a market; its events come from now on. ``count`` returns how many messages its feed has had."""
         ticker = str(listing.ticker)
         consumer = consumer or self._deliver
         if refusal := self._address.subscribe((self, ticker)):
@@ -156,7 +162,7 @@ class LiveConnections:
         self._reached[ticker] = reached
         if self._raw is not None:
             self._raw.add(listing)
-        self._plan.add(listing, self._clock.monotonic_ns())
+        self._plan.add(listing, self._clock.monotonic_ns(), count)
         if self._turning is None:
             self._turning = asyncio.get_running_loop().create_task(self._turn())
 

@@ -53,6 +53,7 @@ from relay.eventlog import EventLog
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.feeds import feed_fault
 from relay.protocol.kinds.registry import BOOK, KINDS, LIQUIDATION, LOG_TOPICS, QUOTE, TICK
+from relay.protocol.periods import NANOSECONDS
 from relay.protocol.recordings import FEED_STARTING, snapshot_wait_notice
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.topics import feed_name, feed_type_id, split_feed
@@ -76,6 +77,8 @@ _FLUSH_NS = 2_000_000_000
 _CUT_FLUSH_NS = 500_000_000
 """After a cut, subscribers wait for the successor, which starts only once the attempt has ended."""
 _CHECK_NS = 2_000_000_000
+_LONG_WAIT_NS = 40_000_000_000
+"""A shorter one cannot be foretold: it depends on where in the exchange's minute it falls."""
 _CLOCK_BEHIND_MAX_NS = 600_000_000_000
 """The archive refuses trades that are further ahead of the host's clock."""
 _FAILURE_SHOWN_NS = 90_000_000_000
@@ -231,8 +234,7 @@ class LiveService:
             return ""
         need = Need.SPARE if feed.is_shadow else Need.FEED
         wait_ns = market.ordering.turns.wait_ns(need, market.weight_per_minute(need), self._clock.monotonic_ns())
-        minutes = round(wait_ns / MINUTE_NS)
-        return snapshot_wait_notice(minutes) if minutes else ""
+        return snapshot_wait_notice(wait_ns // NANOSECONDS) if wait_ns >= _LONG_WAIT_NS else ""
 
     def log_error(self, request: work_pb2.DataRequest) -> str:
         """Return why the event log refuses the records of a job's feed; empty if it takes them."""
@@ -586,7 +588,8 @@ async def _check_listing(market: LiveMarket, listing: Listing, feed: Feed) -> No
 def _subscribe(market: LiveMarket, listing: Listing, feed: Feed, handover: Handover) -> None:
     """Only our own connections poll silent markets, and only for trades."""
     connections = market.connections
-    if isinstance(connections, LiveConnections | AliasedConnections) and isinstance(feed, FeedRuntime):
-        connections.add(listing, handover.on_event, feed.reached_id)
+    if isinstance(connections, LiveConnections | AliasedConnections):
+        reached = feed.reached_id if isinstance(feed, FeedRuntime) else None
+        connections.add(listing, handover.on_event, reached, lambda: feed.emitted)
     else:
         connections.add(listing, handover.on_event)

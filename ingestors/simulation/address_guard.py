@@ -30,7 +30,7 @@ class PublishedLimits:
         ban_seconds: follow a handshake too many.
         connections_max, subscriptions_max, address_messages: for an address.
         streams_max, books_max, messages: for a connection.
-        counts_pings: ping frames are messages too.
+        counts_pings: pings are messages too: the frames, and the text ``ping``.
         life_seconds: a connection is closed at this age.
         too_fast, too_many: the answers to a message beyond a rate, and to a subscription beyond a limit.
     """

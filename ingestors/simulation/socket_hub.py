@@ -98,7 +98,7 @@ class SocketHub:
         session = client.session
         if self._guard is None or session not in self._clients:
             return session.received(text, moment)
-        if (refusal := self._guard.on_message(session, moment.wall_ns)) is not None:
+        if (refusal := self._guard.on_message(session, moment.wall_ns, is_ping=text == b"ping")) is not None:
             return [refusal]
         items = session.received(text, moment)
         books = sum(session in feed.book.sessions for feed in self.feeds.values())

@@ -31,19 +31,25 @@ FEED_STARTING = "starting"
 """The problem of a feed until its attempt has said whether it works."""
 FROM_SETTINGS = "settings"
 """The owner of the entries in the manager's settings."""
-_SNAPSHOT_WAIT = "no book: waiting for a snapshot; the exchange's rate limit allows the rest in about {} min"
-_SNAPSHOT_WAIT_PATTERN = re.compile(_SNAPSHOT_WAIT.format(r"(\d{1,4})"))
+_SNAPSHOT_WAIT = "no book: waiting for a snapshot; the exchange's rate limit allows the rest in about {} {}"
+_SNAPSHOT_WAIT_PATTERN = re.compile(_SNAPSHOT_WAIT.format(r"(\d{1,4})", "(min|s)"))
+_IN_MINUTES_SECONDS = 180
+"""A shorter wait would be far off in whole minutes."""
 
 
-def snapshot_wait_notice(minutes: int) -> str:
+def snapshot_wait_notice(seconds: int) -> str:
     """Return the notice of a book that waits for its turn in the request budget."""
-    return _SNAPSHOT_WAIT.format(minutes)
+    if seconds < _IN_MINUTES_SECONDS:
+        return _SNAPSHOT_WAIT.format(seconds + -seconds % 5, "s")
+    return _SNAPSHOT_WAIT.format(round(seconds / 60), "min")
 
 
 def planned_wait_seconds(notice: str) -> int:
     """Return how long a feed expects to wait for its turn; 0 if its notice is of anything else."""
     found = _SNAPSHOT_WAIT_PATTERN.match(notice)
-    return 60 * int(found[1]) if found else 0
+    if found is None:
+        return 0
+    return int(found[1]) * (60 if found[2] == "min" else 1)
 
 
 def checked_recording(entry: Recording, *, now_ns: int) -> Recording:

@@ -7,6 +7,7 @@ _TOO_SLOW_FOR_QUICK = (
     "tests/unit/ingestors/engine/test_book_truth.py",
     "tests/unit/ingestors/engine/test_books.py",
     "tests/unit/ingestors/exchanges/test_protocol_fuzz.py",
+    "tests/unit/ingestors/live/test_declared_limits.py",
     "tests/unit/ingestors/live/test_request_limits.py",
     "tests/unit/ingestors/live/test_socket_limits.py",
     "tests/unit/ingestors/simulation",

@@ -5,6 +5,7 @@ from itertools import pairwise
 
 import pytest
 
+from ingestors.engine.connections import traffic
 from relay.protocol.ranges import Range, subtract
 from relay.protocol.topics import feed_name
 from relay.protocol.v1.book_pb2 import BookUpdate
@@ -161,3 +162,17 @@ def test_a_fault_during_the_handover_doubles_nothing_and_hides_nothing(fault):
 @pytest.mark.parametrize("fault", [*_FAULTS, *_MORE_FAULTS])
 def test_each_fault_at_many_moments_of_the_handover(fault, seed):
     _with_a_fault(fault, seed)
+
+
+def test_markets_are_parted_onto_connections_of_their_own_without_a_trace(monkeypatch):
+    with _one_ingestor() as world:
+        for market in world.markets.values():
+            market.pause = SECOND
+        world.scheduler.run(MINUTE)
+        subscriber = subscribed(world)
+        monkeypatch.setattr(traffic, "BUSY_MESSAGES", 0)
+        monkeypatch.setattr(traffic, "_PART_SHARE", 1_000)
+        sockets = [exchange.sockets for exchange in world.exchanges.values()]
+        run_until(world, lambda: all(len(one.tickers) == 1 for own in sockets for one in own), 3 * MINUTE, SECOND)
+        assert [len(own) for own in sockets] == [6, 6]
+        _assert_seamless(world, subscriber)

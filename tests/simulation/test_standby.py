@@ -4,6 +4,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from relay.protocol.ranges import Range, subtract
 from relay_client import BookUnavailable, BookUpdate, Gap
 from tests.simulation import checks
 from tests.simulation.scheduler import MINUTE, MS, SECOND
@@ -167,6 +168,19 @@ def test_a_standby_whose_connection_has_ended_too_takes_the_feed_on_its_own_new_
         _drop_all(world)
         world.scheduler.run(5 * SECOND)
         assert {job.feed: job.attempt for job in world.manager.service._realtime.jobs.values()} == attempts
+
+
+def test_when_all_connections_close_a_standby_that_takes_over_before_it_is_back_costs_quiet_quotes_no_time():
+    with _with_standbys() as world:
+        for exchange in world.exchanges.values():
+            exchange.handshake = SECOND
+        _drop_all(world)
+        later = Range(world.scheduler.now + 2 * SECOND, world.scheduler.now + 20 * SECOND)
+        world.scheduler.run(90 * SECOND)
+        assert not any(feed.is_shadow for feed in world.ingestors[1].live._feeds.values())
+        feeds = [feed for feed in world.recorded_feeds() if feed.endswith("|quote") or feed.startswith("BUSY")]
+        assert [feed for feed in feeds if subtract(later, world.tables.complete_time(feed))] == []
+        assert [*world.scheduler.errors, *checks.safety(world)] == []
 
 
 def test_a_standby_without_a_mark_stores_the_quotes_and_books_that_it_holds():

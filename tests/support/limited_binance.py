@@ -30,7 +30,7 @@ class LimitedBinance(LimitedExchange):
     """
 
     def __init__(self, count, *, is_usdm=False):
-        super().__init__("BINANCE", count)
+        super().__init__("BINANCE-USDM" if is_usdm else "BINANCE", count)
         self._random = random.Random(1)
         self._is_usdm = is_usdm
         self.weight_max = 2_400 if is_usdm else 6_000

@@ -5,6 +5,7 @@ They confirm subscriptions and send nothing else, so that thousands of markets a
 
 import asyncio
 import json
+import re
 from contextlib import contextmanager
 from decimal import Decimal
 from unittest.mock import patch
@@ -20,6 +21,7 @@ from tests.support.virtual_time import CLOCK, elapse, now
 ROUND_TRIP = 0.05
 _HANDSHAKE = 3 * ROUND_TRIP
 _TCP_TIMEOUT = 5
+_BOOKS = re.compile(rb'level2|@depth|"books?[".]|"orderbook\.(?!1\.)|l2Book')
 _UNREACHABLE = CallOutcome(OutcomeKind.TRANSIENT, "no connection to the exchange", is_unreachable=True)
 
 
@@ -39,6 +41,12 @@ def _kraken(asked):
 def _coinbase(asked):
     channels = [{"name": name, "product_ids": asked["product_ids"]} for name in asked["channels"]]
     return asked["type"] == "subscribe", asked["product_ids"], [{"type": "subscriptions", "channels": channels}]
+
+
+def _coinbase_advanced(asked):
+    products = asked.get("product_ids", [])
+    answer = {"channel": "subscriptions", "events": [{"subscriptions": {asked["channel"]: products}}]}
+    return asked["type"] == "subscribe", products, [answer]
 
 
 def _okx(asked):
@@ -65,34 +73,47 @@ def _hyperliquid(asked):
 
 _DIALECTS = {
     "BINANCE": (_binance, "{}USDT", None),
+    "BINANCE-USDM": (_binance, "{}USDT", None),
     "KRAKEN": (_kraken, "{}/USDT", {"channel": "heartbeat"}),
     "COINBASE": (_coinbase, "{}-USDT", {"type": "heartbeat", "product_id": "NONE", "last_trade_id": 0}),
+    "COINBASE-ADVANCED": (_coinbase_advanced, "{}-USDT", {"channel": "heartbeats"}),
     "OKX": (_okx, "{}-USDT", None),
     "BYBIT": (_bybit, "{}USDT", None),
     "DERIBIT": (_deribit, "{}_USDT", None),
     "HYPERLIQUID": (_hyperliquid, "{}", None),
 }
 """What reads a request, the form of a symbol, and the message that comes every second."""
+_SEGMENTS = {"BINANCE-USDM": "usdm"}
+_SETTINGS = {"COINBASE-ADVANCED": {"exchange": {"coinbase": {"api": "advanced"}}}}
 
 
 class LimitedExchange:
     """One exchange, as one address sees it.
 
+    Args:
+        api: the name of a stand-in, in upper case.
+
     Attributes:
+        segment, settings: what selects the API in the product.
+        is_mute: open connections answer nothing, not even pings.
         outage: "refused" if attempts to connect fail at once, "silent" if they time out; empty without one.
         handshakes: the times of the attempts that have reached it.
     """
 
-    def __init__(self, name, count, *, published=None):
-        self.name = name
-        self.read, form, self._heartbeat = _DIALECTS[name]
-        self.published = published or stand_ins()[name.lower()][1].published
+    def __init__(self, api, count, *, published=None):
+        self.name = api.partition("-")[0]
+        self.segment = _SEGMENTS.get(api, "")
+        self.settings = _SETTINGS.get(api, {})
+        self.read, form, self._heartbeat = _DIALECTS[api]
+        self.published = published or stand_ins()[api.lower()][1].published
         self.guard = AddressGuard(self.published)
         self.assets = ["BTC", *(f"C{number:04}" for number in range(1, count))]
-        self.listings = [_listing(f"{asset}/USDT.{name}", form.format(asset)) for asset in self.assets]
+        quote = "USDT:USDT" if self.segment else "USDT"
+        self.listings = [_listing(f"{asset}/{quote}.{self.name}", form.format(asset)) for asset in self.assets]
         self.sockets = {}
         self.handshakes = []
         self.outage = ""
+        self.is_mute = False
 
     @contextmanager
     def serving(self):
@@ -158,7 +179,7 @@ class _Socket:
         self._owner.socket_opened(self._number, self)
 
     def send(self, messages):
-        if self._exchange is not None:
+        if self._exchange is not None and not self._exchange.is_mute:
             texts = [
                 one if isinstance(one, bytes) else json.dumps(one, separators=(",", ":")).encode() for one in messages
             ]
@@ -195,18 +216,23 @@ class _Socket:
         return refusal is not None
 
     def _on_ping(self, number):
-        if self._exchange and not self._refuses(self._exchange.guard.on_message(self, CLOCK.wall_ns(), is_ping=True)):
+        if self._takes(is_ping=True):
             self._owner.socket_pong(self._number, number, CLOCK.wall_ns())
 
+    def _takes(self, *, is_ping):
+        if self._exchange is None or self._exchange.is_mute:
+            return False
+        return not self._refuses(self._exchange.guard.on_message(self, CLOCK.wall_ns(), is_ping=is_ping))
+
     def _on_text(self, data):
-        if self._exchange is None or self._refuses(self._exchange.guard.on_message(self, CLOCK.wall_ns())):
+        if not self._takes(is_ping=data == b"ping"):
             return
         if data == b"ping":
             self.send([b"pong"])
             return
         is_on, names, answers = self._exchange.read(json.loads(data))
         wanted = self.names | set(names) if is_on else self.names - set(names)
-        books = len(wanted) if b"level2" in data else 0
+        books = len(wanted) if _BOOKS.search(data) else 0
         if not self._refuses(self._exchange.guard.on_subscriptions(self, streams=len(wanted), books=books)):
             self.names = wanted
             self.send(answers)

@@ -8,7 +8,10 @@ import httpx
 
 from ingestors.engine.feeds.commands import GapFillRules
 from ingestors.engine.feeds.values import Connected, Disconnected, Refused, Stalled
+from ingestors.engine.slots.job_state import JobKey
+from ingestors.exchanges.definition import AdapterContext
 from ingestors.exchanges.exchange import open_exchange
+from ingestors.exchanges.registry import definition_of
 from ingestors.live.feed import FeedDependencies
 from ingestors.live.markets import open_live
 from ingestors.live.service import LiveService
@@ -17,7 +20,7 @@ from ingestors.settings import IngestorSettings
 from relay.observability import Counters
 from relay.protocol.stamps import Stamper
 from relay.protocol.topics import feed_name
-from relay.protocol.v1.work_pb2 import DataRequest
+from relay.protocol.v1.work_pb2 import DataRequest, FeedCut
 from tests.support.virtual_time import CLOCK, seconds_until
 
 KINDS = ("tick", "quote", "book")
@@ -25,19 +28,31 @@ _SIMULATION_URL = "http://127.0.0.1:1"
 """Never reached: sockets and requests are answered in memory."""
 
 
-class _Process:
-    def __init__(self, server, seed):
+class Process:
+    """An ingestor's settings and REST side for one exchange."""
+
+    def __init__(self, server, seed=1):
         self.server = server
-        self.settings = IngestorSettings(exchanges=(server.name,), simulation_url=_SIMULATION_URL)
+        self.settings = IngestorSettings(exchanges=(server.name,), simulation_url=_SIMULATION_URL, **server.settings)
         self.parts = {"clock": CLOCK, "jitter": random.Random(seed).randrange, "counters": Counters()}
         transport = httpx.MockTransport(getattr(server, "rest", lambda _: httpx.Response(200, json=[])))
         self.exchange = open_exchange(server.name, self.settings, transport=transport, **self.parts)
 
+    def protocols(self):
+        """Return a protocol of each live kind."""
+        definition = definition_of(self.server.name).of_segment(self.server.segment)
+        context = AdapterContext(self.settings.config_of(self.server.name), **self.parts)
+        host = self.exchange.segments.get(self.server.segment, self.exchange).host
+        return [open_side(context, host).make_protocol() for open_side in definition.live.values()]
+
     def open(self, kind, **more):
-        return open_live(self.server.name, self.settings, self.exchange, kind=kind, **more, **self.parts)
+        server = self.server
+        return open_live(
+            server.name, self.settings, self.exchange, kind=kind, segment=server.segment, **more, **self.parts
+        )
 
 
-class Subscriber(_Process):
+class Subscriber(Process):
     """One ingestor's connections for all markets, without feeds.
 
     Attributes:
@@ -122,7 +137,7 @@ class _Nowhere:
         return True
 
 
-class Recorder(_Process):
+class Recorder(Process):
     """One ingestor's feeds, as a recording runs them. Use it with ``async with``.
 
     Args:
@@ -130,13 +145,14 @@ class Recorder(_Process):
         are_shadows: they are standbys.
     """
 
-    def __init__(self, server, counts, *, segment="", are_shadows=False):
-        super().__init__(server, seed=1)
+    def __init__(self, server, counts, *, are_shadows=False):
+        super().__init__(server)
+        segment = server.segment
         nowhere = _Nowhere()
         clocks = CLOCK.wall_ns, CLOCK.monotonic_ns
         shared = FeedDependencies(nowhere, Stamper(7), nowhere, "", *clocks, self.parts["counters"], is_batched=True)
         source = f"{server.name}:{segment}" if segment else server.name
-        markets = {feed_name(source, kind): self.open(kind, shared=shared, segment=segment) for kind in counts}
+        markets = {feed_name(source, kind): self.open(kind, shared=shared) for kind in counts}
         rules = GapFillRules()
         self.service = LiveService(shared=shared, log=nowhere, markets=markets, source_id="a", rules=rules, clock=CLOCK)
         quote = "USDT:USDT" if segment else "USDT"
@@ -163,6 +179,11 @@ class Recorder(_Process):
         await asyncio.wait(self._tasks)
         await self.service.close()
         await self.exchange.close()
+
+    def take_over(self):
+        """Give each standby its feed, as the manager does when the other attempt has lost its connection."""
+        for (kind, _), request in self.requests.items():
+            self.service.take_over(JobKey(request.job_id, request.attempt), feed_name(request.ticker, kind), FeedCut())
 
     def depths(self):
         """Return by symbol how many levels each book has from its snapshot; 0 while it is not valid."""

@@ -153,6 +153,11 @@ class AddressBudget:
             )
         return ""
 
+    def has_spare_attempts(self, now_ns: int) -> bool:
+        """Return whether connections that are not needed can be opened, and leave half of the attempts free."""
+        is_refused = bool(self.gate.failure) or now_ns < self.gate.paused_until_ns
+        return not is_refused and self.gate.window_room(now_ns) >= self._limits.connects_max // 2 // self._sharers
+
     def opened(self, key: Hashable, now_ns: int) -> None:
         """A connection is up."""
         self.gate.succeeded(key, now_ns)

@@ -8,7 +8,7 @@
 
 A connection that is to end while it still works is replaced first: its successor confirms everything, both run for a
 while, then the old one is closed; the tickers are not interrupted. They are if the old one is stalled or late,
-because the trades that it holds back are on neither.
+because the trades that it holds back are on neither. Busy markets are parted in the same way, by two successors.
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ from ingestors.engine.connections.drain import Drain
 from ingestors.engine.connections.reconnect import Rank, retry_wait_ns
 from ingestors.engine.connections.state import ConnectionPhase, ConnectionState, SendWindow
 from ingestors.engine.connections.ticker_watch import TickerWatch
+from ingestors.engine.connections.traffic import BUSY_MESSAGES, WINDOW_NS
 from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.values import (
     BadTrade,
@@ -56,8 +57,9 @@ __all__ = ["ConnectionPlan"]
 
 _REJECTIONS_MAX = 6
 _MARGIN_MAX_NS = 600_000_000_000
-_BUSY_MESSAGES = 2_000
-"""A connection with so many messages a second gets no further market."""
+_LATE_NS = 1_000_000_000
+_PARTED_MAX = 4
+"""Parting busy markets takes at most so many connections beyond those that the markets need."""
 
 _SWEPT_TICKERS = 250
 _SWEEP_FACTOR_MAX = 4
@@ -93,6 +95,7 @@ class ConnectionPlan:
         self._made = 0
         self._swept_ns = 0
         self._now_ns = 0
+        self._behind_ns: int | None = None
 
     @property
     def open_connections(self) -> int:
@@ -139,16 +142,20 @@ class ConnectionPlan:
         """Return why a ticker cannot be subscribed; empty while it is, and during a reconnect that has not failed."""
         return "" if (watch := self._watches.get(ticker)) is None else watch.fault
 
-    def add(self, listing: Listing, now_ns: int) -> None:
-        """Add a market to the least busy connection that has room. The next tick subscribes it."""
+    def add(self, listing: Listing, now_ns: int, count: Callable[[], int] = int) -> None:
+        """Add a market to the least busy connection that has room. The next tick subscribes it.
+
+        Args:
+            count: returns how many messages its feed has had. The plan does not see those that lanes take.
+        """
         ticker = str(listing.ticker)
         if ticker in self._watches:
             return
-        self._watches[ticker] = TickerWatch(listing, active_ns=now_ns)
+        self._watches[ticker] = TickerWatch(listing, count, active_ns=now_ns)
         roomy = (one for one in self._connections.values() if one.has_room(self._tickers_max))
         calmest = min(roomy, key=lambda one: one.activity, default=None)
         # Where connections are scarce, each is filled.
-        if calmest is None or (calmest.activity >= _BUSY_MESSAGES and self._limits.connections_max is None):
+        if calmest is None or (calmest.activity >= BUSY_MESSAGES and self._limits.connections_max is None):
             self._new_connection({ticker: listing}, due_ns=now_ns)
         else:
             calmest.put(listing)
@@ -202,7 +209,7 @@ class ConnectionPlan:
         connection = self._connections.get(number)
         if connection is None:
             return False
-        connection.messages += messages
+        connection.traffic.messages += messages
         if connection.proof is None:
             return False
         connection.proof.on_read(read_ns)
@@ -287,6 +294,8 @@ class ConnectionPlan:
     def on_timer(self, now_ns: int, *, is_behind: bool = False) -> list[PlanCommand]:
         """Do what is due; ``is_behind`` says that messages wait to be processed, so silence proves nothing."""
         self._now_ns = now_ns
+        if is_behind:
+            self._behind_ns = now_ns
         commands: list[PlanCommand] = []
         for connection in tuple(self._connections.values()):
             if connection.number not in self._connections:
@@ -357,16 +366,41 @@ class ConnectionPlan:
             return self._retire(connection)
         if connection.end_ns is not None and connection.end_ns <= now_ns:
             self._hand_over(connection, due_ns=now_ns)
+        if connection.traffic.is_due(now_ns):
+            self._measure(connection, now_ns)
         old = self._connections.get(connection.replaces) if connection.replaces is not None else None
-        if old is not None and old.retire_ns is None and connection.is_complete:
+        if old is not None and old.retire_ns is None and all(one.is_complete for one in self._successors(old)):
             old.retire_ns = now_ns + self._rules.overlap_ns
         return [*connection.send_due(now_ns), *connection.ping_due(now_ns)]
 
+    def _measure(self, connection: ConnectionState, now_ns: int) -> None:
+        """Take a connection's traffic, and part its markets if they delay each other."""
+        traffic = connection.traffic
+        traffic.measure({ticker: self._watches[ticker].count() for ticker in connection.listings}, now_ns)
+        if traffic.may_be_parted and len(connection.listings) > 1 and self._may_part(connection, now_ns):
+            for tickers in traffic.halves(list(connection.listings)):
+                self._add_successor(connection, tickers, due_ns=now_ns)
+
+    def _may_part(self, connection: ConnectionState, now_ns: int) -> bool:
+        """Return whether one more connection fits the limits, and a replacement is unlikely to cost a hole now."""
+        needed = -(-len(self._watches) // self._tickers_max)
+        if self._limits.connections_max is not None or len(self._connections) >= needed + _PARTED_MAX:
+            return False
+        if self._behind_ns is not None and now_ns - self._behind_ns < WINDOW_NS:
+            return False
+        if not connection.is_complete or connection.lag_ns(now_ns) >= _LATE_NS:
+            return False
+        is_replacing = any(one.is_in_handover for one in self._connections.values())
+        return not is_replacing and self._address.has_spare_attempts(now_ns)
+
+    def _successors(self, old: ConnectionState) -> list[ConnectionState]:
+        return [self._connections[number] for number in old.successors]
+
     def _drain(self, old: ConnectionState, now_ns: int, *, is_behind: bool) -> list[PlanCommand]:
         """Pass on the events that need not wait for a replaced connection any longer."""
-        successor = self._connections[old.successor or old.number]
-        # Only the successor shows that a connection has been late from its start.
-        lag_ns = max(old.lag_ns(now_ns), old.delay_ns(now_ns) - successor.delay_ns(now_ns))
+        # Only a successor shows that a connection has been late from its start.
+        leads_ns = [old.delay_ns(now_ns) - one.delay_ns(now_ns) for one in self._successors(old)]
+        lag_ns = max(old.lag_ns(now_ns), max(leads_ns, default=0))
         commands: list[PlanCommand] = []
         for ticker in old.drain.drained(now_ns, lag_ns):
             commands += old.drain.release(ticker)
@@ -488,7 +522,7 @@ class ConnectionPlan:
         if not connection.awaiting:
             connection.window.rejections = 0
         watch = self._watches[ticker]
-        if connection.successor in watch.serving:
+        if not connection.successors.isdisjoint(watch.serving):
             # What comes here now may be older than the successor's subscription, with a hole between.
             return []
         connection.confirmed.add(ticker)
@@ -528,11 +562,14 @@ class ConnectionPlan:
     def _hand_over(self, connection: ConnectionState, *, due_ns: int) -> None:
         connection.end_ns = None
         # One that is itself still taking over is left to its end.
-        if connection.successor is None and connection.retire_ns is None and connection.replaces is None:
-            successor = self._new_connection(dict(connection.listings), due_ns=due_ns)
-            successor.replaces = connection.number
-            successor.usual_activity = connection.activity
-            connection.successor = successor.number
+        if not connection.is_in_handover:
+            self._add_successor(connection, list(connection.listings), due_ns=due_ns)
+
+    def _add_successor(self, old: ConnectionState, tickers: Sequence[str], *, due_ns: int) -> None:
+        successor = self._new_connection({ticker: old.listings[ticker] for ticker in tickers}, due_ns=due_ns)
+        successor.replaces = old.number
+        successor.usual_activity = old.activity
+        old.successors.add(successor.number)
 
     def _retire(self, connection: ConnectionState) -> list[PlanCommand]:
         """Close a connection that is not needed any more."""
@@ -546,7 +583,7 @@ class ConnectionPlan:
         self, connection: ConnectionState, cause: LostCause, text: str, now_ns: int, *, wait_ns: int = 0
     ) -> list[PlanCommand]:
         """Handle a lost connection: its tickers use another one, or get a new one after the retry wait."""
-        old, successor = self._forget(connection, now_ns)
+        old = self._forget(connection, now_ns)
         followed = connection.books | connection.confirmed if self._rules.needs_proof else connection.books
         commands: list[PlanCommand] = []
         for ticker in connection.listings:
@@ -560,7 +597,7 @@ class ConnectionPlan:
                 commands.append(Disconnected(ticker, cause))
             elif old is not None and ticker in followed:
                 commands.append(BadTrade(ticker, f"the new connection ended while it took over: {text}"))
-        if successor is not None:
+        if connection.successors:
             return commands
         has_lived = connection.phase is ConnectionPhase.OPEN and now_ns - connection.opened_ns >= self._rules.settled_ns
         failures = 1 if has_lived else connection.failures + 1
@@ -570,27 +607,27 @@ class ConnectionPlan:
         again.usual_activity = connection.activity
         if old is not None:
             again.replaces = old.number
-            old.successor = again.number
+            old.successors.add(again.number)
             old.retire_ns = None
         return commands
 
-    def _forget(
-        self, connection: ConnectionState, now_ns: int
-    ) -> tuple[ConnectionState | None, ConnectionState | None]:
-        """Remove a connection, also from its handover; return its predecessor and its successor."""
+    def _forget(self, connection: ConnectionState, now_ns: int) -> ConnectionState | None:
+        """Remove a connection, also from its handover; return its predecessor."""
         del self._connections[connection.number]
         if connection.phase is ConnectionPhase.OPEN:
             self._address.lifetime.on_lived(now_ns - connection.opened_ns)
         self._address.disconnect(connection.key, now_ns)
         old = self._connections.get(connection.replaces) if connection.replaces is not None else None
-        successor = self._connections.get(connection.successor) if connection.successor is not None else None
         if old is not None:
-            old.successor = None
-            old.drain = Drain()
-        if successor is not None:
+            old.successors.discard(connection.number)
+            for ticker in connection.listings:
+                old.drain.release(ticker)
+            if not old.successors:
+                old.drain = Drain()
+        for successor in self._successors(connection):
             successor.replaces = None
             self._address.end_overlap(successor.key)
-        return old, successor
+        return old
 
     def _new_connection(self, listings: dict[str, Listing], *, due_ns: int) -> ConnectionState:
         self._made += 1

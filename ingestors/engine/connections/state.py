@@ -10,6 +10,7 @@ from enum import Enum
 from ingestors.engine.connections.address import AddressBudget
 from ingestors.engine.connections.commands import LiveProtocol, PlanCommand, SendPing, SendText
 from ingestors.engine.connections.drain import Drain
+from ingestors.engine.connections.traffic import Traffic
 from ingestors.engine.feeds.proof import ConnectionProof, Transits
 from ingestors.engine.feeds.values import BookChange, Messages
 from ingestors.engine.values import Listing
@@ -87,10 +88,10 @@ class ConnectionState:
         failures: attempts in a row that did not live long.
         due_ns: connect no earlier.
         obstacle: why it waits, as its tickers were last told.
-        messages: how many have come.
+        traffic: how busy it is.
         usual_activity: messages a second of the connection that it follows.
         replaces: the connection that is closed when everything is confirmed here.
-        successor: the connection that will replace this one.
+        successors: the connections that will replace this one, each with its own tickers.
         fresh: listings to subscribe at the next tick.
         awaiting: since when subscriptions wait for their confirmation.
         confirmed: tickers whose subscription is confirmed.
@@ -114,10 +115,10 @@ class ConnectionState:
     failures: int = 0
     due_ns: int = 0
     obstacle: str = ""
-    messages: int = 0
+    traffic: Traffic = field(default_factory=Traffic)
     usual_activity: int = 0
     replaces: int | None = None
-    successor: int | None = None
+    successors: set[int] = field(default_factory=set)
     phase: ConnectionPhase = ConnectionPhase.WAITING
     fresh: list[Listing] = field(default_factory=list)
     awaiting: dict[str, int] = field(default_factory=dict)
@@ -145,10 +146,15 @@ class ConnectionState:
         return self.phase is ConnectionPhase.OPEN and len(self.confirmed) == len(self.listings)
 
     @property
+    def is_in_handover(self) -> bool:
+        """Whether it is being replaced, or is still taking over."""
+        return bool(self.successors) or self.retire_ns is not None or self.replaces is not None
+
+    @property
     def activity(self) -> int:
         """Its messages a second, or those of its predecessor until it has lived long enough to tell."""
         lived_ns = self.active_ns - self.opened_ns
-        return self.usual_activity if lived_ns < _MEASURED_NS else self.messages * _SECOND_NS // lived_ns
+        return self.usual_activity if lived_ns < _MEASURED_NS else self.traffic.messages * _SECOND_NS // lived_ns
 
     def opened(self, now_ns: int, *, needs_proof: bool = False) -> None:
         """It is connected: everything is to be subscribed."""
@@ -220,7 +226,7 @@ class ConnectionState:
         """Return whether a market may be added."""
         # A successor may have to wait until the old connection has ended.
         is_held_up = self.replaces is not None and self.phase is ConnectionPhase.WAITING
-        is_leaving = self.successor is not None or self.retire_ns is not None
+        is_leaving = bool(self.successors) or self.retire_ns is not None
         return not is_held_up and not is_leaving and len(self.listings) < tickers_max
 
     def put(self, listing: Listing) -> None:

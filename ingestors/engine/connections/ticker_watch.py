@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from ingestors.engine.connections.commands import PlanRules
@@ -21,6 +22,7 @@ class TickerWatch:
     """What is known of a ticker across its connections; times monotonic, nanoseconds.
 
     Attributes:
+        count: returns how many messages its feed has had.
         serving: numbers of the connections on which it is confirmed.
         is_connected: its feed last got a Connected event.
         fault: why it cannot be subscribed; empty again once it is.
@@ -37,6 +39,7 @@ class TickerWatch:
     """
 
     listing: Listing
+    count: Callable[[], int] = int
     serving: set[int] = field(default_factory=set)
     is_connected: bool = False
     fault: str = ""

@@ -184,6 +184,9 @@ class MessageEngine:
             # This is no interruption for a standby, which knows no more about that time.
             self._is_unproved = False
             self._is_unbroken = False
+        if self._is_waiting and not self._is_unbroken:
+            # A subscription's first state begins a run, also where it is still the predecessor's last.
+            self._seam = None
         ready: list[Any] = []
         at_seam: list[Any] = []
         for message in messages:

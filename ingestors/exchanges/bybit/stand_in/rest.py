@@ -24,6 +24,7 @@ class BybitRest(PlainRest):
 
     name = "bybit"
     allowance = (600, 5)
+    _banned_until_ns = 0
 
     @staticmethod
     def name_of(listing: SimulatedListing) -> str:
@@ -48,6 +49,14 @@ class BybitRest(PlainRest):
             "/trading/{symbol}/{file}": partial(self._trades_file, ("linear", "inverse"), ""),
             "/spot/{symbol}/{file}": partial(self._trades_file, ("spot",), "_"),
         }
+
+    def admit(self, call: RestRequest) -> RestResponse | None:
+        """Ban an address that exceeds the allowance for ten minutes, as the page "Rate Limit Rules" says."""
+        if call.wall_ns >= self._banned_until_ns:
+            if super().admit(call) is None:
+                return None
+            self._banned_until_ns = call.wall_ns + 600_000 * MS_NS
+        return RestResponse(403, b"access too frequent", content_type="text/plain")
 
     def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:
         """Return ``{"retCode": …}``."""

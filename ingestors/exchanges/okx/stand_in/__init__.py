@@ -12,7 +12,11 @@ from ingestors.simulation.stand_in import StandIn
 __all__ = ["STAND_INS"]
 
 _PATHS = OkxSettings.simulated_paths
-_PUBLISHED = PublishedLimits(handshakes=Rate(3))
+_PUBLISHED = PublishedLimits(
+    handshakes=Rate(3),
+    messages=Rate(480, 3_600),
+    too_fast=b'{"event":"error","code":"60014","msg":"Requests too frequent."}',
+)
 """The section "Connect" of its WebSocket overview."""
 
 STAND_INS = (

@@ -91,6 +91,11 @@ def test_a_ban_lasts_as_long_as_the_header_or_the_text_says() -> None:
     assert _classify(binance.DIALECT, 418, HTML).wait_ns == 120 * NANOSECONDS
 
 
+def test_a_403_for_too_frequent_access_is_a_ban_of_ten_minutes_and_never_a_blocked_location() -> None:
+    told = classify(HttpAnswer(403, text="403, Access too frequent"), wall_ns=WALL_NS, body_kind=lambda _: None)
+    assert (told.kind, told.wait_ns, told.is_unexplained_403) == (OutcomeKind.BANNED, 600 * NANOSECONDS, False)
+
+
 def test_throttling_never_ends_a_job_and_a_ban_parks_it_case_52() -> None:
     """Case 52: 418 with Retry-After 720 is kept whole, whatever other caps are."""
     policy = RetryPolicy(jitter=no_jitter)

@@ -50,3 +50,15 @@ def test_without_evidence_a_new_run_begins(is_whole, is_dated):
     _receive(new, [4], delay_ns=9, is_dated=is_dated)
     [first] = new.succeed(old.last, old.newest_ns, NOW_NS, is_whole=is_whole)
     assert first.number > old.last_number + 1
+
+
+@pytest.mark.parametrize("is_whole", [False, True])
+def test_an_unchanged_state_begins_a_run_when_the_shadow_has_subscribed_again(is_whole):
+    old, new = _engine(Latest), _engine(Latest)
+    new.held = Held()
+    _receive(old, [0], delay_ns=5)
+    new.succeed(old.last, old.newest_ns, NOW_NS, is_whole=is_whole)
+    new.on_interrupted()
+    new.on_connected()
+    [first] = _receive(new, [0], delay_ns=10**9)
+    assert first.number > old.last_number + 1

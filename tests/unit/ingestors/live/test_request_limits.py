@@ -12,12 +12,12 @@ from ingestors.exchanges.definition import BestPrices
 from ingestors.exchanges.host_gate import HostGate
 from ingestors.live.witnesses import Channel, Witnesses
 from relay.observability import Counters
-from relay.protocol.recordings import planned_wait_seconds
+from relay.protocol.recordings import planned_wait_seconds, snapshot_wait_notice
 from relay.protocol.v1.book_pb2 import Quote
 from tests.support.limited_binance import BTC, LimitedBinance
 from tests.support.limited_ingestor import Recorder
 from tests.support.live import listing
-from tests.support.virtual_time import CLOCK, elapse, now, seconds_until, virtually
+from tests.support.virtual_time import CLOCK, elapse, now, run_virtually, seconds_until, virtually
 
 
 @virtually(0.1)
@@ -49,9 +49,41 @@ async def test_a_busy_book_is_refreshed_in_time_while_others_wait_beside_another
 
 
 @virtually(0.1)
+async def test_beside_a_program_with_40_percent_of_the_weight_snapshots_get_four_fifths_of_the_rest():
+    with LimitedBinance(160).serving() as server:
+        server.other_weight = 2_400
+        async with Recorder(server, {"book": 160}):
+            await elapse(60)
+    assert sum(levels // 20 for _, _, levels in server.snapshots) >= 0.8 * 3_600
+    assert server.refused == 0
+
+
+async def _seconds_without_books(*, are_shadows):
+    with LimitedBinance(40).serving() as server:
+        async with Recorder(server, {"book": 40}, are_shadows=are_shadows) as recorder:
+            await seconds_until(lambda: all(recorder.depths().values()), most=60, every=1)
+            server.close_all()
+            await elapse(1)
+            recorder.take_over()
+            assert not any(feed.is_shadow for feed in recorder.service._feeds.values())
+            await elapse(0.1)
+            return await seconds_until(lambda: all(recorder.depths().values()), most=120, every=1)
+
+
+def test_when_all_connections_close_the_books_of_standbys_that_take_over_are_back_as_soon_as_others():
+    usual = run_virtually(_seconds_without_books(are_shadows=False), step=0.1)
+    assert 0 < run_virtually(_seconds_without_books(are_shadows=True), step=0.1) <= usual + 1 < 60
+
+
+@pytest.mark.parametrize("seconds", [30, 44, 89, 149, 179, 209, 3_000])
+def test_the_wording_of_a_wait_is_off_by_less_than_a_sixth(seconds):
+    assert planned_wait_seconds(snapshot_wait_notice(seconds)) == pytest.approx(seconds, rel=1 / 6)
+
+
+@virtually(0.1)
 async def test_polls_of_open_interest_and_snapshots_both_keep_a_rate():
     with LimitedBinance(300, is_usdm=True).serving() as server:
-        async with Recorder(server, {"book": 60, "derivative": 300}, segment="usdm") as recorder:
+        async with Recorder(server, {"book": 60, "derivative": 300}) as recorder:
             assert await seconds_until(lambda: all(recorder.depths().values()), most=60, every=1) <= 60
             await elapse(45 - now())
     assert min(len(server.polls.get(symbol, ())) for symbol in server.busiest) >= 1

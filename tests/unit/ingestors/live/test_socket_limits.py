@@ -5,17 +5,11 @@ from dataclasses import replace
 
 import pytest
 
-from ingestors.exchanges.binance import socket as binance
-from ingestors.exchanges.bybit.socket import BybitProtocol
-from ingestors.exchanges.coinbase import socket as coinbase
-from ingestors.exchanges.deribit.socket import DeribitProtocol
 from ingestors.exchanges.hyperliquid.socket import HyperliquidProtocol
 from ingestors.exchanges.kraken import socket as kraken
-from ingestors.exchanges.okx.socket import OkxProtocol
-from relay.protocol.feed_limits import FEEDS_MAX
 from tests.support.limited_exchange import LimitedExchange
-from tests.support.limited_ingestor import KINDS, Subscriber
-from tests.support.virtual_time import elapse, run_virtually, virtually
+from tests.support.limited_ingestor import Subscriber
+from tests.support.virtual_time import elapse, virtually
 
 pytest.importorskip("ccxt")
 
@@ -76,6 +70,15 @@ async def test_two_ingestors_that_start_together_are_not_refused(name, markets, 
 
 
 @virtually(1)
+async def test_a_connection_to_hyperliquid_is_replaced_before_it_expires():
+    with LimitedExchange("HYPERLIQUID", 5).serving() as server:
+        ingestor = Subscriber(server, ["tick"])
+        await elapse(10_100)
+        assert (ingestor.interruptions, len(server.handshakes), server.guard.refusals) == (0, 2, {})
+        await ingestor.stop()
+
+
+@virtually(1)
 async def test_a_lifetime_that_is_not_declared_costs_three_holes():
     published = replace(LimitedExchange("BYBIT", 1).published, life_seconds=900)
     with LimitedExchange("BYBIT", 1, published=published).serving() as server:
@@ -93,72 +96,3 @@ async def test_replacements_take_turns_within_the_subscriptions_of_the_address(m
         await elapse(135)
         assert (ingestor.interruptions, len(server.handshakes), server.guard.refusals) == (0, 12, {})
         await ingestor.stop()
-
-
-_OWNERS = {
-    "BINANCE": (binance, "LIMITS"),
-    "KRAKEN": (kraken, "LIMITS"),
-    "COINBASE": (coinbase, "LIMITS"),
-    "OKX": (OkxProtocol, "limits"),
-    "BYBIT": (BybitProtocol, "limits"),
-    "DERIBIT": (DeribitProtocol, "limits"),
-    "HYPERLIQUID": (HyperliquidProtocol, "limits"),
-}
-_NONE = 10**6
-_ONE_EACH = {"books_max": 1}
-
-
-async def _refusals(name, markets, kinds, seconds):
-    with LimitedExchange(name, markets).serving() as server:
-        ingestor = Subscriber(server, kinds)
-        await elapse(seconds)
-        await ingestor.stop()
-    return server.guard.refusals
-
-
-async def _refusals_in_churn(name, markets, kinds, seconds):
-    """Subscribe every market again and again, which takes two messages each."""
-    with LimitedExchange(name, markets).serving() as server:
-        ingestor = Subscriber(server, kinds)
-        for _ in range(seconds):
-            await elapse(1)
-            ingestor.resubscribe()
-        await ingestor.stop()
-    return server.guard.refusals
-
-
-@pytest.mark.parametrize(
-    ("name", "limit", "refusal", "load", "pressure"),
-    [
-        ("BINANCE", {"connects_max": _NONE}, "handshakes", (_refusals, 310, ["book"], 1), _ONE_EACH),
-        ("BINANCE", {"messages_per_second_max": _NONE}, "messages", (_refusals_in_churn, 9, ["tick"], 3), {}),
-        ("KRAKEN", {"connects_max": _NONE}, "handshakes", (_refusals, 160, ["book"], 1), _ONE_EACH),
-        ("COINBASE", {"books_max": _NONE}, "books", (_refusals, 40, ["book"], 2), {}),
-        ("COINBASE", {"is_rate_shared": False}, "messages", (_refusals_in_churn, 64, ["book"], 4), {}),
-        ("COINBASE", {"messages_per_second_max": _NONE}, "messages", (_refusals_in_churn, 20, ["tick"], 3), {}),
-        ("COINBASE", {"subscribe_within_ns": None}, "unsubscribed", (_refusals, 70, ["book"], 15), _ONE_EACH),
-        ("OKX", {"connects_max": _NONE}, "handshakes", (_refusals, 120, ["book"], 3), {}),
-        ("BYBIT", {"connects_max": _NONE}, "handshakes", (_refusals, 510, ["book"], 1), _ONE_EACH),
-        ("DERIBIT", {"connections_max": None}, "connections", (_refusals, 40, ["book"], 63), _ONE_EACH),
-        ("DERIBIT", {"messages_per_second_max": _NONE}, "messages", (_refusals_in_churn, 70, ["tick"], 3), {}),
-        ("HYPERLIQUID", {"connections_max": None}, "connections", (_refusals, 12, ["book"], 2), _ONE_EACH),
-        ("HYPERLIQUID", {"subscriptions_max": None}, "subscriptions", (_refusals, 350, KINDS, 9), {}),
-        ("HYPERLIQUID", {"messages_per_minute_max": None}, "messages", (_refusals_in_churn, 80, ["tick"], 20), {}),
-        ("HYPERLIQUID", {"lifetime_ns": None}, "lifetime", (_refusals, 1, ["tick"], 10_010), {}),
-    ],
-    ids=lambda value: next(iter(value), "") if isinstance(value, dict) else value if isinstance(value, str) else "",
-)
-def test_the_exchange_refuses_only_without_the_declared_limit(name, limit, refusal, load, pressure, monkeypatch):
-    owner, attribute = _OWNERS[name]
-    declared = replace(getattr(owner, attribute), **pressure)
-    scenario, *arguments = load
-    step = 0.1 if arguments[-1] < 60 else 1
-    monkeypatch.setattr(owner, attribute, declared)
-    assert run_virtually(scenario(name, *arguments), step=step) == {}
-    monkeypatch.setattr(owner, attribute, replace(declared, **limit))
-    assert run_virtually(scenario(name, *arguments), step=step)[refusal] > 0
-
-
-def test_record_add_knows_every_limit_of_subscriptions():
-    declared = {name: getattr(*owner).subscriptions_max for name, owner in _OWNERS.items()}
-    assert {name: most for name, most in declared.items() if most} == FEEDS_MAX

@@ -72,7 +72,7 @@ def test_books_that_wait_for_their_turn_raise_no_alarm():
     owner.holes[ETH] = [Range(NOW, NOW + 300 * SECOND)]
     told = owner.wait(10, "starting")
     for minutes in (4, 3, 2, 1):
-        told += owner.wait(70, snapshot_wait_notice(minutes))
+        told += owner.wait(70, snapshot_wait_notice(60 * minutes))
     told += owner.wait(30, "no book: connecting")
     assert not owner.ask("LIST").states[0].is_stalled
     assert told + owner.wait(900) == []
@@ -80,10 +80,10 @@ def test_books_that_wait_for_their_turn_raise_no_alarm():
 
 def test_a_planned_wait_has_a_deadline_and_hides_no_other_fault():
     slow = Owner()
-    assert slow.wait(470, snapshot_wait_notice(3)) == []
-    assert names(slow.wait(30, snapshot_wait_notice(3))) == ["stalled"]
+    assert slow.wait(470, snapshot_wait_notice(180)) == []
+    assert names(slow.wait(30, snapshot_wait_notice(180))) == ["stalled"]
     cut = Owner()
-    cut.wait(60, snapshot_wait_notice(30))
+    cut.wait(60, snapshot_wait_notice(1_800))
     assert [one["reason"] for one in cut.wait(130, "no connection")] == ["no connection"]
 
 

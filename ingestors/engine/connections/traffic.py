@@ -1,0 +1,65 @@
+"""How busy a connection is, and how its markets are to be parted so that they do not delay each other."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+__all__ = ["BUSY_MESSAGES", "WINDOW_NS", "Traffic"]
+
+BUSY_MESSAGES = 2_000
+"""With so many messages a second, a connection gets no further market, and its busy markets are parted."""
+WINDOW_NS = 10 * 10**9
+_MOVABLE_MESSAGES = 5_000
+"""A replacement is read without the lanes, so a busier connection waits for a calmer moment."""
+_PART_SHARE = 8
+"""A part with less than 1/N of the messages is not worth a connection."""
+
+
+class Traffic:
+    """Measures one connection in windows of time.
+
+    Attributes:
+        messages: how many have come.
+    """
+
+    def __init__(self) -> None:
+        self.messages = 0
+        self._began_ns: int | None = None
+        self._earlier_messages = 0
+        self._earlier_counts: Mapping[str, int] = {}
+        self._rate = 0
+        self._busy_counts: dict[str, int] = {}
+        """Each market's messages in the last window in which the connection was busy."""
+
+    @property
+    def may_be_parted(self) -> bool:
+        """Whether several markets have made it busy, and it is calm enough to be replaced."""
+        return bool(self._busy_counts) and self._rate <= _MOVABLE_MESSAGES
+
+    def is_due(self, now_ns: int) -> bool:
+        """Return whether :meth:`measure` is to be called."""
+        return self._began_ns is None or now_ns - self._began_ns >= WINDOW_NS
+
+    def measure(self, counts: Mapping[str, int], now_ns: int) -> None:
+        """End a window, and begin the next. ``counts`` has how many messages each market has had so far."""
+        if self._began_ns is not None:
+            self._rate = (self.messages - self._earlier_messages) * 10**9 // (now_ns - self._began_ns)
+        if self._rate >= BUSY_MESSAGES:
+            recent = {ticker: count - self._earlier_counts.get(ticker, count) for ticker, count in counts.items()}
+            total = sum(recent.values())
+            others = total - max(recent.values(), default=0)
+            if others * _PART_SHARE >= total > 0:
+                self._busy_counts = recent
+        self._began_ns = now_ns
+        self._earlier_messages = self.messages
+        self._earlier_counts = counts
+
+    def halves(self, tickers: list[str]) -> tuple[list[str], list[str]]:
+        """Return two parts that are about equally busy. The second is empty if there is only one market."""
+        parts: tuple[list[str], list[str]] = ([], [])
+        loads = [0, 0]
+        for ticker in sorted(tickers, key=lambda one: -self._busy_counts.get(one, 0)):
+            lighter = loads.index(min(loads))
+            parts[lighter].append(ticker)
+            loads[lighter] += max(1, self._busy_counts.get(ticker, 0))
+        return parts
