@@ -174,7 +174,7 @@ def _end_an_ingestor(path: RecorderPath, how: signal.Signals) -> None:
 
 
 def _cut_connections(path: RecorderPath) -> None:
-    own = [one for one in _busiest(path).net_connections() if one.raddr and one.raddr.port == path.exchange.port]
+    own = [one for one in _busiest(path).net_connections() if one.raddr and one.raddr.port == path.socket_port]
     path.ask(f"cut/{','.join(str(one.laddr.port) for one in own if one.laddr)}")
 
 

@@ -7,6 +7,7 @@
 from __future__ import annotations
 
 import gzip
+import math
 import os
 import subprocess
 import sys
@@ -33,9 +34,9 @@ __all__ = ["run"]
 _RELEASE = "ef2aff09"
 _WORKS = {"trades": ("tick",), "mix": tuple(STREAMS), "quotes": ("quote",), "books": ("book",)}
 _FIRST_RATES = {
-    "current": {"mix": 140_000, "trades": 210_000, "quotes": 280_000, "books": 28_000},
-    "without raw messages": {"mix": 140_000},
-    "release": {"mix": 8_000, "trades": 60_000, "quotes": 9_000, "books": 7_000},
+    "current": {"mix": 90_000, "trades": 120_000, "quotes": 150_000, "books": 24_000},
+    "without raw messages": {"mix": 90_000},
+    "release": {"mix": 8_000, "trades": 45_000, "quotes": 9_000, "books": 7_000},
 }
 """Where the search begins. It is best a little below the limit, because a trial that loses rows costs a restart."""
 _STEP = 1.15
@@ -47,6 +48,7 @@ _QUICK_MARKETS = 20
 _BURST_S = 10
 _EXCHANGE_MARKETS = 2_000
 _EXCHANGE_RATE = 2_000
+_SIZED_RATES = (75_000, 300_000, 1_000_000)
 
 
 class _Recorder:
@@ -75,7 +77,9 @@ class _Recorder:
         self._path.play(_WORKS[work])
         trial = self._path.trial(rate, seconds, is_checked=is_checked, may_lag=may_lag)
         case = f"{self._name}, {work}, {rate:,} a second, {seconds} s"
-        self._report.add(case, result=trial.failure or "sustained", cpu_us_a_message=trial.cpu_us)
+        self._report.add(
+            case, result=trial.failure or "sustained", cpu_us_a_message=trial.cpu_us, exchange_us=trial.exchange_us
+        )
         sys.stderr.write(f"{case}: {trial.failure or 'sustained'} {trial.cpu_us}\n")
         if not trial.is_whole:
             self.close()
@@ -119,7 +123,8 @@ def run(*, quick: bool) -> Report:
     report = Report(
         "mixed",
         str(__doc__).splitlines()[0],
-        layout=f"relay up records {markets} markets of three kinds, without a client; the exchange shares its cores",
+        layout=f"relay up records {markets} markets of three kinds, without a client; "
+        "the exchange shares its cores, and writes up to four messages at a time, over TLS",
         durability="every message goes to Kafka and Iceberg, and trades into bars; the peers write one file",
     )
     report.notes["messages"] = RECORDING.name if RECORDING.exists() else "invented"
@@ -158,12 +163,20 @@ def _current(report: Report, markets: int, *, quick: bool) -> dict[str, int]:
         recorder.close()
     rates = {work: trial.rate for work, trial in best.items()}
     report.notes["sustained messages a second"] = rates
+    report.notes["CPU a message at those rates, µs"] = {work: trial.cpu_us for work, trial in best.items()}
+    report.notes["sizing: cores, and those of ingestors"] = {rate: _cores(best["mix"], rate) for rate in _SIZED_RATES}
     report.notes["memory at the sustained mix, MiB"] = best["mix"].memory_mib
     report.notes["a burst of twice that rate"] = burst.failure or "nothing lost"
     report.notes["share of the burst that the exchange could send"] = round(burst.sent / burst.rate / _BURST_S, 2)
     if "trades" in rates:
         report.ratio("mix_to_trades_alone", rates["mix"] / rates["trades"], goal_min=0.7)
     return rates
+
+
+def _cores(trial: Trial, rate: int) -> tuple[int, int]:
+    """Return the cores of the platform and of its ingestors that a rate fills by half."""
+    whole_us = sum(trial.cpu_us.values())
+    return math.ceil(2 * rate * whole_us / 1e6), math.ceil(2 * rate * trial.cpu_us["ingestor"] / 1e6)
 
 
 def _without_raw(report: Report, rate: int, markets: int, *, quick: bool) -> None:

@@ -1,9 +1,11 @@
 """A stand-in for Binance that plays :mod:`benchmarks.real_mix`. Frames are rendered once, and then only patched.
 
-``python -m benchmarks.mixed_exchange PORT MARKETS``. ``GET /rate/N`` sets the messages a second, and
+Its sockets use TLS and writes of a few messages, as a real feed does. ``/api/v3/tls`` names their port and certificate.
+
+``python -m benchmarks.mixed_exchange PORT MARKETS FOLDER``. ``GET /rate/N`` sets the messages a second, and
 ``/api/v3/kinds/tick,quote`` which kinds play while the rate is 0. ``/api/v3/truth`` says what has been sent, and
-``/api/v3/cut/PORT,PORT`` makes the connections from these ports half-open. A message
-carries the time at which it was due, and none is dropped, so a consumer that holds the sender up is charged for it.
+``/api/v3/cut/PORT,PORT`` makes the connections from these ports half-open. A message carries the time at which it was
+due, and none is dropped, so a consumer that holds the sender up is charged for it.
 """
 
 from __future__ import annotations
@@ -11,14 +13,18 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import os
 import re
 import socket
+import ssl
 import sys
 import threading
 import time
 from bisect import bisect_right
 from collections import Counter, deque
+from collections.abc import Iterable
+from functools import cached_property
+from itertools import pairwise
+from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -26,26 +32,23 @@ from aiohttp import web
 
 from benchmarks.real_mix import FIRST_NUMBER, STREAMS, Message, real_mix, text_of
 from benchmarks.rendered_exchange import DIGITS, Server, serve
+from benchmarks.tls_socket import PING, PONG, TEXT, TlsSocket, frame
+from tests.support.tls import certificate
 
 __all__: list[str] = []
 
 _PAUSE_S = 0.001
 _STEP_MAX = 4_000
 """Messages in one round of writes."""
+_WRITE_MAX = 4
+"""Messages in one TLS record and one write."""
+_KINDS = {stream: kind for kind, stream in STREAMS.items()}
 _HELD_S = {"tick": 0.0, "quote": 0.0, "book": 0.1}
 """Binance sends deltas every 100 ms."""
 _TIME = 10**15
 _NUMBERS = re.compile(rb'"[tuU]":(%d)' % FIRST_NUMBER)
 _TIMES = re.compile(rb'"[ET]":(%d)' % _TIME)
 Array = np.ndarray[Any, Any]
-
-
-def _frame(opcode: int, payload: bytes) -> bytes:
-    size = len(payload)
-    if size < 126:
-        return bytes([0x80 | opcode, size]) + payload
-    length = b"\x7e" + size.to_bytes(2) if size < 2**16 else b"\x7f" + size.to_bytes(8)
-    return bytes([0x80 | opcode]) + length + payload
 
 
 class _Track:
@@ -67,7 +70,7 @@ class _Track:
         self._ranks = np.array(ranks)
         self._totals = np.array([seen[one.market] for one in messages])
         self._checksums = np.cumsum([0, *(one.checksum for one in messages)])
-        self.frames = [_frame(1, text_of(one, FIRST_NUMBER, _TIME)) for one in messages]
+        self.frames = [frame(TEXT, text_of(one, FIRST_NUMBER, _TIME)) for one in messages]
         self.number_places = self._places(_NUMBERS)
         self.time_places = self._places(_TIMES)
         self.position = 0
@@ -83,7 +86,7 @@ class _Track:
         return [self.position, cycles * int(self._checksums[-1]) + int(self._checksums[index])]
 
     def _places(self, pattern: re.Pattern[bytes]) -> Array:
-        return np.array([[match.start(1) for match in pattern.finditer(frame)] for frame in self.frames], np.int64)
+        return np.array([[match.start(1) for match in pattern.finditer(one)] for one in self.frames], np.int64)
 
 
 class _Frames:
@@ -98,7 +101,8 @@ class _Frames:
         # Four digits at any offset are one element of this view.
         self._words: Array = np.ndarray((len(self._bytes) - 3,), np.uint32, self._bytes, strides=(1,))
         self._view = memoryview(self._bytes)
-        self._offsets = self._starts[np.searchsorted(self._indexes, np.arange(len(track.messages) + 1))].tolist()
+        self._offsets = self._starts.tolist()
+        self._ranks = np.searchsorted(self._indexes, np.arange(len(track.messages) + 1)).tolist()
         self._number_places = track.number_places[self._indexes] + self._starts[:-1, None]
         self._time_places = track.time_places[self._indexes] + self._starts[:-1, None]
 
@@ -109,9 +113,11 @@ class _Frames:
         self._patch(self._number_places[start:end], self._track.numbers(cycle, indexes), 3)
         self._patch(self._time_places[start:end], times_us[indexes - first], 4)
 
-    def between(self, first: int, end: int) -> memoryview:
-        """Return the frames among a range of the track's messages."""
-        return self._view[self._offsets[first] : self._offsets[end]]
+    def between(self, first: int, end: int) -> list[memoryview]:
+        """Return the frames among a range of the track's messages, in the pieces in which they are written."""
+        last = self._ranks[end]
+        edges = [*self._offsets[self._ranks[first] : last : _WRITE_MAX], self._offsets[last]]
+        return [self._view[start:stop] for start, stop in pairwise(edges)]
 
     def _patch(self, places: Array, numbers: Array, groups: int) -> None:
         if places.size:
@@ -122,29 +128,43 @@ class _Frames:
 class _Connection:
     """Only the sending thread writes to it, so that no answer lands inside a frame."""
 
-    def __init__(self, peer: socket.socket) -> None:
-        self.peer = peer
+    def __init__(self, tls_socket: TlsSocket, port: int) -> None:
+        self.socket = tls_socket
         self.answers: deque[bytes] = deque()
         self.markets: dict[str, set[int]] = {}
         self.frames: dict[str, _Frames] = {}
         self.changed: set[str] = set()
-        self.port = peer.getpeername()[1]
+        self.port = port
         self.is_cut = False
 
-    def send(self, data: bytes | memoryview) -> None:
+    def take(self, opcode: int, payload: bytes) -> None:
+        """Queue the answer to a client's message."""
+        if opcode == PING:
+            self.answers.append(frame(PONG, payload))
+        elif opcode == TEXT:
+            asked = json.loads(payload)
+            for name in asked["params"] if asked["method"] == "SUBSCRIBE" else ():
+                kind = _KINDS[name.partition("@")[2]]
+                self.markets.setdefault(kind, set()).add(int(name[1:5]))
+                self.changed.add(kind)
+            self.answers.append(frame(TEXT, json.dumps({"result": None, "id": asked["id"]}).encode()))
+
+    def send(self, pieces: Iterable[bytes | memoryview]) -> None:
         """Write, unless the consumer has gone."""
         if self.is_cut:
             return
         with contextlib.suppress(OSError):
-            self.peer.sendall(data)
+            self.socket.write(pieces)
 
 
 class _Mixed(Server):
     # Old orders in the recorded book are finer than the market's step, and such a delta is stored as a whole book.
     step_size = "0.000001"
 
-    def __init__(self, tickers: int) -> None:
+    def __init__(self, tickers: int, folder: Path) -> None:
         super().__init__(tickers)
+        self._certificate = certificate(folder)
+        self._changing = threading.Lock()
         mix = real_mix(tickers)
         self._book = mix.book
         self._tracks = {kind: _Track([one for one in mix.messages if one.kind == kind]) for kind in STREAMS}
@@ -154,6 +174,13 @@ class _Mixed(Server):
         self._behind_s = 0.0
         self._snapshots = 0
         threading.Thread(target=self._send_all, daemon=True).start()
+
+    @cached_property
+    def _tls_port(self) -> int:
+        """It listens only when asked, because its first open port is taken for the sign that it is ready."""
+        listener = socket.create_server(("127.0.0.1", 0))
+        threading.Thread(target=self._accept_all, args=(listener,), daemon=True).start()
+        return int(listener.getsockname()[1])
 
     async def rest(self, request: web.Request) -> web.Response:
         name = request.match_info["name"]
@@ -165,6 +192,8 @@ class _Mixed(Server):
         if name.startswith("cut/"):
             for connection in self._connections:
                 connection.is_cut |= str(connection.port) in name.partition("/")[2].split(",")
+        if name == "tls":
+            return web.json_response({"port": self._tls_port, "certificate": str(self._certificate)})
         if name == "truth":
             streams = sum(len(markets) for one in self._connections for markets in one.markets.values())
             sent = {kind: track.truth() for kind, track in self._tracks.items()}
@@ -174,26 +203,23 @@ class _Mixed(Server):
             return web.json_response(self._snapshot(int(request.query["symbol"][1:5])))
         return await super().rest(request)
 
-    async def stream(self, request: web.Request) -> web.WebSocketResponse:
-        websocket = web.WebSocketResponse(compress=False, autoping=False)
-        await websocket.prepare(request)
-        connection = _Connection(socket.socket(fileno=os.dup(request.get_extra_info("socket").fileno())))
-        connection.peer.settimeout(600)
-        self._connections = [*self._connections, connection]
-        kinds = {stream: kind for kind, stream in STREAMS.items()}
-        async for message in websocket:
-            if message.type is web.WSMsgType.PING:
-                connection.answers.append(_frame(10, message.data))
-            elif message.type is web.WSMsgType.TEXT:
-                asked = json.loads(message.data)
-                for name in asked["params"] if asked["method"] == "SUBSCRIBE" else ():
-                    kind = kinds[name.partition("@")[2]]
-                    connection.markets.setdefault(kind, set()).add(int(name[1:5]))
-                    connection.changed.add(kind)
-                connection.answers.append(_frame(1, json.dumps({"result": None, "id": asked["id"]}).encode()))
-        self._connections = [one for one in self._connections if one is not connection]
-        connection.peer.close()
-        return websocket
+    def _accept_all(self, listener: socket.socket) -> None:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(self._certificate)
+        while True:
+            peer, (_, port) = listener.accept()
+            connection = _Connection(TlsSocket(peer, context), port)
+            threading.Thread(target=self._serve, args=(peer, connection), daemon=True).start()
+
+    def _serve(self, peer: socket.socket, connection: _Connection) -> None:
+        with peer, contextlib.suppress(OSError):
+            connection.socket.accept()
+            with self._changing:
+                self._connections = [*self._connections, connection]
+            for opcode, payload in connection.socket.messages():
+                connection.take(opcode, payload)
+        with self._changing:
+            self._connections = [one for one in self._connections if one is not connection]
 
     def _snapshot(self, market: int) -> dict[str, Any]:
         self._snapshots += 1
@@ -228,7 +254,7 @@ class _Mixed(Server):
     def _answer(self) -> None:
         for connection in self._connections:
             while connection.answers:
-                connection.send(connection.answers.popleft())
+                connection.send([connection.answers.popleft()])
 
     def _play(self, rate: int) -> None:
         """Play the recording so much faster that its kinds have this rate on average."""
@@ -270,11 +296,11 @@ class _Mixed(Server):
                 frames.prepare(cycle, first, times_us)
             track.prepared = track.position + len(times_us)
         for connection, frames in shares:
-            if data := frames.between(first, end):
-                connection.send(data)
+            if pieces := frames.between(first, end):
+                connection.send(pieces)
         track.position += end - first
         self._sent += end - first
 
 
 if __name__ == "__main__":
-    asyncio.run(serve(int(sys.argv[1]), _Mixed(int(sys.argv[2]))))
+    asyncio.run(serve(int(sys.argv[1]), _Mixed(int(sys.argv[2]), Path(sys.argv[3]))))

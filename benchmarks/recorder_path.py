@@ -9,13 +9,15 @@ import sys
 import time
 import urllib.request
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Any, NamedTuple
 
+import certifi
 import duckdb
 from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.manifest import DataFile
 
-from benchmarks.processes import RELAY, wait_for
+from benchmarks.processes import RELAY, cpu_seconds, wait_for
 from benchmarks.real_mix import STREAMS
 from benchmarks.tick_paths import TickPath
 
@@ -51,6 +53,7 @@ class Trial(NamedTuple):
         failure: empty if the rate was sustained.
         cpu_us: for each message, by process.
         is_whole: all rows have reached the tables in the end.
+        exchange_us: the stand-in's CPU for each message, which the platform lacks on the same cores.
         sent: messages; fewer than were due if the platform has held the exchange up.
     """
 
@@ -60,22 +63,36 @@ class Trial(NamedTuple):
     memory_mib: dict[str, int]
     is_whole: bool
     sent: int
+    exchange_us: float
 
 
 class RecorderPath(TickPath):
-    """Records every kind of every market. No client is connected."""
+    """Records every kind of every market. No client is connected.
+
+    Attributes:
+        socket_port: of the exchange's sockets, which use TLS.
+    """
 
     def __init__(self, markets: int) -> None:
         super().__init__(markets, "benchmarks.mixed_exchange")
         self._kinds: Sequence[str] = tuple(STREAMS)
+        tls = self.ask("tls")
+        self.socket_port: int = tls["port"]
+        # A first start downloads Spark's libraries, so the usual authorities are kept.
+        usual = Path(os.environ.get("SSL_CERT_FILE") or certifi.where())
+        self._authorities = self._folder / "authorities.pem"
+        self._authorities.write_bytes(usual.read_bytes() + b"\n" + Path(tls["certificate"]).read_bytes())
 
     def start(self, release: Mapping[str, str] | None = None, *, ingestors: int = 1, keeps_raw: bool = True) -> None:
         """Return once every feed is subscribed and every book has its snapshot. A release is given enough slots."""
         markets = len(self.exchange.symbols)
-        settings = {"RELAY_INGESTOR_RAW_DAYS": "3" if keeps_raw else "0", "RELAY_UP_INGESTORS": str(ingestors)}
-        self.start_platform(
-            release, more=None if release else settings, slots=len(STREAMS) * markets if release else None
-        )
+        settings = {
+            "RELAY_INGESTOR_BINANCE_SOCKET_URL": f"wss://localhost:{self.socket_port}",
+            "SSL_CERT_FILE": str(self._authorities),
+        }
+        if not release:
+            settings |= {"RELAY_INGESTOR_RAW_DAYS": "3" if keeps_raw else "0", "RELAY_UP_INGESTORS": str(ingestors)}
+        self.start_platform(release, more=settings, slots=len(STREAMS) * markets if release else None)
         request_port, subscribe_port = self.address.split(",")
         command = [*RELAY, "record", "add", "*.BINANCE", *(f"--kind={kind}" for kind in STREAMS)]
         command += [f"--request-port={request_port}", f"--subscribe-port={subscribe_port}"]
@@ -103,16 +120,18 @@ class RecorderPath(TickPath):
         began_ns = time.time_ns()
         stored = self._stored()
         cpu = self.cpu_seconds()
+        exchange_s = cpu_seconds(self.exchange.process)
         sent = self.exchange.set_rate(rate)
         failure = self._watch(rate, seconds, stored, may_lag=may_lag)
         count = max(1, self.exchange.set_rate(0) - sent)
+        exchange_us = round((cpu_seconds(self.exchange.process) - exchange_s) * 1e6 / count, 2)
         memory_mib = self.memory_mib()
         cpu_us = {part: round((used - cpu[part]) * 1e6 / count, 2) for part, used in self.cpu_seconds().items()}
         if missing := self._catch_up(sent, stored):
             failure = f"{failure} ({missing:,} rows are missing)".strip()
         elif is_checked and not failure:
             failure = self.difference(before, began_ns)
-        return Trial(rate, failure, cpu_us, memory_mib, not missing, count)
+        return Trial(rate, failure, cpu_us, memory_mib, not missing, count, exchange_us)
 
     def _watch(self, rate: int, seconds: int, stored: int, *, may_lag: bool) -> str:
         began = time.monotonic()

@@ -53,7 +53,8 @@ class RenderedExchange:
 def rendered_exchange(tickers: int, folder: Path, module: str = __name__) -> Iterator[RenderedExchange]:
     """Run it for the length of a block."""
     port = int(endpoint().rpartition(":")[2])
-    with running([sys.executable, "-m", module, str(port), str(tickers)], log=folder / "exchange.log") as process:
+    command = [sys.executable, "-m", module, str(port), str(tickers), str(folder)]
+    with running(command, log=folder / "exchange.log") as process:
         wait_for(process.net_connections, what="the exchange")
         yield RenderedExchange(port, [f"C{n:04}/USDT" for n in range(tickers)], process)
 
