@@ -49,6 +49,7 @@ def own(tmp_path):
     with duckdb.connect(path) as database:
         database.execute("CREATE TABLE trades(id BIGINT); CREATE TABLE turnover(value DECIMAL(38, 8))")
         database.execute("CREATE MACRO notional(a, b) AS a * b")
+        database.execute("CREATE MACRO careful(a, b) AS TRY(a * b)")
     return path
 
 
@@ -65,11 +66,21 @@ def contents(path):
         "{copy}; INSERT INTO own.turnover SELECT sum(own.notional(price, amount)) FROM ticks",
         "{copy}; USE own; INSERT INTO turnover SELECT sum(notional(price, amount)) FROM memory.ticks",
         "CREATE TABLE a AS FROM ticks; {copy}; INSERT INTO own.turnover SELECT sum(price * 1 * amount) FROM a",
+        "BEGIN; {copy}; INSERT INTO own.turnover SELECT sum(own.notional(price, amount)) FROM ticks; COMMIT",
+        "{copy}; CREATE TABLE a AS FROM ticks; INSERT INTO own.turnover SELECT sum(own.notional(price, amount)) FROM a",
+        "CREATE TABLE own.a AS FROM ticks; USE own; BEGIN; INSERT INTO trades SELECT 1 FROM a; "
+        "INSERT INTO turnover SELECT sum(notional(price, amount)) FROM a; COMMIT",
+        "{copy}; INSERT INTO own.turnover SELECT sum(own.careful(price, amount)) FROM ticks",
+        "{copy}; CREATE TABLE a AS SELECT [price, amount] AS l FROM ticks; "
+        "INSERT INTO own.turnover SELECT sum(TRY(l[1] * l[2])) FROM a",
+        "{copy}; COPY ticks TO '{folder}/a.parquet'; "
+        "INSERT INTO own.turnover SELECT sum(own.notional(price, amount)) FROM '{folder}/a.parquet'",
+        "{copy}; PREPARE q AS INSERT INTO own.turnover SELECT sum(price * amount) FROM ticks; EXECUTE q",
     ],
 )
 def test_a_script_with_a_product_writes_once(client, own, script):
     copy = "INSERT INTO own.trades SELECT trade_number FROM ticks"
-    client.sql(f"ATTACH '{own}' AS own; {script.format(copy=copy)}", **OWN)
+    client.sql(f"ATTACH '{own}' AS own; {script.format(copy=copy, folder=own.parent)}", **OWN)
     assert contents(own) == (len(TRADES), [TURNOVER])
 
 
@@ -86,7 +97,7 @@ def losing_files(world, monkeypatch, tmp_path):
     [path] = {*BulkWriter(world.tables).view("ticks", "").snapshot().plain_files([(MARKET.ticker, ALWAYS)])}
     link.symlink_to(path)
     monkeypatch.setattr("relay.tables.series_snapshot.SeriesSnapshot.plain_files", lambda *_: [str(link)])
-    monkeypatch.setattr(Views, "give_up", lambda _, name: link.unlink() if name == "later" else None)
+    monkeypatch.setattr(Views, "give_up", lambda _, name: link.unlink(missing_ok=True) if name == "later" else None)
     with world.client(reader_endpoint="off") as client:
         yield client
 
@@ -97,10 +108,16 @@ def test_a_script_whose_files_are_replaced_goes_on_where_it_was(losing_files, ow
     assert contents(own) == (1, None)
 
 
-def test_within_a_transaction_it_says_how_far_it_came(losing_files, own):
-    script = f"ATTACH '{own}'; INSERT INTO own.trades VALUES (1); BEGIN; CREATE TABLE later AS FROM ticks; COMMIT"
-    with pytest.raises(RetryableError, match="before 'CREATE TABLE later"):
-        losing_files.sql(script, **OWN)
+def test_so_does_a_transaction_which_has_left_nothing(losing_files, own):
+    script = f"ATTACH '{own}'; USE own; BEGIN; INSERT INTO trades VALUES (1); CREATE TABLE later AS FROM memory.ticks"
+    losing_files.sql(f"{script}; COMMIT", **OWN)
+    assert contents(own) == (1, None)
+
+
+def test_one_that_has_written_a_file_says_how_far_it_came(losing_files, own, tmp_path):
+    copy = f"BEGIN; COPY own.trades TO '{tmp_path}/a.csv'; CREATE TABLE later AS FROM ticks; COMMIT"
+    with pytest.raises(RetryableError, match="before 'BEGIN"):
+        losing_files.sql(f"ATTACH '{own}'; INSERT INTO own.trades VALUES (1); {copy}", **OWN)
     assert contents(own) == (1, None)
 
 
@@ -134,14 +151,16 @@ def test_another_tickers_decimals_do_not_make_a_product_overflow(client):
         "SET threads = 1; SELECT price FROM ticks WHERE amount * amount < 10",
         "SELECT TRY(price) FROM ticks",
         "CREATE TABLE a AS SELECT t.*, '2 * 3' FROM ticks t /* a * b */; SELECT max(price * 2), count(*) FROM a",
+        "BEGIN; CREATE TABLE a AS SELECT price, amount * amount FROM ticks; COMMIT; FROM a",
     ],
 )
 def test_without_an_overflow_the_types_stay_wide(client, script):
     assert client.sql(script, **OWN).schema[0].type == WIDE
 
 
-def test_a_copy_keeps_the_wide_types(client, tmp_path):
-    client.sql(f"COPY (SELECT * FROM ticks) TO '{tmp_path}/a.parquet'", **OWN)
+@pytest.mark.parametrize("columns", ["*", "price, amount * amount", "price, price::DOUBLE * amount"])
+def test_a_copy_keeps_the_wide_types(client, tmp_path, columns):
+    client.sql(f"COPY (SELECT {columns} FROM ticks) TO '{tmp_path}/a.parquet'", **OWN)
     assert pq.read_schema(tmp_path / "a.parquet").field("price").type == WIDE
 
 
@@ -180,8 +199,65 @@ def test_a_query_before_the_last_statement_runs_to_its_end(client, own):
     assert contents(own)[0] == 0
 
 
-def test_a_multiple_of_a_price_does_not_round_the_users_table(client):
+@pytest.mark.parametrize("table", ["a", "own.a"])
+@pytest.mark.parametrize(
+    "product",
+    [
+        "SELECT min(2 * price), max(trade_number * trade_number) FROM {table}",
+        "SELECT sum(price * amount) FROM ticks",
+        "SELECT sum(own.notional(price, amount)) FROM {table}",
+        "SELECT sum(TRY(price * amount)) FROM {table}",
+    ],
+)
+def test_a_product_makes_no_copy_round(client, own, table, product):
+    insert = f"INSERT INTO {table} (price, amount) VALUES"
     script = (
-        "CREATE TABLE a AS SELECT price FROM ticks; INSERT INTO a VALUES (0.000000001234); SELECT min(2*price) FROM a"
+        f"ATTACH '{own}'; CREATE TABLE {table} AS FROM ticks; {insert} (0.000000001234, 1); "
+        f"{product.format(table=table)}; {insert} (0.000000000000000007, 1); "
+        f"SELECT price FROM {table} ORDER BY price LIMIT 2"
     )
-    assert client.sql(script, **OWN)[0].to_pylist() == [Decimal("0.000000002468")]
+    assert client.sql(script, **OWN)[0].to_pylist() == [Decimal("7e-18"), Decimal("1.234e-9")]
+
+
+def test_what_a_product_is_written_to_keeps_its_places(client):
+    script = (
+        "CREATE TABLE a AS SELECT price, amount, price AS v FROM ticks; UPDATE a SET v = price * amount * 0.000001; "
+        "SELECT sum(v) * 1000000 FROM a"
+    )
+    assert client.sql(script, **OWN)[0][0].as_py() == TURNOVER
+
+
+@pytest.mark.parametrize("source", ["ticks", "a"])
+def test_a_copy_with_a_product_in_an_attached_macro_is_appended_once(client, own, tmp_path, source):
+    rows = f"SELECT ticker, own.notional(price, amount) AS v FROM {source}"
+    copy = f"COPY ({rows}) TO '{tmp_path}/rows' (FORMAT parquet, PARTITION_BY ticker, APPEND)"
+    client.sql(f"ATTACH '{own}'; CREATE TABLE a AS FROM ticks; {copy}", **OWN)
+    [path] = (tmp_path / "rows").rglob("*.parquet")
+    assert sum(pq.ParquetFile(path).read()["v"].to_pylist()) == TURNOVER
+
+
+def test_a_sequence_is_not_advanced_by_a_statement_that_overflows(client, own):
+    with duckdb.connect(own) as database:
+        database.execute("CREATE SEQUENCE s; CREATE TABLE t(id INT DEFAULT nextval('s'), v DECIMAL(38, 8))")
+    inserts = "INSERT INTO t (v) VALUES (0); INSERT INTO t (v) SELECT price * amount FROM memory.ticks"
+    script = f"ATTACH '{own}'; USE own; BEGIN; {inserts}; COMMIT; SELECT max(id) AS id, sum(v) AS v FROM t"
+    assert client.sql(script, **OWN).to_pylist() == [{"id": len(TRADES) + 1, "v": TURNOVER}]
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "ALTER VIEW ticks RENAME TO a",
+        "CREATE TABLE b AS FROM ticks; ALTER TABLE b RENAME TO a",
+        "CREATE TABLE a AS FROM ticks; CREATE INDEX i ON a (price, amount)",
+        "BEGIN; CREATE TABLE missing AS FROM ticks; CREATE TABLE a AS SELECT *, price * amount FROM missing; COMMIT",
+    ],
+)
+def test_a_product_works_on_whatever_a_script_has_made(client, script):
+    assert client.sql(f"{script}; SELECT sum(price * amount) FROM a", **OWN)[0][0].as_py() == TURNOVER
+
+
+@pytest.mark.parametrize("query", ["FROM ticks", "SELECT 1"])
+def test_a_table_of_ours_exists(client, query):
+    script = f"CREATE TABLE IF NOT EXISTS ticks AS {query}; SELECT count(price) FROM ticks"
+    assert client.sql(script, **OWN)[0][0].as_py() == len(TRADES)

@@ -8,11 +8,9 @@ import threading
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
-from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, NoReturn
 
-from relay.errors import RetryableError, SettingsError
-from relay.protocol.codes import ErrorCode
+from relay.errors import SettingsError
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import INT64_MAX
 from relay_client.common.arguments import callback, checked_pattern, items, seconds, text
@@ -20,7 +18,7 @@ from relay_client.common.extras import extra
 from relay_client.common.flow import Flow, wait
 from relay_client.common.times import TimeLike, parse_time_ns
 from relay_client.connection.context import ClientContext, Deadline
-from relay_client.sql.script import Statement, needs_narrow_decimals, statements_of
+from relay_client.sql.script import steps_of
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -30,7 +28,6 @@ if TYPE_CHECKING:
 
 __all__ = ["OnShare", "read_sql"]
 
-T = TypeVar("T")
 OnShare = Callable[[float | None], object]
 """Receives the share of a query that is done, from 0 to 1, or None while that is unknown."""
 _QUERY_CHARACTERS_MAX = 1_000_000
@@ -91,14 +88,6 @@ def read_sql(
             yield from wait(result, timeout_s=_PROGRESS_S)
 
 
-def _result(database: Any, statement: Statement, parameters: Any = None) -> pa.Table:
-    """Run a statement. DuckDB computes a result only as it is read, and a script may rely on its errors."""
-    import pyarrow as pa
-
-    result = database.sql(statement.parsed, params=parameters)
-    return pa.table({}) if result is None else result.to_arrow_table()
-
-
 class _Query:
     def __init__(self, scope: Scope, query: str, parameters: Any) -> None:
         self._scope = scope
@@ -118,57 +107,34 @@ class _Query:
             with suppress(self._duckdb.Error):
                 self._views.database.interrupt()
 
-    def run(self) -> pa.Table:
-        """Run the statements in turn, and return the result of the last."""
-        import pyarrow as pa
-
-        from relay_client.sql.views import TABLES, Views
+    def run(self, *, is_narrow: bool = False) -> pa.Table:
+        """Run the script in a new database, and return the result of its last statement."""
+        from relay_client.sql.steps import StepRunner
+        from relay_client.sql.views import Views
 
         duckdb = self._duckdb
+        runner = None
         with (
             tempfile.TemporaryDirectory(prefix="relay-sql-") as folder,
             closing(duckdb.connect(config={"temp_directory": folder})) as database,
         ):
             try:
                 database.execute(_SETUP)
-                statements = statements_of(database, self._query)
-                views = self._views = Views(database, self._scope, self._query, self._parameters)
-                views.create(is_narrowed=needs_narrow_decimals(statements))
-                for statement in statements[:-1]:
-                    self._remedied(views, statement, partial(_result, database, statement))
-                if not statements:
-                    return pa.table({})
-                last = statements[-1]
-                return self._remedied(views, last, partial(_result, database, last, self._parameters))
+                steps = steps_of(database, self._query)
+                self._views = Views(database, self._scope, self._query, self._parameters)
+                runner = StepRunner(self._views, self._scope, steps, self._parameters, is_narrow=is_narrow)
+                return runner.run()
             except duckdb.Error as error:
-                if self._views is not None and self._views.failure is not None:
-                    raise self._views.failure from None
-                if isinstance(error, duckdb.CatalogException):
-                    tables = ", ".join(sorted(TABLES))
-                    raise SettingsError(f"the query failed: {error}; the tables are {tables}") from error
-                raise SettingsError(f"the query failed: {error}") from error
+                if not (runner and runner.may_begin_again and runner.is_overflow(error)):
+                    self._fail(error)
+        # Wide decimals have reached a product in a form that the step alone could not narrow.
+        return self.run(is_narrow=True)
 
-    def _remedied(self, views: Views, statement: Statement, attempt: Callable[[], T]) -> T:
-        """Try the fastest way first. A failure that has a remedy, and has left nothing behind, gets another attempt."""
-        duckdb = self._duckdb
-        views.give_up(statement.own_table)
-        while True:
-            if self._scope.stopped.is_set():
-                raise InterruptedError("the query was stopped")
-            try:
-                return attempt()
-            except duckdb.Error as error:
-                is_overflow = isinstance(error, duckdb.OutOfRangeException | duckdb.ConversionException)
-                is_lost = views.has_lost_files()
-                if views.failure is not None or not (is_lost or (is_overflow and not views.is_narrowed)):
-                    raise
-                if statement.may_run_again:
-                    views.create(is_narrowed=views.is_narrowed or not is_lost)
-                elif is_lost:
-                    raise RetryableError(
-                        "expected the files that the script began with, but maintenance has replaced some; the "
-                        f"statements before {statement.parsed.query.strip()!a:.80} have run, so go on from there",
-                        code=ErrorCode.STORAGE,
-                    ) from error
-                else:
-                    raise
+    def _fail(self, error: Exception) -> NoReturn:
+        from relay_client.sql.views import TABLES
+
+        if self._views is not None and self._views.failure is not None:
+            raise self._views.failure from None
+        if isinstance(error, self._duckdb.CatalogException):
+            raise SettingsError(f"the query failed: {error}; the tables are {', '.join(sorted(TABLES))}") from error
+        raise SettingsError(f"the query failed: {error}") from error

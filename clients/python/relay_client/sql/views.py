@@ -42,22 +42,29 @@ class Views:
     """Creates the views of the tables that a script may name, and knows how far their streams are.
 
     Attributes:
-        is_narrowed: decimals have only the scale that they need, which costs a pass over them.
+        given_up: the names that the script has taken for its own tables.
     """
 
     def __init__(self, database: Any, scope: Scope, query: str, parameters: Any) -> None:
         self.database = database
-        self.is_narrowed = False
         self._scope = scope
         self._needs = analyze(database, query, parameters, list(TABLES))
         lists_tables = _LISTS_TABLES.search(query)
         self._tables = [
             table for table in TABLES if table in self._needs.rows or table in query.lower() or lists_tables
         ]
-        self._given_up: set[str] = set()
+        self.given_up: set[str] = set()
         self._is_in_place = True
         self._streams: list[RowStream] = []
         self._files: list[str] = []
+        self._sources: dict[str, tuple[str, Sequence[str]]] = {}
+        self._narrow: dict[str, dict[str, str]] = {}
+        self._is_narrow: bool | None = None
+
+    @property
+    def names(self) -> set[str]:
+        """Those of our views in the default schema."""
+        return set(self._tables) - self.given_up
 
     @property
     def failure(self) -> BaseException | None:
@@ -77,40 +84,56 @@ class Views:
 
     def give_up(self, name: str) -> None:
         """Leave a name to a table of the user's. Ours stays in the schema ``market``."""
-        if name not in self._tables or name in self._given_up:
+        if name not in self._tables or name in self.given_up:
             return
         if self.database.execute("SELECT current_database(), current_schema()").fetchall() == [("memory", "main")]:
-            self._given_up.add(name)
+            self.given_up.add(name)
             self.database.execute(f'DROP VIEW IF EXISTS memory.main."{name}"')
 
-    def create(self, *, is_narrowed: bool) -> None:
-        """Create or replace the views. Once maintenance has replaced a file they are streams, which outlive that."""
-        self.is_narrowed = is_narrowed
-        self._is_in_place &= not self.has_lost_files()
-        self._streams = []
-        self._files = []
+    def show(self, *, is_narrow: bool) -> None:
+        """Create or replace the views. Once maintenance has replaced a file they are streams, which outlive that.
+
+        Args:
+            is_narrow: decimals have only the scale that they need, which costs a pass over them the first time.
+        """
+        if self.has_lost_files():
+            self._is_in_place = False
+            self._streams = []
+            self._files = []
+            self._sources = {}
+            self._narrow = {}
+            self._is_narrow = None
+        if is_narrow == self._is_narrow:
+            return
         self.database.execute("CREATE SCHEMA IF NOT EXISTS memory.market")
         try:
             for table in self._tables:
-                self._create(table)
+                self._create(table, is_narrow=is_narrow)
         except extra("duckdb").Error:
             if not self.has_lost_files():
                 raise
-            self.create(is_narrowed=is_narrowed)
+            self.show(is_narrow=is_narrow)
+        self._is_narrow = is_narrow
 
-    def _create(self, table: str) -> None:
+    def _create(self, table: str, *, is_narrow: bool) -> None:
         schema = TABLES[table]
         types = self._types(schema)
         bounds = self._needs.rows.get(table, [])
         names = [name for name in schema.names if self._needs.columns is None or name in self._needs.columns]
-        source, present = self._source(table, names, types, bounds)
-        if self.is_narrowed:
-            types |= self._narrow_types(source, [name for name in names if name in present], schema, bounds)
+        if table not in self._sources:
+            self._sources[table] = self._source(table, names, types, bounds)
+        source, present = self._sources[table]
+        if is_narrow:
+            if table not in self._narrow:
+                self._narrow[table] = self._narrow_types(
+                    source, [one for one in names if one in present], schema, bounds
+                )
+            types |= self._narrow[table]
         columns = [
             f'{_quoted(name) if name in present else "NULL"}::{kind} AS "{name}"' for name, kind in types.items()
         ]
         rows = f"SELECT {', '.join(columns)} FROM {source}"  # noqa: S608 - our own names
-        for place in ("market",) if table in self._given_up else ("main", "market"):
+        for place in ("market",) if table in self.given_up else ("main", "market"):
             self.database.execute(f'CREATE OR REPLACE VIEW memory.{place}."{table}" AS {rows}')
 
     def _types(self, schema: pa.Schema) -> dict[str, str]:
