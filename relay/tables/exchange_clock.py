@@ -6,8 +6,9 @@ been much faster, so the estimate errs towards late, and the offset of the host'
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Iterator, Sequence
-from functools import cache
+from itertools import chain
 
 import numpy as np
 import numpy.typing as npt
@@ -17,7 +18,7 @@ import pyarrow.compute as pc
 from relay.protocol.books.withdrawals import ReadPage
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import BOOK, TICK
-from relay.protocol.ranges import Range
+from relay.protocol.ranges import Range, union
 from relay.tables.receipts import RECEIPT_COLUMNS, has_receipt
 from relay.tables.rows_before import Times
 
@@ -39,6 +40,7 @@ _BUSY_SECONDS = 30
 _BUSY_MARGIN_NS = 10**6
 _QUIET_MARGIN_NS = 5 * 10**6
 """The fastest of few messages may be a trade that its own quote has overtaken."""
+_HOURS_AT_ONCE = 24
 _NONE = 2**62
 _BOOK_COLUMNS = ("number", "time_ns", "received_ns", "kind", "fetched_from")
 
@@ -58,7 +60,8 @@ class ExchangeClock:
     def __init__(self, trades: ReadPage, books: ReadPage) -> None:
         self._trades = trades
         self._books = books
-        self._measured = cache(self._measure)
+        self._measured: dict[int, Times] = {}
+        self._lock = threading.Lock()
 
     def to_receipt(self, times: Times) -> Times:
         """Return when a row of each exchange time would have been received, or ``UNKNOWN``."""
@@ -90,6 +93,7 @@ class ExchangeClock:
         """
         minutes = np.unique(times // _MINUTE_NS) * _MINUTE_NS
         hours = np.unique(np.concatenate([minutes - _REACH_NS, minutes + _REACH_NS]) // _HOUR_NS)
+        self._measure({hour + step for hour in hours.tolist() for step in (-1, 0, 1)})
         starts = np.append(-_NONE, hours[:, None] * _HOUR_NS + np.arange(60) * _MINUTE_NS)
         delays = np.concatenate([np.zeros(1, np.int64), *map(self._delays, hours.tolist())])
         has_delay = delays != _NONE
@@ -100,7 +104,7 @@ class ExchangeClock:
 
     def _delays(self, hour: int) -> Times:
         """Return the delay for each minute of an hour: from the minutes next to it if they are busy, else the hours."""
-        smallest, seconds = np.concatenate([self._measured(near) for near in (hour - 1, hour, hour + 1)], axis=1)
+        smallest, seconds = np.concatenate([self._measured[near] for near in (hour - 1, hour, hour + 1)], axis=1)
         if not seconds.any():
             return np.full(60, _NONE)
         around = np.arange(60, 120)[:, None] + [-1, 0, 1]
@@ -109,26 +113,39 @@ class ExchangeClock:
         delays: Times = np.where(is_busy, when_busy, smallest.min() - _QUIET_MARGIN_NS)
         return delays
 
-    def _measure(self, hour: int) -> Times:
-        """Return for each minute of an hour the smallest delay, and how many of its seconds have a message."""
-        within = Range(max(0, hour * _HOUR_NS), max(0, (hour + 1) * _HOUR_NS))
-        smallest = np.full(3_600, _NONE)
-        for rows in (*_pages(self._trades, TICK, RECEIPT_COLUMNS, within), *_updates(self._books, within)):
+    def _measure(self, hours: set[int]) -> None:
+        """Read the hours that are not known yet. Neighbors are read together, because they share row groups."""
+        with self._lock:
+            for span in union(Range(hour, hour + 1) for hour in hours - self._measured.keys()):
+                for first in range(span.start_ns, span.end_ns, _HOURS_AT_ONCE):
+                    count = min(_HOURS_AT_ONCE, span.end_ns - first)
+                    self._measured.update(enumerate(self._minutes_of(first, count), first))
+
+    def _minutes_of(self, hour: int, count: int) -> Times:
+        """Return for each minute of some hours the smallest delay, and how many of its seconds have a message."""
+        start_ns = hour * _HOUR_NS
+        within = Range(max(0, start_ns), max(0, start_ns + count * _HOUR_NS))
+        smallest = np.full(count * 3_600, _NONE)
+        for rows in chain(_pages(self._trades, TICK, RECEIPT_COLUMNS, within), _updates(self._books, within)):
             times = rows["time_ns"].to_numpy()
             delays = rows["received_ns"].to_numpy() - times
             is_usable = has_receipt(rows) & (delays != 0) & (np.abs(delays) < OFFSET_MAX_NS - _QUIET_MARGIN_NS)
-            np.minimum.at(smallest, (times[is_usable] - within.start_ns) // _SECOND_NS, delays[is_usable])
-        by_minute = smallest.reshape(60, 60)
-        return np.stack([by_minute.min(axis=1), (by_minute != _NONE).sum(axis=1)])
+            np.minimum.at(smallest, (times[is_usable] - start_ns) // _SECOND_NS, delays[is_usable])
+        by_minute = smallest.reshape(count, 60, 60)
+        return np.stack([by_minute.min(axis=2), (by_minute != _NONE).sum(axis=2)], axis=1)
 
 
 def _updates(read: ReadPage, within: Range) -> Iterator[pa.Table]:
     """Yield the rows of a book that are messages. One that repeats the book has the receipt of the row before it."""
-    if not (pages := list(_pages(read, BOOK, _BOOK_COLUMNS, within))):
-        return
-    rows = pa.concat_tables(pages)
-    is_new = (np.diff(rows["number"].to_numpy()) == 1) & (np.diff(rows["received_ns"].to_numpy()) != 0)
-    yield rows[1:].filter(is_new & pc.equal(rows["kind"], "DELTA").to_numpy()[1:])
+    last: list[pa.Table] = []
+    for page in _pages(read, BOOK, _BOOK_COLUMNS, within):
+        rows = pa.concat_tables([*last, page])
+        last = [page[-1:]]
+        is_new = (np.diff(rows["number"].to_numpy()) == 1) & (np.diff(rows["received_ns"].to_numpy()) != 0)
+        # An hour's first row never counts, so that the estimate does not depend on which hours are read together.
+        is_new &= np.diff(rows["time_ns"].to_numpy() // _HOUR_NS) == 0
+        if len(updates := rows[1:].filter(is_new & pc.equal(rows["kind"], "DELTA").to_numpy()[1:])):
+            yield updates
 
 
 def _pages(read: ReadPage, kind: Kind, names: Sequence[str], within: Range) -> Iterator[pa.Table]:

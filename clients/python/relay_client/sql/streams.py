@@ -38,6 +38,7 @@ _VALIDITY_COLUMNS = pa.schema([("valid_until", STORED_TIME), ("valid_until_ns", 
 _EXCHANGE_COLUMNS = pa.schema([*CLOCK_COLUMNS, ("exchange_until_ns", pa.int64())])
 """Its time and the end of its validity on the exchange's clock."""
 COMPUTED_COLUMNS = pa.schema([*_VALIDITY_COLUMNS, *_EXCHANGE_COLUMNS])
+_FIRST_ROWS = 512
 _TICKER = pa.field("ticker", pa.dictionary(pa.int8(), pa.string()))
 """A page has one ticker, so it is neither read nor sent for each row."""
 
@@ -135,9 +136,8 @@ class RowStream:
             if not set(self.schema.names) & set(_EXCHANGE_COLUMNS.names):
                 return _with_validity(pages, proof, span, names)
             clock = exchange_clock(context, reply, series.ticker)
-            return (
-                _on_exchange_clock(one, clock) for one in _with_validity(pages, proof, span, [*names, "received_ns"])
-            )
+            quotes = _with_validity(pages, proof, span, [*names, "received_ns"])
+            return (_on_exchange_clock(part, clock) for part in _small_at_first(quotes))
         if not names:
             return self._counted(self._kind, series.ticker, span)
         return pages.each(series.ticker, span, names)
@@ -147,6 +147,17 @@ class RowStream:
         count = run(read_count(self._scope.context, kind, ticker, span, timeout_s=self._scope.timeout_s))
         for start in range(0, count, PAGE_ROWS):
             yield pa.table({"none": pa.nulls(min(PAGE_ROWS, count - start))})
+
+
+def _small_at_first(pages: Iterator[pa.Table]) -> Iterator[pa.Table]:
+    """The clock reads the trades and books of all hours of a page, which a query with ``LIMIT`` does not need."""
+    count = _FIRST_ROWS
+    for page in pages:
+        start = 0
+        while start < len(page):
+            yield page.slice(start, count)
+            start += count
+            count = min(2 * count, PAGE_ROWS * 2)
 
 
 def _on_exchange_clock(quotes: pa.Table, clock: ExchangeClock) -> pa.Table:
