@@ -19,21 +19,12 @@ from spark_jobs.imports.job import ImportRequest, run_import
 from tests.integration.relay_client.test_commands import relay
 from tests.support.client_world import ready_world
 from tests.support.reader import running_reader
+from tests.support.real_takers import check_against_the_market, joined_by_the_job
 from tests.support.research import MS, SPAN, START_NS, Market, made_up_book, manuals_join, store, store_books
 
 SECOND = 10**9
 SHIFTS = {"BEHIND": -2, "EVEN": 0, "AHEAD": 2}
 ALWAYS = {"start": "2020-01-01", "end": "2030-01-01"}
-OTHERS = (
-    "binance-spot-btcusdt-2024",
-    "binance-usdm-alts-2021",
-    "bybit-spot-2026",
-    "coinbase-advanced-btc-usd-2026",
-    "coinbase-exchange-2021",
-    "hyperliquid-btc-2025",
-    "okx-2022",
-)
-RECORDINGS = ["bybit-linear-2026", *(pytest.param(name, marks=pytest.mark.release) for name in OTHERS)]
 
 
 def overtaken_market(name, shift_s, *, has_receipts=True):
@@ -168,30 +159,6 @@ def test_without_quotes_a_trade_gets_the_book_strictly_before_it(world, client, 
     assert pq.read_table(tmp_path).to_pylist() == rows.to_pylist()
 
 
-def check_against_the_market(client):
-    """The proved time is that of the quotes or the book, by the exchange's clock or within seconds of it."""
-    series = client.inventory("*")
-    paid, proved = [], []
-    for ticker in {one.ticker for one in series if one.kind == "tick"}:
-        known = [part for one in series if one.ticker == ticker and one.kind != "tick" for part in one.covered]
-        for row in client.ticks(ticker, **ALWAYS, with_quote=True).to_arrow().to_pylist():
-            if any(part.start_ns <= row["time_ns"] < part.end_ns for part in known):
-                proved.append(row["bid_price"] is not None)
-            if row["bid_price"] is not None:
-                mid = (row["bid_price"] + row["ask_price"]) / 2
-                paid.append((row["price"] - mid) / mid * (1 if row["taker_buy"] else -1))
-    assert sum(proved) >= 0.95 * len(proved) > 0
-    assert sum(one < 0 for one in paid) <= 0.03 * len(paid)
-    assert sum(paid) > 0
-
-
-@pytest.mark.parametrize("name", RECORDINGS)
-def test_real_takers_pay_the_spread(tmp_path, recorded_data, name):
-    with ready_world(tmp_path) as world, world.client() as client:
-        run_import(ImportRequest([recorded_data / "books" / f"{name}.gz"], None), world.tables)
-        check_against_the_market(client)
-
-
 def shifted(source, target, symbol, shift_s):
     """Copy a capture's first 30 s under another name, as a host with another clock would have written it."""
     first = None
@@ -222,5 +189,5 @@ def test_the_hosts_clock_changes_no_real_quote_by_any_route(tmp_path, recorded_d
             joined = [set(asks) for asks in by_route if asks[1] is not None]
             assert len(joined) > 0.95 * len(rows)
             assert all(len(asks) == 1 for asks in joined)
-        check_against_the_market(client)
+    check_against_the_market(world.tables, joined_by_the_job(world.tables, tmp_path / "joined"))
     assert answers[0] == answers[1] == answers[2]
