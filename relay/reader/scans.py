@@ -12,7 +12,7 @@ import pyarrow as pa
 from relay.errors import RelayError
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import TICK, series_kind
-from relay.protocol.ranges import Range
+from relay.protocol.ranges import Range, subtract, to_wire
 from relay.protocol.v1.market_pb2 import Market
 from relay.protocol.v1.read_pb2 import ReadPart, ReadRequest
 from relay.reader.released import as_released
@@ -23,6 +23,7 @@ from relay.tables.pages import PagedTables
 __all__ = ["scan"]
 
 _PART_BYTES = 1024 * 1024
+_CHECKED_MAX = 1_000
 _opened = threading.local()
 
 
@@ -136,6 +137,7 @@ def _read_whole(tables: PagedTables, request: ReadRequest, header: ReadPart) -> 
             rows = tables.read_spans(_kind(request), request.ticker, within=Range(request.start, request.end))
         case ReadRequest.NEIGHBORS:
             rows = tables.read_neighbors(_kind(request), request.ticker, within=Range(request.start, request.end))
+            header.checked.extend(to_wire(_checked(tables, request)))
         case ReadRequest.RUNS:
             runs, header.unnumbered = tables.read_runs(
                 _kind(request), request.ticker, within=Range(request.start, request.end)
@@ -172,6 +174,13 @@ def _read_markets(tables: PagedTables, request: ReadRequest, header: ReadPart) -
         ticker=request.ticker, exchange=request.exchange, text=request.text, limit=request.limit
     )
     return found
+
+
+def _checked(tables: PagedTables, request: ReadRequest) -> list[Range]:
+    """Return the longest parts of the range that need not be rebuilt."""
+    within = Range(request.start, request.end)
+    parts = subtract(within, tables.read_doubts(_kind(request), request.ticker, within=within))
+    return sorted(sorted(parts, key=lambda one: one.start_ns - one.end_ns)[:_CHECKED_MAX])
 
 
 def _kind(request: ReadRequest) -> Kind:

@@ -27,7 +27,7 @@ from pyiceberg.types import LongType, StringType, TimestamptzType
 from relay.tables.internals import parquet_options, partitions_of
 from relay.tables.parallel import in_parallel
 from relay.tables.schema import SERIES_TABLES, STORED_TIME, fitted
-from relay.tables.summaries import SummarizedFile, source_columns, summarize
+from relay.tables.summaries import SummarizedFile, file_doubts, source_columns, summarize
 
 __all__ = ["ORDERED_KEY", "shared_spec", "write_file", "write_files"]
 
@@ -160,6 +160,7 @@ def write_file(
     file.spec_id = partition.partition_spec.spec_id if partition else metadata.default_spec_id
     if isinstance(file, SummarizedFile) and source_columns(rows.column_names):
         file.summary = summarize(rows, file.file_size_in_bytes)
+        file.doubts = file_doubts(rows)
     return file
 
 

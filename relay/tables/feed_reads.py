@@ -135,6 +135,10 @@ class FeedReads:
         """Return the number and ``time_ns`` of the rows next to a range."""
         return self.snapshot(kind).neighbors(ticker, within)
 
+    def read_doubts(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]:
+        """Return where a range must be rebuilt to tell what it lacks."""
+        return self.snapshot(kind).doubts(kind, within).of(ticker)
+
     def read_spans(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
         """Return the spans that touch a range."""
         return self.read_spans_of(kind, [ticker], within=within)

@@ -28,10 +28,19 @@ from pyiceberg.table.snapshots import Operation, Snapshot, SnapshotSummaryCollec
 from pyiceberg.table.update import AddSnapshotUpdate, AssertRefSnapshotId, SetSnapshotRefUpdate
 
 from relay.tables.internals import LeanTransaction, fields_of
-from relay.tables.manifests import FILE_SUMMARIES, Calendar, live_count, named, summaries_in, write_manifest
+from relay.tables.manifests import (
+    FILE_SUMMARIES,
+    Calendar,
+    doubts_in,
+    file_name,
+    live_count,
+    named,
+    summaries_in,
+    write_manifest,
+)
 from relay.tables.parallel import in_parallel
 from relay.tables.scan_cache import checked_entries, head_manifests
-from relay.tables.summaries import SummarizedFile, source_columns
+from relay.tables.summaries import FileDoubts, SummarizedFile, rebuilt_kind, source_columns
 
 __all__ = ["FULL_ENTRIES", "FileChange", "FilesGoneError"]
 
@@ -52,6 +61,7 @@ class FileChange:
         keeps_rows: whether the table has the same rows afterwards.
         regrouped: manifests to write again, by window.
         summaries: of files that had none, in the columns of ``FILE_SUMMARIES``.
+        doubts: of files that were unchecked, by name.
     """
 
     def __init__(
@@ -62,15 +72,18 @@ class FileChange:
         keeps_rows: bool = False,
         regrouped: Iterable[ManifestFile] = (),
         summaries: Iterable[pa.Table] = (),
+        doubts: Mapping[str, FileDoubts] | None = None,
     ) -> None:
         self._added = list(added)
         self._removed = {file.file_path: file for file in removed}
         self._keeps_rows = keeps_rows
         self._regrouped = {manifest.manifest_path for manifest in regrouped}
         self._summaries = [FILE_SUMMARIES.empty_table(), *summaries]
+        self._doubts: dict[str, FileDoubts | None] = dict(doubts or {})
         for file in self._added:
             if isinstance(file, SummarizedFile) and file.summary is not None:
                 self._summaries.append(named(file.summary, file))
+                self._doubts[file_name(file)] = file.doubts
         self._snapshot_id = 0
         self._counts: dict[str, str] | None = None
         self._entries: dict[str, list[ManifestEntry]] = {}
@@ -159,14 +172,25 @@ class FileChange:
         if source_columns(table.schema().column_names):
             summaries += in_parallel(lambda one: summaries_in(one, table.io), sources, location=table.location())
         known = pa.concat_tables(summaries)
+        doubts = self._carried_doubts(table, sources) | self._doubts
         entries = [self._entry(file) for file in self._added]
         entries += [self._carried(entry) for one in sources for entry in self._entries[one.manifest_path]]
         self._written = in_parallel(
-            lambda group: write_manifest(table, self._snapshot_id, group, known),
+            lambda group: write_manifest(table, self._snapshot_id, group, known, doubts),
             _by_manifest(entries, calendars),
             location=table.location(),
         )
         self._replaced = {one.manifest_path for one in sources}
+
+    def _carried_doubts(self, table: Table, manifests: Sequence[ManifestFile]) -> dict[str, FileDoubts | None]:
+        found: dict[str, FileDoubts | None] = {}
+        if not rebuilt_kind(table.schema().column_names):
+            return found
+        for manifest in manifests:
+            if (note := doubts_in(manifest, table.io)) is not None:
+                names = (file_name(entry.data_file) for entry in self._entries[manifest.manifest_path])
+                found |= {name: note.get(name, {}) for name in names}
+        return found
 
     def _holding(
         self, table: Table, manifests: Sequence[ManifestFile], calendars: Mapping[int, Calendar]

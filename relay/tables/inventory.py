@@ -26,6 +26,7 @@ from relay.protocol.sources import API, FEED
 from relay.protocol.times import TIME_NS_MAX
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.coverage import SERIES_FIELDS, SeriesCoverage, coverage_by_series
+from relay.tables.doubts import Doubts
 from relay.tables.files import is_local
 from relay.tables.filters import equal_filter, since_filter, tickers_filter
 from relay.tables.missing import Evidence, proved_time
@@ -47,7 +48,8 @@ from relay.tables.summary_reads import Question, summary_of
 
 __all__ = ["inventory", "proved_of"]
 
-_REBUILT_ROWS_MAX = 100_000
+_UNCHECKED_ROWS_MAX = 100_000
+"""More rows of books are not rebuilt until maintenance has checked their files. Only their losses are in doubt."""
 _DAY_NS = 86_400 * NANOSECONDS
 _LEAD_NS = _DAY_NS
 """Rows from this long before ``since`` are read too, because the last of them proves the time up to the next."""
@@ -84,7 +86,7 @@ def inventory(
         pattern: a ticker, or a pattern with ``*``.
         kind: only this data kind, or "ohlc" for bars.
         since_ns: only what lies at or after this time. Unless it is a midnight in UTC, the files that reach across it
-            are read, to count their rows. Otherwise only books are read: a few whole, many at the ends of runs.
+            are read, to count their rows. Otherwise only books are read, where they are in doubt.
         allowed: a user's ticker list.
     """
     is_wanted = cache(lambda ticker: fnmatchcase(ticker, pattern) and any(fnmatchcase(ticker, p) for p in allowed))
@@ -194,31 +196,30 @@ def _bars(tables: _Tables, since_ns: int) -> Iterator[StoredSeries]:
         yield StoredSeries(ticker, BARS, period, span, tally.rows, tally.size_bytes, *known, tally.sources(period_ns))
 
 
-def _proofs(
-    tables: _Tables, kind: Kind, within: Range, lead_ns: int, rebuilt_rows_max: int = 0
-) -> Iterator[tuple[str, _Tally, list[Range]]]:
-    """Yield each ticker's rows and proved time. Both may reach beyond the range's end.
-
-    Args:
-        rebuilt_rows_max: up to so many rows in all, books are rebuilt whole and not only at the ends of their runs.
-    """
+def _proofs(tables: _Tables, kind: Kind, within: Range, lead_ns: int) -> Iterator[tuple[str, _Tally, list[Range]]]:
+    """Yield each ticker's rows and proved time. Both may reach beyond the range's end."""
     matching = And(equal_filter("kind", kind.name), since_filter("end", within.start_ns))
     spans = tables.by_ticker(SPANS_TABLE, matching, SPANS_COLUMNS.names)
     refuting = parse("cause IN ('SILENCE', 'SEQUENCE')")
     gaps = tables.by_ticker(GAPS_TABLE, refuting, ("first_number", "cause")) if kind.rule.has_gaps else {}
     tallies = tables.tallies(kind.storage.table, within.start_ns, lead_ns, within.end_ns)
-    is_small = sum(tally.rows for tally in tallies.values()) <= rebuilt_rows_max
     snapshot = tables.snapshot(kind) if kind.rule.rebuilding and tallies else None
+    doubts = snapshot.doubts(kind, within) if snapshot else Doubts(within, within)
+    unchecked_rows = min(sum(file.rows for file in doubts.unchecked), sum(tally.rows for tally in tallies.values()))
     for ticker in {*spans, *(ticker for ticker, _ in tallies)}:
         tally = tallies.get((ticker, 0), _Tally())
         claims = spans_of_rows(spans[ticker], gaps.get(ticker, ()))
         read = snapshot.pages_of(ticker) if snapshot else None
-        evidence = Evidence(tally.runs, claims, read, None if is_small else tally.losses_ns)
+        if unchecked_rows <= _UNCHECKED_ROWS_MAX:
+            own = doubts.of(ticker)
+        else:
+            own = doubts.beside(ticker, (Range(loss_ns - 1, loss_ns + 1) for loss_ns in tally.losses_ns))
+        evidence = Evidence(tally.runs, claims, read, own)
         yield ticker, tally, intersect(Range(within.start_ns, 2**63 - 1), proved_time(kind, evidence, within))
 
 
 def _series(tables: _Tables, kind: Kind, since_ns: int) -> Iterator[StoredSeries]:
-    for ticker, tally, ranges in _proofs(tables, kind, Range(since_ns, TIME_NS_MAX), _LEAD_NS, _REBUILT_ROWS_MAX):
+    for ticker, tally, ranges in _proofs(tables, kind, Range(since_ns, TIME_NS_MAX), _LEAD_NS):
         if not (tally.rows or tally.runs):
             continue
         known = tuple(ranges)

@@ -7,9 +7,10 @@ engine or an older version wrote has none; its files are then read, until mainte
 from __future__ import annotations
 
 import base64
+import json
 import threading
 import uuid
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -25,15 +26,25 @@ from pyiceberg.partitioning import PartitionSpec
 from pyiceberg.table import Table
 from pyiceberg.transforms import DayTransform, MonthTransform
 
+from relay.protocol.ranges import Range
 from relay.tables.internals import HeaderManifestWriter
 from relay.tables.scan_cache import whole_avro
-from relay.tables.summaries import SUMMARY_COLUMNS, is_too_scattered, source_columns, totals_of
+from relay.tables.summaries import (
+    SUMMARY_COLUMNS,
+    FileDoubts,
+    is_too_scattered,
+    rebuilt_kind,
+    source_columns,
+    totals_of,
+)
 
 __all__ = [
     "FILE_SUMMARIES",
     "Calendar",
+    "doubts_in",
     "file_name",
     "live_count",
+    "name_of_path",
     "named",
     "summaries_in",
     "totals_in",
@@ -45,6 +56,9 @@ FILE_SUMMARIES = SUMMARY_COLUMNS.append(pa.field("file", pa.string()))
 _FILES_KEY = "market-relay.summaries"
 _TOTALS_KEY = "market-relay.totals"
 """Only in a manifest whose files all have a summary."""
+_DOUBTS_KEY = "market-relay.doubts"
+"""JSON by file and ticker, with null for an unchecked file. One that is not named is checked, and has no doubt."""
+_DOUBTS_MAX = 100_000
 _WINDOW_DAYS = 16
 _TOTALS_BYTES_MAX = 16 << 20
 _COMPRESSED = pa.ipc.IpcWriteOptions(compression="zstd", use_threads=False)
@@ -106,7 +120,12 @@ def live_count(manifest: ManifestFile) -> int:
 
 def file_name(file: DataFile) -> str:
     """Return what identifies a file within its table, wherever the table lies."""
-    return "/".join(file.file_path.rsplit("/", 3)[1:])
+    return name_of_path(file.file_path)
+
+
+def name_of_path(path: str) -> str:
+    """Return the :func:`file_name` of a location."""
+    return "/".join(path.rsplit("/", 3)[1:])
 
 
 def named(summary: pa.Table, file: DataFile) -> pa.Table:
@@ -117,9 +136,13 @@ def named(summary: pa.Table, file: DataFile) -> pa.Table:
 
 
 def write_manifest(
-    table: Table, snapshot_id: int, entries: Sequence[ManifestEntry], summaries: pa.Table
+    table: Table,
+    snapshot_id: int,
+    entries: Sequence[ManifestEntry],
+    summaries: pa.Table,
+    doubts: Mapping[str, FileDoubts | None],
 ) -> ManifestFile:
-    """Write entries of one partitioning, with those of the :data:`FILE_SUMMARIES` that are of their live files."""
+    """Write entries of one partitioning, with the :data:`FILE_SUMMARIES` and the doubts of their live files."""
     location = table.location_provider().new_metadata_location(f"{uuid.uuid4()}-m0.avro")
     spec_id = entries[0].data_file.spec_id
     writer = HeaderManifestWriter(table.metadata, spec_id, table.io.new_output(location), snapshot_id)
@@ -129,6 +152,9 @@ def write_manifest(
         header = {_FILES_KEY: _text_of(own)}
         if not own["ticker"].null_count and len(pc.unique(own["file"])) == len(names):
             header[_TOTALS_KEY] = _text_of(totals_of(own))
+        if rebuilt_kind(table.schema().column_names):
+            noted = {name: doubts.get(name) for name in sorted(names) if doubts.get(name) != {}}
+            header[_DOUBTS_KEY] = json.dumps(noted, default=lambda one: (one.start_ns, one.end_ns))
         writer.header = header
     with writer:
         for entry in entries:
@@ -151,6 +177,23 @@ def totals_in(manifest: ManifestFile, io: FileIO) -> pa.Table | None:
     """Return the totals of all files of a manifest; None if one of them has no summary."""
     text = _header(manifest, io).get(_TOTALS_KEY)
     return None if text is None else _table_of(text)
+
+
+def _size_of(note: Mapping[str, FileDoubts | None] | None) -> int:
+    files = (note or {}).values()
+    return 10 + len(files) + sum(len(doubts) for of_file in files if of_file for doubts in of_file.values())
+
+
+@cached(LRUCache(_DOUBTS_MAX, _size_of), key=lambda manifest, _: manifest.manifest_path, lock=threading.Lock())
+def doubts_in(manifest: ManifestFile, io: FileIO) -> Mapping[str, FileDoubts | None] | None:
+    """Return by file name the doubts of those that have any, and None for the unchecked; None if all are unchecked."""
+    text = _header(manifest, io).get(_DOUBTS_KEY)
+    if text is None:
+        return None
+    return {
+        name: of_file and {ticker: [Range(*one) for one in doubts] for ticker, doubts in of_file.items()}
+        for name, of_file in json.loads(text).items()
+    }
 
 
 def _header(manifest: ManifestFile, io: FileIO) -> dict[str, str]:

@@ -5,13 +5,13 @@ Callers differ only in where they find the evidence: in row groups, in a reader'
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from relay.protocol.evidence import Run, Span, joined, runs_of
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.ranges import Range, intersect, subtract
+from relay.protocol.ranges import Range, subtract
 
 if TYPE_CHECKING:
     from relay.protocol.books.withdrawals import ReadPage
@@ -31,14 +31,13 @@ class Evidence:
         spans: those that touch it and that no gap refutes. Read them before the rows: what is committed in between can
             then only leave the answer too cautious.
         read: reads its rows. Without it, a kind that is rebuilt is judged by its numbers alone.
-        losses_ns: where summaries report a loss. Given these, rows are read only at the ends of runs, so that the cost
-            follows the holes. That overlooks a book which stays crossed within a run.
+        doubts: of such a kind, where it must be rebuilt; see :mod:`relay.tables.doubts`. By default everywhere.
     """
 
     runs: Sequence[Run]
     spans: Sequence[Span] = ()
     read: ReadPage | None = None
-    losses_ns: Collection[int] | None = None
+    doubts: Sequence[Range] | None = None
 
 
 def missing(kind: Kind, evidence: Evidence, within: Range) -> list[Range]:
@@ -53,11 +52,8 @@ def proved_time(kind: Kind, evidence: Evidence, within: Range) -> list[Range]:
     proved = kind.rule.proved(runs, evidence.spans)
     if rebuilding is None or evidence.read is None or not proved:
         return proved
-    if evidence.losses_ns is not None:
-        unknown = rebuilding.missing_at_edges(evidence.read, within, runs, evidence.losses_ns)
-    else:
-        spanned = intersect(within, [Range(proved[0].start_ns, proved[-1].end_ns)])
-        unknown = rebuilding.missing(evidence.read, spanned[0]) if spanned else []
+    doubts = [within] if evidence.doubts is None else evidence.doubts
+    unknown = rebuilding.missing(evidence.read, within, runs, doubts)
     return subtract(_ALL_TIME, [*subtract(_ALL_TIME, proved), *unknown])
 
 
@@ -65,4 +61,4 @@ def evidence_in(snapshot: SeriesSnapshot, kind: Kind, ticker: str, within: Range
     """Return the evidence about a range in one version of a kind's table."""
     runs, _ = snapshot.runs(ticker, within)
     neighbors = runs_of(snapshot.neighbors(ticker, within), kind.storage.number)
-    return Evidence([*runs, *neighbors], spans, snapshot.pages_of(ticker))
+    return Evidence([*runs, *neighbors], spans, snapshot.pages_of(ticker), snapshot.doubts(kind, within).of(ticker))

@@ -19,7 +19,7 @@ from relay.tables.manifests import Calendar
 from relay.tables.parallel import in_parallel
 from relay.tables.scan_cache import checked_entries, head_manifests
 
-__all__ = ["IndexedFile", "indexed_files"]
+__all__ = ["IndexedFile", "files_of", "indexed_files", "may_touch"]
 
 _FILES_MAX = 100_000
 _DAY_NS = 86_400 * 10**9
@@ -50,8 +50,8 @@ class IndexedFile(NamedTuple):
 def indexed_files(table: Table, ticker: str | None, within: Range) -> list[IndexedFile]:
     """Return the files that may hold rows of a range, and of a ticker or any, ascending by their first time."""
     head = head_manifests(table) if within else ()
-    manifests = [one for one in head if one.content == ManifestContent.DATA and _touches(table, one, within)]
-    listed = in_parallel(partial(_files, table), manifests, location=table.location())
+    manifests = [one for one in head if one.content == ManifestContent.DATA and may_touch(table, one, within)]
+    listed = in_parallel(partial(files_of, table), manifests, location=table.location())
     return sorted(file for files in listed for file in files if file.may_hold(ticker, within))
 
 
@@ -67,7 +67,8 @@ def _partitions(table: Table, manifest: ManifestFile, column: str, kind: type) -
             yield place
 
 
-def _touches(table: Table, manifest: ManifestFile, within: Range) -> bool:
+def may_touch(table: Table, manifest: ManifestFile, within: Range) -> bool:
+    """Return whether the days of a manifest reach a range."""
     calendar = Calendar.of(
         next(spec for spec in table.metadata.partition_specs if spec.spec_id == manifest.partition_spec_id)
     )
@@ -82,7 +83,8 @@ def _touches(table: Table, manifest: ManifestFile, within: Range) -> bool:
     key=lambda _, manifest: manifest.manifest_path,
     lock=threading.Lock(),
 )
-def _files(table: Table, manifest: ManifestFile) -> list[IndexedFile]:
+def files_of(table: Table, manifest: ManifestFile) -> list[IndexedFile]:
+    """Return the live files of a manifest."""
     time_id, ticker_id = (table.schema().find_field(name).field_id for name in ("time_ns", "ticker"))
     place = next(_partitions(table, manifest, "ticker", BucketTransform), None)
     fields = table.specs()

@@ -17,9 +17,11 @@ from pyiceberg.manifest import ManifestContent
 from pyiceberg.table import FileScanTask, Table
 
 from relay.protocol.evidence import REACH_NS, Run, joined, runs_of, unnumbered_in
+from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.storage import Storage
 from relay.protocol.ranges import Range, union
 from relay.tables.catalog import storage_errors
+from relay.tables.doubts import Doubts, doubts_near
 from relay.tables.files import is_local, plain_path
 from relay.tables.parallel import REQUESTS_MAX, in_parallel, read_each
 from relay.tables.row_groups import RowGroup, row_groups
@@ -159,6 +161,13 @@ class SeriesSnapshot:
         after = Range(within.end_ns, min(2**63 - 1, within.end_ns + REACH_NS))
         with storage_errors(self._what):
             return pa.concat_tables([self._nearest(ticker, before, -1), self._nearest(ticker, after, 1)])
+
+    def doubts(self, kind: Kind, within: Range) -> Doubts:
+        """Return where a range must be rebuilt; nowhere for a kind whose rows stand alone."""
+        if kind.rule.rebuilding is None:
+            return Doubts(within, within)
+        with storage_errors(self._what):
+            return doubts_near(self._table, within, kind.rule.rebuilding.lasting_ns)
 
     def prepare(self, ticker: str, within: Range) -> None:
         """Open at once the first files of a range in an object store, and those next to it."""

@@ -15,14 +15,20 @@ from pyiceberg.manifest import DataFile
 
 from relay.protocol import sources
 from relay.protocol.books.validity import shows_loss
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.registry import KINDS
 from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range
 from relay.tables.schema import SERIES_TABLES
 
 __all__ = [
     "NO_RUN",
     "SUMMARY_COLUMNS",
+    "FileDoubts",
     "SummarizedFile",
+    "file_doubts",
     "is_too_scattered",
+    "rebuilt_kind",
     "source_columns",
     "summarize",
     "totals_of",
@@ -50,10 +56,35 @@ _RUNS_MAX = 2_000
 """In a file, beyond one for each ticker and day."""
 
 
+FileDoubts = dict[str, list[Range]]
+"""By ticker, where a file's rows may leave time unknown although their numbers have no hole."""
+
+
 class SummarizedFile(DataFile):
-    """A file that was just written, with its summary for the commit."""
+    """A file that was just written, with its summary and its doubts for the commit."""
 
     summary: pa.Table | None = None
+    doubts: FileDoubts | None = None
+
+
+def rebuilt_kind(names: Sequence[str]) -> Kind | None:
+    """Return the kind of a table with these columns, if its rows build on each other."""
+    for kind in KINDS.values():
+        if kind.storage.number in names and set(names) >= set(kind.storage.columns.names) and kind.rule.rebuilding:
+            return kind
+    return None
+
+
+def file_doubts(rows: pa.Table) -> FileDoubts | None:
+    """Return the doubts of a file's rows; None if their kind has none, or they cannot be checked."""
+    kind = rebuilt_kind(rows.column_names)
+    if kind is None or kind.rule.rebuilding is None:
+        return None
+    try:
+        return kind.rule.rebuilding.doubts(rows)
+    except ValueError:
+        # Storing them must not fail, or the sink would stop for all tickers.
+        return None
 
 
 def source_columns(names: Sequence[str]) -> tuple[str, ...]:

@@ -24,15 +24,17 @@ from relay.protocol.periods import NANOSECONDS
 from relay.tables.catalog import DamagedTableError, open_table, storage_errors
 from relay.tables.coverage import MERGED_JOB
 from relay.tables.data_files import write_files
+from relay.tables.doubts import unchecked_files
 from relay.tables.evidence_merges import merged_coverage, merged_spans
 from relay.tables.file_changes import FULL_ENTRIES, FileChange, FilesGoneError
+from relay.tables.file_checks import checked_files
 from relay.tables.file_rewrites import file_rows
 from relay.tables.manifests import Calendar, file_name, live_count, named, summaries_in, totals_in
 from relay.tables.offsets import carried_offsets
 from relay.tables.parallel import prefetch
 from relay.tables.scan_cache import files_in, head_manifests
 from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, SPANS_TABLE
-from relay.tables.summaries import NO_RUN, SUMMARY_COLUMNS, source_columns
+from relay.tables.summaries import NO_RUN, SUMMARY_COLUMNS, rebuilt_kind, source_columns
 from relay.tables.summary_reads import Question, read_summaries, summary_of
 from relay.tables.transaction import commit
 
@@ -46,6 +48,8 @@ _OPEN_SPANS_NS = 2 * 86_400 * NANOSECONDS
 _WORTH_A_COMMIT = 100
 """The fewest rows that a merge must save to be committed."""
 _ROWS_AT_ONCE = 500_000
+_CHECKED_ROWS_MAX = 20_000_000
+"""In one run, so that years of unchecked books do not hold up the other work."""
 
 
 def merge_coverage(catalog: Catalog, *, now_ns: int, stopping: threading.Event) -> int:
@@ -144,7 +148,7 @@ def _is_committed(catalog: Catalog, table: Table, change: FileChange) -> bool:
 
 
 def tidy_manifests(catalog: Catalog, name: str, *, closed_before_ns: int, stopping: threading.Event) -> int:
-    """Give each past window one manifest, and each file its summary; return how many manifests were replaced."""
+    """Give each past window one manifest, and each file its summary and doubts; count the replaced manifests."""
     replaced = 0
     with storage_errors(f"tidying the manifests of market.{name}"):
         table = open_table(catalog, name)
@@ -158,10 +162,33 @@ def tidy_manifests(catalog: Catalog, name: str, *, closed_before_ns: int, stoppi
             if summaries or calendars[manifest.partition_spec_id].window_of(manifest) is None:
                 change = FileChange(keeps_rows=True, regrouped=[manifest], summaries=summaries)
                 replaced += _is_committed(catalog, table, change)
-        table.refresh()
+        replaced += _check_files(catalog, table.refresh(), stopping)
         if scattered := _of_past_windows(head_manifests(table), calendars, closed_before_ns):
             is_committed = _is_committed(catalog, table, FileChange(keeps_rows=True, regrouped=scattered))
             replaced += len(scattered) if is_committed else 0
+    return replaced
+
+
+def _check_files(catalog: Catalog, table: Table, stopping: threading.Event) -> int:
+    """Note the doubts of unchecked files, the newest first; return how many manifests were replaced."""
+    if (kind := rebuilt_kind(table.schema().column_names)) is None:
+        return 0
+    replaced = 0
+    rows_left = _CHECKED_ROWS_MAX
+    calendar = Calendar.of(table.spec())
+    for manifest in sorted(filter(live_count, head_manifests(table)), key=lambda one: -calendar.units_of(one).stop):
+        paths = set()
+        for file in sorted(unchecked_files(table, manifest), reverse=True):
+            if rows_left > 0:
+                paths.add(file.path)
+                rows_left -= file.rows
+        if not paths or stopping.is_set():
+            continue
+        tasks = [task for task in files_in(table, [manifest]) if task.file.file_path in paths]
+        if doubts := checked_files(table, kind, tasks, stopping):
+            replaced += _is_committed(catalog, table, FileChange(keeps_rows=True, regrouped=[manifest], doubts=doubts))
+    if replaced:
+        table.refresh()
     return replaced
 
 

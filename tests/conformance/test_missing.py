@@ -1,6 +1,7 @@
 """Every call, route, export, job and summary gives the same answer to what the same tables lack."""
 
 import json
+import threading
 import time
 from dataclasses import dataclass
 from decimal import Decimal
@@ -9,6 +10,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
+from relay.protocol.books import rule
 from relay.protocol.books.journal import BookJournal
 from relay.protocol.books.levels import PriceLevels
 from relay.protocol.kinds.kind import Kind
@@ -16,14 +18,16 @@ from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
 from relay.protocol.ranges import Range, describe, intersect, subtract
 from relay.protocol.times import format_ns
 from relay.protocol.v1 import recording_pb2
-from relay.tables import inventory
+from relay.tables import TableSettings, inventory, manifests
 from relay.tables.bulk import BulkWriter
+from relay.tables.catalog import open_catalog
 from relay.tables.deleted import Deletion
 from relay.tables.deletion import TableDeleter
 from relay.tables.hole_fills import book_holes
 from relay.tables.port import FeedRange
 from relay.tables.quote_joins import QuoteJoin
 from relay.tables.reader import open_tables
+from relay.tables.tidying import tidy_manifests
 from relay_client import Gap
 from relay_client.common.times import parse_time_ns
 from spark_jobs.batch.books import BookJob
@@ -100,18 +104,29 @@ def book_case(name, runs, holes, **more):
 
 
 LOSS = {"quiet": range(11, 21), "end": "updates are missing"}
-BOOKS = [
-    book_case("TAKEOVER", [(0, 20, {}), (12, 60, {})], []),
-    book_case("OUTAGE", [(0, 20, {"end": "the connection ended"}), (30, 60, {})], [(20, 30)]),
-    book_case("CROSSED", [(0, 60, {"crossed": range(20, 30)})], [(24, 40)]),
-    book_case("LOST", [(0, 20, LOSS), (25, 60, {})], [(10, 25)]),
-    book_case("COVERED", [(0, 20, LOSS), (15, 60, {})], [(10, 15)]),
-    book_case("DELETED", [(0, 60, {})], [(19, 40)], has_deletion=True),
+SCENARIOS = [
+    ("TAKEOVER", [(0, 20, {}), (12, 60, {})], []),
+    ("OUTAGE", [(0, 20, {"end": "the connection ended"}), (30, 60, {})], [(20, 30)]),
+    ("CROSSED", [(0, 60, {"crossed": range(20, 30)})], [(24, 40)]),
+    ("HALTED", [(0, 60, {"crossed": range(5, 35), "quiet": range(6, 35)})], [(5, 40)]),
+    ("BRIEF", [(0, 60, {"crossed": range(20, 23)})], []),
+    ("LOST", [(0, 20, LOSS), (25, 60, {})], [(10, 25)]),
+    ("COVERED", [(0, 20, LOSS), (15, 60, {})], [(10, 15)]),
 ]
+BOOKS = [book_case(*scenario) for scenario in SCENARIOS]
+BOOKS.append(book_case("DELETED", [(0, 60, {})], [(19, 40)], has_deletion=True))
 HOLES = [Range(at(9), at(15) + 1), Range(at(19), at(30) + 1)]
 TRADES, QUOTES = (Case("A/USD.KRAKEN", one, numbered("A/USD.KRAKEN", one), HOLES, True) for one in (TICK, QUOTE))
 CASES = [*BOOKS, TRADES, QUOTES]
 each_case = pytest.mark.parametrize("case", CASES, ids=lambda case: case.topic)
+
+
+def store(tables, kind, cases):
+    """In small files, as the sink writes them: most begin in the middle of a run."""
+    writer = BulkWriter(tables)
+    view = writer.view(kind.storage.table, "")
+    parts = [case.rows.slice(start, 17) for case in cases for start in range(0, len(case.rows), 17)]
+    writer.commit(view, [file for rows in parts for file in view.write(rows)])
 
 
 @pytest.fixture(scope="module")
@@ -119,10 +134,8 @@ def world(tmp_path_factory):
     folder = tmp_path_factory.mktemp("missing")
     with ready_world(folder) as running:
         running.manager.recordings = lambda _: recording_pb2.RecordingReply()
-        writer = BulkWriter(running.tables)
         for kind in (BOOK, TICK, QUOTE):
-            view = writer.view(kind.storage.table, "")
-            writer.commit(view, [file for case in CASES if case.kind is kind for file in view.write(case.rows)])
+            store(running.tables, kind, [case for case in CASES if case.kind is kind])
         for case in CASES:
             if case.has_deletion:
                 deletion = Deletion(case.ticker, case.kind.name, 0, at(20), at(30), time.time_ns())
@@ -135,6 +148,10 @@ def world(tmp_path_factory):
 def check(case, answers):
     found = {name: intersect(WITHIN, ranges) for name, ranges in answers.items()}
     assert found == dict.fromkeys(answers, case.missing)
+
+
+def ranges(parts):
+    return [Range(*(parse_time_ns(part[edge]) for edge in ("start", "end"))) for part in parts]
 
 
 def check_seconds(case, is_known):
@@ -176,9 +193,6 @@ def test_the_routes(world, case):
             world.http.get(f"/api/{route}", params={"ticker": case.ticker, **TEXTS, **query}).raise_for_status().json()
         )
 
-    def ranges(parts):
-        return [Range(*(parse_time_ns(part[edge]) for edge in ("start", "end"))) for part in parts]
-
     kind = case.kind.name
     routes = {"book": ["book-updates"], "quote": ["quotes"], "tick": []}[kind]
     answers = {route: ranges(get(route)["missing"]) for route in routes}
@@ -203,13 +217,58 @@ def test_what_imports_and_fills_ask(world, case):
     check(case, answers)
 
 
-@pytest.mark.parametrize("case", [one for one in CASES if "CROSSED" not in one.ticker], ids=lambda case: case.topic)
+@each_case
 def test_summaries_of_any_size(world, case, monkeypatch):
-    """They rebuild only the ends of runs, so a book that stays crossed within one is their known limit."""
-    monkeypatch.setattr(inventory, "_REBUILT_ROWS_MAX", 0)
-    [proved] = world.lake.proved_of([FeedRange(case.ticker, case.kind.name, WITHIN)])
-    [series] = world.lake.inventory(case.ticker, kind=case.kind.name)
-    check(case, {"manager": subtract(WITHIN, proved), "inventory": series.missing})
+    monkeypatch.setattr(inventory, "_UNCHECKED_ROWS_MAX", -1)
+    check(case, summaries(world.lake, case))
+
+
+def summaries(lake, case):
+    """The manager's answer decides which holes a recording has."""
+    [proved] = lake.proved_of([FeedRange(case.ticker, case.kind.name, WITHIN)])
+    [series] = lake.inventory(case.ticker, kind=case.kind.name)
+    return {"manager": subtract(WITHIN, proved), "inventory": series.missing}
+
+
+def test_the_command_that_lists_what_is_stored(world):
+    done = relay(world, "data", "list", "--json")
+    assert done.returncode == 0, done.stderr
+    listed = {f"{one['ticker']}|{one['kind']}": one for one in json.loads(done.stdout)}
+    for case in CASES:
+        check(case, {"data list": ranges(listed[case.topic]["missing"])})
+
+
+def test_files_of_an_older_release_give_the_same_answer_before_and_after_maintenance(tmp_path, monkeypatch):
+    """Its journal has not marked the crossing, which lies in files without a whole book."""
+    monkeypatch.setattr(BookJournal, "_mark_crossing", lambda *_: None)
+    cases = [book_case(*scenario) for scenario in SCENARIOS]
+    tables = TableSettings(f"sqlite:///{tmp_path}/catalog.db", f"file://{tmp_path}/warehouse")
+    with monkeypatch.context() as older:
+        older.setattr(manifests, "_DOUBTS_KEY", "unknown")
+        store(tables, BOOK, cases)
+    lake = open_tables(tables)
+
+    def check_all():
+        for case in cases:
+            check(case, summaries(lake, case) | {"calls": lake.missing(BOOK, case.ticker, within=WITHIN)})
+
+    check_all()
+    assert tidy_manifests(open_catalog(tables), "books", closed_before_ns=0, stopping=threading.Event()) == 1
+    monkeypatch.setattr(inventory, "_UNCHECKED_ROWS_MAX", -1)
+    assert not lake.snapshot(BOOK).doubts(BOOK, WITHIN).unchecked
+    check_all()
+
+    # Another commit writes the manifest again, and must carry what was found.
+    TableDeleter(tables).order("book", Deletion(cases.pop(0).ticker, "book", 0, at(20), at(30), time.time_ns()))
+    check_all()
+
+
+@pytest.mark.parametrize("way", ["direct", "reader"])
+def test_a_book_without_a_doubt_is_not_rebuilt(world, monkeypatch, way):
+    monkeypatch.setattr(rule, "missing_of", None)
+    with world.client(reader_endpoint=world.reader if way == "reader" else "off") as client:
+        report = client.completeness("OUTAGE/USD.KRAKEN", kind="book", start=at(0), end=at(60), unit="ns")
+        assert list(report.missing_ranges) == client.inventory("OUTAGE/USD.KRAKEN")[0].missing == BOOKS[1].missing
 
 
 def view_of(world, kind):

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from relay.protocol.books.levels import UNBOUNDED, Bounds, PriceLevels, cut, narrowed
 from relay.protocol.books.validity import CROSSED, CROSSED_NS, MISDATED, STEP_NS, TimestampCheck, is_crossed
+from relay.protocol.periods import NANOSECONDS
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.v1.book_pb2 import BookUpdate
 
@@ -90,6 +91,7 @@ class BookJournal:
         self.doubt = ""
         self.may_cross = False
         self.crossed_ns = 0
+        self._crossed_second = 0
         self._quiet_ns = 0
         self._timestamps = TimestampCheck()
         self._held: list[bytes] | None = None
@@ -126,7 +128,7 @@ class BookJournal:
         leads = self._timestamps.leads
         if self.levels is None or self.sequence is None or leads is None:
             return None
-        if self._undated or self._held is not None or self.crossed_ns:
+        if self._undated or self._held is not None or self.crossed_ns or self._crossed_second:
             return None
         times = self._row_ns, self.time_ns, self._quiet_ns, self._whole_ns + CHECKPOINT_NS
         return RunState(self.depth, self.sequence, self._number, *times, self._room_bytes, leads)
@@ -172,6 +174,8 @@ class BookJournal:
         """Say that the book has not changed before this time. Call it with a delta's times before it is applied."""
         if received_ns and time_ns:
             self._check_time(time_ns, received_ns, earliest_ns=max(self.time_ns - STEP_NS, self._quiet_ns + 1))
+        if self.crossed_ns or self._crossed_second:
+            self._mark_crossing(time_ns)
         if self._undated and time_ns:
             bodies = self._undated
             self._undated = []
@@ -342,6 +346,22 @@ class BookJournal:
             return False
         self.crossed_ns = self.crossed_ns or now_ns
         return not self.may_cross and now_ns - self.crossed_ns >= CROSSED_NS
+
+    def _mark_crossing(self, time_ns: int) -> None:
+        """Store the whole book before reads find that it has stayed crossed, so that a single file shows the crossing.
+
+        Like reads, this judges the book at the end of each second.
+        """
+        second = self._row_ns // NANOSECONDS
+        if time_ns // NANOSECONDS <= second:
+            return
+        if self.levels is None or not is_crossed(self.levels.best()):
+            self._crossed_second = 0
+            return
+        self._crossed_second = self._crossed_second or second
+        is_long = time_ns >= self._crossed_second * NANOSECONDS + CROSSED_NS
+        if is_long and self._whole_ns // NANOSECONDS <= self._crossed_second:
+            self.checkpoint()
 
     def _check_time(self, time_ns: int, received_ns: int, *, earliest_ns: int) -> None:
         """Hold back the rows of a suspect timestamp. If it was wrong, drop them and start a run at the next one."""

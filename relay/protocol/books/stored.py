@@ -20,7 +20,6 @@ from relay.protocol.books.journal import CHECKPOINT_NS, QUIET_NS
 from relay.protocol.books.levels import UNBOUNDED, Bounds, LevelRows, PriceLevels, guessed_depth, is_within, narrowed
 from relay.protocol.books.validity import CROSSED_NS, is_crossed
 from relay.protocol.books.withdrawals import ReadPage, Withdrawals, by_number, is_update
-from relay.protocol.evidence import Run
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, subtract, union
@@ -36,15 +35,19 @@ __all__ = [
     "missing_of",
     "pages_of",
     "sampled",
+    "seconds_of",
     "stretches_of",
-    "withdrawn_of",
+    "whole_starts",
 ]
 
 HEAD_COLUMNS = pa.schema(map(BOOK.storage.columns.field, ("number", "time_ns", "kind", "part")))
+_STEPS_BACK_MAX = 4
+"""Through so many crossed whole books, so that a read in a long halt does not play all of it."""
 _WHOLE = pa.array(["SNAPSHOT", "CHECKPOINT"])
 
 
-def _starts(rows: pa.Table) -> Any:
+def whole_starts(rows: pa.Table) -> Any:
+    """Return the indices at which a whole book begins."""
     return np.flatnonzero(pc.is_in(rows["kind"], _WHOLE).to_numpy() & (rows["part"].to_numpy() == 0))
 
 
@@ -58,7 +61,7 @@ class BookPage:
     def __init__(self, rows: pa.Table) -> None:
         self.rows = by_number(rows).combine_chunks()
         self.numbers, self.times, self.more = (self.rows[name].to_numpy() for name in ("number", "time_ns", "more"))
-        self.starts = _starts(self.rows)
+        self.starts = whole_starts(self.rows)
 
     @cached_property
     def levels(self) -> LevelRows:
@@ -166,6 +169,12 @@ class BookCursor:
                 yield time_ns
 
 
+def seconds_of(page: BookPage, start: int, end: int) -> Iterator[tuple[int, int]]:
+    """Yield the start and the end of each second's rows."""
+    seconds = page.times[start:end] // NANOSECONDS
+    return pairwise([start, *(np.flatnonzero(np.diff(seconds)) + start + 1).tolist(), end])
+
+
 class _Crossings:
     """Removes from stretches the time in which the book stays crossed, checked at the end of each second.
 
@@ -184,9 +193,7 @@ class _Crossings:
             self._since_ns = None
             self._is_cut = False
         kept = stretch
-        seconds = page.times[stretch.start : stretch.end] // NANOSECONDS
-        cuts = [stretch.start, *(np.flatnonzero(np.diff(seconds)) + stretch.start + 1).tolist(), stretch.end]
-        for start, end in pairwise(cuts):
+        for start, end in seconds_of(page, stretch.start, stretch.end):
             if not self._is_cut and self._since_ns is not None and page.times[end - 1] >= self._since_ns + CROSSED_NS:
                 self._is_cut = True
                 if start > kept.start:
@@ -212,14 +219,21 @@ def pages_of(read: ReadPage, span: Range) -> Iterator[tuple[list[Stretch], int]]
     They begin at a whole book early enough to show whether the book has stayed crossed until the range's start, and
     end with the first row from its end on.
     """
-    start_ns = _whole_book_before(read, max(0, span.start_ns - CROSSED_NS - NANOSECONDS))
+    limits_ns = span.end_ns + QUIET_NS // 5, span.end_ns + 3 * QUIET_NS, span.end_ns + CHECKPOINT_NS
+    start_ns, ahead = _first_page(read, span.start_ns, limits_ns[0])
+    held: list[pa.Table] = []
     following = None
     newest_ns = 0
     withdrawals = Withdrawals(read)
     crossings = _Crossings()
-    for limit_ns in (span.end_ns + QUIET_NS // 5, span.end_ns + 3 * QUIET_NS, span.end_ns + CHECKPOINT_NS):
+    for limit_ns in limits_ns:
         while start_ns < limit_ns and newest_ns < span.end_ns - 1:
-            rows, start_ns = read(Range(start_ns, limit_ns), None)
+            rows, start_ns = ahead.pop() if ahead else read(Range(start_ns, limit_ns), None)
+            rows = pa.concat_tables([held.pop(), rows]) if held else rows
+            if start_ns == limit_ns < limits_ns[-1] and len(rows) and rows["time_ns"][-1].as_py() < span.end_ns - 1:
+                # Which of two overlapping runs goes on shows only in the next rows.
+                held.append(rows)
+                continue
             rows = withdrawals.upheld(rows, start_ns) if len(rows) else rows
             stretches = _followed(BookPage(rows), following) if len(rows) else []
             if stretches:
@@ -228,13 +242,36 @@ def pages_of(read: ReadPage, span: Range) -> Iterator[tuple[list[Stretch], int]]
             yield [part for stretch in stretches for part in crossings.uncrossed(stretch)], start_ns
 
 
+def _first_page(read: ReadPage, time_ns: int, limit_ns: int) -> tuple[int, list[tuple[pa.Table, int]]]:
+    """Return from when a read must play, and its first page. A crossed whole book does not tell since when it is."""
+    for _ in range(_STEPS_BACK_MAX):
+        time_ns = _whole_book_before(read, max(0, time_ns - CROSSED_NS - NANOSECONDS))
+        if time_ns >= limit_ns:
+            return time_ns, []
+        rows, end_ns = read(Range(time_ns, limit_ns), None)
+        if not len(rows) or not _ends_crossed(rows, time_ns // NANOSECONDS):
+            break
+    return time_ns, [(rows, end_ns)]
+
+
+def _ends_crossed(rows: pa.Table, second: int) -> bool:
+    """Return whether the book is crossed at the end of the second with which some rows begin."""
+    count = int(rows["time_ns"].to_numpy().searchsorted((second + 1) * NANOSECONDS))
+    if not count:
+        return False
+    cursor = BookCursor()
+    for stretch in _followed(BookPage(rows.slice(0, count)), None):
+        cursor.play(stretch.page, stretch.start, stretch.end)
+    return is_crossed(cursor.levels.best())
+
+
 def _whole_book_before(read: ReadPage, time_ns: int) -> int:
     """Return the time of the whole book from which the book at a time is played; without one, that time."""
     heads = Range(max(0, time_ns - CHECKPOINT_NS), time_ns + 1)
     wholes: list[tuple[int, int]] = []
     while heads:
         rows, end_ns = read(heads, HEAD_COLUMNS)
-        found = _starts(rows)
+        found = whole_starts(rows)
         if len(found):
             wholes += zip(*(rows[name].to_numpy()[found].tolist() for name in ("number", "time_ns")), strict=True)
         heads = Range(end_ns, heads.end_ns)
@@ -245,7 +282,7 @@ def _whole_book_before(read: ReadPage, time_ns: int) -> int:
 def begins_whole(read: ReadPage, number: int, time_ns: int) -> bool:
     """Return whether a whole book begins with the row of this number and time."""
     rows, _ = read(Range(time_ns, time_ns + 1), HEAD_COLUMNS)
-    return len(rows) > 0 and number in rows["number"].to_numpy()[_starts(rows)]
+    return len(rows) > 0 and number in rows["number"].to_numpy()[whole_starts(rows)]
 
 
 def stretches_of(read: ReadPage, span: Range) -> Iterator[Stretch]:
@@ -261,32 +298,6 @@ def missing_of(read: ReadPage, span: Range) -> list[Range]:
         start_ns = proved.pop().start_ns if stretch.is_continued else stretch.first_ns
         proved.append(Range(start_ns, stretch.until_ns + 1))
     return list(subtract(span, union(proved)))
-
-
-def withdrawn_of(read: ReadPage, run: Run, since_ns: int = 0) -> list[Range]:
-    """Return what is not known at the end of a run that ends in a loss. It reads back to the run's last update."""
-    found: list[Range] = []
-    left = Range(max(run.first_ns, since_ns), run.last_ns + 1)
-    window_ns = QUIET_NS
-    while left:
-        window = Range(max(left.start_ns, left.end_ns - window_ns), left.end_ns)
-        found += missing_of(read, window)
-        # Known time would not show the update: it may be known from another run, which overlaps.
-        if _has_update(read, window, run):
-            break
-        left = Range(left.start_ns, window.start_ns)
-        window_ns *= 8
-    return union(found)
-
-
-def _has_update(read: ReadPage, within: Range, run: Run) -> bool:
-    while within:
-        rows, end_ns = read(within, None)
-        numbers = rows["number"].to_numpy()
-        if len(rows) and (is_update(rows) & (numbers >= run.first) & (numbers <= run.last)).any():
-            return True
-        within = Range(end_ns, within.end_ns)
-    return False
 
 
 def last_update_ns(read: ReadPage, cursor: BookCursor) -> int:

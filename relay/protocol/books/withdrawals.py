@@ -16,7 +16,7 @@ from relay.protocol.books.journal import CHECKPOINT_NS, QUIET_NS
 from relay.protocol.books.validity import STEP_NS, shows_loss
 from relay.protocol.ranges import Range
 
-__all__ = ["ReadPage", "Withdrawals", "by_number", "is_update"]
+__all__ = ["ReadPage", "Withdrawals", "by_number", "is_raised", "is_update"]
 
 ReadPage = Callable[[Range, pa.Schema | None], tuple[pa.Table, int]]
 """Returns a range's first rows by time and number, in some columns or all, and the time up to which they reach."""
@@ -99,7 +99,7 @@ class _Verdicts:
         is_changed = is_update(self.rows)
         is_end = _is_kind(self.rows, "INVALID")
         self._is_quiet = ~(is_changed | is_end)
-        self.is_fault = self._is_raised(is_changed)
+        self.is_fault = is_raised(self.rows, self._is_linked, is_changed)
         for index in np.flatnonzero(is_end).tolist():
             self.is_fault[index] = shows_loss(self.rows["reason"][index].as_py() or "")
 
@@ -116,20 +116,25 @@ class _Verdicts:
     def quiet_end(self, index: int) -> int:
         return next((end for start, end in self.quiet_stretches() if start <= index < end), index)
 
-    def _is_raised(self, is_changed: Any) -> Any:
-        """Return the deltas that share their time with a row which was received seconds apart.
 
-        Up to release 0.3.0, a delta got the time of the row before it if that was later than its own.
-        """
-        if not len(self.numbers):
-            return np.zeros(0, bool)
-        is_delta = _is_kind(self.rows, "DELTA")
-        received = self.rows["received_ns"].to_numpy()
-        is_first = np.append(True, ~self._is_linked | (np.diff(self.times) != 0))
-        starts = np.flatnonzero(is_first)
-        latest = np.maximum.reduceat(np.where(is_delta & is_changed, received, 0), starts)
-        earliest = np.minimum.reduceat(np.where(is_delta, received, 2**62), starts)
-        return (latest - earliest > _FROZEN_NS)[np.cumsum(is_first) - 1] & is_delta & is_changed
+def is_raised(rows: pa.Table, is_linked: Any, is_changed: Any) -> Any:
+    """Return the deltas that share their time with a row which was received seconds apart.
+
+    Up to release 0.3.0, a delta got the time of the row before it if that was later than its own.
+
+    Args:
+        is_linked: for each row but the last, whether the next one continues its run.
+        is_changed: from :func:`is_update`.
+    """
+    if not len(rows):
+        return np.zeros(0, bool)
+    is_delta = _is_kind(rows, "DELTA")
+    received = rows["received_ns"].to_numpy()
+    is_first = np.append(True, ~is_linked | (np.diff(rows["time_ns"].to_numpy()) != 0))
+    starts = np.flatnonzero(is_first)
+    latest = np.maximum.reduceat(np.where(is_delta & is_changed, received, 0), starts)
+    earliest = np.minimum.reduceat(np.where(is_delta, received, 2**62), starts)
+    return (latest - earliest > _FROZEN_NS)[np.cumsum(is_first) - 1] & is_delta & is_changed
 
 
 def _is_kind(rows: pa.Table, kind: str) -> Any:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -22,13 +22,14 @@ class Rebuilding:
     """Of a kind whose rows build on each other, so that only reading them tells which time is known.
 
     Attributes:
-        missing: returns what of a range is not known, from all its rows.
-        missing_at_edges: returns what of it the ends of runs leave unknown, from few rows. It also gets the runs, and
-            the times of the rows that report a loss.
+        doubts: returns for the rows of a file where each ticker may be unknown within a run.
+        missing: returns what of a range the runs span and do not prove. It reads only around the doubts that it gets.
+        lasting_ns: how long the time after a doubt can stay unknown.
     """
 
-    missing: Callable[[_ReadPage, Range], list[Range]]
-    missing_at_edges: Callable[[_ReadPage, Range, Sequence[Run], Collection[int]], list[Range]]
+    doubts: Callable[[pa.Table], dict[str, list[Range]]]
+    missing: Callable[[_ReadPage, Range, Sequence[Run], Sequence[Range]], list[Range]]
+    lasting_ns: int
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ import pyarrow as pa
 
 from relay.protocol.evidence import Run
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.ranges import Range
+from relay.protocol.ranges import Range, from_wire, subtract
 from relay.protocol.v1.market_pb2 import Market
 from relay.protocol.v1.read_pb2 import ReadPart, ReadRequest
 from relay.tables.coverage import ProvisionalFetch, SeriesCoverage, coverage_row
@@ -131,6 +131,9 @@ class RemoteTables(TableReader):
 
     def read_neighbors(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
         return self._read("NEIGHBORS", ticker, within, data_kind=kind.name)[0]
+
+    def read_doubts(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]:
+        return subtract(within, from_wire(self._read("NEIGHBORS", ticker, within, data_kind=kind.name)[1].checked))
 
     def read_spans(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
         return self._read("SPANS", ticker, within, data_kind=kind.name)[0]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
@@ -27,7 +28,6 @@ from relay_client.ticker_lists import takes_lists
 if TYPE_CHECKING:
     import pyarrow as pa
 
-    from relay.protocol.books.withdrawals import ReadPage
     from relay.tables.series_snapshot import SeriesSnapshot
     from relay_client.common.lake import Tables
     from relay_client.connection.context import ClientContext
@@ -44,8 +44,8 @@ __all__ = [
     "reports_of",
 ]
 
-_Report = Callable[["ReadPage", list[Run], list[Run], int], Completeness]
-"""From a reader of the rows, the runs in the range and next to it, and the count of rows without a number."""
+_Report = Callable[[Evidence, list[Run], list[Run], int], Completeness]
+"""From what :func:`_rebuilt` returns, the runs in the range and next to it, and the count of rows without a number."""
 _LIMIT_MAX = 2**40
 _CACHED_ROWS = 65_536
 """Numbers and times of this many rows stay in the processor's cache while they are compared."""
@@ -133,7 +133,7 @@ def read_filled_gaps(context: ClientContext, ticker: str, *, timeout_s: float | 
 def read_reports(
     context: ClientContext, kind: Kind, tickers: Sequence[str], span: Range, *, timeout_s: float | None
 ) -> Flow[dict[str, Completeness]]:
-    """Read the completeness of each ticker, mostly from file statistics. Books are rebuilt."""
+    """Read the completeness of each ticker, mostly from file statistics. Books are rebuilt where in doubt."""
     context.session.check_usable()
     read = partial(reports_of, kind=kind, tickers=tickers, span=span, now_ns=time.time_ns())
     return context.read(read, timeout_s=timeout_s)
@@ -167,7 +167,7 @@ def read_measured(
     parts = [rows.slice(start, _CACHED_ROWS) for start in range(0, len(rows), _CACHED_ROWS)]
     runs = joined(run for part in parts for run in runs_of(part, number))
     unnumbered = len(rows) - sum(run.last - run.first + 1 for run in runs)
-    return report(_reader(tables, snapshot, kind, ticker), runs, runs_of(neighbors, number), unnumbered), rows
+    return report(_rebuilt(tables, snapshot, kind, ticker, span), runs, runs_of(neighbors, number), unnumbered), rows
 
 
 def _read_rows(
@@ -201,15 +201,22 @@ def reports_of(
         else:
             neighbors = snapshot.neighbors(ticker, span)
             (runs, unnumbered) = snapshot.runs(ticker, span)
-        read = _reader(tables, snapshot, kind, ticker)
-        found[ticker] = report(read, runs, runs_of(neighbors, kind.storage.number), unnumbered)
+        rebuilt = _rebuilt(tables, snapshot, kind, ticker, span)
+        found[ticker] = report(rebuilt, runs, runs_of(neighbors, kind.storage.number), unnumbered)
     return found
 
 
-def _reader(tables: Tables, snapshot: SeriesSnapshot | None, kind: Kind, ticker: str) -> ReadPage:
+def _rebuilt(tables: Tables, snapshot: SeriesSnapshot | None, kind: Kind, ticker: str, span: Range) -> Evidence:
+    """Return the reader and the doubts of a kind that is rebuilt. Ask after the runs, so that the doubts cover them."""
+    if kind.rule.rebuilding is None:
+        return Evidence(())
     if snapshot is not None:
-        return snapshot.pages_of(ticker)
-    return lambda span, columns: tables.read_page(kind, ticker, within=span, rows=_CACHED_ROWS, columns=columns)
+        return Evidence((), read=snapshot.pages_of(ticker), doubts=snapshot.doubts(kind, span).of(ticker))
+
+    def read(within: Range, columns: pa.Schema | None) -> tuple[pa.Table, int]:
+        return tables.read_page(kind, ticker, within=within, rows=_CACHED_ROWS, columns=columns)
+
+    return Evidence((), read=read, doubts=tables.read_doubts(kind, ticker, within=span))
 
 
 def _claims(tables: Tables, kind: Kind, tickers: Sequence[str], span: Range, now_ns: int) -> dict[str, _Report]:
@@ -222,9 +229,15 @@ def _claims(tables: Tables, kind: Kind, tickers: Sequence[str], span: Range, now
     all_gaps = tables.read_gaps_of(tickers) if kind.rule.has_gaps else GAP.storage.columns.empty_table()
 
     def report(
-        ticker: str, spans: pa.Table, gaps: pa.Table, read: ReadPage, runs: list[Run], near: list[Run], unnumbered: int
+        ticker: str,
+        spans: pa.Table,
+        gaps: pa.Table,
+        rebuilt: Evidence,
+        runs: list[Run],
+        near: list[Run],
+        unnumbered: int,
     ) -> Completeness:
-        known = proved_time(kind, Evidence([*runs, *near], spans_of(spans, gaps), read), span)
+        known = proved_time(kind, replace(rebuilt, runs=[*runs, *near], spans=spans_of(spans, gaps)), span)
         folded = fold_gaps(_gap_rows(gaps))
         return measure(
             ticker, span, runs=runs, neighbors=near, known=known, gaps=folded, unnumbered=unnumbered, now_ns=now_ns

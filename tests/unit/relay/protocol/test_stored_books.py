@@ -12,7 +12,7 @@ from relay.protocol.books.bars import bar_table
 from relay.protocol.books.journal import CHECKPOINT_NS, BookJournal
 from relay.protocol.books.levels import PriceLevels
 from relay.protocol.books.samples import grid_of, sample_table
-from relay.protocol.books.stored import last_update_ns, missing_of, sampled, stretches_of, withdrawn_of
+from relay.protocol.books.stored import last_update_ns, missing_of, sampled, stretches_of
 from relay.protocol.books.updates import level_table, update_pages
 from relay.protocol.envelope import EnvelopeError
 from relay.protocol.evidence import proved, runs_of
@@ -167,16 +167,6 @@ def test_a_loss_withdraws_the_quiet_time_before_it_however_long(reason, later):
         alone = [stored_books(read, [time_ns])[0] for time_ns in times]
         assert alone == stored_books(read, times)
         assert [book and book.bids[0].price for book in alone] == [2, later, later, later]
-
-
-def test_the_withdrawn_time_is_found_from_the_ends_of_runs():
-    one = quiet_for(Recorder().snapshot(0, [[1, 1]]).delta(1, [[2, 1]]), 1, 700)
-    one.journal.invalidate("updates are missing between sequence 1 and 3", T0 + 710 * S)
-    quiet_for(one.snapshot(720, [[1, 1]]), 720, 800).journal.invalidate("the connection ended", T0 + 810 * S)
-    lost, ended = runs_of(table_of(one.bodies), "number")
-    assert withdrawn_of(one.read(40), lost) == [Range(T0 + S + 1, lost.last_ns + 1)]
-    assert withdrawn_of(one.read(), lost, T0 + 100 * S) == [Range(T0 + 100 * S, lost.last_ns + 1)]
-    assert withdrawn_of(one.read(), ended) == []
 
 
 def test_a_stored_book_has_the_time_of_its_last_update_and_not_that_of_a_quiet_row():
