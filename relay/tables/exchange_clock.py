@@ -144,7 +144,8 @@ def _updates(read: ReadPage, within: Range) -> Iterator[pa.Table]:
         is_new = (np.diff(rows["number"].to_numpy()) == 1) & (np.diff(rows["received_ns"].to_numpy()) != 0)
         # An hour's first row never counts, so that the estimate does not depend on which hours are read together.
         is_new &= np.diff(rows["time_ns"].to_numpy() // _HOUR_NS) == 0
-        if len(updates := rows[1:].filter(is_new & pc.equal(rows["kind"], "DELTA").to_numpy()[1:])):
+        updates = rows[1:].filter(is_new & pc.equal(rows["kind"], "DELTA").to_numpy()[1:])
+        if len(updates):
             yield updates
 
 
