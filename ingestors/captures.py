@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import zlib
-from collections import OrderedDict
+from collections import OrderedDict, defaultdict
 from collections.abc import Iterable, Iterator
 from functools import partial
 from importlib import import_module
@@ -15,6 +15,7 @@ from ingestors.engine.feeds.book_quotes import BookQuotes
 from ingestors.engine.feeds.books import BookEngine
 from ingestors.engine.feeds.messages import MessageEngine
 from ingestors.engine.feeds.ordering import InOrder
+from ingestors.engine.feeds.trade_runs import TradeRun
 from ingestors.engine.feeds.values import BadTrade, BookChange, FeedEvent, Leave, Messages, Trades
 from ingestors.exchanges.capture import CapturedConnection, captured_tick
 from ingestors.exchanges.trade_parsing import BAD, UNREADABLE
@@ -93,6 +94,8 @@ class _Reader:
             events = connection.on_answer(url, text, received_ns) if arrow else self._on_frame(connection, text)
             for kind, event in events:
                 self._on_event(connection, kind, event, is_answer=bool(arrow))
+        elif arrow == SENT and b"unsubscribe" in text:
+            self._holes.in_turn(partial(self._series.interrupt, TICK.name, ""))
         elif not arrow:
             self._sink.on_count("", "messages without a connection that an adapter reads")
 
@@ -124,6 +127,7 @@ class _Reader:
     def _on_frame(self, connection: CapturedConnection, text: bytes) -> Iterable[tuple[str, FeedEvent]]:
         if self._holes.on_frame(self._received_ns) > SILENCE_MAX_NS:
             self._silent_books = set(self._books)
+            self._holes.in_turn(partial(self._series.end_trades, "", "silences of over 10 s, stored as gaps"))
         parsed_before = connection.parsed_count
         events = list(connection.on_message(text, self._received_ns))
         if not events and connection.parsed_count == parsed_before and (left_out := connection.left_out(text)):
@@ -159,6 +163,8 @@ class _Reader:
     def _on_trades(self, connection: CapturedConnection, event: Trades) -> None:
         ticker = event.ticker
         unit = self._units.get(ticker)
+        if event.is_snapshot:
+            self._holes.in_turn(partial(self._series.interrupt, TICK.name, ticker))
         for trade in event.trades:
             has_id = connection.has_trade_ids and not trade.native_id
             if has_id:
@@ -169,6 +175,8 @@ class _Reader:
                 self._sink.on_count(ticker, "trades skipped, because no market list states the contract's size")
             else:
                 self._sink.on_tick(ticker, captured_tick(trade, unit, has_id=has_id))
+                if not has_id and not event.is_snapshot:
+                    self._holes.in_turn(partial(self._series.on_trade, ticker, trade.time_ns))
 
     def _is_new(self, ticker: str, native_id: str) -> bool:
         """Return whether a trade's native id is new.
@@ -240,12 +248,13 @@ class _Reader:
 
 
 class _MessageSeries:
-    """Numbers the quotes, derivative tickers and liquidations, and counts why their runs end."""
+    """Numbers the quotes, derivative tickers and liquidations, follows trades without ids, and counts why runs end."""
 
     def __init__(self, sink: CaptureSink) -> None:
         self._sink = sink
         self._engines: dict[tuple[str, str], MessageEngine] = {}
         self._running: set[tuple[str, str]] = set()
+        self._trades: defaultdict[str, TradeRun] = defaultdict(TradeRun)
 
     def take(
         self, connection: CapturedConnection, kind: str, event: Messages, received_ns: int, *, is_backlog: bool
@@ -269,18 +278,33 @@ class _MessageSeries:
             self._running.add(key)
             self._sink.on_row(event.ticker, kind, message.SerializeToString())
 
+    def on_trade(self, ticker: str, time_ns: int) -> None:
+        self._trades[ticker].add(time_ns)
+
+    def end_trades(self, ticker: str, reason: str = "") -> None:
+        """End the run of a ticker's trades, or with an empty one those of all."""
+        for name in [one for one in self._trades if ticker in ("", one)]:
+            if proved := self._trades.pop(name).end():
+                self._sink.on_proved(name, TICK.name, proved)
+            if reason:
+                self._sink.on_count(name, f"{TICK.name} {reason}")
+
     def on_hole(self, reason: str) -> None:
+        self.end_trades("", reason)
         for key in sorted(self._running):
             self._break_run(key, reason)
 
     def interrupt(self, kind: str, ticker: str) -> None:
         """End a kind's run of a ticker, or with an empty one those of all."""
+        if kind == TICK.name:
+            self.end_trades(ticker)
         keys = [(ticker, kind)] if ticker else [key for key in self._engines if key[1] == kind]
         for key in filter(self._engines.__contains__, keys):
             self._engines[key].on_interrupted()
             self._running.discard(key)
 
     def end_connection(self) -> None:
+        self.end_trades("")
         for engine in self._engines.values():
             engine.on_interrupted()
         self._running = set()

@@ -40,6 +40,7 @@ from ingestors.past_fetch import PastFetch
 from ingestors.running_bar import RunningBar
 from ingestors.segments import ask_segments
 from ingestors.statistics_fetch import fetch_statistics
+from ingestors.unlisted_bars import UnlistedBars
 from relay.errors import PeerError, RelayError
 from relay.eventlog import HISTORY_TOPIC, PAST_TOPIC, SYMBOL_TOPIC, TICKER_STATS_TOPIC, EventLog
 from relay.observability import Counters
@@ -223,7 +224,13 @@ class JobRunner:
         try:
             check_period(request.historical.period_seconds)
             parse_ticker(request.ticker)
-            listing = await call(lambda: exchange.markets.find(request.ticker, kind=BARS))
+            try:
+                listing = await call(lambda: exchange.markets.find(request.ticker, kind=BARS))
+            except PeerError as unknown:
+                if unknown.code != ErrorCode.UNKNOWN_SYMBOL:
+                    raise
+                archived = UnlistedBars(exchange, request, attempt, ask=call, clock=self._clock)
+                return await archived.run(_identity(request), self._limits, unknown)
         except BannedError:
             raise
         except RelayError as error:
@@ -353,17 +360,8 @@ class JobRunner:
 
     def _engine(self, exchange: Exchange, request: work_pb2.DataRequest, market: market_pb2.Market) -> HistoryEngine:
         params = request.historical
-        identity = JobIdentity(
-            job_id=request.job_id,
-            attempt=request.attempt,
-            request_id=request.request_id,
-            client_id=request.client_id,
-            ticker=request.ticker,
-            period_seconds=max(1, params.period_seconds),
-            span=Range(params.start_time, params.end_time),
-        )
         return HistoryEngine(
-            identity,
+            _identity(request),
             market=market,
             capabilities=exchange.adapter.capabilities,
             delivered=tuple(from_wire(request.covered)),
@@ -390,6 +388,19 @@ class JobRunner:
             quarantined=counts.quarantined,
             holes=counts.gaps,
         )
+
+
+def _identity(request: work_pb2.DataRequest) -> JobIdentity:
+    params = request.historical
+    return JobIdentity(
+        job_id=request.job_id,
+        attempt=request.attempt,
+        request_id=request.request_id,
+        client_id=request.client_id,
+        ticker=request.ticker,
+        period_seconds=max(1, params.period_seconds),
+        span=Range(params.start_time, params.end_time),
+    )
 
 
 def _name_sources(batch: market_pb2.OHLCBatch, exchange: Exchange, archived: Sequence[Range]) -> None:

@@ -18,9 +18,15 @@ from relay.protocol.ranges import Range
 from relay.protocol.tickers import Ticker, parse_ticker
 from relay.protocol.venues import expiry_of, own_symbols, usual_unit
 
-__all__ = ["find_unlisted"]
+__all__ = ["archives_of", "find_unlisted"]
 
 _EXPIRY_TIME = time(8, tzinfo=UTC)
+
+
+def archives_of(exchange: Exchange, kind: str) -> list[ArchiveSource]:
+    """Return the sources of a kind that are switched on and may keep a market that is no longer listed."""
+    candidates = (*exchange.sources.get(kind, ()), *exchange.unlisted_sources.get(kind, ()))
+    return [one for one in candidates if isinstance(one, ArchiveSource) and one.is_archive]
 
 
 async def find_unlisted(
@@ -41,8 +47,7 @@ async def find_unlisted(
     """
     refusal = str(unknown) if str(unknown).endswith("?") else f"{unknown}."
     market = parse_ticker(ticker)
-    candidates = (*exchange.sources.get(kind, ()), *exchange.unlisted_sources.get(kind, ()))
-    archives = [one for one in candidates if isinstance(one, ArchiveSource)]
+    archives = archives_of(exchange, kind)
     listed = list((await exchange.markets.recent()).values()) if archives else []
     unit = _unit_of(market, listed)
     for listing in _listings(market, listed):

@@ -63,6 +63,3 @@ class FileArchive(Protocol):
 
     async def check(self, listing: Listing, *, now_ns: int) -> str:
         """Ask with one small request for a file that should exist; return its name, or raise ``PeerError``."""
-
-    async def close(self) -> None:
-        """Close connections."""

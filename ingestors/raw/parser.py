@@ -16,6 +16,7 @@ from ingestors.engine.feeds.books import BookEngine
 from ingestors.engine.feeds.messages import MessageEngine
 from ingestors.engine.feeds.ordering import InOrder, Rising
 from ingestors.engine.feeds.splices import BookSplice, MessageSplice
+from ingestors.engine.feeds.trade_runs import TradeRun
 from ingestors.engine.feeds.values import BadTrade, BookChange, FeedEvent, Leave, Messages, Trades
 from ingestors.engine.values import Listing, ListingStatus
 from ingestors.exchanges.capture import captured_tick
@@ -151,8 +152,7 @@ class _TradeFeed(_Feed):
     def __init__(self, listing: Listing, kind: str, side: RecordedSide, within: Range, sink: CaptureSink) -> None:
         super().__init__(listing, kind, side, within, sink)
         self._seen: OrderedDict[str, None] = OrderedDict()
-        self._first_ns = 0
-        self._last_ns = 0
+        self._run = TradeRun()
 
     def begin(self, listing: Listing, side: RecordedSide, stream: str, time_ns: int) -> None:
         self.end()
@@ -162,12 +162,8 @@ class _TradeFeed(_Feed):
         self._interrupt("")
 
     def _interrupt(self, reason: str) -> None:  # noqa: ARG002 - the base class's signature
-        # Other trades of the first and of the last time may be in messages that are not here.
-        if self._first_ns and self._first_ns + 1 < self._last_ns:
-            for proved in intersect(self._within, [Range(self._first_ns + 1, self._last_ns)]):
-                self._sink.on_proved(self._ticker, self._kind, proved)
-        self._first_ns = 0
-        self._last_ns = 0
+        for proved in intersect(self._within, [self._run.end()]):
+            self._sink.on_proved(self._ticker, self._kind, proved)
 
     def _on_data(self, event: Trades) -> None:
         if self._may_follow_hole():
@@ -175,8 +171,7 @@ class _TradeFeed(_Feed):
         unit = None if self._listing.unit.is_base else self._listing.unit
         for trade in event.trades:
             if trade.native_id and not event.is_snapshot:
-                self._first_ns = self._first_ns or trade.time_ns
-                self._last_ns = max(self._last_ns, trade.time_ns)
+                self._run.add(trade.time_ns)
             if self._within.start_ns <= trade.time_ns < self._within.end_ns and self._is_new(trade.native_id):
                 self._sink.on_tick(self._ticker, captured_tick(trade, unit, has_id=not trade.native_id))
 

@@ -73,7 +73,7 @@ class CaptureSink(Protocol):
         """Count something for the report; the ticker is empty if it is not known."""
 
     def on_proved(self, ticker: str, kind: str, within: Range) -> None:
-        """Record a time range in which no row is missing. Only raw messages can prove that."""
+        """Record a time range in which no row is missing."""
 
 
 ReadCapture = Callable[[Iterable[Path], CaptureOptions, CaptureSink], None]

@@ -254,8 +254,8 @@ def roles_by_name(header: Sequence[str], sample: Sample, ticker: Ticker, given: 
         if role in _OF_EXPORTS and not free.keys() >= _EXPORTS[0]:
             found = []
         if role == "received_us":
-            # Under this name, other files than those of a known layout may mean a time in another zone.
-            found = []
+            # By local_timestamp, other files than those of a known layout may mean a time in another zone.
+            found = [at for at in found if at == free.get("receipttimestamp")]
         if role == "is_block":
             found = [at for at in found if not sample[at] or _are_flags(sample[at])]
         if found:

@@ -170,9 +170,22 @@ def refuse_nulls(role: str, rows: _Columns) -> None:
 
 
 def _receipts_ns(cells: pa.Array) -> pa.Array:
-    """Convert times of receipt from microseconds. An invalid cell becomes null, because the trade is still useful."""
+    """Convert times of receipt from microseconds, or from seconds as cryptofeed writes them.
+
+    An invalid cell becomes null, because the trade is still useful.
+    """
     text = cells.cast(pa.string())
+    if pa.types.is_floating(cells.type):
+        # As text it would have an exponent.
+        is_seconds = pc.and_(pc.greater(cells, 1e9), pc.less(cells, 4e9))
+        text = pc.round(pc.multiply(pc.if_else(is_seconds, cells, None), 1e6)).cast(pa.int64()).cast(pa.string())
     micros = pc.if_else(pc.match_substring_regex(text, r"^[1-3][0-9]{15}$"), text, None)
+    if micros.null_count > text.null_count:
+        parts = pc.extract_regex(text, r"^(?P<whole>[1-3][0-9]{9})(?:\.(?P<fraction>[0-9]{0,6})[0-9]*)?$")
+        fractions = pc.ascii_rpad(pc.struct_field(parts, "fraction"), 6, "0")
+        micros = pc.coalesce(
+            micros, pc.binary_join_element_wise(pc.struct_field(parts, "whole"), fractions, pa.scalar("", text.type))
+        )
     return pc.multiply(micros.cast(pa.int64()), 1_000)
 
 

@@ -30,7 +30,7 @@ _ALIASES = {
     "exchange_trade_id": "exchangetradeid trdmatchid execid",
     "is_block": "isblock isblocktrade blocktrade",
     "received_ns": "receivedns",
-    "received_us": "localtimestamp",
+    "received_us": "localtimestamp receipttimestamp",
     "backfill": "backfill",
     "sequence": "sequence",
     "open": "open openprice priceopen o",

@@ -21,7 +21,7 @@ from pyiceberg.table import Table
 from pyiceberg.types import LongType
 
 from relay.protocol.evidence import SpanSource, source_of
-from relay.protocol.kinds.form import SAME_RECORD_NS, identity_of
+from relay.protocol.kinds.matching import matching_of
 from relay.protocol.kinds.registry import KINDS, TICK
 from relay.protocol.kinds.storage import PROVENANCE
 from relay.protocol.periods import NANOSECONDS
@@ -195,8 +195,9 @@ class TableDeleter(TableRewriter):
             if one.period_seconds:
                 cuts[one.ticker, one.kind, one.period_seconds] = subtract(one.span, self._other_bars(deletion, one))
         for name in SERIES_TABLES:
+            kind = KINDS[KIND_OF_TABLE[name]]
             # Another source may vouch for the same record at a slightly other time.
-            near_ns = 0 if identity_of(KINDS[KIND_OF_TABLE[name]]) is None else SAME_RECORD_NS
+            near_ns = matching_of(kind).near_ns if kind.no_feed else 0
             for ticker, _, _, first_ns, last_ns in self._tallies(name, deletion):
                 key = ticker, KIND_OF_TABLE[name], 0
                 cuts[key] = union([*cuts[key], Range(first_ns - near_ns, last_ns + near_ns + 1)])

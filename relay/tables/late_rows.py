@@ -13,21 +13,18 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import QUOTE, TICK
-from relay.protocol.ranges import Range
+from relay.protocol.kinds.registry import TICK
+from relay.protocol.kinds.tick.matching import is_local
 from relay.protocol.sources import archive_source
-from relay.tables.matching import is_local, match_rows
+from relay.tables.matching import match_rows, stored_near
 from relay.tables.series_snapshot import SeriesSnapshot
 
 __all__ = ["without_twins"]
 
-_NEAR_NS = 10**9
-"""The times that two sources give the same row may differ by this much."""
-
 
 def without_twins(rows: pa.Table, kind: Kind, snapshot: Callable[[], SeriesSnapshot], *, before_ns: int) -> pa.Table:
     """Return the rows that no file has given. Only those before a time are looked up, so prompt rows cost no read."""
-    if kind.has_state or kind is QUOTE or kind.no_feed or not len(rows):
+    if kind.has_state or kind.no_feed or not len(rows):
         return rows
     is_late = rows["time_ns"].to_numpy() < before_ns
     if kind is TICK and is_late.any():
@@ -45,12 +42,8 @@ def without_twins(rows: pa.Table, kind: Kind, snapshot: Callable[[], SeriesSnaps
 
 
 def _have_twins(rows: pa.Table, kind: Kind, stored: SeriesSnapshot) -> np.ndarray:
-    times = pc.min_max(rows["time_ns"]).as_py()
-    near = stored.read(rows["ticker"][0].as_py(), Range(times["min"] - _NEAR_NS, times["max"] + _NEAR_NS))
     is_archived = pc.starts_with(pc.field("fetched_from"), archive_source(""))
-    of_files = near.filter(pc.field("imported_from").is_valid() | is_archived)
-    if not len(of_files):
-        return np.zeros(len(rows), bool)
+    of_files = stored_near(stored, kind, rows).filter(pc.field("imported_from").is_valid() | is_archived)
     # The log may hold a record twice, and rows without ids are matched one for one.
     _, firsts, places = np.unique(rows[kind.storage.number].to_numpy(), return_index=True, return_inverse=True)
     return np.asarray(match_rows(kind, rows.take(firsts), of_files).is_stored[places])

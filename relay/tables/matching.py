@@ -1,48 +1,151 @@
-"""Finds which rows of two sources are the same. No I/O."""
+"""Whether a row is stored already. The sink, fetches, imports and fills all ask here, and each kind has its rule."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from functools import reduce
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.protocol.books.withdrawals import is_update
-from relay.protocol.evidence import LOCAL_NUMBERS
-from relay.protocol.kinds.form import identity_of, own_columns
+from relay.protocol.kinds.form import own_columns
 from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.matching import DISORDER_NS, Key, matching_of
 from relay.protocol.kinds.registry import BOOK, TICK
+from relay.protocol.kinds.tick.matching import has_exchange_ids
+from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
 
-__all__ = ["Matches", "contents_of", "count_differences", "has_exchange_ids", "is_local", "match_rows", "places_in"]
+if TYPE_CHECKING:
+    from relay.tables.series_snapshot import SeriesSnapshot
 
-_MILLISECOND_NS = 10**6
-_TRADE_VALUES = ("price", "amount", "taker_buy")
+__all__ = [
+    "Matches",
+    "contents_of",
+    "contradicting",
+    "count_differences",
+    "differing",
+    "doubled_trades",
+    "is_well_inside",
+    "match_rows",
+    "places_in",
+    "stored_near",
+]
 
 
 class Matches(NamedTuple):
-    """Masks of the source's rows, and of the stored ones.
+    """How offered rows pair with stored ones.
 
     Attributes:
-        differs: the row is stored with other values.
+        twins: for each offered row the index of the stored one, or -1.
+        differs: which offered rows are stored with other values.
+        is_offered: which stored rows have a twin.
+        is_by_id: the rows without a twin have other ids, and so are certain to be other rows.
     """
 
-    is_stored: Any
+    twins: Any
     differs: Any
     is_offered: Any
+    is_by_id: bool = False
+
+    @property
+    def is_stored(self) -> Any:
+        """Which offered rows have a twin."""
+        return self.twins >= 0
 
 
-def is_local(numbers: Any) -> Any:
-    """Return which numbers are local, that is, assigned by an installation instead of the exchange."""
-    return (numbers >= LOCAL_NUMBERS.start) & (numbers < LOCAL_NUMBERS.stop)
+def match_rows(kind: Kind, offered: pa.Table, stored: pa.Table, *, among: Any = None) -> Matches:
+    """Pair rows of one ticker by their kind's keys.
+
+    Args:
+        among: a mask of the only stored rows that may be twins.
+    """
+    twins = np.full(len(offered), -1)
+    is_offered = np.zeros(len(stored), bool)
+    theirs = np.arange(len(offered))
+    ours = np.arange(len(stored)) if among is None else np.flatnonzero(among)
+    is_by_id = False
+    for key in matching_of(kind).keys:
+        if is_by_id or not len(theirs) or not len(ours):
+            break
+        their_keys = _keys(key, offered, theirs)
+        our_keys = None if their_keys is None else _keys(key, stored, ours)
+        if our_keys is None:
+            continue
+        places = pc.index_in(their_keys, our_keys).fill_null(-1).to_numpy()
+        twins[theirs[places >= 0]] = ours[places[places >= 0]]
+        is_offered[ours] = pc.is_in(our_keys, their_keys)
+        is_by_id = key.is_id
+        theirs = theirs[places < 0]
+        ours = ours[~is_offered[ours]]
+    differs = np.zeros(len(offered), bool)
+    paired = np.flatnonzero(twins >= 0)
+    if len(paired):
+        values = list(matching_of(kind).values)
+        differs[paired] = differing(
+            kind, offered.select(values).take(paired), stored.select(values).take(twins[paired])
+        )
+    return Matches(twins, differs, is_offered, is_by_id)
 
 
-def has_exchange_ids(numbers: Any) -> Any:
-    """Return which trade numbers are the exchange's consecutive ids."""
-    return (numbers >= 0) & ~is_local(numbers)
+def differing(kind: Kind, rows: pa.Table, others: pa.Table) -> Any:
+    """Return which rows of two aligned tables have other values. A null is no difference."""
+    found = np.zeros(len(rows), bool)
+    for name in matching_of(kind).values:
+        found |= pc.not_equal(rows[name], others[name]).fill_null(False).to_numpy()
+    return found
+
+
+def stored_near(snapshot: SeriesSnapshot, kind: Kind, rows: pa.Table, columns: pa.Schema | None = None) -> pa.Table:
+    """Read the stored rows among which some rows of one ticker may have twins."""
+    times = pc.min_max(rows["time_ns"]).as_py()
+    near_ns = matching_of(kind).near_ns
+    near = Range(max(0, times["min"] - near_ns), times["max"] + near_ns + 1)
+    return snapshot.read(rows["ticker"][0].as_py(), near, columns)
+
+
+def contradicting(kind: Kind, offered: pa.Table, matches: Matches, proved: Sequence[Range]) -> Any:
+    """Return which offered rows are not stored, although the tables prove that they lack no such row of that time."""
+    is_exhaustive = matching_of(kind).is_exhaustive
+    if is_exhaustive is None or not proved:
+        return np.zeros(len(offered), bool)
+    return is_exhaustive(offered) & is_well_inside(proved, offered["time_ns"]) & ~matches.is_stored
+
+
+def doubled_trades(offered: pa.Table, stored: pa.Table, matches: Matches | None, *, disorder_ns: int) -> Any:
+    """Return which stored trades have no twin, and yet may be among the offered ones, with other ids or none.
+
+    Args:
+        matches: None if only numbers and times were read.
+        disorder_ns: how far the times may be out of the order of the ids.
+    """
+    times, ids = (pc.min_max(offered[name]).as_py() for name in ("time_ns", "trade_number"))
+    at = stored["time_ns"].to_numpy()
+    numbers = stored["trade_number"].to_numpy()
+    # One side may have rounded its times.
+    step_ns = max(_time_step_ns(offered), _time_step_ns(stored))
+    first = times["min"] // step_ns
+    last = times["max"] // step_ns
+    steps = at // step_ns
+    is_amid = (steps >= first) & (steps <= last)
+    is_unmatched = is_amid if matches is None else is_amid & ~matches.is_offered
+    is_numbered = has_exchange_ids(numbers)
+    if not has_exchange_ids(ids["min"]):
+        # Two files may each have a part of one moment's trades.
+        is_at_edge = ((steps == first) | (steps == last)) & (matches is not None and matches.is_by_id)
+        return is_unmatched & (is_numbered | ~is_at_edge)
+    is_above = (numbers > ids["max"]) & (at < times["max"] - disorder_ns)
+    is_below = (numbers < ids["min"]) & (at > times["min"] + disorder_ns)
+    is_out_of_order = is_numbered & is_amid & (is_above | is_below)
+    return is_unmatched if is_out_of_order.any() else is_unmatched & ~is_numbered
+
+
+def is_well_inside(ranges: Sequence[Range], times: pa.ChunkedArray | Any) -> Any:
+    """Return which times lie in one of some ascending ranges, whichever source has dated them."""
+    inner = [Range(one.start_ns + DISORDER_NS, one.end_ns - DISORDER_NS) for one in ranges]
+    return places_in([one for one in inner if one], times) >= 0
 
 
 def places_in(ranges: Sequence[Range], times: pa.ChunkedArray | Any) -> Any:
@@ -50,16 +153,6 @@ def places_in(ranges: Sequence[Range], times: pa.ChunkedArray | Any) -> Any:
     edges = np.array([edge for one in ranges for edge in (one.start_ns, one.end_ns)], np.int64)
     after = edges.searchsorted(np.asarray(times), "right")
     return np.where(after % 2 == 1, after // 2, -1)
-
-
-def match_rows(kind: Kind, offered: pa.Table, stored: pa.Table) -> Matches:
-    """Match by the exchange's id where both sides have one, and otherwise one for one by time and values."""
-    values = list(_TRADE_VALUES) if kind is TICK else _value_columns(kind)
-    ours, theirs = _keys(kind, values, stored, offered)
-    at = pc.index_in(theirs, ours)
-    twins = stored.select(values).take(at)
-    differs = reduce(pc.or_kleene, (pc.not_equal(twins[name], offered[name]) for name in values)).fill_null(False)
-    return Matches(np.array(at.is_valid()), np.array(differs), np.array(pc.is_in(ours, theirs)))
 
 
 def count_differences(kind: Kind, offered: pa.Table, stored: pa.Table) -> tuple[int, int]:
@@ -76,7 +169,8 @@ def count_differences(kind: Kind, offered: pa.Table, stored: pa.Table) -> tuple[
 def contents_of(kind: Kind, rows: pa.Table) -> pa.Array:
     """Return for each row of a feed a text that only the same message has; null if an equal one may be another."""
     if kind is TICK:
-        columns = (rows[name].cast(pa.string()) for name in ("time_ns", "exchange_trade_id", *_TRADE_VALUES))
+        names = "time_ns", "exchange_trade_id", *matching_of(TICK).values
+        columns = (rows[name].cast(pa.string()) for name in names)
         return pc.binary_join_element_wise(*columns, " ", null_handling="replace").combine_chunks()
     is_placed = pc.not_equal(rows["time_ns"], rows["received_ns"]).fill_null(True)
     if "sequence" in rows.column_names:
@@ -97,38 +191,23 @@ def _contents(kind: Kind, rows: pa.Table) -> pa.Array:
     return pc.binary_join_element_wise(*texts, " ", null_handling="replace").combine_chunks()
 
 
-def _value_columns(kind: Kind) -> list[str]:
-    return [column.name for column in own_columns(kind) if not pa.types.is_nested(column.type)]
+def _keys(key: Key, rows: pa.Table, places: Any) -> pa.Array | None:
+    found = key.of(rows if len(places) == len(rows) else rows.take(places))
+    if found is None:
+        return None
+    return found.combine_chunks() if key.is_unique else _counted(found.combine_chunks())
 
 
-def _keys(kind: Kind, values: Sequence[str], *sides: pa.Table) -> list[pa.Array]:
-    if (identity := identity_of(kind) if kind is not TICK else None) is not None:
-        return [pa.array(identity(rows), pa.int64()) for rows in sides]
-    number = kind.storage.number
-    if kind.no_feed or (kind is TICK and all(has_exchange_ids(rows[number].to_numpy()).all() for rows in sides)):
-        return [rows[number].combine_chunks() for rows in sides]
-    if kind is TICK and _is_in_all("exchange_trade_id", sides):
-        return [_counted(rows["exchange_trade_id"].cast(pa.string())) for rows in sides]
-    # A new connection repeats the present state with its old sequence number, so the time counts too.
-    names = ["sequence"] if kind is not TICK and _is_in_all("sequence", sides) else values
-    return [_counted(_as_text(rows, names)) for rows in sides]
-
-
-def _is_in_all(name: str, sides: Sequence[pa.Table]) -> bool:
-    return all(name in rows.column_names and not rows[name].null_count for rows in sides)
-
-
-def _as_text(rows: pa.Table, values: Sequence[str]) -> pa.ChunkedArray:
-    """Return each row's key as text. Times are cut to milliseconds, because sources differ in precision."""
-    columns = [pc.divide(rows["time_ns"], _MILLISECOND_NS), *(rows[name] for name in values)]
-    return pc.binary_join_element_wise(*(one.cast(pa.string()).fill_null("") for one in columns), " ")
-
-
-def _counted(keys: pa.ChunkedArray) -> pa.Array:
-    """Append an occurrence count to each key, because two trades can be identical."""
-    texts = keys.combine_chunks()
+def _counted(texts: pa.Array) -> pa.Array:
+    """Append to each key how often it has occurred before."""
     codes = texts.dictionary_encode().indices.to_numpy()
     order = np.argsort(codes, kind="stable")
     ranks = np.empty(len(codes), np.int64)
     ranks[order] = np.arange(len(codes)) - codes[order].searchsorted(codes[order])
     return pc.binary_join_element_wise(texts, pa.array(ranks).cast(pa.string()), "#")
+
+
+def _time_step_ns(trades: pa.Table) -> int:
+    """Return the unit to which the trades' times are rounded: a second, a millisecond, a microsecond or none."""
+    times_ns = trades["time_ns"].to_numpy()
+    return next(step_ns for step_ns in (NANOSECONDS, 1_000_000, 1_000, 1) if not (times_ns % step_ns).any())

@@ -14,14 +14,14 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.matching import RECEIPT_LAG_NS
 from relay.protocol.kinds.registry import BOOK
+from relay.protocol.kinds.tick.matching import is_local
 from relay.protocol.ranges import Range
-from relay.tables.matching import contents_of, is_local
+from relay.tables.matching import contents_of
 
 __all__ = ["Unrivaled", "without_rivals"]
 
-_NEAR_NS = 5 * 10**9
-"""Two hosts may receive an undated row this much apart, by their own clocks."""
 _AHEAD_NS = 2 * 10**9
 """How far the older attempt may be ahead of the newer one in the log."""
 _LATE_NS = 60 * 10**9
@@ -63,7 +63,7 @@ def without_rivals(
     times = offered["time_ns"].to_numpy()
     recent = np.maximum(times, pc.fill_null(offered["received_ns"], 0).to_numpy() - _LATE_NS)
     start_ns = int(min(recent.min(), times.max()))
-    stored = read(tickers, Range(max(0, start_ns - _NEAR_NS), int(times.max()) + _NEAR_NS))
+    stored = read(tickers, Range(max(0, start_ns - RECEIPT_LAG_NS), int(times.max()) + RECEIPT_LAG_NS))
     stored_places = _places(stored)
     is_kept = np.ones(len(rows), bool)
     reach = {}
@@ -128,12 +128,12 @@ class _Sides:
     def contested_ns(self, highest: int) -> int:
         """Return until when rows of the highest run may have twins in the table; 0 if no other run reaches its rows."""
         if self._numbers[-1] < highest:
-            return int(self._times.max()) + _NEAR_NS
+            return int(self._times.max()) + RECEIPT_LAG_NS
         lower = slice(0, self._runs[-1].start)
         times = self._times[lower][self._is_kept[lower]]
         if not len(times) or times.max() < self._times[self._runs[-1]].min():
             return 0
-        return int(times.max()) + _NEAR_NS
+        return int(times.max()) + RECEIPT_LAG_NS
 
     def _is_rivaled(self, run: slice) -> Any:
         times = self._times[run]
@@ -168,7 +168,9 @@ class _Sides:
 
     def _near(self, places: Any, others: Any) -> Any:
         times = self._times[places]
-        is_near = (times >= self._times[others].min() - _NEAR_NS) & (times <= self._times[others].max() + _NEAR_NS)
+        is_near = (times >= self._times[others].min() - RECEIPT_LAG_NS) & (
+            times <= self._times[others].max() + RECEIPT_LAG_NS
+        )
         return places[is_near]
 
     def _contents(self, places: Any) -> pa.Array:

@@ -13,10 +13,13 @@ import pyarrow.compute as pc
 
 from relay.errors import SettingsError
 from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.matching import RECEIPT_LAG_NS
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.kinds.storage import LOG_POSITION, SOURCE_COLUMNS
 from relay.protocol.ranges import Range, describe
 from relay.protocol.times import format_ns
+from relay.tables.matching import is_well_inside, match_rows, places_in
+from spark_jobs.imports.contradictions import unexpected_error
 from spark_jobs.imports.resolve import ADDED, REPLACED, UNCHANGED, Resolution
 
 __all__ = ["EQUAL", "NEW", "REPLACING", "Extent", "check_continuation", "extent_of", "joined_extents", "resolve_runs"]
@@ -24,11 +27,8 @@ __all__ = ["EQUAL", "NEW", "REPLACING", "Extent", "check_continuation", "extent_
 NEW = "new"
 EQUAL = "equal"
 REPLACING = "replaced"
-_EDGE_NS = 5 * 10**9
-"""Files are split by time of receipt, so the exchange times of consecutive files may overlap by this much."""
-_MIX = np.uint64(0x9E3779B97F4A7C15)
-_NOT_COMPARED = {"depth", *(column.name for column in (*LOG_POSITION, *SOURCE_COLUMNS))}
-"""Depth is ignored because release 0.3.0 stored none, and its import of a file must still compare equal."""
+_NOT_COMPARED = {"depth", "reason", *(column.name for column in (*LOG_POSITION, *SOURCE_COLUMNS))}
+"""An older release's import of a file must still compare equal. 0.3.0 stored no depth, and reasons are reworded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +60,7 @@ class Extent:
     def overlaps(self, later: Extent) -> bool:
         """Return whether an extent that starts later overlaps this one by more than the tolerated edge."""
         is_next = self.has_receipts and later.received.start_ns >= self.received.end_ns
-        edge_ns = _EDGE_NS if is_next and later.span.end_ns >= self.span.end_ns else 0
+        edge_ns = RECEIPT_LAG_NS if is_next and later.span.end_ns >= self.span.end_ns else 0
         return later.span.start_ns < self.span.end_ns - edge_ns
 
     def holds(self, rows: pa.Table) -> Any:
@@ -70,8 +70,8 @@ class Extent:
         if not self.has_receipts:
             return is_inside & ~self._is_of_neighbor(rows) if self.is_of_books else is_inside
         received = rows["received_ns"].to_numpy()
-        is_before = (received > 0) & (received < self.received.start_ns) & (times < self.span.start_ns + _EDGE_NS)
-        is_after = (received >= self.received.end_ns) & (times >= self.span.end_ns - _EDGE_NS)
+        is_before = (received > 0) & (received < self.received.start_ns) & (times < self.span.start_ns + RECEIPT_LAG_NS)
+        is_after = (received >= self.received.end_ns) & (times >= self.span.end_ns - RECEIPT_LAG_NS)
         return is_inside & ~is_before & ~is_after
 
     def _is_of_neighbor(self, rows: pa.Table) -> Any:
@@ -79,7 +79,7 @@ class Extent:
         times = rows["time_ns"].to_numpy()
         numbers = rows["number"].to_numpy()
         # The edges of a short file would be all of it, so it shares only its first and last moment.
-        edge_ns = _EDGE_NS if self.span.end_ns - self.span.start_ns > 4 * _EDGE_NS else 1
+        edge_ns = RECEIPT_LAG_NS if self.span.end_ns - self.span.start_ns > 4 * RECEIPT_LAG_NS else 1
         is_before = (numbers < self.numbers.start_ns) & (times < self.span.start_ns + edge_ns)
         is_after = (numbers >= self.numbers.end_ns) & (times >= self.span.end_ns - edge_ns)
         return is_before | is_after
@@ -115,11 +115,12 @@ def joined_extents(extents: Iterable[Extent], ticker: str, kind: Kind) -> tuple[
 
 
 def resolve_runs(
+    kind: Kind,
     parts: Mapping[int, pa.Table],
     extents: Sequence[Extent],
-    stored: Callable[[], Iterable[pa.Table]],
+    stored: Callable[[], Iterable[tuple[Range, pa.Table]]],
+    proved: Sequence[Range],
     *,
-    what: str,
     replace: bool,
 ) -> tuple[Resolution, dict[Extent, str]]:
     """Return what to write for one chunk, and whether each extent is "new", "equal" or "replaced" in it.
@@ -127,42 +128,96 @@ def resolve_runs(
     Args:
         parts: the chunk's rows by input file.
         extents: those that touch the chunk.
-        stored: yields the chunk's stored rows in pages, which may be far more than the files have.
-        what: the table and the ticker, for a message.
+        stored: yields the chunk's time in parts, each with its stored rows, which may be far more than the files have.
+        proved: by the tables.
 
     Raises:
-        SettingsError: other rows are in a file's time, and ``replace`` is off.
+        SettingsError: a file's time has other rows, or is proved to have none, and ``replace`` is off.
     """
-    found = {extent: _Digest() for extent in extents}
-    for page in stored():
-        for extent, digest in found.items():
-            digest.add(page.filter(extent.holds(page)))
+    nothing = next(iter(parts.values()))[:0]
+    found = [
+        _Comparison(kind, extent, pa.concat_tables([nothing, *(parts[at] for at in extent.sources if at in parts)]))
+        for extent in extents
+    ]
+    for within, page in stored():
+        for comparison in found:
+            comparison.add(within, page, is_strict=replace)
     outcomes = {}
     counts = Counter[str]()
     taken = []
-    for extent, digest in found.items():
-        own = [parts[source] for source in extent.sources if source in parts]
-        wanted = _Digest()
-        for rows in own:
-            wanted.add(rows)
-        if digest == wanted:
-            outcomes[extent] = EQUAL
-            counts[UNCHANGED] += wanted.count
+    for one in found:
+        if one.is_equal:
+            outcomes[one.extent] = EQUAL
+            counts[UNCHANGED] += len(one.rows)
             continue
-        if digest.count and not replace:
-            raise SettingsError(
-                f"expected no other {what} in {describe([extent.span])}, found {digest.count} stored rows; "
-                "pass --replace to overwrite them, or --fill for only the missing time. Nothing was stored"
-            )
-        outcomes[extent] = REPLACING if digest.count else NEW
-        counts += Counter({ADDED: wanted.count, REPLACED: digest.count})
-        taken += own
+        if not replace:
+            one.check_vacant(proved)
+        outcomes[one.extent] = REPLACING if one.held else NEW
+        counts += Counter({ADDED: len(one.rows), REPLACED: one.held})
+        taken.append(one.rows)
     replaced = [extent for extent, outcome in outcomes.items() if outcome == REPLACING]
     if replaced:
         # A replacement removes all rows of the chunk's time, so the others are written again.
-        taken += [page.filter(~np.logical_or.reduce([one.holds(page) for one in replaced])) for page in stored()]
-    rows = pa.concat_tables([next(iter(parts.values()))[:0], *taken])
-    return Resolution(rows.sort_by("number"), bool(replaced), counts), outcomes
+        taken += [page.filter(~np.logical_or.reduce([one.holds(page) for one in replaced])) for _, page in stored()]
+    return Resolution(pa.concat_tables([nothing, *taken]).sort_by("number"), bool(replaced), counts), outcomes
+
+
+class _Comparison:
+    """An extent's rows in one chunk, and what the stored pages have shown so far.
+
+    Attributes:
+        held: how many stored rows are in the extent.
+    """
+
+    def __init__(self, kind: Kind, extent: Extent, rows: pa.Table) -> None:
+        self._kind = kind
+        self._ticker = ""
+        self._has_neighbors = False
+        self.extent = extent
+        self.rows = rows
+        self.held = 0
+        self.is_equal = True
+
+    def add(self, within: Range, page: pa.Table, *, is_strict: bool) -> None:
+        """Compare a page. With ``is_strict``, equal rows also have the same numbers and times of receipt."""
+        held = page.filter(self.extent.holds(page))
+        self.held += len(held)
+        self._ticker = self._ticker or (held["ticker"][0].as_py() if len(held) else "")
+        self._has_neighbors |= bool((places_in([self.extent.span], page["time_ns"]) == 0).any())
+        if self.is_equal:
+            self.is_equal = self._equals(places_in([within], self.rows["time_ns"]) == 0, held, is_strict=is_strict)
+
+    def check_vacant(self, proved: Sequence[Range]) -> None:
+        """Raise if the rows cannot be added to the stored ones."""
+        table = self._kind.storage.table
+        if self.held:
+            raise SettingsError(
+                f"expected no other {table} of {self._ticker} in {describe([self.extent.span])}, found {self.held} "
+                "stored rows; check --timezone and --ticker. If the file is right, pass --replace to overwrite them, "
+                "or --fill for only the missing time. Nothing was stored"
+            )
+        if self._has_neighbors:
+            return
+        # A state may begin with the one that was stored last.
+        start_ns = self.extent.span.start_ns + 1 if self._kind.has_state else 0
+        times_ns = self.rows["time_ns"].to_numpy()
+        is_unexpected = is_well_inside(proved, times_ns) & (times_ns >= start_ns)
+        if is_unexpected.any():
+            raise unexpected_error(table.replace("_", " "), times_ns[is_unexpected], ())
+
+    def _equals(self, is_in_page: Any, held: pa.Table, *, is_strict: bool) -> bool:
+        if is_in_page.sum() != len(held):
+            return False
+        own = self.rows.filter(is_in_page)
+        names = [name for name in own.column_names if name not in _NOT_COMPARED]
+        pairs = zip(*(rows.select(names).sort_by("number").columns for rows in (own, held)), strict=True)
+        if all(ours.equals(theirs) for ours, theirs in pairs):
+            return True
+        # Rows that build on each other mean the same only in the same runs.
+        if is_strict or self._kind.rule.rebuilding is not None:
+            return False
+        matches = match_rows(self._kind, own, held)
+        return bool(matches.is_stored.all() and not matches.differs.any())
 
 
 def check_continuation(extent: Extent, times: pa.ChunkedArray, ticker: str, kind: Kind) -> None:
@@ -183,35 +238,3 @@ def check_continuation(extent: Extent, times: pa.ChunkedArray, ticker: str, kind
 def _range_of(column: pa.ChunkedArray) -> Range:
     found = pc.min_max(column).as_py()
     return Range(found["min"], found["max"] + 1)
-
-
-@dataclass(slots=True)
-class _Digest:
-    """The count of rows and a checksum of their numbers, whatever their order and their division into tables."""
-
-    count: int = 0
-    total: int = 0
-
-    def add(self, rows: pa.Table) -> None:
-        if not len(rows):
-            return
-        self.count += len(rows)
-        keys = rows["number"].to_numpy().astype(np.uint64) * _MIX
-        for salt, name in enumerate(rows.column_names):
-            if name not in _NOT_COMPARED and (cells := _cells(rows[name].combine_chunks(), keys)) is not None:
-                values, own = cells
-                mixed = (values.astype(np.uint64) + own + np.uint64(salt)) * _MIX
-                self.total = (self.total + int(((mixed ^ (mixed >> np.uint64(29))) * _MIX).sum())) % 2**64
-
-
-def _cells(column: pa.Array, keys: Any) -> tuple[Any, Any] | None:
-    """Return a column's values as integers, and each value's row key; None for an unsupported type."""
-    if pa.types.is_list(column.type):
-        return column.flatten().to_numpy(), keys[pc.list_parent_indices(column).to_numpy()]
-    if pa.types.is_decimal(column.type):
-        filled = column.fill_null(0)
-        words = np.frombuffer(filled.buffers()[1], np.uint64)
-        return words[2 * filled.offset : 2 * (filled.offset + len(filled))], np.repeat(keys, 2)
-    if pa.types.is_integer(column.type) or pa.types.is_boolean(column.type):
-        return column.cast(pa.int64()).fill_null(-1).to_numpy(), keys
-    return None

@@ -21,7 +21,7 @@ from relay.files.bad_rows import LISTED_MAX
 from relay.files.rows import OFF_GRID, OTHER_GRID, is_mostly_on_grid
 from relay.protocol.evidence import Span
 from relay.protocol.intervals import IntervalSet
-from relay.protocol.kinds.form import forms_of
+from relay.protocol.kinds.matching import DISORDER_NS, matching_of
 from relay.protocol.kinds.registry import BOOK, KINDS, TICK
 from relay.protocol.periods import align_down_ns, align_up_ns, check_period
 from relay.protocol.ranges import Range, union
@@ -197,13 +197,15 @@ class _SeriesImport:
 
     def _proved(self) -> tuple[Range, ...]:
         """Return what the tables prove of the files' time, if rows of this kind can contradict that."""
-        kind = self._kind
-        if self._tables is None or kind is None or forms_of(kind)[0].is_exhaustive is None:
+        kind = self._kind or TICK
+        if self._tables is None or (kind.no_feed and matching_of(kind).is_exhaustive is None):
             return ()
-        hull = Range(self._chunks[0].span.start_ns, self._chunks[-1].span.end_ns)
+        ticker = self.report.ticker
+        hull = Range(self._chunks[0].span.start_ns - DISORDER_NS, self._chunks[-1].span.end_ns + DISORDER_NS)
         with closing(open_tables(self._tables)) as lake:
-            [proved] = lake.proved_of([FeedRange(self.report.ticker, kind.name, hull)])
-        return tuple(proved)
+            if self.report.period_seconds:
+                return tuple(lake.coverage(ticker, self.report.period_seconds, within=hull))
+            return tuple(lake.proved_of([FeedRange(ticker, kind.name, hull)])[0])
 
     def _commit_rows(self, writer: BulkWriter) -> bool:
         written = self._unused
@@ -238,7 +240,7 @@ class _SeriesImport:
 def _spans_of(file: FileReport, unsettled: Sequence[Range], *, has_feed: bool) -> list[tuple[FileReport, Span]]:
     """Return the spans to store for a file. For a feed, the row numbers are the proof and the span names the source."""
     if has_feed and file.extent is not None:
-        span = file.extent.span
+        span = file.whole
         numbers = file.extent.numbers
         return [(file, Span(span.start_ns, span.end_ns, numbers.start_ns, numbers.end_ns - 1))]
     return [(file, Span(span.start_ns, span.end_ns)) for span in _without(file.proved, unsettled)]

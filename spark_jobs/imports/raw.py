@@ -16,6 +16,7 @@ from relay.files.reader import DUPLICATES
 from relay.protocol.books.journal import CHECKPOINT_NS
 from relay.protocol.books.stored import HEAD_COLUMNS, sampled, stretches_of
 from relay.protocol.books.withdrawals import is_update
+from relay.protocol.kinds.matching import RECEIPT_LAG_NS
 from relay.protocol.kinds.registry import BOOK, KINDS, TICK
 from relay.protocol.ranges import Range, describe, intersect, subtract, union
 from relay.protocol.times import format_ns
@@ -39,8 +40,6 @@ from spark_jobs.imports.resolve import REPLACED
 __all__ = ["RawRequest", "import_raw", "save_capture"]
 
 _PAGE_ROWS = 16_384
-_EDGE_NS = 5 * 10**9
-"""Another connection may have received the row next to a replacement this much earlier or later."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,7 +143,7 @@ def _close_edges(
     edges = [_with_neighbors(lake, ticker, kind, hole) for kind, lost in holes.items() for hole in lost]
     kind = next(iter(holes)) if len(holes) == 1 else request.kind
     warnings = []
-    for within in union(Range(edge.start_ns - _EDGE_NS, edge.end_ns + _EDGE_NS) for edge in edges):
+    for within in union(Range(edge.start_ns - RECEIPT_LAG_NS, edge.end_ns + RECEIPT_LAG_NS) for edge in edges):
         selection = _selection(replace(request, within=within, kind=kind), tables, is_trusted=True)
         try:
             fill_from_files(_extracted(request.folder, selection, path, tables), tables, holes=holes)

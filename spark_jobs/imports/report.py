@@ -81,6 +81,16 @@ class FileReport:
         """The plural noun for the file's rows, for messages."""
         return forms_of(KINDS[self.kind])[-1].noun if self.kind in KINDS else self.kind
 
+    @property
+    def whole(self) -> Range:
+        """The time of which it has every row, unless its numbers show a hole.
+
+        A file is cut by time. A capture is cut by receipt, so it may lack rows of its first and of its last moment.
+        """
+        if self.layout == CAPTURE:
+            return Range(self.first_ns + 1, max(self.first_ns + 1, self.last_ns))
+        return Range(self.first_ns, self.last_ns + 1)
+
     def add(self, rows: pa.Table) -> None:
         """Update the report with a batch of rows from the reader."""
         if self.kind in KINDS:

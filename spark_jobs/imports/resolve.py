@@ -12,14 +12,16 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
-from relay.files.rows import any_of, grid_offsets, off_grid_error
-from relay.protocol.kinds.form import forms_of, own_columns
+from relay.files.rows import grid_offsets, off_grid_error
+from relay.protocol.kinds.form import forms_of
 from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.matching import SAME_RECORD_NS, every_row, matching_of
 from relay.protocol.kinds.registry import TICK
+from relay.protocol.kinds.tick.matching import has_exchange_ids
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
-from relay.tables.matching import has_exchange_ids, match_rows, places_in
+from relay.tables.matching import Matches, contradicting, doubled_trades, match_rows, places_in
 from relay.tables.merge import BAR_NUMBERS, differing_bars, fetched_mask
 from relay.tables.schema import OHLC_COLUMNS, STORED_TIME, TICKS_COLUMNS, fitted
 from spark_jobs.imports.contradictions import check_zone, unexpected_error
@@ -33,7 +35,6 @@ __all__ = [
     "as_bars",
     "as_ticks",
     "bar_spans",
-    "differing_rows",
     "resolve_bars",
     "resolve_rows",
     "resolve_ticks",
@@ -43,8 +44,6 @@ ADDED = "added"
 UNCHANGED = "already stored"
 REPLACED = "replaced"
 KEPT = "differ from stored rows, which were kept"
-_SAME_TRADE_NS = 60 * NANOSECONDS
-"""A file, a socket and a REST page round the time of one trade differently."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,76 +101,119 @@ def bar_spans(starts_ns: pa.ChunkedArray, period_seconds: int) -> list[Range]:
     return [Range(first, last + period_ns) for first, last in zip(firsts.tolist(), lasts.tolist(), strict=True)]
 
 
-def resolve_bars(new: pa.Table, stored: pa.Table, *, period_seconds: int, replace: bool) -> Resolution:
+def resolve_bars(
+    new: pa.Table, stored: pa.Table, covered: Sequence[Range], *, period_seconds: int, replace: bool
+) -> Resolution:
     """Resolve new bars against stored ones.
 
     Stored bars stay, except incomplete bars made from ticks and, with ``replace``, provisional or differing bars.
 
     Raises:
-        SettingsError: the bars are the stored ones in another time zone.
+        SettingsError: the bars contradict the stored ones, and ``replace`` is off.
     """
+    new_ns, stored_ns, differing_ns = map(_starts_ns, (new, stored, differing_bars(new, stored)))
+    twins = pc.index_in(new_ns, pa.array(stored_ns)).fill_null(-1).to_numpy()
+    matches = Matches(twins, np.isin(new_ns, differing_ns), np.isin(stored_ns, new_ns))
     if not replace:
-        check_zone(*((bars["start"].cast(pa.int64()).to_numpy() * 1_000, bars["close"]) for bars in (new, stored)))
-    differs = _is_in(stored, differing_bars(new, stored), "start")
-    is_provisional = stored["is_provisional"].fill_null(False)
-    is_partial = pc.and_not(stored["incomplete"], fetched_mask(stored))
-    yields = pc.and_(
-        _is_in(stored, new, "start"), any_of([is_partial, *([differs, is_provisional] if replace else [])])
-    )
-    resolution = _resolved(new, stored, "start", differs=differs, yields=yields)
-    doubtful = stored.filter(pc.and_not(pc.or_(is_provisional, is_partial), yields))
-    resolution.unsettled.extend(bar_spans(pc.multiply(doubtful["start"].cast(pa.int64()), 1_000), period_seconds))
+        check_zone((new_ns, new["close"]), (stored_ns, stored["close"]))
+        # Some sources have a bar without volume for each period without trades.
+        is_traded = pc.greater(pc.sign(pc.coalesce(new["volume"], new["quote_volume"])), 0).fill_null(False).to_numpy()
+        is_unexpected = is_traded & ~matches.is_stored & (places_in(covered, new_ns) >= 0)
+        if is_unexpected.any():
+            raise unexpected_error("bars", new_ns[is_unexpected], stored_ns)
+    is_provisional = stored["is_provisional"].fill_null(False).to_numpy()
+    is_partial = pc.and_not(stored["incomplete"], fetched_mask(stored)).to_numpy()
+    yields = matches.is_offered & is_partial
+    if replace:
+        yields |= matches.is_offered & (_of_twins(matches, matches.differs) | is_provisional)
+    resolution = _resolved(new, stored, matches, yields, order="start")
+    doubtful_ns = stored_ns[(is_provisional | is_partial) & ~yields]
+    resolution.unsettled.extend(bar_spans(pa.chunked_array([doubtful_ns]), period_seconds))
     return resolution
 
 
-def resolve_ticks(new: pa.Table, stored: pa.Table, span: Range, *, replace: bool) -> Resolution:
+def resolve_ticks(
+    new: pa.Table, stored: pa.Table, span: Range, proved: Sequence[Range], *, replace: bool
+) -> Resolution:
     """Resolve new trades against stored ones, which stay unless ``replace`` is set.
 
     Args:
         stored: the ticks in ``span``, and those elsewhere whose numbers lie among the new ones.
+        proved: by the tables.
 
     Raises:
-        SettingsError: the file numbers its trades differently than the table, so that trades would be doubled or lost.
+        SettingsError: the trades would double stored ones or contradict them.
     """
-    twins = new.take(pc.index_in(stored["trade_number"], new["trade_number"]))
-    is_far = pc.greater(pc.abs(pc.subtract(twins["time_ns"], stored["time_ns"])), _SAME_TRADE_NS).fill_null(False)
-    if pc.any(is_far).as_py():
-        row = stored.filter(is_far).slice(0, 1).to_pylist()[0]
-        raise SettingsError(
-            f"expected the id {row['trade_number']} to be the stored trade of {format_ns(row['time_ns'])}, found it at "
-            "another time; check --timezone, or pass --columns id=none if the file has ids of another kind"
-        )
-    is_inside = pc.and_(pc.greater_equal(stored["time_ns"], span.start_ns), pc.less(stored["time_ns"], span.end_ns))
-    differs = any_of(pc.not_equal(twins[name], stored[name]) for name in ("price", "amount", "taker_buy"))
-    is_foreign = pc.and_(is_inside, _is_numbered_otherwise(new, stored, has_twin=twins["time_ns"].is_valid()))
-    if pc.any(is_foreign).as_py() and not replace:
-        if (resolution := _stored_under_other_numbers(new, stored)) is not None:
-            return resolution
-        first_ns = pc.min(stored.filter(is_foreign)["time_ns"]).as_py()
+    numbers = new["trade_number"].to_numpy()
+    stored_numbers = stored["trade_number"].to_numpy()
+    # Trades with the exchange's ids and trades without never share a period, because a later fetch would double these.
+    is_alike = has_exchange_ids(stored_numbers) == has_exchange_ids(numbers[0])
+    matches = match_rows(TICK, new, stored, among=is_alike)
+    _check_times(new, stored, matches)
+    disorder_ns = SAME_RECORD_NS if matches.is_stored.any() else 0
+    is_inside = places_in([span], stored["time_ns"]) == 0
+    is_doubled = is_inside & doubled_trades(new, stored, matches, disorder_ns=disorder_ns)
+    yields = np.zeros(len(stored), bool)
+    if replace:
+        is_renumbered = _of_twins(matches, numbers != np.append(stored_numbers, 0)[matches.twins])
+        yields = is_inside & (is_doubled | is_renumbered | _of_twins(matches, matches.differs))
+    elif is_doubled.any():
+        first_ns = int(stored["time_ns"].to_numpy()[is_doubled].min())
         raise SettingsError(
             f"expected the file's trade ids to match the stored ones, found trades with other ids from "
             f"{format_ns(first_ns)} on, which the import would double; pass --replace to store the file's instead, "
             "or --fill for only the missing time"
         )
-    yields = pc.and_(pc.and_(pc.or_(differs, is_foreign), is_inside), replace)
-    return _resolved(new, stored, "trade_number", differs=differs, yields=yields, is_inside=is_inside)
+    elif (is_unexpected := contradicting(TICK, new, matches, proved)).any():
+        raise unexpected_error("trades", new["time_ns"].to_numpy()[is_unexpected], stored["time_ns"].to_numpy())
+    new = _with_free_numbers(new, stored_numbers[~yields], _is_taken(matches, yields))
+    return _resolved(new, stored, matches, yields, is_inside, order="trade_number")
 
 
-def _stored_under_other_numbers(new: pa.Table, stored: pa.Table) -> Resolution | None:
-    """Recognize trades without ids that a feed or a fetch has stored, all of them, with numbers of its own."""
-    if any(has_exchange_ids(trades["trade_number"].to_numpy()).any() for trades in (new, stored)):
-        return None
-    matches = match_rows(TICK, new, stored)
-    if not matches.is_stored.all():
-        return None
-    kept = int(matches.differs.sum())
-    return Resolution(new[:0], False, Counter({UNCHANGED: len(new) - kept, KEPT: kept}))
+def _check_times(new: pa.Table, stored: pa.Table, matches: Matches) -> None:
+    paired = np.flatnonzero(matches.is_stored)
+    stored_ns = stored["time_ns"].to_numpy()[matches.twins[paired]]
+    far = np.flatnonzero(np.abs(new["time_ns"].to_numpy()[paired] - stored_ns) > SAME_RECORD_NS)
+    if len(far):
+        row = new.slice(paired[far[0]], 1).to_pylist()[0]
+        trade_id = row["trade_number"] if has_exchange_ids(row["trade_number"]) else row["exchange_trade_id"]
+        raise SettingsError(
+            f"expected the id {trade_id} to be the stored trade of {format_ns(int(stored_ns[far[0]]))}, found it at "
+            "another time; check --timezone, or pass --columns id=none if the file has ids of another kind"
+        )
+
+
+def _with_free_numbers(new: pa.Table, used: Any, is_taken: Any) -> pa.Table:
+    """Move made-up numbers that other stored trades have, as when two files each have a part of one moment's trades.
+
+    Raises:
+        SettingsError: the numbers are another installation's. They prove time, so they cannot be moved.
+    """
+    numbers = new["trade_number"].to_numpy().copy()
+    clashing = np.flatnonzero(is_taken & np.isin(numbers, used))
+    if not len(clashing):
+        return new
+    if numbers[clashing[-1]] >= 0:
+        raise SettingsError(
+            f"expected the number {numbers[clashing[-1]]} to be the stored trade's, found it on another trade; "
+            "pass --fill, which gives the file's trades new numbers"
+        )
+    occupied = {*used.tolist(), *numbers[is_taken].tolist()}
+    free = -(2**63)
+    for at in clashing.tolist():
+        free = max(free, int(numbers[at]))
+        while free in occupied:
+            free += 1
+        occupied.add(free)
+        numbers[at] = free
+    place = new.schema.get_field_index("trade_number")
+    return new.set_column(place, new.schema.field(place), pa.array(numbers))
 
 
 def resolve_rows(
     kind: Kind, new: pa.Table, stored: pa.Table, span: Range, proved: Sequence[Range], *, replace: bool
 ) -> Resolution:
-    """Stored rows of a kind without a feed stay, unless ``replace`` is set. Both have the column ``identity``.
+    """Stored rows of a kind without a feed stay, unless ``replace`` is set.
 
     Args:
         stored: the rows in ``span`` and near it.
@@ -180,106 +222,72 @@ def resolve_rows(
     Raises:
         SettingsError: the rows contradict the stored ones, and ``replace`` is off.
     """
-    differs = differing_rows(new.take(pc.index_in(stored["identity"], new["identity"])), stored)
-    is_inside = pc.and_(pc.greater_equal(stored["time_ns"], span.start_ns), pc.less(stored["time_ns"], span.end_ns))
-    is_displaced = _displaced(kind, new, stored, proved, replace=replace)
-    if not replace and _count(differs):
+    matches = match_rows(kind, new, stored)
+    is_inside = places_in([span], stored["time_ns"]) == 0
+    is_unexpected = contradicting(kind, new, matches, proved)
+    yields = np.zeros(len(stored), bool)
+    if replace:
+        yields = _of_twins(matches, matches.differs)
+        if is_unexpected.any():
+            yields |= _displaced(kind, new, stored, matches)
+    elif is_unexpected.any():
+        times_ns = new["time_ns"].to_numpy()[is_unexpected]
+        raise unexpected_error(forms_of(kind)[0].noun, times_ns, stored["time_ns"].to_numpy())
+    elif matches.differs.any():
         check_zone(*(_series_of(kind, rows) for rows in (new, stored)))
-    yields = pc.and_(pc.and_(pc.or_(differs, is_displaced), is_inside), replace)
-    found = _resolved(new, stored, "identity", differs=differs, yields=yields, is_inside=is_inside)
-    return Resolution(found.rows.drop_columns("identity").sort_by("number"), found.is_rewrite, found.counts)
+    return _resolved(new, stored, matches, yields & is_inside, is_inside, order="number")
 
 
-def _displaced(kind: Kind, new: pa.Table, stored: pa.Table, proved: Sequence[Range], *, replace: bool) -> pa.Array:
-    """Return a mask of the stored rows whose place new ones take, which lie where the tables prove that none is."""
-    form = forms_of(kind)[0]
-    nothing = pa.array(np.zeros(len(stored), bool))
-    if form.is_exhaustive is None or not len(new):
-        return nothing
+def _displaced(kind: Kind, new: pa.Table, stored: pa.Table, matches: Matches) -> Any:
+    """Return which stored rows give way to new ones at other times: each that stands alone between two new ones.
+
+    Elsewhere the file merely lacks a stored row, whose time would stay proved without it.
+    """
     times_ns = new["time_ns"].to_numpy()
-    stored_ns = stored["time_ns"].to_numpy()
-    is_unstored = ~_is_in(new, stored, "identity").to_numpy()
-    is_unexpected = form.is_exhaustive(new) & is_unstored & (places_in(proved, times_ns) >= 0)
-    if not is_unexpected.any():
-        return nothing
-    if not replace:
-        raise unexpected_error(form.noun, times_ns[is_unexpected], stored_ns)
-    # A stored row gives way only where it stands alone between two new ones. Elsewhere the file merely lacks it, and
-    # its time would stay proved without it.
     order = np.argsort(times_ns)
-    is_new = np.concatenate(([False], is_unstored[order], [False]))
-    places = times_ns[order].searchsorted(stored_ns)
-    is_unmatched = form.is_exhaustive(stored) & ~_is_in(stored, new, "identity").to_numpy()
+    is_new = np.concatenate(([False], ~matches.is_stored[order], [False]))
+    places = times_ns[order].searchsorted(stored["time_ns"].to_numpy())
+    is_unmatched = (matching_of(kind).is_exhaustive or every_row)(stored) & ~matches.is_offered
     is_alone = np.bincount(places[is_unmatched], minlength=len(is_new))[places] == 1
-    return pa.array(is_unmatched & is_alone & is_new[places] & is_new[places + 1])
+    return is_unmatched & is_alone & is_new[places] & is_new[places + 1]
 
 
 def _series_of(kind: Kind, rows: pa.Table) -> tuple[Any, pa.ChunkedArray]:
     """Return the rows' times to the second, in which sources agree, and their first value."""
-    name = next(column.name for column in own_columns(kind) if pa.types.is_decimal(column.type))
-    return rows["time_ns"].to_numpy() // NANOSECONDS * NANOSECONDS, rows[name]
-
-
-def differing_rows(rows: pa.Table, others: pa.Table) -> pa.ChunkedArray:
-    """Return a mask of the rows whose values differ between two aligned tables. A null is no difference."""
-    names = [column.name for column in rows.schema if pa.types.is_decimal(column.type)]
-    return any_of(pc.not_equal(rows[name], others[name]) for name in ("identity", *names))
-
-
-def _is_numbered_otherwise(new: pa.Table, stored: pa.Table, *, has_twin: pa.ChunkedArray) -> pa.ChunkedArray:
-    """Return a mask of the stored trades that use another id scheme than the file.
-
-    A stored trade that lies within the file's times but is not in the file must have an id within the file's ids.
-    """
-    times, ids = (pc.min_max(new[name]).as_py() for name in ("time_ns", "trade_number"))
-    at = stored["time_ns"]
-    number = stored["trade_number"]
-    is_above = pc.and_(pc.greater(number, ids["max"]), pc.less(at, times["max"]))
-    is_below = pc.and_(pc.less(number, ids["min"]), pc.greater(at, times["min"]))
-    # Made-up numbers follow from times, which another file may round differently.
-    step_ns = max(_time_step_ns(new), _time_step_ns(stored))
-    start_ns = times["min"] // step_ns * step_ns
-    end_ns = times["max"] // step_ns * step_ns + step_ns
-    is_amid = pc.and_(pc.greater_equal(at, start_ns), pc.less(at, end_ns))
-    is_made_up = pc.and_(is_amid, pc.or_(pc.less(number, 0), ids["min"] < 0))
-    is_foreign = pc.and_not(any_of([is_above, is_below, is_made_up]), has_twin)
-    if pc.any(has_twin).as_py():
-        return pc.and_not(is_made_up, has_twin)
-    return pc.and_(is_amid, pc.any(is_foreign, min_count=0))
-
-
-def _time_step_ns(trades: pa.Table) -> int:
-    """Return the unit to which the trades' times are rounded: a second, a millisecond, a microsecond or none."""
-    times_ns = trades["time_ns"].to_numpy()
-    return next(step_ns for step_ns in (NANOSECONDS, 1_000_000, 1_000, 1) if not (times_ns % step_ns).any())
+    return rows["time_ns"].to_numpy() // NANOSECONDS * NANOSECONDS, rows[matching_of(kind).values[0]]
 
 
 def _resolved(
-    new: pa.Table,
-    stored: pa.Table,
-    key: str,
-    *,
-    differs: pa.ChunkedArray,
-    yields: pa.ChunkedArray,
-    is_inside: Any = True,
+    new: pa.Table, stored: pa.Table, matches: Matches, yields: Any, is_inside: Any = True, *, order: str
 ) -> Resolution:
-    stays = pc.invert(yields)
-    taken = new.filter(pc.invert(_is_in(new, stored.filter(stays), key))) if len(stored) else new
-    replaced = _count(yields)
-    kept = _count(pc.and_(differs, stays))
-    added = len(taken) - _count(_is_in(taken, stored, key))
-    counts = Counter({ADDED: added, UNCHANGED: len(new) - len(taken) - kept, REPLACED: replaced, KEPT: kept})
-    if replaced:
-        taken = pa.concat_tables([stored.filter(pc.and_(stays, is_inside)), taken]).sort_by(key)
-    return Resolution(taken, bool(replaced), counts)
+    """Take the new rows that have no twin, or whose twin yields."""
+    is_taken = _is_taken(matches, yields)
+    masks = {
+        ADDED: ~matches.is_stored,
+        UNCHANGED: ~is_taken & ~matches.differs,
+        REPLACED: yields,
+        KEPT: ~is_taken & matches.differs,
+    }
+    taken = new if is_taken.all() else new.filter(is_taken)
+    if yields.any():
+        taken = pa.concat_tables([stored.filter(~yields & is_inside), taken]).sort_by(order)
+    return Resolution(taken, bool(yields.any()), Counter({name: int(mask.sum()) for name, mask in masks.items()}))
 
 
-def _is_in(rows: pa.Table, others: pa.Table, key: str) -> pa.ChunkedArray:
-    return pc.is_in(rows[key], others[key].combine_chunks())
+def _is_taken(matches: Matches, yields: Any) -> Any:
+    # The index -1, of a row without a twin, selects the appended value.
+    return np.append(yields, True)[matches.twins]
 
 
-def _count(mask: pa.ChunkedArray) -> int:
-    return int(pc.sum(mask).as_py() or 0)
+def _of_twins(matches: Matches, mask: Any) -> Any:
+    """Turn a mask of the new rows into one of the stored rows."""
+    found = np.zeros(len(matches.is_offered), bool)
+    found[matches.twins[mask & matches.is_stored]] = True
+    return found
+
+
+def _starts_ns(bars: pa.Table) -> Any:
+    return bars["start"].cast(pa.int64()).to_numpy() * 1_000
 
 
 def _stored_time(rows: pa.Table) -> pa.ChunkedArray:

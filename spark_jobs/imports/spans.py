@@ -29,14 +29,14 @@ def store_spans(
     """Store the spans, after the trades.
 
     Ids prove what lies between the first and the last trade, so the span adds only their own timestamps. Without ids,
-    nothing shows a hole in a file, and only the user or raw messages can state that there is none.
+    nothing shows a hole in a file, and only the user or a capture can state that there is none.
     """
     ids = [number for result in results for number in result.edge_ids]
     files = [one for one in files if one.rows]
     if ids and has_ids(results):
         first = min(files, key=lambda one: one.first_ns)
         last = max(files, key=lambda one: one.last_ns)
-        spans = [(first, Span(first.first_ns, last.last_ns + 1, min(ids), max(ids)))]
+        spans = [(first, Span(first.whole.start_ns, last.whole.end_ns, min(ids), max(ids)))]
     else:
         spans = [(file, Span(file.first_ns, file.last_ns + 1)) for file in files if is_complete]
         spans += [(file, Span(one.start_ns, one.end_ns)) for file in files for one in file.proved]

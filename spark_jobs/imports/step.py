@@ -24,12 +24,13 @@ from relay.files.rows import (
     unique_trades,
 )
 from relay.files.staging import Chunk
-from relay.protocol.kinds.form import SAME_RECORD_NS, identity_of
+from relay.protocol.kinds.matching import matching_of
 from relay.protocol.kinds.registry import KINDS
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
 from relay.tables.bulk import DataFile, SeriesView
+from relay.tables.matching import differing
 from relay.tables.schema import OHLC_COLUMNS, TICKS_COLUMNS
 from spark_jobs.imports.feed_runs import Extent, resolve_runs
 from spark_jobs.imports.resolve import (
@@ -37,7 +38,6 @@ from spark_jobs.imports.resolve import (
     as_bars,
     as_ticks,
     bar_spans,
-    differing_rows,
     resolve_bars,
     resolve_rows,
     resolve_ticks,
@@ -64,7 +64,7 @@ class ImportParameters:
     """What all chunks share. ``period_seconds`` is 0 unless ``kind`` is ``bars``; ``view`` is None in a dry run.
 
     Attributes:
-        proved: by the tables; only of a kind whose rows can contradict it.
+        proved: by the tables, in the files' time; empty if the rows cannot contradict it.
     """
 
     ticker: str
@@ -177,7 +177,7 @@ def _bars(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) -> 
     )
     new = as_bars(finished, ticker=parameters.ticker, period_seconds=period, now_ns=parameters.now_ns)
     stored = parameters.view.read(result.span) if parameters.view else OHLC_COLUMNS.empty_table()
-    return resolve_bars(new, stored, period_seconds=period, replace=parameters.replace)
+    return resolve_bars(new, stored, parameters.proved, period_seconds=period, replace=parameters.replace)
 
 
 def _ticks(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) -> Resolution:
@@ -192,46 +192,43 @@ def _ticks(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) ->
         if parameters.view
         else TICKS_COLUMNS.empty_table()
     )
-    return resolve_ticks(as_ticks(unique, ticker=parameters.ticker), stored, result.span, replace=parameters.replace)
+    new = as_ticks(unique, ticker=parameters.ticker)
+    return resolve_ticks(new, stored, result.span, parameters.proved, replace=parameters.replace)
 
 
 def _feed_rows(parameters: ImportParameters, parts: dict[int, pa.Table], result: ChunkResult) -> Resolution:
-    def stored() -> Iterator[pa.Table]:
+    def stored() -> Iterator[tuple[Range, pa.Table]]:
         if parameters.view is None:
+            yield result.span, kind.storage.columns.empty_table()
             return
         snapshot = parameters.view.snapshot()
         left = result.span
         while left:
             rows, end_ns = snapshot.page(parameters.ticker, left, _PAGE_ROWS)
+            yield Range(left.start_ns, end_ns), rows
             left = Range(end_ns, left.end_ns)
-            yield rows
 
-    storage = KINDS[parameters.kind].storage
-    parts = {source: rows.cast(storage.columns) for source, rows in parts.items()}
+    kind = KINDS[parameters.kind]
+    parts = {source: rows.cast(kind.storage.columns) for source, rows in parts.items()}
     start_ns = result.span.start_ns
     end_ns = result.span.end_ns
     extents = [one for one in parameters.extents if one.span.start_ns < end_ns and start_ns < one.span.end_ns]
-    what = f"{storage.table} of {parameters.ticker}"
-    resolution, result.outcomes = resolve_runs(parts, extents, stored, what=what, replace=parameters.replace)
+    resolution, result.outcomes = resolve_runs(
+        kind, parts, extents, stored, parameters.proved, replace=parameters.replace
+    )
     return resolution
 
 
 def _timed_rows(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) -> Resolution:
     """Resolve rows of a kind without a feed. Such rows are identified by their time."""
     kind = KINDS[parameters.kind]
-    identity = identity_of(kind)
-
-    def identified(table: pa.Table) -> pa.Table:
-        keys = table["number"] if identity is None else pa.array(identity(table), pa.int64())
-        return table.append_column("identity", keys)
-
-    rows = identified(rows.cast(kind.storage.columns)).sort_by("identity")
-    firsts = rows.take(pc.index_in(rows["identity"], rows["identity"].combine_chunks()))
-    doubtful = rows["identity"].filter(differing_rows(rows, firsts)).combine_chunks()
-    is_clash = np.array(pc.is_in(rows["identity"], doubtful))
-    is_first = np.diff(rows["identity"].to_numpy(), prepend=2**63 - 1) != 0
+    matching = matching_of(kind)
+    rows = rows.cast(kind.storage.columns)
+    _, firsts, places = np.unique(matching.keys[0].of(rows).to_numpy(), return_index=True, return_inverse=True)
+    is_clash = np.isin(places, places[differing(kind, rows, rows.take(firsts[places]))])
+    is_first = firsts[places] == np.arange(len(rows))
     unique = rows.filter(is_first & ~is_clash)
-    clashes = rows.filter(is_clash)
+    clashes = rows.filter(is_clash).sort_by("time_ns")
     result.bad_rows = [
         f"{row['imported_from']}: expected one row at {format_ns(row['time_ns'])}, found it twice with other values"
         for row in clashes[:LISTED_MAX].to_pylist()
@@ -243,6 +240,8 @@ def _timed_rows(parameters: ImportParameters, rows: pa.Table, result: ChunkResul
     edges = np.array([result.span.start_ns - 1, *np.sort(unique["time_ns"].to_numpy()), result.span.end_ns])
     for at in np.unique(np.searchsorted(edges, clashes["time_ns"].to_numpy())).tolist():
         result.unsettled.append(Range(int(edges[at - 1]) + 1, int(edges[at])))
-    near = Range(result.span.start_ns - SAME_RECORD_NS, result.span.end_ns + SAME_RECORD_NS)
+    near = Range(result.span.start_ns - matching.near_ns, result.span.end_ns + matching.near_ns)
     stored = parameters.view.read(near) if parameters.view else kind.storage.columns.empty_table()
-    return resolve_rows(kind, unique, identified(stored), result.span, parameters.proved, replace=parameters.replace)
+    return resolve_rows(
+        kind, unique.sort_by("number"), stored, result.span, parameters.proved, replace=parameters.replace
+    )

@@ -8,16 +8,14 @@ import numpy as np
 import pyarrow as pa
 
 from relay.protocol.books.fill import reader_of
+from relay.protocol.kinds.matching import DISORDER_NS
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range, subtract
 from relay.tables.hole_fills import FreeNumbers, book_holes, filled_books
-from relay.tables.matching import match_rows
+from relay.tables.matching import is_well_inside, match_rows
 from relay.tables.series_snapshot import SeriesSnapshot
 
 __all__ = ["lacking_books", "lacking_trades"]
-
-_EDGE_NS = 10**9
-"""The times that two sources give the same trade may differ by this much."""
 
 
 def lacking_books(
@@ -56,18 +54,12 @@ def lacking_trades(
         if start == end:
             continue
         own = rows.slice(start, end - start)
-        near = stored.read(own["ticker"][0].as_py(), Range(within.start_ns - _EDGE_NS, within.end_ns + _EDGE_NS))
-        new, unmatched_ns = _unmatched(own, near)
-        if any(within.start_ns + _EDGE_NS <= time_ns < within.end_ns - _EDGE_NS for time_ns in unmatched_ns):
+        ticker = own["ticker"][0].as_py()
+        near = stored.read(ticker, Range(within.start_ns - DISORDER_NS, within.end_ns + DISORDER_NS))
+        matches = match_rows(TICK, own, near)
+        if (~matches.is_offered & is_well_inside([within], near["time_ns"])).any():
             return None
+        new = own.filter(~matches.is_stored)
         if len(new):
             runs.append(numbers.numbered(new))
     return pa.concat_tables([rows[:0], *runs])
-
-
-def _unmatched(new: pa.Table, stored: pa.Table) -> tuple[pa.Table, list[int]]:
-    """Return the new trades that are not stored, and the times of the stored ones that are not among the new."""
-    if not len(stored):
-        return new, []
-    matches = match_rows(TICK, new, stored)
-    return new.filter(~matches.is_stored), stored["time_ns"].filter(~matches.is_offered).to_pylist()

@@ -7,22 +7,21 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
-import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode, RejectReason
 from relay.protocol.envelope import EnvelopeError
-from relay.protocol.kinds.form import SAME_RECORD_NS, identity_of
 from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.matching import DISORDER_NS, matching_of
 from relay.protocol.kinds.registry import BOOK, KINDS, TICK
 from relay.protocol.ranges import Range, subtract, union
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.v1.market_pb2 import PastRows
 from relay.tables.deleted import deletions, is_being_deleted
 from relay.tables.hole_fills import FreeNumbers
-from relay.tables.other_ids import has_other_ids
+from relay.tables.matching import doubled_trades, match_rows, stored_near
 from relay.tables.series_files import SeriesFiles, SeriesFileWriter
 from spark_jobs.past.decode import Fetched, read_fetched, receipt_of, span_rows
 from spark_jobs.past.holes import lacking_books, lacking_trades
@@ -115,9 +114,9 @@ def _store(
             return _EARLIER_IDS
         at = rows.schema.get_field_index(writer.number)
         rows = rows.set_column(at, rows.schema.field(at), pc.add(rows[writer.number], base))
-        if len(rows) and has_other_ids(writer, rows):
+        if len(rows) and _would_double(rows, writer):
             return _OTHER_IDS
-    rows = _without_imported(rows, KINDS[first.kind], first.ticker, writer)
+    rows = _without_imported(rows, KINDS[first.kind], writer)
     if written.numbers:
         rows = rows.filter(pc.invert(pc.is_in(rows[writer.number], pa.concat_arrays(written.numbers))))
     written.numbers += rows[writer.number].chunks
@@ -147,15 +146,17 @@ def _store_in_holes(
     return None
 
 
-def _without_imported(rows: pa.Table, kind: Kind, ticker: str, writer: SeriesFileWriter) -> pa.Table:
-    """Drop the rows that were already imported from a file, with slightly different times and numbers."""
-    identity = identity_of(kind)
-    if identity is None or not len(rows):
+def _would_double(trades: pa.Table, writer: SeriesFileWriter) -> bool:
+    stored = stored_near(writer.snapshot(TICK.storage), TICK, trades, TICK.storage.number_columns)
+    return bool(doubled_trades(trades, stored, None, disorder_ns=DISORDER_NS).any())
+
+
+def _without_imported(rows: pa.Table, kind: Kind, writer: SeriesFileWriter) -> pa.Table:
+    """Drop the rows that a file has given with slightly other times. The writer drops those with stored numbers."""
+    if not (kind.no_feed and matching_of(kind).near_ns and len(rows)):
         return rows
-    times = pc.min_max(rows["time_ns"]).as_py()
-    near = Range(times["min"] - SAME_RECORD_NS, times["max"] + SAME_RECORD_NS)
-    imported = writer.snapshot(kind.storage).read(ticker, near).filter(pc.field("imported_from").is_valid())
-    return rows.filter(~np.isin(identity(rows), identity(imported)))
+    imported = stored_near(writer.snapshot(kind.storage), kind, rows).filter(pc.field("imported_from").is_valid())
+    return rows.filter(~match_rows(kind, rows, imported).is_stored)
 
 
 def _deleted_since(record: PastRows, writer: SeriesFileWriter) -> list[Range]:

@@ -41,6 +41,7 @@ class ArchiveLake(Lake):
         self.change = None
         self.switches = SWITCHES
         self.faults = ()
+        self.recordings = ()
 
     @property
     def tables(self):
@@ -56,14 +57,15 @@ class ArchiveLake(Lake):
 
     async def _run(self, ticker, request):
         symbol, _, exchange = ticker.rpartition(".")
-        async with SimulatedExchange(clock=lambda: self.now_ns, limits=GENEROUS, faults=self.faults) as server:
-            self.market = server.markets("binance-usdm" if exchange == "BINANCE" else exchange.lower())[symbol]
+        served = {"limits": GENEROUS, "faults": self.faults, "recordings": self.recordings}
+        async with SimulatedExchange(clock=lambda: self.now_ns, **served) as server:
+            self.market = server.markets("binance-usdm" if exchange == "BINANCE" else exchange.lower()).get(symbol)
             self.requests = server.requests
             settings = {"simulation_url": server.url, "public_data": self.switches, "spill_path": self.folder}
             used = bench(exchange, log=self.log, **settings)
-            for source in used.exchange.segments.get(segment_of(ticker), used.exchange).sources[
-                request.historical.kind
-            ]:
+            for source in used.exchange.segments.get(segment_of(ticker), used.exchange).sources.get(
+                request.historical.kind, ()
+            ):
                 if self.change is not None and hasattr(source, "downloads"):
                     source.downloads.get = self._changing(source.downloads.get)
             try:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from functools import partial
 
 from ingestors.engine.feeds.ordering import Rising
-from ingestors.exchanges.binance.archive import BinanceArchive, daily_trades
+from ingestors.engine.values import BARS
+from ingestors.exchanges.binance.archive import BinanceArchive, daily_trades, spot_bars
 from ingestors.exchanges.binance.best_prices import open_best_prices
 from ingestors.exchanges.binance.books import BinanceBookProtocol, BinanceQuoteProtocol, book_sync
 from ingestors.exchanges.binance.errors import DEFAULT_LIMITS, DIALECT
@@ -24,7 +25,8 @@ from ingestors.exchanges.definition import (
     PastSide,
     RestSide,
 )
-from ingestors.exchanges.http import HostClient, transport_for
+from ingestors.exchanges.http import HostClient
+from ingestors.exchanges.past.files.downloads import Downloads
 from ingestors.exchanges.settings import ExchangeConfig
 from relay.config.public_data import switch_advice
 from relay.protocol.settling import SettlingTimes
@@ -50,11 +52,9 @@ def _open_past(context: AdapterContext[BinanceSettings], host: HostClient) -> Pa
     filler = BinanceFiller(host, clock=context.clock, stream=stream)
     if not config.own.archive_url:
         return PastSide(filler, advice=_FILES if _would_help(config, config.own.archive_url) else "")
-    url = config.url("archive_url")
-    transport = context.transport or transport_for(url, config.proxy_url)
-    url = f"{url.rstrip('/')}/data/spot"
-    folder = config.download_folder
-    return PastSide(filler, BinanceArchive(url, transport, stream=stream, folder=folder, counters=context.counters))
+    url = f"{config.url('archive_url').rstrip('/')}/data/spot"
+    downloads = Downloads(config, context.counters, context.transport, has_checksums=True)
+    return PastSide(filler, BinanceArchive(url, downloads, stream=stream))
 
 
 def _would_help(config: ExchangeConfig[BinanceSettings], url: str | None) -> bool:
@@ -116,7 +116,10 @@ DEFINITION = ExchangeDefinition(
     settling=SettlingTimes(300, 60),
     historical_slots=3,
     open_past=_open_past,
-    unlisted_past={"tick": lambda context, _rest: daily_trades(context)},
+    unlisted_past={
+        "tick": lambda context, _rest: daily_trades(context),
+        BARS: lambda context, _rest: spot_bars(context),
+    },
     segments={SEGMENT: USDM},
     segment_of=lambda ticker: SEGMENT if ticker.settle else "",
     best_prices=partial(open_best_prices, "/api/v3/ticker/bookTicker"),

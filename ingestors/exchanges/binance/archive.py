@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import hashlib
-import tempfile
 import zipfile
 import zlib
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence
@@ -12,10 +10,9 @@ from contextlib import asynccontextmanager
 from datetime import UTC, datetime, timedelta
 from importlib import import_module
 from pathlib import Path
-from typing import IO, TYPE_CHECKING
+from typing import TYPE_CHECKING
 from urllib.parse import quote
 
-import httpx
 import structlog
 
 from ingestors.engine.history.values import BarsWanted
@@ -25,13 +22,11 @@ from ingestors.exchanges.binance.rest import INTERVALS, bars_page
 from ingestors.exchanges.binance.settings import BinanceSettings
 from ingestors.exchanges.binance.socket import BinanceStream
 from ingestors.exchanges.definition import AdapterContext
-from ingestors.exchanges.network import USER_AGENT
 from ingestors.exchanges.past.files.downloads import Downloads
-from ingestors.exchanges.past.files.source import HOUR_NS, NEIGHBORS_NS, FileSource, days_of
+from ingestors.exchanges.past.files.source import HOUR_NS, NEIGHBORS_NS, FileSource, days_of, months_of
 from ingestors.exchanges.past.port import PastSource, PastTask
-from ingestors.exchanges.trade_parsing import Scale, ticks_ns
-from relay.errors import PeerError
-from relay.observability import Counters
+from ingestors.exchanges.trade_parsing import ticks_ns
+from relay.errors import PeerError, SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
@@ -41,7 +36,7 @@ from relay.protocol.times import parse_iso_ns
 if TYPE_CHECKING:
     from ingestors.engine.history.past_trades import TradeColumns
 
-__all__ = ["BinanceArchive", "daily_trades"]
+__all__ = ["BinanceArchive", "daily_trades", "monthly_bars", "spot_bars"]
 
 _LOG = structlog.get_logger(__name__)
 _DAY_NS = 86_400 * NANOSECONDS
@@ -49,9 +44,11 @@ _TRADES_MIN_NS = 3_600 * NANOSECONDS
 """For less of a day, the API's pages cost less than the day's file."""
 _FILE_BARS_MIN = 3_000
 """A file takes two requests, and a page of the API holds a thousand bars."""
-_FILE_BYTES_MAX = 32 * 2**30
 _BARS_BYTES_MAX = 64 * 2**20
-_DAMAGE = (zipfile.BadZipFile, zlib.error, EOFError, ValueError, RuntimeError, OSError)
+_FIRST_NS = parse_iso_ns("2017-07-01T00:00:00Z")
+_SINGLE_COLUMNS = "id,price,amount,-,time,buyer_maker,-"
+_AGGREGATED_COLUMNS = "id,price,amount,-,-,time,buyer_maker,-"
+_DAMAGE = (zipfile.BadZipFile, zlib.error, EOFError, ValueError, RuntimeError, OSError, SettingsError, ArchiveError)
 
 
 def daily_trades(context: AdapterContext[BinanceSettings]) -> list[PastSource]:
@@ -72,9 +69,37 @@ def daily_trades(context: AdapterContext[BinanceSettings]) -> list[PastSource]:
         "trades:NumberedTradeFiles",
         Downloads(config, context.counters, context.transport, has_checksums=True),
         files,
-        first_ns=parse_iso_ns("2017-07-01T00:00:00Z"),
+        first_ns=_FIRST_NS,
         delay_ns=12 * HOUR_NS,
         reach_ns=NEIGHBORS_NS,
+        is_newest_first=False,
+    )
+    return [source]
+
+
+def spot_bars(context: AdapterContext[BinanceSettings]) -> list[PastSource]:
+    """Return the source of a spot market's candles that needs no API, if the archive is on."""
+    config = context.config
+    return monthly_bars(context, f"{config.url('archive_url').rstrip('/')}/data/spot") if config.own.archive_url else []
+
+
+def monthly_bars(context: AdapterContext[BinanceSettings], root: str) -> list[PastSource]:
+    """Return the source of the candles below a URL such as ``…/data/spot``."""
+
+    def files(task: PastTask, within: Range) -> Sequence[ArchiveFile]:
+        symbol = quote(task.listing.native_symbol, safe="")
+        interval = INTERVALS[task.period_seconds]
+        name = f"{root}/monthly/klines/{symbol}/{interval}/{symbol}-{interval}"
+        return [ArchiveFile(f"{name}-{day:%Y-%m}.zip", span) for day, span in months_of(within)]
+
+    source = FileSource(
+        BinanceArchive.source,
+        "candles",
+        "bars:BarFiles",
+        Downloads(context.config, context.counters, context.transport, has_checksums=True),
+        files,
+        first_ns=_FIRST_NS,
+        delay_ns=8 * _DAY_NS,
         is_newest_first=False,
     )
     return [source]
@@ -85,19 +110,14 @@ class BinanceArchive:
 
     Args:
         url: of the market's files, such as ``…/data/spot``.
-        folder: holds a file until its checksum is verified and it is read.
     """
 
     source = archive_source("binance")
 
-    def __init__(
-        self, url: str, transport: httpx.AsyncBaseTransport, *, stream: BinanceStream, folder: Path, counters: Counters
-    ) -> None:
+    def __init__(self, url: str, downloads: Downloads, *, stream: BinanceStream) -> None:
         self._url = url
+        self._downloads = downloads
         self._stream = stream
-        self._folder = folder
-        self._counters = counters
-        self._http = httpx.AsyncClient(transport=transport, timeout=30, headers={"User-Agent": USER_AGENT})
 
     def trade_files(self, listing: Listing, within: Range, *, now_ns: int) -> Sequence[ArchiveFile]:
         symbol = quote(listing.native_symbol, safe="")
@@ -110,9 +130,10 @@ class BinanceArchive:
 
     async def trades(self, listing: Listing, file: ArchiveFile) -> AsyncGenerator[TradeColumns, None]:
         # pyarrow takes a third of a second to load, and this loop carries the live ticks.
-        reader = await asyncio.to_thread(import_module, "ingestors.exchanges.binance.archive_trades")
-        async with self.opened(file) as text:
-            blocks = reader.read_trades(text, is_aggregated=self._stream != "trade", scale=Scale.of(listing))
+        reader = await asyncio.to_thread(import_module, "ingestors.exchanges.past.files.trades")
+        columns = _SINGLE_COLUMNS if self._stream == "trade" else _AGGREGATED_COLUMNS
+        async with self.downloaded(file) as path:
+            blocks = reader.runs_in_file_order(path, listing, columns)
             while (block := await asyncio.to_thread(next, blocks, None)) is not None:
                 for run in block:
                     yield run
@@ -124,55 +145,28 @@ class BinanceArchive:
         end_ns = (now_ns // _DAY_NS - 1) * _DAY_NS
         [file] = self.trade_files(listing, Range(end_ns - _DAY_NS, end_ns), now_ns=now_ns)
         try:
-            async for _ in self._chunks(f"{self._url}/{file.path}.CHECKSUM", 1_000):
-                pass
-        except (httpx.HTTPError, ValueError) as error:
+            await self._downloads.head(f"{self._url}/{file.path}.CHECKSUM")
+        except (ArchiveError, PeerError) as error:
             raise PeerError(f"expected {file.path} in the archive, got {error!r}", code=ErrorCode.NO_DATA) from error
         return file.path.rpartition("/")[2]
 
-    async def close(self) -> None:
-        await self._http.aclose()
-
     @asynccontextmanager
-    async def opened(self, file: ArchiveFile) -> AsyncIterator[IO[bytes]]:
-        """Download and verify a file, and open its text.
+    async def downloaded(self, file: ArchiveFile) -> AsyncIterator[Path]:
+        """Download and verify a file.
 
         Raises:
-            ArchiveError: also for damage that is found while the text is read.
+            ArchiveError: also for damage that is found while it is read, and if the host fails.
         """
+        url = f"{self._url}/{file.path}"
         try:
-            self._folder.mkdir(parents=True, exist_ok=True)
-            with tempfile.TemporaryFile(dir=self._folder) as packed:
-                await self._download(f"{self._url}/{file.path}", packed)
-                with zipfile.ZipFile(packed) as content:
-                    [name] = content.namelist()
-                    with content.open(name) as text:
-                        yield text
-            self._counters.add("archive.files")
-        except (httpx.HTTPError, *_DAMAGE) as error:
-            self._counters.add("archive.files_failed")
+            download = await self._downloads.get(url)
+            # A month of trades takes gigabytes, and is read only once.
+            self._downloads.forget(url)
+            yield download.path
+        except (PeerError, *_DAMAGE) as error:
+            self._downloads.on_damaged(url)
             _LOG.warning("archive_file_skipped", file=file.path, reason=str(error)[:200])
             raise ArchiveError(f"{file.path}: {error}") from error
-
-    async def _download(self, url: str, target: IO[bytes]) -> None:
-        stated = bytearray()
-        digest = hashlib.sha256()
-        async for chunk in self._chunks(f"{url}.CHECKSUM", 1_000):
-            stated += chunk
-        async for chunk in self._chunks(url, _FILE_BYTES_MAX):
-            await asyncio.to_thread(digest.update, chunk)
-            await asyncio.to_thread(target.write, chunk)
-        if not stated.lower().startswith(digest.hexdigest().encode()):
-            raise ValueError("its checksum differs")
-
-    async def _chunks(self, url: str, bytes_max: int) -> AsyncIterator[bytes]:
-        async with self._http.stream("GET", url) as response:
-            if response.status_code != 200:
-                raise ValueError(f"HTTP {response.status_code}")
-            async for chunk in response.aiter_bytes(2**20):
-                if (bytes_max := bytes_max - len(chunk)) < 0:
-                    raise ValueError("it is too large")
-                yield chunk
 
 
 class _Bars:
@@ -217,15 +211,18 @@ class _Bars:
 
     async def _read(self, file: ArchiveFile) -> None:
         try:
-            async with self._archive.opened(file) as text:
-                self._rows = await asyncio.to_thread(_rows_by_start, text)
+            async with self._archive.downloaded(file) as path:
+                self._rows = await asyncio.to_thread(_rows_by_start, path)
                 self._failures = 0
         except ArchiveError:
             self._failures += 1
 
 
-def _rows_by_start(text: IO[bytes]) -> dict[int, bytes]:
-    content = text.read(_BARS_BYTES_MAX)
+def _rows_by_start(path: Path) -> dict[int, bytes]:
+    with zipfile.ZipFile(path) as packed:
+        [name] = packed.namelist()
+        with packed.open(name) as text:
+            content = text.read(_BARS_BYTES_MAX)
     if len(content) == _BARS_BYTES_MAX:
         raise ValueError("it is too large")
     lines = [line for line in content.splitlines() if line[:1].isdigit()]

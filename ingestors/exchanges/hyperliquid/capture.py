@@ -30,7 +30,10 @@ class _Hyperliquid(CapturedConnection):
         return f"{symbol.upper()}{'' if '/' in symbol else '/USDC:USDC'}.HYPERLIQUID"
 
     def on_message(self, text: bytes, received_ns: int) -> Iterable[tuple[str, FeedEvent]]:
-        found = _CHANNELS.get(head_text(text, b"channel"))
+        channel = head_text(text, b"channel")
+        # Only its acknowledgement shows that a message repeats recent trades.
+        is_of_trades = channel == "subscriptionResponse" and head_text(text, b"type") == "trades"
+        found = _CHANNELS.get("trades" if is_of_trades else channel)
         return self.parsed(*found, [head_text(text, b"coin")], text, received_ns) if found else ()
 
 

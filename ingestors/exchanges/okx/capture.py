@@ -10,10 +10,11 @@ from itertools import zip_longest
 
 import msgspec
 
-from ingestors.engine.feeds.ordering import Latest
+from ingestors.engine.feeds.ordering import Distinct, Latest, Merged
 from ingestors.engine.feeds.values import BookChange, FeedEvent
 from ingestors.exchanges.capture import CapturedConnection
-from ingestors.exchanges.okx.socket import OkxBooks, OkxMessage, OkxQuotes, OkxTrades
+from ingestors.exchanges.okx.derivatives import OkxDerivatives, OkxLiquidations
+from ingestors.exchanges.okx.socket import OkxBooks, OkxMessage, OkxProtocol, OkxQuotes, OkxTrades
 from ingestors.exchanges.trade_parsing import Scale, head_text
 from relay.protocol.books.levels import PriceLevels
 from relay.protocol.contracts import AmountUnit, is_contract
@@ -22,6 +23,7 @@ from relay.protocol.scaled import from_scaled, parse_number, plain_text
 __all__ = ["CONNECTION"]
 
 _AGGREGATED = re.compile(rb'"count":"(?!1")')
+_CONTRACTS = re.compile(rb'"instId"\s*:\s*"(\w+-\w+-(?:SWAP|\d{6}))"')
 
 
 class _OldTrades(OkxTrades):
@@ -71,10 +73,14 @@ _CHANNELS = {
     "books": ("book", _AnyBooks),
     "bbo-tbt": ("quote", OkxQuotes),
 }
+_CONTRACT_CHANNELS: dict[str, tuple[str, type[OkxProtocol]]] = {
+    **dict.fromkeys(("mark-price", "index-tickers", "open-interest", "funding-rate"), ("derivative", OkxDerivatives)),
+    "liquidation-orders": ("liquidation", OkxLiquidations),
+}
 
 
 class _Okx(CapturedConnection):
-    sequencers = {"quote": Latest}  # noqa: RUF012 - the base class declares it
+    sequencers = {"quote": Latest, "derivative": Merged, "liquidation": Distinct}  # noqa: RUF012 - the base class declares it
 
     def ticker_of(self, symbol: str) -> str:
         base, quote, *rest = symbol.split("-")
@@ -94,7 +100,14 @@ class _Okx(CapturedConnection):
         return ()
 
     def on_message(self, text: bytes, received_ns: int) -> Iterable[tuple[str, FeedEvent]]:
-        if (found := _CHANNELS.get(head_text(text, b"channel"))) is None or head_text(text, b"event"):
+        if head_text(text, b"event"):
+            return ()
+        channel = head_text(text, b"channel")
+        # Old messages of funding have no time.
+        if channel in _CONTRACT_CHANNELS and b'"ts"' in text:
+            kind, protocol = _CONTRACT_CHANNELS[channel]
+            return self.parsed(kind, protocol, [name.decode() for name in _CONTRACTS.findall(text)], text, received_ns)
+        if (found := _CHANNELS.get(channel)) is None:
             return ()
         if found[1] is _OldTrades and _AGGREGATED.search(text):
             raise ValueError("expected single trades, got aggregated ones; capture the channel trades-all")

@@ -50,6 +50,7 @@ class PastTask:
         emit: writes a record to the log. The source sets its rows, its spans and its ``source``.
         is_estimate: the plan will not be run.
         trade: a stored trade, with whose id the fetched ones must fit.
+        period_seconds: of the candles that a source of bars is asked for.
     """
 
     exchange: _Exchange
@@ -58,6 +59,7 @@ class PastTask:
     emit: Callable[[PastRows], Awaitable[None]]
     is_estimate: bool = False
     trade: TradeReference | None = None
+    period_seconds: int = 0
 
 
 class Lack(NamedTuple):
@@ -98,6 +100,10 @@ class PastSource(Protocol):
 @runtime_checkable
 class ArchiveSource(Protocol):
     """A source that may keep a market after its exchange has stopped listing it."""
+
+    @property
+    def is_archive(self) -> bool:
+        """False for an exchange's usual API, which drops such markets."""
 
     async def for_unlisted(self, task: PastTask, ranges: Sequence[Range]) -> PastSource | None:
         """Return the source of such a market, which expects no help from an API; None if it has nothing of it."""

@@ -40,16 +40,17 @@ class PastSide(NamedTuple):
         plan: PastPlan = await module.TradesFetch(self, task).plan(ranges)
         return plan
 
+    @property
+    def is_archive(self) -> bool:
+        """See :class:`~ingestors.exchanges.past.port.ArchiveSource`."""
+        return self.source != API
+
     async def for_unlisted(self, task: PastTask, _ranges: Sequence[Range]) -> PastSide | None:
-        """See :class:`~ingestors.exchanges.past.port.ArchiveSource`. The exchange's usual API is none."""
-        if self.source == API:
-            return None
+        """See :class:`~ingestors.exchanges.past.port.ArchiveSource`."""
         newest = await task.ask(partial(self.trades.newest, task.listing))
         return None if newest is None else self
 
     async def close(self) -> None:
-        """Close the archive's and the API's own connections."""
-        if self.archive is not None:
-            await self.archive.close()
+        """Close the API's own connections."""
         if self.host is not None:
             await self.host.close()

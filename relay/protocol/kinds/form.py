@@ -16,20 +16,16 @@ from relay.protocol.kinds.kind import Kind, time_number
 from relay.protocol.kinds.storage import LOG_POSITION, SOURCE_COLUMNS
 
 __all__ = [
-    "SAME_RECORD_NS",
     "Cell",
     "Columns",
     "FileForm",
     "Role",
     "forms_of",
-    "identity_of",
     "own_columns",
     "stored_roles",
 ]
 
 Columns = dict[str, pa.Array]
-SAME_RECORD_NS = 60 * 10**9
-"""Two sources may give one record times that differ by this much, where a form has an ``identity``."""
 _COMMON = {"ticker", "number", "time", "time_ns", "received_ns"}
 _COMMON |= {column.name for column in (*LOG_POSITION, *SOURCE_COLUMNS)}
 
@@ -96,11 +92,8 @@ class FileForm:
         silence_ns: of a kind with a feed, the longest time without a row that still counts as complete; 0 for any.
         distance_ns, if_denser: rows that are mostly closer than this are probably of that other kind.
         number: of a kind without a feed, returns the numbers of table rows.
-        identity: returns keys that are equal for one record in two sources; None if its number is.
         proved: returns the starts and ends of the time that ascending table rows prove. Its second argument is
             whether the user states that no row is missing between them.
-        is_exhaustive: returns which table rows are of a sort that proved time has all of, so that a further one
-            contradicts it. None if proved time may get more rows, as it may get finer samples.
     """
 
     noun: str
@@ -119,9 +112,7 @@ class FileForm:
     distance_ns: int = 0
     if_denser: str = ""
     number: Callable[[pa.Table], Any] = _numbered_by_time
-    identity: Callable[[pa.Table], Any] | None = None
     proved: Callable[[pa.Table, bool], tuple[Any, Any]] | None = None
-    is_exhaustive: Callable[[pa.Table], Any] | None = None
 
 
 def own_columns(kind: Kind) -> list[pa.Field]:
@@ -143,11 +134,6 @@ def forms_of(kind: Kind) -> tuple[FileForm, ...]:
     roles = stored_roles(own_columns(kind))
     marks = " ".join(role.name.replace("_", "").lower() for role in roles)
     return (FileForm(kind.storage.table.replace("_", " "), roles, marks),)
-
-
-def identity_of(kind: Kind) -> Callable[[pa.Table], Any] | None:
-    """Return what matches the table rows of two sources; None if their numbers do."""
-    return forms_of(kind)[0].identity if kind.no_feed else None
 
 
 def _cell_of(stored: pa.DataType) -> Cell:

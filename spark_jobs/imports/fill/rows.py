@@ -9,23 +9,19 @@ import numpy as np
 import pyarrow as pa
 
 from relay.protocol.id_series import SERIES_STEP, exchange_id, series_base, series_base_between
-from relay.protocol.kinds.form import SAME_RECORD_NS
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import QUOTE, TICK
-from relay.protocol.periods import NANOSECONDS
+from relay.protocol.kinds.matching import DISORDER_NS, SAME_RECORD_NS
+from relay.protocol.kinds.registry import TICK
+from relay.protocol.kinds.tick.matching import has_exchange_ids, is_local
 from relay.protocol.ranges import Range, union
 from relay.protocol.times import format_ns
 from relay.tables.hole_fills import FreeNumbers
-from relay.tables.matching import Matches, has_exchange_ids, is_local, match_rows, places_in
+from relay.tables.matching import Matches, match_rows, places_in
 from spark_jobs.imports.fill.task import FillTask, UnfitError
 
 __all__ = ["RowFill"]
 
 _PAGE_ROWS = 200_000
-_NEAR_NS = max(SAME_RECORD_NS, 60 * NANOSECONDS)
-"""The times that two sources give the same row may differ by this much."""
-_DISORDER_NS = NANOSECONDS
-"""A trade with a missing id may lie so far outside the time between its neighbors."""
 _OTHER_IDS = "as of aggregated trades, another listing or a wrong --timezone"
 
 
@@ -46,7 +42,7 @@ class RowFill:
         self._free = FreeNumbers(self._stored, self._ticker, self._number)
         self._bases: dict[int, int] = {}
         self._shared = task.shared
-        self._widened = union(Range(one.start_ns - _DISORDER_NS, one.end_ns + _DISORDER_NS) for one in task.missing)
+        self._widened = union(Range(one.start_ns - DISORDER_NS, one.end_ns + DISORDER_NS) for one in task.missing)
         self._agreed = 0
         self.filled = task.fillable
 
@@ -67,7 +63,7 @@ class RowFill:
             raise UnfitError(f"expected some trades in common in the time that both claim, found none, {_OTHER_IDS}")
 
     def _lacking(self, page: Range) -> pa.Table:
-        near = Range(max(0, page.start_ns - _NEAR_NS), page.end_ns + _NEAR_NS)
+        near = Range(max(0, page.start_ns - SAME_RECORD_NS), page.end_ns + SAME_RECORD_NS)
         offered = self._source.read(self._ticker, near)
         stored = self._stored.read(self._ticker, near)
         is_numbered = np.zeros(len(offered), bool)
@@ -89,7 +85,7 @@ class RowFill:
 
         found = {"rows with other values": times[matches.differs & (places_in([page], times) == 0)]}
         # Two connections need not get the same updates of a state.
-        if not (self._kind.has_state or self._kind is QUOTE):
+        if not self._kind.has_state:
             found["rows that only the source has"] = times[is_shared(times) & ~matches.is_stored & ~is_taken]
             found["rows that only the tables have"] = stored_times[is_shared(stored_times) & ~matches.is_offered]
         for what, some in found.items():

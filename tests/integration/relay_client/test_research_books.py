@@ -1,6 +1,7 @@
 """Samples of books, the cost of orders and past market lists, against plain loops over a truth that has holes."""
 
 import asyncio
+import json
 import random
 from decimal import Decimal
 from fractions import Fraction
@@ -18,6 +19,7 @@ from relay.reader.policy import ReadPolicy
 from relay.tables.reader import open_tables
 from relay_client import AsyncClient
 from relay_client.history import book_flows, book_samples
+from spark_jobs.imports.job import ImportRequest, import_files
 from tests.support.books import levels_of
 from tests.support.client_world import ready_world
 from tests.support.reader import running_reader
@@ -254,3 +256,30 @@ def test_past_markets_are_narrowed_to_a_users_ticker_list(world):
     ReadPolicy().check(Caller("ann", User(mark="a" * 15, roles=["read"], tickers=["OLD/*"])), request, 0)
     found = open_tables(world.tables).markets_at(request.start, allowed=request.allowed)
     assert {one.market_id for one in found} == {"OLD/USDT.BINANCE"}
+
+
+def test_a_book_of_okxs_capture_has_the_unit_that_the_capture_states(world, client, tmp_path):
+    ticker = "D/USD:D.OKX"
+    second = START_NS // 10**9
+    contract = {"instId": "D-USD-SWAP", "instType": "SWAP", "ctVal": "10", "ctValCcy": "USD"}
+    trade = {"instId": "D-USD-SWAP", "tradeId": "7", "px": "5", "sz": "3", "side": "buy", "ts": str(second * 1_000)}
+    book = {
+        "bids": [["4", "2", "0", "1"]],
+        "asks": [["5", "2", "0", "1"]],
+        "ts": trade["ts"],
+        "seqId": 1,
+        "prevSeqId": -1,
+    }
+    messages = [
+        {"arg": {"channel": "books", "instId": "D-USD-SWAP"}, "action": "snapshot", "data": [book]},
+        {"arg": {"channel": "trades-all", "instId": "D-USD-SWAP"}, "data": [trade]},
+    ]
+    lines = [
+        f"wss://ws.okx.com/ws/v5/public <-> {second}",
+        f"https://www.okx.com/api/v5/public/instruments -> {second}: {json.dumps({'data': [contract]})}",
+        *(f"{second}.1: {json.dumps(one)}" for one in messages),
+    ]
+    (tmp_path / "capture").write_text("\n".join(lines))
+    import_files(ImportRequest([tmp_path / "capture"], None), world.tables)
+    assert str(client.book(ticker, at=second * 10**9, unit="ns").amount_unit) == "10 USD"
+    assert client.amount_unit(UNSIZED) is None

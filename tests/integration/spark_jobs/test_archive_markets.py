@@ -1,26 +1,34 @@
 """Fetches from files that are named and filled as the real archives' are: holes, placeholders, chains, old markets."""
 
+import asyncio
 import gzip
 import hashlib
 import io
 import json
 import tarfile
+from decimal import Decimal
 
 import httpx
 import pytest
 
+from ingestors.exchanges.deribit.stand_in.rest import DeribitRest
 from ingestors.exchanges.past.contract_rows import open_interest, read_page
 from ingestors.exchanges.past.files.downloads import Downloads
+from ingestors.simulation import archive_files
+from ingestors.simulation.answers import json_answer
 from ingestors.simulation.archive_files import zipped
+from ingestors.simulation.replay import TradeRow, replayed_trades
 from ingestors.simulation.server import SimulatedExchange
 from relay.protocol.ranges import Range
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.times import parse_iso_ns
 from relay.protocol.v1.work_pb2 import DataRequest
 from spark_jobs.imports.job import ImportRequest, run_import
+from spark_jobs.run import STREAMING_JOBS
 from tests.support.archives import DAY, NOW, SWITCHES, ArchiveLake, S
-from tests.support.ingestors import bench
+from tests.support.ingestors import batches, bench, covered, history_request, new_log, rows
 from tests.support.simulated import GENEROUS
+from tests.support.stream_jobs import DrivenJob
 
 START = parse_iso_ns("2025-07-04T00:00:00Z")
 START_MS = START // 10**6
@@ -171,3 +179,106 @@ def test_okxs_futures_are_taken_from_the_files_of_their_family(lake):
     assert [lake.rows(one, "book")["bid_prices"][0].as_py() for one in (ticker, other)] == [[90], [80]]
     absent = lake.fetch_missing("BTC/USDT:USDT-260327.OKX", "book", minute, stores=False)
     assert (absent.rows, "only other futures" in absent.message) == (0, True)
+
+
+def test_an_x_perp_is_taken_from_the_files_of_its_family(lake):
+    rows = (f"GONE-USD_UM_XPERP-310404,{n + 1},buy,90,1,{ms}" for n, ms in enumerate(TIMES_MS))
+    lake.publish("GONE-USD_UM_XPERP-futureschain-trades-2025-07-04.zip", OKX_HEAD, *rows)
+    # Only a file that was found leads to this question.
+    assert "--volume-unit" in lake.fetch_missing("GONE/USD:USD-310404.OKX", "tick", HOURS, stores=False).message
+
+
+def test_the_stand_in_of_okx_serves_its_futures_in_the_files_of_their_family(tmp_path):
+    lake = ArchiveLake(tmp_path)
+    prices = {"BTC/USDT:USDT-260327.OKX": 70, "BTC/USDT:USDT-260626.OKX": 90}
+    lake.recordings = [traded(ticker, price) for ticker, price in prices.items()]
+    names = []
+    lake.change = lambda name, packed: names.append(name) or packed
+    for ticker, price in prices.items():
+        assert lake.fetch_missing(ticker, "tick", HOURS).message == ""
+        assert lake.rows(ticker, "tick")["price"].to_pylist() == [price] * 240
+    assert set(names) == {"BTC-USDT-futureschain-trades-2025-07-04.zip"}
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(archive_files, "_DETAILED_NS", S)
+        patch.setattr(archive_files, "_SUMMED_NS", DAY // 4)
+        assert lake.fetch_missing(ticker, "book", HOURS).message == ""
+    assert names[-1] == "BTC-USDT-futureschain-L2orderbook-400lv-2025-07-04.tar.gz"
+    assert 80 < lake.rows(ticker, "book")["bid_prices"][0][0].as_py() < 100
+
+
+def traded(ticker, price):
+    """A replayed market with a trade every minute."""
+    rows = [TradeRow(n + 1, ms * 10**6, Decimal(price), Decimal(10), True) for n, ms in enumerate(TIMES_MS)]
+    return replayed_trades(parse_ticker(ticker), rows)
+
+
+def test_deribits_history_host_serves_the_trades_and_bars_of_an_expired_future(tmp_path):
+    ticker = "BTC/USD:BTC-250725.DERIBIT"
+    lake = ArchiveLake(tmp_path)
+    lake.recordings = [traded(ticker, 90)]
+    listed = DeribitRest._instruments
+
+    def unexpired(self, call):
+        answer = json.loads(listed(self, call).body)
+        return json_answer(
+            answer | {"result": [one for one in answer["result"] if "JUL" not in one["instrument_name"]]}
+        )
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(DeribitRest, "_instruments", unexpired)
+        assert lake.fetch_missing(ticker, "tick", HOURS).message == ""
+        result, bars = fetch_bars(lake, ticker, HOURS, 3_600)
+        absent = lake.fetch_missing("BTC/USD:BTC-250726.DERIBIT", "tick", HOURS, stores=False)
+        lake.switches = ()
+        off, _ = fetch_bars(lake, ticker, HOURS, 3_600)
+    assert lake.rows(ticker, "tick")["quote_amount"].to_pylist() == [10] * 240
+    assert lake.proved_of(ticker, "tick") == [HOURS]
+    assert (result.code, [(one.volume, one.quote_volume) for one in rows(bars)]) == ("", [("600", "600")] * 4)
+    assert (absent.code, off.code) == ("UNKNOWN_SYMBOL", "UNKNOWN_SYMBOL")
+
+
+def fetch_bars(lake, ticker, span, period_seconds, **options):
+    """Return the job's result and its batches."""
+    log = lake.log
+    lake.log = new_log()
+    result = asyncio.run(lake._run(ticker, history_request(ticker, span, period_seconds=period_seconds, **options)))
+    found = batches(lake.log)
+    lake.log = log
+    return result, found
+
+
+@pytest.mark.parametrize("ticker", ["GONE/USDT.BINANCE", "GONE/USDT:USDT.BINANCE"])
+def test_the_bars_of_a_delisted_market_come_from_the_archives_candles(lake, ticker):
+    hours = [n for n in range(12) if n != 7]
+    lines = (f"{START_MS + n * 3_600_000},{50 + n},70,40,60,2,0,110,5,0.5,27,0" for n in hours)
+    lake.publish("GONEUSDT-1h-2025-07.zip", *lines)
+    result, found = fetch_bars(lake, ticker, HOURS, 3_600)
+    assert (result.success, result.code, covered(found)) == (True, "", [HOURS])
+    values = [(one.open, one.volume, one.quote_volume, one.sell_volume, one.trades) for one in rows(found)]
+    assert values == [(50 + n, "2", "110", "1.5", 5) for n in range(2, 6)]
+    assert {one.archive for one in found if one.rows} == {"archive:binance"}
+
+    # The API has no period of three hours. The one with a hole stays missing, like the time after the last bar.
+    result, found = fetch_bars(lake, ticker, Range(START, START + DAY), 3 * 3_600)
+    assert (result.success, result.code, "does not prove the candles" in result.message) == (True, "NO_DATA", True)
+    assert [(one.open, one.volume) for one in rows(found)] == [(50, "6"), (53, "6"), (59, "6")]
+    assert covered(found) == [Range(START, START + DAY // 4), Range(START + 9 * 3_600 * S, START + DAY // 2)]
+
+    result, found = fetch_bars(lake, ticker, HOURS, 3_600, limit=2)
+    assert (result.code, result.rows) == ("", 2)
+    result, _ = fetch_bars(lake, ticker.replace("GONE", "GNOE"), HOURS, 3_600)
+    assert (result.success, result.code) == (False, "UNKNOWN_SYMBOL")
+
+
+def test_without_candles_in_the_archive_the_bars_are_made_of_its_trades_and_stored(lake):
+    ticker = "GONE/USDT:USDT.BYBIT"
+    lines = (f"{ms},GONEUSDT,{'Buy' if n % 3 else 'Sell'},2,{50 + n},a-{n}" for n, ms in enumerate(TIMES_MS))
+    lake.publish("GONEUSDT2025-07-04.csv.gz", "timestamp,symbol,side,size,price,trdMatchID", *lines)
+    request = history_request(ticker, Range(START, START + 2 * DAY), period_seconds=3_600)
+    result = asyncio.run(lake._run(ticker, request))
+    assert (result.rows, "has no file GONEUSDT2025-07-05.csv.gz" in result.message) == (15, True)
+    DrivenJob(lambda: STREAMING_JOBS["history"](lake.context())).turn()
+    names = ["open", "close", "volume", "sell_volume", "trades", "first_trade_id"]
+    bars = lake.tables.read_bars(ticker, 3_600, within=HOURS).select(names).to_pylist()
+    assert [tuple(one.values()) for one in bars] == [(50 + n, 109 + n, 120, 40, 60, None) for n in range(120, 360, 60)]
+    assert lake.tables.coverage(ticker, 3_600, within=Range(START, START + 2 * DAY)) == [Range(START, START + DAY)]

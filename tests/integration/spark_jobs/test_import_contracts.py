@@ -107,7 +107,7 @@ def test_a_captures_market_list_gives_its_contracts_their_size(lake, recorded_da
         ("hyperliquid,BTC", "BTC/USDC:USDC.HYPERLIQUID", [2**50 - 1, 7, 10**15, 99]),
     ],
 )
-def test_an_import_over_locally_numbered_trades_is_refused_or_replaces_them(lake, market, ticker, ids):
+def test_an_import_over_locally_numbered_trades_adds_the_others_or_replaces_them(lake, market, ticker, ids):
     path = written(lake, "a.csv", TRADES, market, *(f"{one},buy,{100 + at},1" for at, one in enumerate(ids)))
     options = ["--ticker", ticker, "--symbol", market.partition(",")[2]]
     # The feed has recorded the second and the third trade.
@@ -118,9 +118,12 @@ def test_an_import_over_locally_numbered_trades_is_refused_or_replaces_them(lake
     writer.commit(
         view, view.write(as_ticks(rows.append_column("imported_from", pa.nulls(2, pa.string())), ticker=ticker))
     )
+    others = written(lake, "b.csv", TRADES, market, *(f"{one}0,buy,{200 + at},1" for at, one in enumerate(ids)))
     with pytest.raises(SettingsError, match="which the import would double; pass --replace"):
-        lake.load(path, *options)
-    assert values(lake, TICK, ticker, "price") == [(101,), (102,)]
+        lake.load(others, *options)
+    lake.load(path, *options)
+    found = values(lake, TICK, ticker, "price", "trade_number")
+    assert [(price, number < 0) for price, number in found] == [(100, True), (101, False), (102, False), (103, True)]
     for more in (["--replace"], []):
         lake.load(path, *options, *more)
         found = values(lake, TICK, ticker, "price", "trade_number")

@@ -4,6 +4,7 @@ import gzip
 import json
 from decimal import Decimal
 
+import pandas as pd
 import pytest
 
 from ingestors.exchanges.derivatives import make_derivative
@@ -12,6 +13,7 @@ from relay.protocol.kinds.registry import BOOK, FUNDING, OPEN_INTEREST, TICK
 from relay.protocol.ranges import Range
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.venues import own_symbols
+from relay.tables.reader import open_tables
 from spark_jobs.imports.job import ImportRequest, import_files, run_import
 from tests.integration.spark_jobs.test_import_books import PERPETUAL, Lake
 from tests.integration.spark_jobs.test_import_kinds import LEVELS, missing, saved
@@ -254,3 +256,96 @@ def test_a_stablecoins_bars_are_not_taken_for_those_of_another_time_zone(lake):
 )
 def test_a_mistyped_contract_does_not_get_anothers_name(ticker, symbols):
     assert list(own_symbols(parse_ticker(ticker))) == symbols
+
+
+def bybit_trades(lake, numbers):
+    """Two trades share each millisecond, and the file has tenths of it."""
+    head = "timestamp,symbol,side,size,price,trdMatchID"
+    rows = (f"{T // 1_000 + n // 2}.001{n % 2 * 4},BTCUSDT,Buy,1,{50 + n},a-{n}" for n in numbers)
+    return saved(lake, "a.csv", "\n".join([head, *rows, ""]))
+
+
+def test_a_file_extends_an_older_releases_import_with_finer_times(lake, monkeypatch):
+    with monkeypatch.context() as older:
+        older.setattr("spark_jobs.imports.intake.has_finer_times", lambda *_: False)
+        lake.load(bybit_trades(lake, range(3, 9)), "--ticker", BYBIT)
+    report = lake.load(bybit_trades(lake, range(20)), "--ticker", BYBIT)
+    assert (report["added"], report["unchanged"]) == (14, 6)
+    assert sorted(lake.rows(TICK, BYBIT)["price"].to_pylist()) == list(range(50, 70))
+
+
+def test_files_that_are_cut_inside_a_millisecond_give_each_trade_once(lake):
+    for numbers in (range(5), range(5, 9), range(2, 12)):
+        lake.load(bybit_trades(lake, numbers), "--ticker", BYBIT)
+    rows = lake.rows(TICK, BYBIT)
+    assert rows["price"].to_pylist() == list(range(50, 62))
+    assert len(set(rows["trade_number"].to_pylist())) == 12
+    with pytest.raises(SettingsError, match="would double"):
+        lake.load(bybit_trades(lake, [0, 1, 10, 11, 12]), "--ticker", BYBIT)
+
+
+@pytest.mark.parametrize(
+    ("name", "head", "cells", "noun"),
+    [
+        ("trades.csv", "price,amount,side", "5,1,buy", "trades"),
+        ("liquidations.csv", "price,amount,side", "5,1,buy", "liquidations"),
+        ("quotes.csv", "bid_price,bid_amount,ask_price,ask_amount", "5,1,6,1", "quotes"),
+        ("bars.csv", "open,high,low,close,volume", "5,5,5,5,1", "bars"),
+    ],
+)
+def test_rows_in_time_that_is_proved_to_have_none_are_refused(lake, name, head, cells, noun):
+    def load(minutes, *options):
+        text = table(f"time,{head}", lambda n: f"{T + 60_000 * minutes[n]},{cells}", len(minutes))
+        return lake.load(saved(lake, name, text), "--ticker", PERPETUAL, *options)
+
+    # No silence is too long for liquidations.
+    load([0, 1, 2, 200], *([] if noun == "liquidations" else ["--complete"]))
+    with pytest.raises(SettingsError, match=f"no other {noun} in time that the tables prove.*--timezone.*--fill"):
+        load([60, 61, 62])
+    assert load([60, 61, 62], "--replace")["added"] == 3
+
+
+def test_liquidations_that_another_route_has_stored_are_recognized(lake):
+    def load(head, cells):
+        text = table(f"time,price,amount,side{head}", lambda n: f"{T + n},5,{n + 1},buy{cells}")
+        return lake.load(saved(lake, "liquidations.csv", text), "--ticker", PERPETUAL)
+
+    load(",is_sample,local_timestamp", f",false,{T + 50}")
+    report = load("", "")
+    assert (report["added"], report["unchanged"]) == (0, 4)
+
+
+def test_a_capture_proves_its_trades_without_ids_except_in_a_silence(lake):
+    lines = [f"wss://stream.bybit.com/v5/public/linear <-> {T // 1_000}"]
+    for second in (0, 1, 2, 30, 31, 32):
+        trade = {"T": T + 1_000 * second, "s": "BTCUSDT", "S": "Buy", "v": "1", "p": "7", "i": f"a-{second}"}
+        lines.append(f"{T // 1_000 + second}.1: {json.dumps({'topic': 'publicTrade.BTCUSDT', 'data': [trade]})}")
+    outcome = import_files(ImportRequest([saved(lake, "capture", "\n".join(lines))], None), lake.settings)
+    assert outcome.counts[BYBIT] == {"tick silences of over 10 s, stored as gaps": 1}
+    [series] = open_tables(lake.settings).inventory(BYBIT)
+    assert list(series.covered) == [Range(T * 10**6 + first * S + 1, T * 10**6 + (first + 2) * S) for first in (0, 30)]
+
+
+@pytest.mark.parametrize("form", ["csv", "jsonl", "parquet"])
+def test_cryptofeeds_trades_keep_their_times_of_receipt(lake, form):
+    trade = {"exchange": "BINANCE", "symbol": "BTC-USDT", "side": "buy", "amount": 0.5, "price": 7.25}
+    receipts = [T / 1_000 + 0.123456, T / 1_000 + 1.5, None]
+    rows = [
+        trade | {"id": n + 1, "timestamp": T / 1_000 + n, "receipt_timestamp": one} for n, one in enumerate(receipts)
+    ]
+    path = lake.folder / f"trades.{form}"
+    frame = pd.DataFrame(rows)
+    if form == "jsonl":
+        path.write_text("\n".join(map(json.dumps, rows)))
+    else:
+        getattr(frame, f"to_{form}")(path, index=False)
+    lake.load(path, "--ticker", "BTC/USDT.BINANCE")
+    expected = [T * 10**6 + 123_456_000, T * 10**6 + 1_500_000_000, 0]
+    assert lake.rows(TICK, "BTC/USDT.BINANCE")["received_ns"].to_pylist() == expected
+
+
+def test_the_book_of_a_dated_future_of_bybit_needs_no_option(tmp_path):
+    data = {"s": "DOGEUSDT-05JUN26", "b": [["0.104", "10"]], "a": [["0.105", "10"]], "u": 7}
+    line = json.dumps({"topic": "orderbook.200.DOGEUSDT-05JUN26", "type": "snapshot", "ts": T, "cts": T, "data": data})
+    [report] = checked(tmp_path, "a.data", line + "\n", "DOGE/USDT:USDT-260605.BYBIT").reports
+    assert report.files[0].kind == "book"

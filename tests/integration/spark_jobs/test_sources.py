@@ -5,8 +5,8 @@ import pytest
 
 from relay.errors import SettingsError
 from relay.protocol.evidence import Span, SpanSource, source_of
-from relay.protocol.kinds.form import SAME_RECORD_NS
 from relay.protocol.kinds.kind import time_number
+from relay.protocol.kinds.matching import SAME_RECORD_NS
 from relay.protocol.kinds.registry import FUNDING
 from relay.protocol.ranges import Range
 from relay.tables.spans import span_row, spans_table

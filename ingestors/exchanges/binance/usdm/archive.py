@@ -8,6 +8,7 @@ from urllib.parse import quote
 
 from ingestors.engine.history.funding import INTERVAL_MAX_NS
 from ingestors.exchanges.archives import ArchiveFile
+from ingestors.exchanges.binance.archive import monthly_bars
 from ingestors.exchanges.binance.settings import ARCHIVE, VISION, BinanceSettings
 from ingestors.exchanges.definition import AdapterContext
 from ingestors.exchanges.past.files.downloads import Downloads
@@ -22,7 +23,7 @@ from relay.protocol.ranges import Range
 from relay.protocol.sources import archive_source
 from relay.protocol.times import parse_iso_ns
 
-__all__ = ["open_files", "trades_advice"]
+__all__ = ["open_bars", "open_files", "trades_advice"]
 
 _FIRST_NS = parse_iso_ns("2019-12-01T00:00:00Z")
 _ALWAYS_NS = 2**62
@@ -54,6 +55,12 @@ def open_files(kind: Kind, context: AdapterContext[BinanceSettings]) -> list[Pas
         return [monthly("settlements", "rows:FundingFiles", files=files, reach_ns=reach_ns, worth_ns=15 * DAY_NS)]
     reader = "rows:IndexFiles" if kind is INDEX else "rows:MarkFiles"
     return [monthly("candles", reader, files=partial(_candles, root, kind), worth_ns=3 * DAY_NS)]
+
+
+def open_bars(context: AdapterContext[BinanceSettings]) -> list[PastSource]:
+    """Return the source of a contract's candles that needs no API, if the archive is on."""
+    root = _root(context.config)
+    return monthly_bars(context, root) if root else []
 
 
 def trades_advice(config: ExchangeConfig[BinanceSettings]) -> str:

@@ -5,10 +5,11 @@ from __future__ import annotations
 from functools import partial
 
 from ingestors.engine.feeds.ordering import Distinct, Rising
+from ingestors.engine.values import BARS
 from ingestors.exchanges.binance.best_prices import open_best_prices
 from ingestors.exchanges.binance.errors import DEFAULT_LIMITS, DIALECT
 from ingestors.exchanges.binance.settings import BinanceSettings
-from ingestors.exchanges.binance.usdm.archive import trades_advice
+from ingestors.exchanges.binance.usdm.archive import open_bars, trades_advice
 from ingestors.exchanges.binance.usdm.past import PAST
 from ingestors.exchanges.binance.usdm.rest import UsdmAdapter, UsdmFiller, UsdmPolls, book_sync
 from ingestors.exchanges.binance.usdm.socket import (
@@ -78,6 +79,7 @@ USDM = ExchangeDefinition(
         "liquidation": lambda _context, _host: LiveSide(_URL, UsdmLiquidations, Distinct, "json forceOrder"),
     },
     past=PAST,
+    unlisted_past={BARS: lambda context, _rest: open_bars(context)},
     busy_symbol="BTC/USDT:USDT",
     is_listed=_is_listed,
     best_prices=partial(open_best_prices, "/fapi/v1/ticker/bookTicker"),

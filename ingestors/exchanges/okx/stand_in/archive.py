@@ -6,7 +6,8 @@ import gzip
 import io
 import re
 import tarfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from datetime import UTC, datetime
 from functools import lru_cache
 
@@ -15,63 +16,82 @@ from ingestors.simulation.archive_files import ABSENT, DAY_NS, book_steps, ended
 from ingestors.simulation.books.stream import level_texts
 from ingestors.simulation.contract_state import settlements
 from ingestors.simulation.plain_rest import MS_NS
-from ingestors.simulation.records import MarketSource
+from ingestors.simulation.records import MarketSource, SimulatedListing
 from relay.protocol.ranges import Range
 
-__all__ = ["FILE_NAME", "content_of", "indexed_names"]
+__all__ = ["FILE_NAME", "content_of", "indexed_names", "stem_of"]
 
 FILE_NAME = re.compile(r"(.+)-(trades|fundingrates|L2orderbook-400lv)-([\d-]+)\.(?:zip|tar\.gz)")
 _AHEAD_NS = DAY_NS // 3
 _NAMES = {"1": "trades-%Y-%m-%d.zip", "3": "fundingrates-%Y-%m.zip", "4": "L2orderbook-400lv-%Y-%m-%d.tar.gz"}
 
 
-def indexed_names(name: str, market: MarketSource, call: RestRequest) -> Iterator[str]:
-    """Yield the files that exist for the days of a query."""
+def stem_of(name: str, listing: SimulatedListing) -> str:
+    """Return how the names of a market's files begin. All futures of a family share their files."""
+    return f"{name.rpartition('-')[0]}-futureschain" if listing.expiry else name
+
+
+def indexed_names(stem: str, markets: Mapping[str, MarketSource], call: RestRequest) -> Iterator[str]:
+    """Yield the files of some markets that exist for the days of a query."""
     times = range(int(call.parameters["begin"]) * MS_NS, int(call.parameters["end"]) * MS_NS + 1, DAY_NS)
     days = (datetime.fromtimestamp((time_ns + _AHEAD_NS) // 10**9, UTC) for time_ns in times)
-    for file in dict.fromkeys(f"{name}-{day.strftime(_NAMES[call.parameters['module']])}" for day in days):
-        try:
-            _span_of(file, market, call)
-        except RefusedCall:
-            continue
-        yield file
+    for file in dict.fromkeys(f"{stem}-{day.strftime(_NAMES[call.parameters['module']])}" for day in days):
+        if _spans_of(file, markets, call):
+            yield file
 
 
-def content_of(file: str, name: str, market: MarketSource, call: RestRequest) -> bytes:
-    """Return a file."""
-    what, span = _span_of(file, market, call)
-    if what == "trades":
+def content_of(file: str, markets: Mapping[str, MarketSource], call: RestRequest) -> bytes:
+    """Return a file of markets by name. Its trades share one table, and each book is a member of its own."""
+    spans = _spans_of(file, markets, call)
+    if not spans:
+        raise RefusedCall(ABSENT)
+    if "-L2orderbook-" in file:
+        return _books(tuple((name, markets[name], span) for name, span in spans.items()))
+    if "-trades-" in file:
         lines = ["instrument_name,trade_id,side,price,size,created_time"]
-        for one in trades_of(market, span):
+        trades = [(name, one) for name, span in spans.items() for one in trades_of(markets[name], span)]
+        for name, one in sorted(trades, key=lambda pair: pair[1].time_ms):
             side = "buy" if one.taker_buy else "sell"
             lines.append(f"{name},{one.number},{side},{one.price},{one.amount},{one.time_ms}")
-    elif what == "fundingrates":
-        lines = ["instrument_name,funding_rate,funding_time"]
-        span_ms = span.start_ns // MS_NS, span.end_ns // MS_NS - 1
-        lines += [f"{name},{rate},{time_ms}" for time_ms, rate in settlements(market, span_ms, now_ns=call.now_ns)]
     else:
-        return _books(market, name, span)
+        lines = ["instrument_name,funding_rate,funding_time"]
+        for name, span in spans.items():
+            span_ms = span.start_ns // MS_NS, span.end_ns // MS_NS - 1
+            rates = settlements(markets[name], span_ms, now_ns=call.now_ns)
+            lines += [f"{name},{rate},{time_ms}" for time_ms, rate in rates]
     return zipped(file.replace(".zip", ".csv"), "\n".join([*lines, ""]).encode())
 
 
-def _span_of(file: str, market: MarketSource, call: RestRequest) -> tuple[str, Range]:
-    if (found := FILE_NAME.fullmatch(file)) is None:
-        raise RefusedCall(ABSENT)
+def _spans_of(file: str, markets: Mapping[str, MarketSource], call: RestRequest) -> dict[str, Range]:
+    """Return a file's time for each market that was listed in it."""
+    found = FILE_NAME.fullmatch(file)
+    if found is None:
+        return {}
     ended = ended_month if found[2] == "fundingrates" else ended_day
-    return found[2], ended(found[3], call, market, ahead_ns=0 if found[2].startswith("L2") else _AHEAD_NS)
+    spans = {}
+    for name, market in markets.items():
+        with suppress(RefusedCall):
+            spans[name] = ended(found[3], call, market, ahead_ns=0 if found[2].startswith("L2") else _AHEAD_NS)
+    return spans
 
 
 @lru_cache(maxsize=4)
-def _books(market: MarketSource, name: str, day: Range) -> bytes:
+def _books(members: tuple[tuple[str, MarketSource, Range], ...]) -> bytes:
+    packed = io.BytesIO()
+    with tarfile.open(fileobj=packed, mode="w") as archive:
+        for name, market, day in members:
+            text = _book_lines(name, market, day)
+            date = datetime.fromtimestamp(day.start_ns // 10**9, UTC).date()
+            member = tarfile.TarInfo(f"{name}-L2orderbook-400lv-{date}.data")
+            member.size = len(text)
+            archive.addfile(member, io.BytesIO(text))
+    return gzip.compress(packed.getvalue(), compresslevel=1, mtime=0)
+
+
+def _book_lines(name: str, market: MarketSource, day: Range) -> bytes:
     lines = []
     for step in book_steps(market, Range(day.start_ns, day.end_ns - 1), 400):
         bids, asks = level_texts(step, '%s["%s","%s","1"]')
         head = f'"instId":"{name}","action":"{"snapshot" if step.is_snapshot else "update"}"'
         lines.append(f'{{{head},"ts":"{step.time_ns // MS_NS}","asks":[{asks}],"bids":[{bids}]}}\n')
-    text = "".join(lines).encode()
-    member = tarfile.TarInfo("books.data")
-    member.size = len(text)
-    packed = io.BytesIO()
-    with tarfile.open(fileobj=packed, mode="w") as archive:
-        archive.addfile(member, io.BytesIO(text))
-    return gzip.compress(packed.getvalue(), compresslevel=1, mtime=0)
+    return "".join(lines).encode()

@@ -6,13 +6,13 @@ from collections.abc import Mapping
 from decimal import Decimal
 from functools import partial
 
-from ingestors.exchanges.okx.stand_in.archive import FILE_NAME, content_of, indexed_names
+from ingestors.exchanges.okx.stand_in.archive import FILE_NAME, content_of, indexed_names, stem_of
 from ingestors.simulation.answers import Handler, RestRequest, RestResponse, json_answer
 from ingestors.simulation.archive_files import ABSENT, file_answer
 from ingestors.simulation.books.stream import best_texts
 from ingestors.simulation.contract_state import interest_samples, price_candles, settlements
 from ingestors.simulation.plain_rest import MS_NS, CandleTexts, PlainRest, TradeTexts, is_inverse, steps_of
-from ingestors.simulation.records import SimulatedListing
+from ingestors.simulation.records import MarketSource, SimulatedListing
 from relay.protocol.periods import parse_period
 
 __all__ = ["OkxRest", "trade_row"]
@@ -129,17 +129,19 @@ class OkxRest(PlainRest):
 
     def _index(self, call: RestRequest) -> RestResponse:
         query = call.parameters
-        name = query.get("instIdList") or f"{query.get('instFamilyList')}-{query.get('instType')}"
-        market = self._listed(call).get(name)
-        names = [] if market is None else indexed_names(name, market, call)
+        suffix = "futureschain" if query.get("instType") == "FUTURES" else query.get("instType")
+        stem = query.get("instIdList") or f"{query.get('instFamilyList')}-{suffix}"
+        names = indexed_names(stem, self._sharing(stem, call), call)
         files = [{"filename": one, "url": f"http://{call.headers['host']}/{self.name}/cdn/{one}"} for one in names]
         return _answer([{"dateAggrType": query.get("dateAggrType"), "details": [{"groupDetails": files}]}])
 
     def _file(self, call: RestRequest) -> RestResponse:
         found = FILE_NAME.fullmatch(call.parts["file"])
-        if found is None or (market := self._listed(call).get(found[1])) is None:
-            return ABSENT
-        return file_answer(content_of(found[0], found[1], market, call))
+        return ABSENT if found is None else file_answer(content_of(found[0], self._sharing(found[1], call), call))
+
+    def _sharing(self, stem: str, call: RestRequest) -> dict[str, MarketSource]:
+        """Return by name the markets whose files begin with a stem."""
+        return {name: one for name, one in self._listed(call).items() if stem_of(name, one.listing) == stem}
 
     def _past_trades(self, call: RestRequest) -> RestResponse:
         query = call.parameters

@@ -11,7 +11,7 @@ from functools import partial
 from importlib import import_module
 from itertools import pairwise
 from pathlib import Path
-from typing import Protocol
+from typing import ClassVar, Protocol
 from urllib.parse import urlsplit
 
 import structlog
@@ -88,6 +88,7 @@ class FileSource:
     worth_ns: int = HOUR_NS
     is_noted: bool = False
     locate: Callable[[PastTask, ArchiveFile], Awaitable[str]] | None = None
+    is_archive: ClassVar[bool] = True
 
     async def plan(self, task: PastTask, ranges: Sequence[Range]) -> PastPlan:
         """Plan which files to read. The number of rows is not known until they are read."""

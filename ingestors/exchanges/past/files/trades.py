@@ -32,7 +32,7 @@ from relay.protocol.ranges import Range, intersect
 from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS, plain_text
 from relay.protocol.times import format_ns
 
-__all__ = ["NumberedTradeFiles", "UnnumberedTradeFiles"]
+__all__ = ["NumberedTradeFiles", "UnnumberedTradeFiles", "runs_in_file_order"]
 
 _MILLISECOND_NS = 10**6
 _COLUMNS = ["time", "id", "price", "amount", "taker_buy", "order", "exchange_trade_id"]
@@ -93,7 +93,7 @@ class NumberedTradeFiles:
         """Emit a file's trades. A repeated trade is taken once, and an id that two trades share is left out."""
         try:
             async for rows in _on_thread(_in_order(path, self._task.listing)):
-                for run in await asyncio.to_thread(self._runs, rows):
+                for run in await asyncio.to_thread(_sorted_runs, rows, self._task.listing):
                     await self._take(run)
                 if not self._walks:
                     break
@@ -106,16 +106,6 @@ class NumberedTradeFiles:
     async def finish(self) -> None:
         """Do nothing: the time after the last trade stays unproved."""
 
-    def _runs(self, rows: pa.Table) -> list[TradeColumns]:
-        if rows["id"].null_count:
-            raise ArchiveError("expected an id for each trade")
-        rows, _ = unique_trades(rows)
-        numbers = rows["id"].to_numpy()
-        trades = _columns(rows, self._task.listing)
-        cuts = [0, *(np.flatnonzero(np.diff(numbers) != 1) + 1).tolist(), len(numbers)]
-        parts = ((start, end) for start, end in pairwise(cuts) if start < end)
-        return [trades.part(start, end)._replace(first=int(numbers[start])) for start, end in parts]
-
     async def _take(self, run: TradeColumns) -> None:
         for walk in self._walks:
             records = list(walk.take(run))
@@ -124,6 +114,34 @@ class NumberedTradeFiles:
             for record in records:
                 await self._task.emit(with_unit(record, self._task.listing))
         self._walks = [walk for walk in self._walks if not walk.is_done]
+
+
+def runs_in_file_order(path: Path, listing: Listing, columns: str) -> Iterator[list[TradeColumns]]:
+    """Yield the runs of each block of a file that is too large to sort. Bad rows are left out, and so end a run.
+
+    Args:
+        columns: the role of each, as ``--columns`` takes them.
+
+    Raises:
+        ArchiveError, SettingsError: it is damaged.
+    """
+    options = ReadOptions(kind="tick", columns=columns, volume_unit="base")
+    for rows in MarketFile(path, listing.ticker, options, skip_bad_rows=True).batches():
+        yield _runs(rows.filter(rows["taker_buy"].is_valid()) if rows["taker_buy"].null_count else rows, listing)
+
+
+def _sorted_runs(rows: pa.Table, listing: Listing) -> list[TradeColumns]:
+    return _runs(rows if rows["id"].null_count else unique_trades(rows)[0], listing)
+
+
+def _runs(rows: pa.Table, listing: Listing) -> list[TradeColumns]:
+    if rows["id"].null_count:
+        raise ArchiveError("expected an id for each trade")
+    numbers = rows["id"].to_numpy()
+    trades = _columns(rows, listing)
+    cuts = [0, *(np.flatnonzero(np.diff(numbers) != 1) + 1).tolist(), len(numbers)]
+    parts = ((start, end) for start, end in pairwise(cuts) if start < end)
+    return [trades.part(start, end)._replace(first=int(numbers[start])) for start, end in parts]
 
 
 async def _on_thread(chunks: Iterator[pa.Table]) -> AsyncIterator[pa.Table]:

@@ -35,16 +35,6 @@ def _number(rows: pa.Table) -> Any:
     return time_number(times) + (is_special & np.isin(times, times[~is_special]))
 
 
-def _identity(rows: pa.Table) -> Any:
-    """Return keys by the nearest minute: some sources give the hour, and others a few milliseconds later."""
-    minutes = (rows["time_ns"].to_numpy() + _MINUTE_NS // 2) // _MINUTE_NS
-    return 2 * minutes + rows["is_special"].fill_null(False).to_numpy()
-
-
-def _is_regular(rows: pa.Table) -> Any:
-    return ~rows["is_special"].fill_null(False).to_numpy()
-
-
 def _proved(rows: pa.Table, is_complete: bool) -> tuple[Any, Any]:
     """Return the proved ranges. A settlement that states its interval proves that none is missing before it."""
     regular = rows.filter(pc.invert(rows["is_special"]))
@@ -78,8 +68,6 @@ FORMS = (
         distance_ns=30 * _MINUTE_NS,
         if_denser="derivative",
         number=_number,
-        identity=_identity,
         proved=_proved,
-        is_exhaustive=_is_regular,
     ),
 )

@@ -1,0 +1,198 @@
+"""The same data give rows with equal values, and prove the same time, by whichever route they arrive.
+
+The routes are a feed, its raw messages, a capture of the same traffic, a fetch from the API, a fetch from the archive,
+and an import of the archive's files. A new adapter or kind is tested by registering.
+"""
+
+import pyarrow.compute as pc
+import pytest
+
+from ingestors.exchanges.registry import definition_of, segment_of
+from ingestors.simulation import archive_files
+from ingestors.simulation.stand_in import stand_ins
+from relay.protocol.books.withdrawals import is_update
+from relay.protocol.kinds.form import own_columns
+from relay.protocol.kinds.registry import KINDS
+from relay.protocol.ranges import Range, intersect
+from relay.protocol.scaled import from_scaled
+from relay.protocol.tickers import parse_ticker
+from spark_jobs.imports.job import ImportRequest, run_import
+from tests.conformance.test_adapters import OTHER_APIS
+from tests.integration.spark_jobs.test_past_trades import DAYS, TICKER, TRADES, inside
+from tests.support.archives import DAY, MIDNIGHT, S
+from tests.support.binance_files import BinanceWithFiles
+from tests.support.books import levels_of, stored_books
+from tests.support.routes import RECORDED, ROUTES, Routes
+
+COMPARED = Range(RECORDED.start_ns + 3 * S, RECORDED.end_ns - 2 * S)
+SINCE_MIDNIGHT = Range(MIDNIGHT + 1, MIDNIGHT + DAY)
+OF_TRAFFIC = ("feed", "raw", "capture")
+OF_THE_ROUTE = {"trade_number", "backfill"}
+"""Trade numbers are compared where they are the exchange's."""
+FETCHED_BY = {
+    ("BINANCE", False, "tick"): ("api",),
+    ("BINANCE", True, "tick"): ("api", "archive", "file"),
+    ("COINBASE", False, "tick"): ("api",),
+    ("KRAKEN", False, "tick"): ("api",),
+    ("DERIBIT", True, "tick"): ("archive",),
+    **{("OKX", is_contract, "tick"): ("api", "archive", "file") for is_contract in (False, True)},
+    **{("BYBIT", is_contract, "tick"): ("archive", "file") for is_contract in (False, True)},
+    **{(name, one, "book"): ("archive", "file") for name in ("BYBIT", "OKX") for one in (False, True)},
+}
+"""By exchange, whether the market is a contract, and kind. Binance's spot files have a test of their own."""
+BYBITS_FILES = {"sequence", "is_block"}
+ABSENT = {
+    ("coinbase", "tick", "api"): {"sequence"},
+    **{("bybit", "tick", route): BYBITS_FILES for route in ("archive", "file")},
+    **{("okx", "book", route): {"sequence"} for route in ("archive", "file")},
+    # A feed polls these, and a capture's answers are not read for them.
+    ("binance-usdm", "derivative", "capture"): {"open_interest", "funding_interval_seconds"},
+}
+"""The columns that a route lacks. They are null, never wrong."""
+
+
+def markets():
+    """Return a market of each segment of each stand-in. Those after the first with the most kinds are for releases."""
+    cases = []
+    for api, (exchange, stand_in) in stand_ins().items():
+        tickers = [f"{symbol}.{exchange}" for symbol in stand_in.symbols]
+        # The APIs of one exchange share their tickers, and so would share their rows.
+        tickers = tickers[1:] if api in OTHER_APIS else tickers
+        own = {segment_of(one): one for one in reversed(tickers)}.values()
+        first, *others = sorted(own, key=lambda one: -len(definition(one).live))
+        cases += [(api, first), *(pytest.param(api, one, marks=pytest.mark.release) for one in others)]
+    return cases
+
+
+def definition(ticker):
+    return definition_of(parse_ticker(ticker).exchange).of_segment(segment_of(ticker))
+
+
+@pytest.fixture(scope="module")
+def routes(tmp_path_factory):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(archive_files, "_DETAILED_NS", RECORDED.end_ns - MIDNIGHT)
+        patch.setattr(archive_files, "_SUMMED_NS", DAY)
+        yield Routes(tmp_path_factory.mktemp("routes"))
+
+
+def values(routes, route, ticker, kind, within):
+    """Return by column the values of the rows. Of a book, these are the updates: sources repeat it at other times."""
+    rows = routes.rows(route, ticker, kind, within)
+    if kind == "book" and len(rows):
+        is_checkpoint = pc.equal(rows["kind"], "CHECKPOINT").to_numpy()
+        rows = rows.filter(is_update(rows) & ~is_checkpoint & (rows["time_ns"].to_numpy() > within.start_ns))
+    names = ["time_ns", *(column.name for column in own_columns(KINDS[kind]))]
+    found = rows.select(names).to_pydict()
+    if kind == "book":
+        # A capture has no market list, and so may choose another scale for the same numbers.
+        for what in ("price", "amount"):
+            scales = found.pop(f"{what}_decimals")
+            for name in (f"bid_{what}s", f"ask_{what}s"):
+                pairs = zip(found[name], scales, strict=True)
+                found[name] = [[from_scaled(one, decimals) for one in levels] for levels, decimals in pairs]
+    return found
+
+
+def books(routes, route, ticker):
+    read = routes.lakes[route].book_reader(ticker)
+    found = stored_books(read, range(COMPARED.start_ns, COMPARED.end_ns, S), 20)
+    return [levels_of(book) for book in found]
+
+
+def proved(routes, route, ticker, kind, within):
+    return intersect(within, routes.lakes[route].proved_of(ticker, kind, within))
+
+
+@pytest.mark.parametrize(("api", "ticker"), markets())
+def test_every_route_gives_the_rows_of_the_feed_and_proves_its_time(routes, api, ticker):
+    market = parse_ticker(ticker)
+    kinds = list(definition(ticker).live)
+    settings = {market.exchange.lower(): OTHER_APIS.get(api, {})}
+    routes.bring(api, ticker, live=kinds, past=["tick", "book"], within=COMPARED, exchange=settings)
+    for kind in kinds:
+        fetched_by = FETCHED_BY.get((market.exchange, bool(market.settle), kind), ())
+        having_rows = [route for route in ROUTES if len(routes.rows(route, ticker, kind, COMPARED))]
+        assert having_rows == [*OF_TRAFFIC, *fetched_by], kind
+        live = values(routes, "feed", ticker, kind, COMPARED)
+        assert len(live["time_ns"]) >= 3
+        for route in having_rows:
+            check_values(api, market, kind, route, live, values(routes, route, ticker, kind, COMPARED))
+            assert kind != "book" or books(routes, route, ticker) == books(routes, "feed", ticker), route
+
+        [recorded] = proved(routes, "feed", ticker, kind, SINCE_MIDNIGHT)
+        for route in OF_TRAFFIC:
+            assert proved(routes, route, ticker, kind, SINCE_MIDNIGHT) == [recorded], (kind, route)
+        for route in fetched_by:
+            # Without ids, a file on disk may be an excerpt, whereas the archive has served all of it.
+            needs_complete = (market.exchange, kind, route) == ("BYBIT", "tick", "file")
+            assert proved(routes, route, ticker, kind, COMPARED) == ([] if needs_complete else [COMPARED]), (
+                kind,
+                route,
+            )
+
+
+def check_values(api, market, kind, route, live, found):
+    absent = ABSENT.get((api, kind, route), set())
+    if absent is BYBITS_FILES and not market.settle:
+        absent = {*absent, "exchange_trade_id"}
+    ignored = {"backfill"} if kind == "tick" and live["trade_number"][0] < 10**15 else set(OF_THE_ROUTE)
+    if (api, kind) == ("bybit", "book") and route not in OF_TRAFFIC:
+        # The stand-in's files sum up updates, and so count them anew.
+        ignored.add("sequence")
+    for name in live.keys() - ignored:
+        expected = [None] * len(live[name]) if name in absent else live[name]
+        assert found[name] == expected, (kind, route, name)
+
+
+@pytest.mark.parametrize(
+    ("api", "ticker", "kind"),
+    [
+        ("binance-usdm", "ETH/USDT:USDT.BINANCE", "funding"),
+        ("binance-usdm", "ETH/USDT:USDT.BINANCE", "openinterest"),
+        pytest.param("binance-usdm", "ETH/USDT:USDT.BINANCE", "mark", marks=pytest.mark.release),
+        pytest.param("binance-usdm", "ETH/USDT:USDT.BINANCE", "index", marks=pytest.mark.release),
+        ("okx", "ETH/USDT:USDT.OKX", "funding"),
+    ],
+)
+def test_a_kind_without_a_feed_is_the_same_from_the_api_the_archive_and_its_files(routes, api, ticker, kind):
+    """The other exchanges have only their API for these kinds."""
+    # For less of a month, the API is preferred to its file.
+    days = {"funding": 16, "openinterest": 1}.get(kind, 3)
+    within = Range(MIDNIGHT - (8 + days) * DAY, MIDNIGHT - 8 * DAY)
+    routes.bring(api, ticker, live=[], past=[kind], within=within)
+    by_api, by_archive, by_import = (values(routes, route, ticker, kind, within) for route in ROUTES[3:])
+    proofs = [proved(routes, route, ticker, kind, within) for route in ROUTES[3:]]
+    assert len(by_api["time_ns"]) >= 3
+    assert by_api == by_archive
+    if api == "okx":
+        # Its files state no interval. On disk they may be excerpts, so the time between two rows does not show it.
+        assert by_import == by_api | {"interval_seconds": [None] * len(by_api["time_ns"])}
+        assert proofs == [[within], [within], []]
+    else:
+        assert by_import == by_api
+        assert proofs == [[within]] * 3
+
+
+@pytest.mark.release
+def test_binances_spot_trades_are_the_same_from_the_api_the_archive_and_its_files(routes, tmp_path):
+    exchange = BinanceWithFiles(TRADES)
+    paths = []
+
+    def keep(date, lines):
+        paths.append(tmp_path / f"XRPETH-trades-{date}.csv")
+        paths[-1].write_text("\n".join(lines))
+        return lines
+
+    exchange.change = keep
+    for route in ("api", "archive"):
+        routes.lakes[route].fetch(exchange, DAYS, archive=route == "archive")
+    run_import(ImportRequest(paths, parse_ticker(TICKER)), routes.lakes["file"].settings.tables())
+    true = inside(TRADES, DAYS)
+    between = Range(true[0].time_ns, true[-1].time_ns + 1)
+    by_api, by_archive, by_import = (values(routes, route, TICKER, "tick", DAYS) for route in ROUTES[3:])
+    assert by_api["trade_number"] == [one.number for one in true]
+    assert by_api == by_archive
+    assert by_import | {"backfill": None} == by_api | {"backfill": None}
+    # The API names the ids at the ends of a range, and a file only its own.
+    assert [proved(routes, route, TICKER, "tick", DAYS) for route in ROUTES[3:]] == [[DAYS], [DAYS], [between]]
