@@ -84,9 +84,17 @@ def test_a_script_with_a_product_writes_once(client, own, script):
     assert contents(own) == (len(TRADES), [TURNOVER])
 
 
-def test_a_statement_that_fails_for_good_repeats_nothing_before_it(client, own):
+@pytest.mark.parametrize(
+    "insert",
+    [
+        "INSERT INTO own.trades VALUES (1)",
+        "INSERT INTO own.trades SELECT 1 FROM (PIVOT (SELECT 'a' AS k) ON k)",
+        "EXPLAIN ANALYSE INSERT INTO own.trades VALUES (1)",
+    ],
+)
+def test_a_statement_that_fails_for_good_repeats_nothing_before_it(client, own, insert):
     with pytest.raises(SettingsError, match="Could not convert"):
-        client.sql(f"ATTACH '{own}'; INSERT INTO own.trades VALUES (1); SELECT ticker::INT FROM ticks", **OWN)
+        client.sql(f"ATTACH '{own}'; {insert}; SELECT ticker::INT FROM ticks", **OWN)
     assert contents(own) == (1, None)
 
 

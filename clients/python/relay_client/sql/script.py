@@ -16,6 +16,8 @@ _BEFORE_STAR = frozenset({"select", "distinct", "all", "returning", "by", ",", "
 _FLOATS = frozenset({"double", "float", "real"})
 _SMALL_NUMBER = re.compile(r"[\d.]{1,6}")
 _READS = frozenset({"SELECT", "EXPLAIN", "MULTI"})
+_EXECUTES_PLAN = frozenset({"analyze", "analyse"})
+_CHANGES_ROWS = frozenset({"create", "insert", "update", "delete", "merge"})
 _ROLLED_BACK = frozenset({*_READS, "CREATE", "INSERT", "UPDATE", "DELETE", "MERGE_INTO", "DROP", "ALTER", "EXECUTE"})
 _OF_THE_SESSION = frozenset({"SET", "PREPARE", "ATTACH", "LOAD"})
 _WRITES_FILES = frozenset({"copy", "export", "secret", "install", "postgres_execute", "mysql_execute"})
@@ -43,6 +45,14 @@ class Statement:
     def kind(self) -> str:
         """DuckDB's name of its type."""
         return str(self.parsed.type.name)
+
+    @property
+    def only_reads(self) -> bool:
+        """Whether it changes no database."""
+        # DuckDB gives this type to any statement that it divides, such as an INSERT from a PIVOT.
+        if self.kind == "MULTI" and ("pivot" not in self.words or not _CHANGES_ROWS.isdisjoint(self.words)):
+            return False
+        return self.kind in _READS | _OF_THE_SESSION and _EXECUTES_PLAN.isdisjoint(self.words)
 
     @property
     def own_table(self) -> str:
@@ -100,7 +110,7 @@ class Step:
     @property
     def only_reads(self) -> bool:
         """Whether it changes no database."""
-        return all(one.kind in _READS | _OF_THE_SESSION and "analyze" not in one.words for one in self.statements)
+        return all(one.only_reads for one in self.statements)
 
     def fails_cleanly(self, words: Sequence[str]) -> bool:
         """Return whether a failure leaves nothing behind, given its words and those of what it names."""
