@@ -12,7 +12,7 @@ import pyarrow.compute as pc
 from relay.protocol.books.withdrawals import is_update
 from relay.protocol.kinds.form import own_columns
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.matching import DISORDER_NS, Key, matching_of
+from relay.protocol.kinds.matching import DISORDER_NS, TIME_STEP_NS, Key, matching_of
 from relay.protocol.kinds.registry import BOOK, TICK
 from relay.protocol.kinds.tick.matching import has_exchange_ids
 from relay.protocol.periods import NANOSECONDS
@@ -30,6 +30,7 @@ __all__ = [
     "doubled_trades",
     "is_well_inside",
     "match_rows",
+    "parted_at_edges",
     "places_in",
     "stored_near",
 ]
@@ -140,6 +141,26 @@ def doubled_trades(offered: pa.Table, stored: pa.Table, matches: Matches | None,
     is_below = (numbers < ids["min"]) & (at > times["min"] + disorder_ns)
     is_out_of_order = is_numbered & is_amid & (is_above | is_below)
     return is_unmatched if is_out_of_order.any() else is_unmatched & ~is_numbered
+
+
+def parted_at_edges(offered: pa.Table, stored: pa.Table, matches: Matches) -> tuple[Matches, Any]:
+    """Allow for a file of trades without ids that begins or ends amid the trades of one millisecond.
+
+    Return the matches without the twins that only seem corrected there, and which stored trades lie beyond the cut.
+    """
+    steps = offered["time_ns"].to_numpy() // TIME_STEP_NS
+    is_at_edge = (steps == steps.min()) | (steps == steps.max())
+    if matches.is_by_id or is_at_edge.all():
+        return matches, np.zeros(len(stored), bool)
+    # A corrected copy, unlike a neighbor, has twins between its edges too.
+    is_neighbor = not matches.is_stored[~is_at_edge].any()
+    if is_neighbor:
+        is_offered = matches.is_offered.copy()
+        is_offered[matches.twins[matches.differs]] = False
+        matches = Matches(np.where(matches.differs, -1, matches.twins), np.zeros(len(offered), bool), is_offered)
+    cuts = [step for step in (steps.min(), steps.max()) if is_neighbor or matches.is_stored[steps == step].all()]
+    is_at_cut = np.isin(stored["time_ns"].to_numpy() // TIME_STEP_NS, cuts)
+    return matches, is_at_cut & ~has_exchange_ids(stored["trade_number"].to_numpy())
 
 
 def is_well_inside(ranges: Sequence[Range], times: pa.ChunkedArray | Any) -> Any:

@@ -21,7 +21,7 @@ from relay.protocol.kinds.tick.matching import has_exchange_ids
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
-from relay.tables.matching import Matches, contradicting, doubled_trades, match_rows, places_in
+from relay.tables.matching import Matches, contradicting, doubled_trades, match_rows, parted_at_edges, places_in
 from relay.tables.merge import BAR_NUMBERS, differing_bars, fetched_mask
 from relay.tables.schema import OHLC_COLUMNS, STORED_TIME, TICKS_COLUMNS, fitted
 from spark_jobs.imports.contradictions import check_zone, unexpected_error
@@ -149,10 +149,13 @@ def resolve_ticks(
     # Trades with the exchange's ids and trades without never share a period, because a later fetch would double these.
     is_alike = has_exchange_ids(stored_numbers) == has_exchange_ids(numbers[0])
     matches = match_rows(TICK, new, stored, among=is_alike)
+    is_beyond = np.zeros(len(stored), bool)
+    if not has_exchange_ids(numbers[0]):
+        matches, is_beyond = parted_at_edges(new, stored, matches)
     _check_times(new, stored, matches)
     disorder_ns = SAME_RECORD_NS if matches.is_stored.any() else 0
     is_inside = places_in([span], stored["time_ns"]) == 0
-    is_doubled = is_inside & doubled_trades(new, stored, matches, disorder_ns=disorder_ns)
+    is_doubled = is_inside & ~is_beyond & doubled_trades(new, stored, matches, disorder_ns=disorder_ns)
     yields = np.zeros(len(stored), bool)
     if replace:
         is_renumbered = _of_twins(matches, numbers != np.append(stored_numbers, 0)[matches.twins])

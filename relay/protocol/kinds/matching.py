@@ -25,6 +25,7 @@ __all__ = [
     "DISORDER_NS",
     "RECEIPT_LAG_NS",
     "SAME_RECORD_NS",
+    "TIME_STEP_NS",
     "Key",
     "Matching",
     "by_time_and",
@@ -32,7 +33,7 @@ __all__ = [
     "matching_of",
 ]
 
-_TIME_STEP_NS = 10**6
+TIME_STEP_NS = 10**6
 """Times are compared to the millisecond, because an exchange's socket, API and files differ in finer digits."""
 DISORDER_NS = NANOSECONDS
 """Sources disagree by this much on which side of an edge a row lies: some round to seconds, and ids are not in the
@@ -110,5 +111,5 @@ def _sequences(rows: pa.Table) -> pa.ChunkedArray | None:
 
 
 def _text_of(names: Sequence[str], rows: pa.Table) -> pa.ChunkedArray:
-    columns = [pc.divide(rows["time_ns"], _TIME_STEP_NS), *(rows[name] for name in names)]
+    columns = [pc.divide(rows["time_ns"], TIME_STEP_NS), *(rows[name] for name in names)]
     return pc.binary_join_element_wise(*(one.cast(pa.string()).fill_null("") for one in columns), " ")

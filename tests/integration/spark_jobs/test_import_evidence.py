@@ -284,6 +284,22 @@ def test_files_that_are_cut_inside_a_millisecond_give_each_trade_once(lake):
         lake.load(bybit_trades(lake, [0, 1, 10, 11, 12]), "--ticker", BYBIT)
 
 
+def test_so_do_files_without_ids_while_a_corrected_copy_is_still_told_from_a_neighbor(lake):
+    def load(numbers, *options, first_price=None):
+        prices = [first_price or 100 + numbers[0], *(100 + n for n in numbers[1:])]
+        lines = [f"{T + 1 + n // 4 * 7},{price},1,buy" for n, price in zip(numbers, prices, strict=True)]
+        path = lake.folder / "trades.csv"
+        path.write_text("\n".join(["time,price,amount,side", *lines, ""]))
+        report = lake.load(path, "--ticker", PERPETUAL, *options)
+        return report["added"], report["unchanged"]
+
+    assert [load(range(18)), load(range(18, 40))] == [(18, 0), (22, 0)]
+    assert load(range(18, 40)) == (0, 22)
+    load(range(18, 40), "--replace")
+    assert load(range(18), first_price=7) == (0, 17)
+    assert lake.rows(TICK, PERPETUAL).sort_by("trade_number")["price"].to_pylist() == list(range(100, 140))
+
+
 @pytest.mark.parametrize(
     ("name", "head", "cells", "noun"),
     [
