@@ -82,6 +82,8 @@ class BookEngine:
         self.limit = 0
         self._count = count
         self._buffered: deque[BookChange] = deque()
+        self._ahead: deque[BookChange] = deque(maxlen=BUFFERED_MAX)
+        """A second connection's deltas that the book has not reached yet."""
         self._fetched: BookChange | None = None
         self._is_connected = self._is_fetching = self._wants_refresh = False
         self._is_fetch_interrupted = False
@@ -114,7 +116,7 @@ class BookEngine:
         """The state from which a lane may apply the connection's deltas; None if the engine must take the next."""
         if self.has_deadline or self._is_fetching or self._fetched is not None or self._first_sequence is None:
             return None
-        if self._proof is None or self._proof.connection != self._connection:
+        if self._proof is None or self._proof.connection != self._connection or self._ahead:
             return None
         return self.journal.run_state
 
@@ -187,6 +189,7 @@ class BookEngine:
         journal = self.journal
         if journal.levels is not None and (self._is_fetched or change.connection == self._connection):
             self._on_delta(journal.levels, change)
+            self._catch_up(change.received_ns)
         if self._is_fetched and (self._wants_refresh or journal.levels is None):
             self._buffer(change)
         elif self._is_fetched and self._is_recorded:
@@ -263,6 +266,7 @@ class BookEngine:
         if was_valid:
             self._count("invalidated")
             self._failures = 0 if now_ns - self._valid_ns >= _SETTLED_NS else self._failures
+        self._ahead.clear()
         self._fetched = None
         self._wants_refresh = False
         due_ns = now_ns + self._pause_ns()
@@ -306,6 +310,14 @@ class BookEngine:
             self._set_safe(levels)
         self._watch(levels, was_crossed=was_crossed)
 
+    def _catch_up(self, received_ns: int) -> None:
+        """Go over to a connection that is ahead. Otherwise its lead would be a hole when the other one is closed."""
+        journal = self.journal
+        while self._ahead and journal.levels is not None and (self._ahead[0].previous or 0) <= (journal.sequence or 0):
+            change = self._ahead.popleft()
+            change.received_ns = received_ns
+            self._on_delta(journal.levels, change)
+
     def _overlaps(self, change: BookChange) -> bool:
         """Return whether a delta that does not follow the book applies anyway. A hole makes the book unavailable."""
         journal = self.journal
@@ -323,6 +335,8 @@ class BookEngine:
                 self.fail(f"the stream stays behind the snapshot at {current}", change.received_ns)
         elif change.connection == self._connection or change.received_ns - journal.received_ns > _OVERLAP_NS:
             self.fail(f"updates are missing between sequence {current} and {sequence}", change.received_ns)
+        else:
+            self._ahead.append(change)
         return False
 
     def _join(self, snapshot: BookChange) -> None:

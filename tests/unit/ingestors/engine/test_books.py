@@ -296,3 +296,25 @@ def test_a_hole_before_the_first_delta_ends_a_quiet_book_at_once():
     change.connection = 2
     kept.engine.on_change(change)
     assert kept.journal.reason == "updates are missing between sequence 50 and 52"
+
+
+@pytest.mark.parametrize("lead", [1, 2, 5])
+def test_a_fetched_book_goes_over_to_a_new_connection_that_is_ahead_of_the_old_one(lead):
+    kept = started(is_fetched=True)
+
+    def deliver(connection, sequence, *, step):
+        change = delta(sequence, sequence - 1, price=sequence, seconds=(sequence - 50) / 10)
+        change.received_ns = START_NS + step * S // 10
+        change.connection = connection
+        kept.engine.on_change(change)
+
+    deliver(1, 51, step=1)
+    for step in range(2, 12):
+        deliver(2, 50 + step + lead, step=step)
+        deliver(1, 50 + step, step=step)
+    # The old connection has been closed.
+    deliver(2, 62 + lead, step=12)
+    rows = [row for row in map(BookUpdate.FromString, kept.stored) if row.kind == BookUpdate.DELTA]
+    assert [row.sequence for row in rows] == list(range(51, 63 + lead))
+    assert [row.received_at for row in rows] == sorted(row.received_at for row in rows)
+    assert kept.reasons == []
