@@ -184,9 +184,6 @@ class MessageEngine:
             # This is no interruption for a standby, which knows no more about that time.
             self._is_unproved = False
             self._is_unbroken = False
-        if self._is_waiting and not self._is_unbroken:
-            # A subscription's first state begins a run, also where it is still the predecessor's last.
-            self._seam = None
         ready: list[Any] = []
         at_seam: list[Any] = []
         for message in messages:
@@ -248,7 +245,7 @@ class MessageEngine:
         self._is_waiting &= not messages
         if messages and self.last is last and not self._is_unbroken:
             # A new run begins with the present state, as that of any new attempt does.
-            self._seam = None
+            self._is_waiting = True
             return self._accepted(messages[-1:], wall_ns)
         return ready
 
@@ -335,6 +332,9 @@ class MessageEngine:
         for one in ordered:
             if self._is_waiting and self._is_outdated(one):
                 continue
+            if self._is_waiting and not self._is_unbroken:
+                # A subscription's first state begins a run, also where it is still the predecessor's last.
+                self._seam = None
             self._is_waiting = False
             if self._seam is not None:
                 if self._seam.is_behind(self._position(one), _identity(one)):
@@ -351,11 +351,15 @@ class MessageEngine:
         return ready
 
     def _is_outdated(self, state: Any) -> bool:
-        """Return whether a state has waited for a replaced connection, which has delivered a newer one meanwhile."""
+        """Return whether a replaced connection or a predecessor has delivered a newer state."""
         if self.last is None or not self.is_placed(state):
             return False
-        has_waited = 0 <= self.last.received_at - state.received_at < _OVERLAP_NS
-        return has_waited and self._position(state) < self._position(self.last)
+        lead_ns = self.last.received_at - state.received_at
+        has_waited = 0 <= lead_ns < _OVERLAP_NS
+        # A later time shows that the exchange has restarted its sequence.
+        is_newer = _is_dated(state) and state.timestamp > self.last.timestamp
+        is_late = self._seam is not None and not is_newer and -_OVERLAP_NS < lead_ns < 0
+        return (has_waited or is_late) and self._position(state) < self._position(self.last)
 
     def _events_after_seam(self, frame: Sequence[Any], wall_ns: int) -> list[Any]:
         """Accept those of a frame's events that the predecessor has not had."""

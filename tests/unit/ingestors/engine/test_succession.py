@@ -62,3 +62,16 @@ def test_an_unchanged_state_begins_a_run_when_the_shadow_has_subscribed_again(is
     new.on_connected()
     [first] = _receive(new, [0], delay_ns=10**9)
     assert first.number > old.last_number + 1
+
+
+@pytest.mark.parametrize("is_held", [False, True])
+def test_a_shadow_whose_new_connection_is_late_does_not_go_back_behind_its_predecessor(is_held):
+    old, new = _engine(Latest), _engine(Latest)
+    new.held = Held()
+    _receive(old, [0, 1, 4], delay_ns=5)
+    _receive(new, [0] * is_held, delay_ns=10**9)
+    ready = new.succeed(old.last, old.newest_ns, NOW_NS, is_whole=False)
+    for index in (0, 1, 4, 5):
+        ready += _receive(new, [index], delay_ns=10**9)
+    assert [one.bid_price for one in ready] == [5, 6]
+    assert ready[0].number > old.last_number + 1
