@@ -11,7 +11,7 @@ withheld from subscribers while its connection is not proved.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from enum import Enum
 
 from ingestors.engine.feeds.clock_steps import ForwardSteps
@@ -84,6 +84,8 @@ class BookEngine:
         self._buffered: deque[BookChange] = deque()
         self._ahead: deque[BookChange] = deque(maxlen=BUFFERED_MAX)
         """A second connection's deltas that the book has not reached yet."""
+        self._trailing: list[BookChange] = []
+        """A newer connection's snapshot and deltas, while they are older than the book."""
         self._fetched: BookChange | None = None
         self._is_connected = self._is_fetching = self._wants_refresh = False
         self._is_fetch_interrupted = False
@@ -116,7 +118,7 @@ class BookEngine:
         """The state from which a lane may apply the connection's deltas; None if the engine must take the next."""
         if self.has_deadline or self._is_fetching or self._fetched is not None or self._first_sequence is None:
             return None
-        if self._proof is None or self._proof.connection != self._connection or self._ahead:
+        if self._proof is None or self._proof.connection != self._connection or self._ahead or self._trailing:
             return None
         return self.journal.run_state
 
@@ -180,6 +182,8 @@ class BookEngine:
             return
         if self._proof is not None and self._proof.doubt:
             self.journal.withhold(self._proof.doubt)
+        if self._trails(change):
+            return
         if change.is_snapshot:
             # While a connection is replaced, the book follows the newer one from its snapshot on.
             if change.connection >= self._connection or self.journal.levels is None:
@@ -267,6 +271,7 @@ class BookEngine:
             self._count("invalidated")
             self._failures = 0 if now_ns - self._valid_ns >= _SETTLED_NS else self._failures
         self._ahead.clear()
+        self._trailing.clear()
         self._fetched = None
         self._wants_refresh = False
         due_ns = now_ns + self._pause_ns()
@@ -309,6 +314,29 @@ class BookEngine:
         if journal.bounds is not bounds:
             self._set_safe(levels)
         self._watch(levels, was_crossed=was_crossed)
+
+    def _trails(self, change: BookChange) -> bool:
+        """Hold a message of a newer connection that is late, lest the book go back. Return whether it is taken."""
+        journal = self.journal
+        if journal.levels is None or change.connection <= self._connection or self._is_fetched:
+            return False
+        is_older = 0 < journal.time_ns - change.time_ns <= _OVERLAP_NS
+        is_late = is_older and journal.is_dated and change.received_ns - journal.received_ns <= _OVERLAP_NS
+        if change.is_snapshot:
+            self._trailing = [change] if is_late else []
+            return is_late
+        if not self._trailing or change.connection != self._trailing[0].connection:
+            return False
+        is_later = change.time_ns > journal.time_ns
+        if not is_later:
+            self._trailing.append(change)
+        if not is_late or len(self._trailing) > BUFFERED_MAX:
+            snapshot, *deltas = self._trailing
+            self._trailing = []
+            snapshot.time_ns = journal.time_ns
+            snapshot.received_ns = journal.received_ns
+            self._start(snapshot, deltas)
+        return not is_later
 
     def _catch_up(self, received_ns: int) -> None:
         """Go over to a connection that is ahead. Otherwise its lead would be a hole when the other one is closed."""
@@ -389,10 +417,12 @@ class BookEngine:
         else:
             self._due_ns = now_ns + max(_REFRESH_NS, self._pause_ns())
 
-    def _start(self, snapshot: BookChange) -> None:
+    def _start(self, snapshot: BookChange, deltas: Sequence[BookChange] = ()) -> None:
         levels = PriceLevels(*self._decimals)
         journal = self.journal
-        if fault := _applied(levels, snapshot):
+        fault = _applied(levels, snapshot)
+        bounds = UNBOUNDED if fault else narrowed(levels, UNBOUNDED, snapshot.limit)
+        if fault := fault or _followed(levels, snapshot, deltas):
             self._failures += journal.levels is None
             self.fail(fault, snapshot.received_ns)
             return
@@ -402,11 +432,9 @@ class BookEngine:
         self._first_sequence = None
         self._count("snapshots")
         self.limit = snapshot.limit
-        bounds = narrowed(levels, UNBOUNDED, snapshot.limit)
         was_crossed = journal.crossed_ns > 0
-        journal.snapshot(
-            levels, snapshot.time_ns, snapshot.received_ns, snapshot.sequence, bounds, depth=snapshot.depth
-        )
+        sequence = deltas[-1].sequence if deltas else snapshot.sequence
+        journal.snapshot(levels, snapshot.time_ns, snapshot.received_ns, sequence, bounds, depth=snapshot.depth)
         if journal.levels is None:
             self._failures += not was_valid
             self._on_invalid(snapshot.received_ns, was_valid=was_valid)
@@ -439,6 +467,20 @@ class BookEngine:
 
 def _size(change: BookChange) -> int:
     return len(change.bids) + len(change.asks or b"")
+
+
+def _followed(levels: PriceLevels, snapshot: BookChange, deltas: Sequence[BookChange]) -> str:
+    """Apply the deltas that came after a snapshot; return what is wrong with them, or an empty text."""
+    sequence = snapshot.sequence
+    decimals = levels.decimals[0]
+    for change in deltas:
+        if change.previous not in (None, sequence):
+            return f"updates are missing between sequence {sequence} and {change.sequence}"
+        if fault := _applied(levels, change):
+            return fault
+        sequence = change.sequence
+    # The range of a limited snapshot is in units of its prices.
+    return "the prices' decimals have changed" if snapshot.limit and levels.decimals[0] != decimals else ""
 
 
 def _applied(levels: PriceLevels, change: BookChange) -> str:

@@ -318,3 +318,35 @@ def test_a_fetched_book_goes_over_to_a_new_connection_that_is_ahead_of_the_old_o
     assert [row.sequence for row in rows] == list(range(51, 63 + lead))
     assert [row.received_at for row in rows] == sorted(row.received_at for row in rows)
     assert kept.reasons == []
+
+
+@pytest.mark.parametrize("lag", [1, 5, 15])
+@pytest.mark.parametrize("has_hole", [False, True])
+def test_a_book_does_not_go_back_when_its_new_connection_is_later_than_the_old_one(lag, has_hole):
+    kept = Kept("T", (0, 0), is_fetched=False, count=lambda _: None)
+    kept.engine.on_connected(START_NS)
+
+    def deliver(connection, sequence, *, step, is_snapshot=False):
+        change = delta(sequence, sequence - 1, price=sequence, seconds=sequence / 10)
+        if is_snapshot:
+            change.bids = b"[%s]" % b",".join(b"[%d,1]" % price for price in range(1, sequence + 1))
+            change.asks = b"[[1000,1]]"
+            change.is_snapshot = True
+        change.received_ns = START_NS + step * S // 10
+        change.connection = connection
+        kept.engine.on_change(change)
+
+    for step in range(1, 70):
+        if step <= 50:
+            deliver(1, step, step=step, is_snapshot=step == 1)
+        if step >= 30 and not (has_hole and step == 33):
+            deliver(2, step - lag, step=step, is_snapshot=step == 30)
+    rows = [row for row in map(BookUpdate.FromString, kept.stored) if row.kind != BookUpdate.INVALID]
+    assert [row.sequence for row in rows] == sorted(row.sequence for row in rows)
+    assert [row.sequence for row in rows if row.kind == BookUpdate.DELTA] == list(
+        range(2, 51 if has_hole else 70 - lag)
+    )
+    if has_hole:
+        assert "updates are missing" in kept.journal.reason
+    else:
+        assert (kept.reasons, kept.journal.levels.best()[0]) == ([], 69 - lag)
