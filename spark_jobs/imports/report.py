@@ -263,6 +263,8 @@ class ImportReport:
 
     def _capture_lines(self) -> list[str]:
         lines = [f"  skipped {count:,} {reason}" for reason, count in self.skipped.items()]
+        if self.counts[KEPT]:
+            lines.append("  --replace overwrites the stored rows that differ")
         if self.gap_count:
             lines.append(f"  {self._gaps_line()}")
         if self.is_unproved:
@@ -270,6 +272,8 @@ class ImportReport:
         return lines + ([self.simulated.line(self.ticker)] if self.simulated else [])
 
     def _gaps_line(self) -> str:
+        if self.gap_count == 1:
+            return "1 gap between the rows is not covered"
         return f"{self.gap_count:,} gaps between the rows are not covered"
 
     def _difference(self) -> str:

@@ -53,6 +53,7 @@ def test_a_trade_gets_the_quote_strictly_before_it_or_null(client, market):
     without = sum(row["quote_clock"] is None for row in expected)
     assert 0 < without < len(expected) / 2
     assert f"{without} of {len(expected)} trades have no quote" in ticks.warning
+    assert client.ticks(market.ticker, **SPAN, with_quote=True, markouts=["1s"]).warning == ticks.warning
 
 
 @pytest.mark.parametrize("market", [MARKETS[0], MARKETS[3]], ids=["exchange", "estimated"])

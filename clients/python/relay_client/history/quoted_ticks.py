@@ -85,7 +85,9 @@ def _quoted(context: ClientContext, ticks: StoredTicks, join: QuoteJoin, timeout
     sources, proof = yield from _stored_quotes(context, ticks.ticker, join.quote_span(ticks.span), timeout_s)
     rows = yield from call(partial(_joined, ticks.to_arrow(), join=join, sources=sources, proof=proof))
     warnings = [ticks.warning] if ticks.warning else []
-    if without := rows["quote_clock"].null_count:
+    # A markout alone gives a trade a clock, too.
+    known = rows["bid_price"].fill_null(rows["ask_price"]) if join.with_quote else rows["quote_clock"]
+    if without := known.null_count:
         warnings.append(
             f"{without:,} of {len(rows):,} trades have no quote: neither quotes nor a book are proved for their time, "
             "or the quotes have no exchange time and no trade or book update that was received live lets it be "

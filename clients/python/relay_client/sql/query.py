@@ -136,5 +136,8 @@ class _Query:
         if self._views is not None and self._views.failure is not None:
             raise self._views.failure from None
         if isinstance(error, self._duckdb.CatalogException):
-            raise SettingsError(f"the query failed: {error}; the tables are {', '.join(sorted(TABLES))}") from error
+            raise SettingsError(
+                f"the query failed: {error}; the tables are {', '.join(sorted(TABLES))}. They are read-only, and are "
+                "market.NAME in a statement that creates your own NAME. Your own tables last for one script"
+            ) from error
         raise SettingsError(f"the query failed: {error}") from error
