@@ -358,7 +358,9 @@ class MessageEngine:
         has_waited = 0 <= lead_ns < _OVERLAP_NS
         # A later time shows that the exchange has restarted its sequence.
         is_newer = _is_dated(state) and state.timestamp > self.last.timestamp
-        is_late = self._seam is not None and not is_newer and -_OVERLAP_NS < lead_ns < 0
+        # A state from REST has no sequence, and so cannot be behind.
+        is_behind = self._seam is not None and self._position(state) > 0 and not is_newer
+        is_late = is_behind and -_OVERLAP_NS < lead_ns < 0
         return (has_waited or is_late) and self._position(state) < self._position(self.last)
 
     def _events_after_seam(self, frame: Sequence[Any], wall_ns: int) -> list[Any]:
