@@ -190,7 +190,9 @@ class ManagerService:
         )
         self._statistics.begin(self._table, self._broker)
         self._symbols = SymbolService(self._table, self._exchanges, _new_job_id, self._symbol_schedule)
-        self._recordings = recordings = RecordingList(state.recordings, exchanges=self._exchanges, quotas=self._quotas)
+        self._recordings = recordings = RecordingList(
+            state.recordings, exchanges=self._exchanges, quotas=self._quotas, running=self._realtime.active_feeds
+        )
         self._configured = recordings.configure([one.message() for one in self._settings.recordings], now_ns=now_ns)
         self._shares = shares = FeedShares()
         self._realtime.why_barred = lambda feed: self._imported.reason(feed) or shares.reasons.get(feed, "")

@@ -97,6 +97,11 @@ class RealtimeTable:
         """All live jobs by id, idle ones too."""
         return self._jobs
 
+    @property
+    def active_feeds(self) -> list[str]:
+        """The feeds that run or wait for a slot."""
+        return [job.feed for job in self._jobs.values() if job.state in (_State.QUEUED, _State.RUNNING)]
+
     def owns(self, job_id: str) -> bool:
         """Return whether a job is one of these."""
         return job_id in self._jobs

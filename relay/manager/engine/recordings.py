@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
+from itertools import product
 
 from relay.access.table import Caller, Role
 from relay.errors import PeerError
@@ -17,7 +18,7 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.contracts import matches_market
 from relay.protocol.kinds.feeds import unserved_text
 from relay.protocol.recordings import BARS, FROM_SETTINGS, checked_recording, has_fetched_series, live_kinds
-from relay.protocol.topics import feed_name
+from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1.recording_pb2 import Recording
 
 __all__ = ["ActiveMarkets", "EndedMarkets", "Entry", "RecordingList"]
@@ -79,9 +80,14 @@ class RecordingList:
 
     Args:
         exchanges: known ones; grows with offers.
+        running: the feeds that ran before a restart. A pattern keeps its own until the markets are known, so that
+            tables which cannot be read stop no feed.
     """
 
-    def __init__(self, stored: Iterable[Recording], *, exchanges: set[str], quotas: Quotas) -> None:
+    def __init__(
+        self, stored: Iterable[Recording], *, exchanges: set[str], quotas: Quotas, running: Iterable[str] = ()
+    ) -> None:
+        self._running = frozenset(map(split_feed, running))
         self._exchanges = exchanges
         self._quotas = quotas
         self.entries = {_key(recording): Entry(recording) for recording in stored}
@@ -159,23 +165,16 @@ class RecordingList:
         }
         # The oldest entries come first, so that a new one cannot push a running one over its owner's limit.
         for entry in sorted(self.entries.values(), key=lambda one: (one.recording.added_at, one.key)):
-            name = entry.recording.name
             mark = entry.recording.owner_mark
             entry.owner = owners[mark]
-            matching = [one for one in markets or () if matches_market(one, name)] if "*" in name else [name]
-            refusal = ""
-            if "*" in name:
-                matching, refusal = _skip_unserved(entry, matching, markets or {})
+            matching, refusal = self._matching(entry, markets)
             entry.ended = {} if mark in former else _ended_of(entry, ended)
             if mark in former:
                 entry.tickers = []
                 entry.problem = "its owner was removed; add it again with another key"
-            elif refusal and not matching:
-                entry.tickers = []
-                entry.problem = f"no matching market is served; {refusal}"
             elif not matching:
                 entry.tickers = []
-                entry.problem = "waiting for the list of markets" if markets is None else "no active market matches"
+                entry.problem = refusal or "no active market matches"
             else:
                 entry.tickers, entry.problem = _admitted(entry, matching, live[mark])
                 entry.problem = entry.problem or refusal
@@ -183,6 +182,18 @@ class RecordingList:
         self.feeds = frozenset(feed for entry in self.entries.values() for feed in entry.feeds)
         with_standby = [entry for entry in self.entries.values() if entry.recording.standby]
         self.standby_feeds = frozenset(feed for entry in with_standby for feed in entry.feeds)
+
+    def _matching(self, entry: Entry, markets: ActiveMarkets | None) -> tuple[list[str], str]:
+        """Set ``entry.unserved``; return the tickers that its name stands for, and why any may be left out."""
+        name = entry.recording.name
+        if "*" not in name:
+            return [name], ""
+        if markets is not None:
+            return _skip_unserved(entry, [one for one in markets if matches_market(one, name)], markets)
+        kinds = entry.recording.kinds
+        tickers = sorted({ticker for ticker, kind in self._running if kind in kinds and matches_market(ticker, name)})
+        entry.unserved = frozenset(product(tickers, [*kinds, BARS])) - self._running
+        return tickers, "waiting for the list of markets"
 
     def _merged(self, new: Recording) -> Entry:
         if (known := self.entries.get(_key(new))) is not None:
@@ -226,7 +237,8 @@ def _skip_unserved(entry: Entry, matching: list[str], markets: ActiveMarkets) ->
     for kind in wanted:
         if matching and all(kind in markets[ticker] for ticker in matching):
             first = min(matching)
-            return served, unserved_text(first, kind, markets[first][kind])
+            reason = unserved_text(first, kind, markets[first][kind])
+            return served, reason if served else f"no matching market is served; {reason}"
     return served, ""
 
 

@@ -42,7 +42,8 @@ class Desk(LiveWorld):
     def restart(self):
         super().restart()
         quotas = Quotas(lambda: self.access)
-        self.list = RecordingList(self.store.load().recordings, exchanges=self.exchanges, quotas=quotas)
+        stored, running = self.store.load().recordings, self.realtime.active_feeds
+        self.list = RecordingList(stored, exchanges=self.exchanges, quotas=quotas, running=running)
         self.run(self.list.configure([one.message() for one in self.configured], now_ns=self.now_ns))
         self.recorder = Recorder(
             self.list,
@@ -58,6 +59,8 @@ class Desk(LiveWorld):
         self.tasks.append((work, done))
 
     def markets(self):
+        if isinstance(self.listed, Exception):
+            return self.listed
         return {ticker: self.unserved.get(ticker, {}) for ticker in self.listed}, self.delisted
 
     def stored(self, questions):
@@ -124,6 +127,27 @@ def test_a_pattern_follows_listings_and_survives_a_restart():
     assert desk.list.feeds == {BTC, "NEW/USDT.BINANCE"}
     assert len(desk.ask("REMOVE", "*/USDT.BINANCE").states) == 1
     assert (desk.list.feeds, desk.store.load().recordings) == (set(), ())
+
+
+def test_a_pattern_keeps_its_feeds_after_a_restart_while_the_markets_cannot_be_read():
+    desk = Desk()
+    desk.unserved = {ETH: {"book": "routed"}}
+    desk.ask("ADD", "*/USDT.BINANCE", kinds=["tick", "book"])
+    desk.turn()
+    feeds = {BTC, ETH, feed_name(BTC, "book")}
+    assert desk.list.feeds == feeds
+    desk.listed = RetryableError("the catalog is away")
+    desk.restart()
+    [state] = desk.ask("LIST").states
+    assert list(state.tickers) == [BTC, ETH]
+    assert state.problems[0].reason == "waiting for the list of markets"
+    for _ in range(10):
+        desk.turn()
+        desk.pass_seconds(30)
+    assert set(desk.realtime.active_feeds) == feeds
+    desk.listed = [BTC]
+    desk.turn(60)
+    assert desk.list.feeds == {BTC, feed_name(BTC, "book")}
 
 
 def test_a_market_leaves_and_another_joins_while_the_others_keep_their_jobs():
