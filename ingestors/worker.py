@@ -303,7 +303,8 @@ class Worker:
     def _post(self, message: Message) -> None:
         is_offer = isinstance(message, work_pb2.WorkerReady)
         is_surplus = is_offer and self._unsent_offers >= _OFFERS_UNSENT_MAX
-        if isinstance(message, work_pb2.WorkHeartbeat) and self._engine.is_broker_away(self._clock.monotonic_ns()):
+        is_heartbeat = isinstance(message, work_pb2.WorkHeartbeat | work_pb2.LeaseRenewal)
+        if is_heartbeat and self._engine.is_broker_away(self._clock.monotonic_ns()):
             is_surplus = self._outbox.qsize() >= _OFFERS_UNSENT_MAX + _ROUNDS_UNSENT_MAX * len(self._jobs)
         if self._outbox.full() or is_surplus:
             self._counters.add("broker.unsent")
@@ -334,7 +335,7 @@ class Worker:
     async def _receive(self, sockets: list[AsyncSocket], manager: int) -> None:
         orders = 0
         while True:
-            # Each of thousands of feeds has its ping, and a plain call costs a fraction of an awaited one.
+            # Thousands of feeds may start at once, and a plain call costs a fraction of an awaited one.
             frames = receive(sockets[manager]) or await sockets[manager].recv_multipart()
             self._reconnect.worked()
             self._refusal = ""
@@ -351,7 +352,7 @@ class Worker:
                 if isinstance(message, work_pb2.IngestorControl) and message.action == message.REFETCH and self._live:
                     self._live.refetch(message.lost)
                 self._execute(self._engine.on_message(message, now_ns))
-                # Pings do not wake the loop: there is one for each job, and a turn visits every job.
+                # Pings do not wake the loop, so that the heartbeats of a turn share a message.
                 if not isinstance(message, work_pb2.BrokerPing):
                     self._changed.set()
                     orders += 1

@@ -72,6 +72,7 @@ class MessageType(IntEnum):
     WORK_STOP = 0x25
     LEADER_QUERY = 0x26
     LEADER_REPLY = 0x27
+    LEASE_RENEWAL = 0x28
     READ_REQUEST = 0x2C
     READ_PART = 0x2D
     READ_MORE = 0x2E
@@ -153,6 +154,7 @@ _CLASSES: Mapping[int, type[Message]] = MappingProxyType(
         _T.WORKER_READY: work_pb2.WorkerReady,
         _T.WORK_COMPLETE: work_pb2.WorkComplete,
         _T.WORK_HEARTBEAT: work_pb2.WorkHeartbeat,
+        _T.LEASE_RENEWAL: work_pb2.LeaseRenewal,
         _T.WORK_REJECT: work_pb2.WorkReject,
         _T.BROKER_PING: work_pb2.BrokerPing,
         _T.WORK_STOP: work_pb2.WorkStop,
@@ -193,7 +195,13 @@ _IDS: Mapping[Channel, tuple[int, ...]] = MappingProxyType(
         Channel.FAST_PATH: _OF_FEEDS,
         Channel.NOTIFICATION: _PUBLISHED,
         Channel.WORK_TO_INGESTOR: (_T.DATA_REQUEST, _T.INGESTOR_CONTROL, _T.BROKER_PING, _T.WORK_STOP),
-        Channel.WORK_TO_BROKER: (_T.WORKER_READY, _T.WORK_COMPLETE, _T.WORK_HEARTBEAT, _T.WORK_REJECT),
+        Channel.WORK_TO_BROKER: (
+            _T.WORKER_READY,
+            _T.WORK_COMPLETE,
+            _T.WORK_HEARTBEAT,
+            _T.WORK_REJECT,
+            _T.LEASE_RENEWAL,
+        ),
         Channel.READER_REQUEST: (_T.READ_REQUEST, _T.READ_MORE),
         Channel.READER_REPLY: (_T.READ_PART,),
         Channel.EVENT_LOG: (

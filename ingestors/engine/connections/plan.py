@@ -289,7 +289,7 @@ class ConnectionPlan:
     def on_poll_failed(self, ticker: str) -> None:
         """The exchange could not be asked for a silent market's newest trade."""
         if (watch := self._watches.get(ticker)) is not None:
-            watch.is_unanswered = True
+            watch.on_poll_failed()
 
     def on_timer(self, now_ns: int, *, is_behind: bool = False) -> list[PlanCommand]:
         """Do what is due; ``is_behind`` says that messages wait to be processed, so silence proves nothing."""
@@ -312,7 +312,7 @@ class ConnectionPlan:
         sweep_ns = self._rules.sweep_ns * min(1 + len(self._watches) // _SWEPT_TICKERS, _SWEEP_FACTOR_MAX)
         if not is_behind and now_ns - self._swept_ns >= sweep_ns:
             self._swept_ns = now_ns
-            for ticker, connections in self._open_by_ticker().items():
+            for ticker, connections in self._due_tickers(now_ns).items():
                 commands += self._sweep(ticker, connections, now_ns)
         return commands
 
@@ -424,13 +424,12 @@ class ConnectionPlan:
         self._watches[ticker].serving.discard(old.number)
         return [Disconnected(ticker, cause), Connected(ticker), *old.drain.release(ticker)]
 
-    def _open_by_ticker(self) -> dict[str, list[ConnectionState]]:
-        found: dict[str, list[ConnectionState]] = {ticker: [] for ticker in self._watches}
-        for connection in self._connections.values():
-            if connection.phase is ConnectionPhase.OPEN:
-                for ticker in connection.listings:
-                    found[ticker].append(connection)
-        return found
+    def _due_tickers(self, now_ns: int) -> dict[str, list[ConnectionState]]:
+        """Return the tickers of which a deadline may have passed, each with its open connections."""
+        connections = [one for one in self._connections.values() if one.phase is ConnectionPhase.OPEN]
+        awaiting = {ticker for one in connections for ticker in one.awaiting}
+        due = [ticker for ticker, watch in self._watches.items() if watch.rests_ns <= now_ns or ticker in awaiting]
+        return {ticker: [one for one in connections if ticker in one.listings] for ticker in due}
 
     def _sweep(self, ticker: str, connections: Sequence[ConnectionState], now_ns: int) -> list[PlanCommand]:
         if not connections:
@@ -443,7 +442,9 @@ class ConnectionPlan:
             watch.fault = watch.fault or "the exchange does not confirm the subscription"
         if is_unconfirmed or watch.is_stalled(now_ns, rules):
             return self._stall(watch, connections, now_ns)
-        if watch.serving and watch.is_poll_due(now_ns, rules):
+        poll_ns = watch.next_poll_ns(rules)
+        watch.rests_ns = poll_ns if watch.behind_ns is None else 0
+        if watch.serving and poll_ns <= now_ns:
             watch.polled(now_ns)
             is_urgent = watch.is_busy and watch.polls == 1
             return [PollLatest(watch.listing, 0 if is_urgent else watch.polls)]

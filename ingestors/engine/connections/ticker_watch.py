@@ -35,6 +35,7 @@ class TickerWatch:
         stalls: how often it was stalled since the last new trade.
         polls, polled_ns: REST polls since its last trade, and when the last one was.
         is_unanswered: the last poll has failed.
+        rests_ns: nothing is due before this.
         is_assumed: ``newest`` began with a poll while the feed had no id to compare it with, as a standby has none.
     """
 
@@ -53,6 +54,7 @@ class TickerWatch:
     polls: int = 0
     polled_ns: int = 0
     is_unanswered: bool = False
+    rests_ns: int = 0
     is_assumed: bool = False
 
     @property
@@ -64,6 +66,7 @@ class TickerWatch:
         """The socket delivered trades up to this id."""
         self.active_ns = now_ns
         self.polls = 0
+        self.rests_ns = 0
         if self.newest is not None and number <= self.newest:
             return
         if self.newest is not None and self.trade_ns:
@@ -100,9 +103,15 @@ class TickerWatch:
             self.evidence = 0
         self.on_evidence(number, now_ns)
 
+    def on_poll_failed(self) -> None:
+        """The exchange could not be asked."""
+        self.is_unanswered = True
+        self.rests_ns = 0
+
     def on_evidence(self, number: int, now_ns: int) -> None:
         """The exchange reported a trade of this number."""
         self.evidence = max(self.evidence, number)
+        self.rests_ns = 0
         if self.newest is None:
             self.newest = number
         elif number > self.newest and self.behind_ns is None:
@@ -114,14 +123,14 @@ class TickerWatch:
             return False
         return now_ns - max(self.behind_ns, self.trade_ns) >= self.patience_ns(rules.stall_ns)
 
-    def is_poll_due(self, now_ns: int, rules: PlanRules) -> bool:
-        """Return whether it has been silent for long enough to poll the exchange."""
+    def next_poll_ns(self, rules: PlanRules) -> int:
+        """Return when it will have been silent for long enough to poll the exchange."""
         # Only an answer shows that the market is quiet, and so justifies a long wait.
         max_ns = min(rules.poll_max_ns, 2 * rules.poll_ns) if self.is_unanswered else rules.poll_max_ns
         wait_ns = backoff_ns(rules.poll_ns, self.polls, max_ns=max_ns)
         if self.is_busy and not self.polls:
             wait_ns //= 2
-        return now_ns - max(self.active_ns, self.polled_ns) >= wait_ns
+        return max(self.active_ns, self.polled_ns) + wait_ns
 
     def polled(self, now_ns: int) -> None:
         """The exchange is being asked."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from google.protobuf.message import Message
 
@@ -29,8 +30,7 @@ __all__ = [
 ]
 
 
-@dataclass(frozen=True, slots=True)
-class JobKey:
+class JobKey(NamedTuple):
     """One attempt at one job."""
 
     job_id: str
@@ -91,14 +91,14 @@ class RunningJob:
 
     Attributes:
         lease_until_ns: until when the broker is known to count on it.
-        awake_until_ns: of a realtime job, when it ends if the process has been paused until then.
         request: of a realtime job, with which it was started.
         heartbeat_ns, previous_heartbeat_ns: the newest heartbeat, and the one before it.
         rows, covered: what the log has acknowledged.
         logged: of a realtime job, up to where everything is logged or given up.
         notice: why a job is slow, or why a feed receives nothing.
         log_error: why the event log refuses a feed's records.
-        has_news: the next heartbeat is due at once.
+        has_changed: its next heartbeat differs from the last one in more than its progress.
+        has_advanced: its progress differs.
         is_confirmed: the broker has answered a heartbeat of it. The request alone may have been late.
         feed: of a realtime job, its feed's name.
         is_leaving: it goes on until another ingestor has the feed.
@@ -106,8 +106,9 @@ class RunningJob:
         standby, mark: the attempt number of its standby, and the place from which the standby can continue.
     """
 
+    key: JobKey
     slot_id: int
-    exchange: str
+    offer_sequence: int
     lease_ns: int
     lease_until_ns: int
     heartbeat_ns: int
@@ -119,7 +120,8 @@ class RunningJob:
     logged: Logged = NOT_LOGGED
     notice: str = ""
     log_error: str = ""
-    has_news: bool = False
+    has_changed: bool = True
+    has_advanced: bool = False
     is_confirmed: bool = True
     feed: str = ""
     is_leaving: bool = False
@@ -127,13 +129,14 @@ class RunningJob:
     holds_from: int | None = None
     standby: int = 0
     mark: work_pb2.FeedCut | None = None
-    awake_until_ns: int = 0
     request: work_pb2.DataRequest | None = None
 
     @property
-    def end_ns(self) -> int:
-        """When writing stops. A feed outlives its lease, so that it does not depend on the manager."""
-        return max(self.lease_until_ns, self.awake_until_ns)
+    def is_steady(self) -> bool:
+        """Whether it is a feed that only works, and the broker is known to have its last heartbeat."""
+        if self.has_changed or self.notice or self.log_error or self.is_leaving or self.is_shadow or self.standby:
+            return False
+        return self.is_realtime and self.lease_until_ns >= self.heartbeat_ns + self.lease_ns
 
 
 @dataclass(frozen=True, slots=True)

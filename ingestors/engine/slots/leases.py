@@ -8,7 +8,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass
 
@@ -32,12 +32,14 @@ from ingestors.engine.slots.job_state import (
     WorkerSlot,
 )
 from ingestors.engine.slots.log_watermark import NOT_LOGGED, Logged
+from ingestors.engine.slots.reports import ReportSchedule, heartbeat_of, renewals_of
 from ingestors.engine.slots.table import SlotTable
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, to_wire
 from relay.protocol.recordings import FEED_STARTING
+from relay.protocol.scaled import INT64_MAX
 from relay.protocol.topics import feed_name
 from relay.protocol.v1 import work_pb2
 
@@ -113,11 +115,19 @@ class SlotEngine:
         self._jobs: dict[JobKey, RunningJob] = {}
         self._newest: dict[str, JobKey] = {}
         """Of each live job, the running attempt that was started last."""
+        self._reports = ReportSchedule()
+        self._expiring: dict[JobKey, RunningJob] = {}
+        """The jobs that end with their lease. The others are feeds, which end only after a pause of the process."""
+        self._watched: dict[JobKey, RunningJob] = {}
+        """The feeds that have a standby, and the shadows that are ready."""
+        self._timer_ns = 0
+        self._shortest_lease_ns = INT64_MAX
         self._unanswered: dict[JobKey, RunningJob] = {}
         self._ended: dict[JobKey, Message] = {}
         self._broker_epoch: int | None = None
         self._names_leases = False
         self._hands_over = False
+        self._renews_many = False
         self._awaited_ns: int | None = None
         """Since when a heartbeat waits for an answer."""
         self._at_cuts: dict[JobKey, tuple[RunningJob, work_pb2.FeedCut]] = {}
@@ -162,7 +172,7 @@ class SlotEngine:
 
     def lease_end_ns(self, key: JobKey) -> int:
         """Return when an attempt ends unless the timer or the broker extends that. Once it has ended, none does."""
-        return 0 if (job := self._jobs.get(key)) is None else job.end_ns
+        return 0 if (job := self._jobs.get(key)) is None else self._end_ns(job)
 
     def is_confirmed(self, key: JobKey) -> bool:
         """Return whether the broker is known to count an attempt's lease at least as long as this process does."""
@@ -176,7 +186,7 @@ class SlotEngine:
             commands += self._without_standbys(now_ns)
         commands += self._check_leaving(now_ns)
         self._pulse(now_ns)
-        commands += self._heartbeats(now_ns, every_ns=HEARTBEAT_INTERVAL_NS)
+        commands += self._due_reports(now_ns)
         commands += self._offers(now_ns, every_ns=OFFER_INTERVAL_NS)
         return commands + self._drained(now_ns)
 
@@ -198,7 +208,9 @@ class SlotEngine:
         if (job := self._jobs.get(key)) is None:
             return
         # The manager counts a feed as starting until it hears that it works.
-        job.has_news |= job.is_realtime and bool(job.notice) and not text
+        if job.is_realtime and job.notice and not text:
+            self._reports.hurry(job)
+        job.has_changed |= job.log_error != log_error
         job.notice = text
         job.log_error = log_error
 
@@ -206,14 +218,18 @@ class SlotEngine:
         """Record from when a shadow holds messages; None if it is not ready."""
         if (job := self._jobs.get(key)) is not None and job.is_shadow and job.holds_from != from_ns:
             job.holds_from = from_ns
-            job.has_news = True
+            self._reports.hurry(job)
+            self._watch(job)
 
     def on_standby(self, key: JobKey, attempt: int, mark: work_pb2.FeedCut | None) -> None:
         """Record a feed's standby and mark for the next heartbeat."""
-        if (job := self._jobs.get(key)) is not None:
-            job.has_news |= job.standby != attempt or (job.mark is None and mark is not None)
+        if (job := self._jobs.get(key)) is None:
+            return
+        if job.standby != attempt or (job.mark is None and mark is not None):
+            self._reports.hurry(job)
             job.standby = attempt
-            job.mark = mark
+            self._watch(job)
+        job.mark = mark
 
     def on_progress(
         self, key: JobKey, *, rows: int, covered: Iterable[Range] = (), last_event_ns: int, logged: Logged = NOT_LOGGED
@@ -223,9 +239,11 @@ class SlotEngine:
         if job is not None:
             job.rows = rows
             job.covered = tuple(covered)
+            job.has_advanced |= (job.last_event_ns, job.logged) != (last_event_ns, logged)
             job.last_event_ns = last_event_ns
             # Until the manager has a trade id, a successor would begin afresh and leave the time between unfilled.
-            job.has_news |= bool(logged.trade_id) and not job.logged.trade_id
+            if logged.trade_id and not job.logged.trade_id:
+                self._reports.hurry(job)
             job.logged = logged
 
     def on_finished(self, key: JobKey, result: JobResult, now_ns: int) -> list[SlotCommand]:
@@ -233,7 +251,7 @@ class SlotEngine:
         job = self._jobs.get(key)
         if (self._drain is not None or result.cut is not None) and job is not None and job.is_realtime:
             # It continues elsewhere, from where the last heartbeat says that everything is logged.
-            heartbeat = self._heartbeats(now_ns, every_ns=0, only=key)
+            heartbeat = self._heartbeats([job], now_ns)
             reject = self._reject(key, work_pb2.WorkReject.SHUTTING_DOWN, (), wait_ns=0)
             if result.cut is not None:
                 reject.cut.CopyFrom(result.cut)
@@ -268,7 +286,8 @@ class SlotEngine:
         self._drain = _Drain(now_ns + within_ns)
         self._leaving = _Leaving(now_ns + handover_ns, within_ns, may_stay, now_ns)
         for job in kept:
-            job.is_leaving = job.has_news = True
+            job.is_leaving = True
+            self._reports.hurry(job)
         return [CancelJob(key, ErrorCode.CANCELLED) for key, job in self._jobs.items() if job.is_shadow]
 
     def drain(self, now_ns: int, *, within_ns: int | None) -> list[SlotCommand]:
@@ -297,13 +316,18 @@ class SlotEngine:
         if 0 <= now_ns - self._pulse_ns < _PULSE_NS:
             return
         self._pulse_ns = now_ns
-        watched = [job for job in self._jobs.values() if job.standby or job.holds_from is not None]
-        if watched:
-            min(watched, key=lambda job: job.heartbeat_ns).has_news = True
+        if self._watched:
+            self._reports.hurry(min(self._watched.values(), key=lambda job: job.heartbeat_ns))
+
+    def _watch(self, job: RunningJob) -> None:
+        if job.standby or job.holds_from is not None:
+            self._watched[job.key] = job
+        else:
+            self._watched.pop(job.key, None)
 
     def _without_standbys(self, now_ns: int) -> list[SlotCommand]:
         """Let feeds recover from interruptions by themselves, also those that have just ended for their standbys."""
-        commands: list[SlotCommand] = [SetStandby(key) for key, job in self._jobs.items() if job.standby]
+        commands: list[SlotCommand] = [SetStandby(key) for key, job in self._watched.items() if job.standby]
         for key, (job, cut) in self._at_cuts.items():
             slot = self._slots.get(job.slot_id)
             if self._drain is None and job.request is not None and slot is not None and slot.job is None:
@@ -319,7 +343,7 @@ class SlotEngine:
         keys = [key for key, job in self._jobs.items() if job.is_leaving]
         for key in keys:
             self._jobs[key].is_leaving = False
-            self._jobs[key].has_news = True
+            self._reports.hurry(self._jobs[key])
         return keys
 
     def _on_handover(self, control: work_pb2.IngestorControl) -> list[SlotCommand]:
@@ -339,14 +363,15 @@ class SlotEngine:
             return []
         job.is_shadow = False
         job.holds_from = None
-        job.has_news = True
+        self._reports.hurry(job)
+        self._watch(job)
         return [TakeOver(key, job.feed, control.cut)]
 
     def _on_request(self, request: work_pb2.DataRequest, now_ns: int) -> list[SlotCommand]:
         key = JobKey(request.job_id, request.attempt)
         if key in self._jobs:
             self.counts.repeated_requests += 1
-            return self._heartbeats(now_ns, every_ns=0, only=key)
+            return self._heartbeats([self._jobs[key]], now_ns)
         if key in self._ended:
             # The broker has missed the job's result, or repeated the request before the result arrived.
             self.counts.repeated_requests += 1
@@ -354,7 +379,7 @@ class SlotEngine:
         if (kept := self._kept_attempt(request, now_ns)) is not None:
             # Starting again would leave a hole. The heartbeat makes the broker adopt the attempt, or stop it.
             reject = self._reject(key, work_pb2.WorkReject.NO_CAPACITY, (), wait_ns=0)
-            return [*self._heartbeats(now_ns, every_ns=0, only=kept), SendToBroker(reject)]
+            return [*self._heartbeats([self._jobs[kept]], now_ns), SendToBroker(reject)]
         slot = self._slots.takeable(request.slot_id, request.offer_sequence)
         reason, wait_ns = self._refusal(request, slot, now_ns)
         if slot is None or reason is not None:
@@ -373,7 +398,7 @@ class SlotEngine:
         key = self._newest.get(request.job_id)
         if key is None or (job := self._jobs.get(key)) is None or job.is_shadow or job.notice:
             return None
-        return key if job.lease_until_ns <= now_ns < job.end_ns else None
+        return key if job.lease_until_ns <= now_ns < self._end_ns(job) else None
 
     def _start(self, key: JobKey, request: work_pb2.DataRequest, slot: WorkerSlot, now_ns: int) -> list[SlotCommand]:
         self._slots.take(slot, key)
@@ -381,15 +406,18 @@ class SlotEngine:
         since_ns = now_ns
         if slot.is_realtime:
             since_ns = max(self._arrived_ns(now_ns), slot.first_offered_ns or 0)
-        job = RunningJob(slot.slot_id, slot.exchange, lease_ns, since_ns + lease_ns, since_ns, since_ns)
+        job = RunningJob(key, slot.slot_id, slot.offer_sequence, lease_ns, since_ns + lease_ns, since_ns, since_ns)
+        self._reports.add(job)
+        self._expiring[key] = job
+        self._shortest_lease_ns = min(self._shortest_lease_ns, lease_ns)
         job.is_realtime = slot.is_realtime
         if slot.is_realtime:
             job.feed = feed_name(request.ticker, request.realtime.kind or TICK.name)
             job.is_shadow = request.realtime.is_shadow
             job.notice = FEED_STARTING
-            job.has_news = self._names_leases
             job.is_confirmed = not self._names_leases
-            job.awake_until_ns = job.lease_until_ns
+            if self._names_leases:
+                self._reports.hurry(job)
             job.request = request
             self._newest[key.job_id] = key
         asked = request.realtime
@@ -423,6 +451,7 @@ class SlotEngine:
         self._broker_epoch = ping.broker_epoch
         self._names_leases = ping.names_leases
         self._hands_over = ping.hands_over
+        self._renews_many = ping.renews_many
         self._awaited_ns = None
         self._at_cuts.clear()
         if self._leaving is not None:
@@ -430,19 +459,49 @@ class SlotEngine:
         if ping.names_leases:
             self._unanswered.clear()
             if (job := self._jobs.get(JobKey(ping.renewed.job_id, ping.renewed.attempt))) is not None:
-                _renew(job, min(ping.renewed.sent_at, now_ns), now_ns)
+                self._renew(job, min(ping.renewed.sent_at, now_ns), now_ns)
+        if ping.HasField("renewal"):
+            self._on_renewal(ping, now_ns)
         while self._unanswered:
             _, job = self._unanswered.popitem()
             # A manager before 0.4.0 does not say what it answers. It may be an offer before the newest heartbeat.
-            _renew(job, job.previous_heartbeat_ns, now_ns)
+            self._renew(job, job.previous_heartbeat_ns, now_ns)
         if not is_restart:
             return []
         self.counts.broker_restarts += 1
         self._slots.forget_offers()
         # The new manager does not know the successors.
         kept: list[SlotCommand] = [Release(key) for key, job in self._jobs.items() if job.is_leaving]
-        kept += [SetStandby(key) for key, job in self._jobs.items() if job.standby]
-        return [*kept, *self._heartbeats(now_ns, every_ns=0), *self._offers(now_ns, every_ns=OFFER_INTERVAL_NS)]
+        kept += [SetStandby(key) for key, job in self._watched.items() if job.standby]
+        return [
+            *kept,
+            *self._heartbeats(list(self._jobs.values()), now_ns),
+            *self._offers(now_ns, every_ns=OFFER_INTERVAL_NS),
+        ]
+
+    def _on_renewal(self, ping: work_pb2.BrokerPing, now_ns: int) -> None:
+        renewal = ping.renewal
+        sent_ns = min(renewal.sent_at, now_ns)
+        for slot_id, offer_sequence in zip(renewal.slot_ids, renewal.offer_sequences, strict=False):
+            if (job := self._job_on(slot_id)) is not None and job.offer_sequence == offer_sequence:
+                self._renew(job, sent_ns, now_ns)
+        for job in filter(None, map(self._job_on, ping.declined_slots)):
+            self._reports.hurry(job)
+
+    def _job_on(self, slot_id: int) -> RunningJob | None:
+        slot = self._slots.get(slot_id)
+        return None if slot is None or slot.job is None else self._jobs.get(slot.job)
+
+    def _renew(self, job: RunningJob, sent_ns: int, now_ns: int) -> None:
+        if now_ns < job.lease_until_ns or now_ns < self._end_ns(job):
+            job.lease_until_ns = max(job.lease_until_ns, sent_ns + job.lease_ns)
+            job.is_confirmed = True
+
+    def _end_ns(self, job: RunningJob) -> int:
+        """Return when writing stops. A feed outlives its lease, so that it does not depend on the manager."""
+        if job.key in self._expiring:
+            return job.lease_until_ns
+        return max(job.lease_until_ns, self._timer_ns + job.lease_ns)
 
     def _on_control(self, control: work_pb2.IngestorControl, now_ns: int) -> list[SlotCommand]:
         action = control.action
@@ -454,7 +513,9 @@ class SlotEngine:
             return self.drain(now_ns, within_ns=None)
         if action == work_pb2.IngestorControl.HEARTBEAT:
             self._slots.forget_offers()
-            return self._heartbeats(now_ns, every_ns=0) + self._offers(now_ns, every_ns=OFFER_INTERVAL_NS)
+            return self._heartbeats(list(self._jobs.values()), now_ns) + self._offers(
+                now_ns, every_ns=OFFER_INTERVAL_NS
+            )
         for wanted in control.config.slots:
             self._slots.resize(ExchangeSlots(wanted.exchange, wanted.historical_slots, wanted.realtime_slots))
         limits = [SetRateLimit(limit.host, limit.weight_per_minute) for limit in control.config.rate_limits]
@@ -472,7 +533,11 @@ class SlotEngine:
         return [SendToBroker(message), *self._offers(now_ns, every_ns=OFFER_INTERVAL_NS), *self._drained(now_ns)]
 
     def _remove(self, key: JobKey) -> None:
-        self._slots.release(self._jobs.pop(key).slot_id)
+        job = self._jobs.pop(key)
+        self._slots.release(job.slot_id)
+        self._reports.remove(job)
+        self._expiring.pop(key, None)
+        self._watched.pop(key, None)
         self._unanswered.pop(key, None)
         if self._newest.get(key.job_id) == key:
             del self._newest[key.job_id]
@@ -484,12 +549,11 @@ class SlotEngine:
 
     def _lose_leases(self, now_ns: int) -> list[SlotCommand]:
         """Stop fetches whose lease could not be renewed, and feeds after a pause of the process as long as a lease."""
-        lost = []
-        for key, job in self._jobs.items():
-            if now_ns >= job.end_ns:
-                lost.append(key)
-            elif job.is_realtime and job.is_confirmed:
-                job.awake_until_ns = now_ns + job.lease_ns
+        was_paused = now_ns - self._timer_ns >= self._shortest_lease_ns
+        jobs = self._jobs if was_paused else self._expiring
+        lost = [key for key, job in jobs.items() if now_ns >= self._end_ns(job)]
+        self._timer_ns = now_ns
+        self._expiring = {key: job for key, job in self._expiring.items() if not (job.is_realtime and job.is_confirmed)}
         # A standby has taken over by now, and a gap message would be false.
         silenced: list[SlotCommand] = [Abandon(key) for key in lost if self._jobs[key].mark is not None]
         for key in lost:
@@ -497,41 +561,36 @@ class SlotEngine:
             self._remove(key)
         return [*silenced, *(CancelJob(key, ErrorCode.LEASE_LOST) for key in lost)]
 
-    def _heartbeats(self, now_ns: int, *, every_ns: int, only: JobKey | None = None) -> list[SlotCommand]:
-        commands: list[SlotCommand] = []
-        jobs = self._jobs if only is None else {only: self._jobs[only]}
-        for key, job in jobs.items():
-            if now_ns - job.heartbeat_ns < every_ns and not job.has_news:
-                continue
-            job.has_news = False
-            job.previous_heartbeat_ns = job.heartbeat_ns
-            job.heartbeat_ns = now_ns
-            self._unanswered[key] = job
-            heartbeat = work_pb2.WorkHeartbeat(
-                job_id=key.job_id,
-                attempt=key.attempt,
-                progress_rows=job.rows,
-                notice=job.notice,
-                last_event_at=job.last_event_ns,
-                covered=to_wire(job.covered),
-                last_logged_trade_id=job.logged.trade_id,
-                last_logged_time=job.logged.time_ns,
-                last_logged_until=job.logged.until_ns,
-                log_error=job.log_error,
-                sent_at=now_ns,
-                is_leaving=job.is_leaving,
-                may_stay=job.is_leaving and self._leaving is not None and self._leaving.may_stay,
-                is_shadow=job.is_shadow,
-                holds_from=job.holds_from,
-                standby=job.standby,
-                mark=job.mark,
+    def _due_reports(self, now_ns: int) -> list[SlotCommand]:
+        steady: list[RunningJob] = []
+        others: list[RunningJob] = []
+        for job in self._reports.due(now_ns - HEARTBEAT_INTERVAL_NS):
+            (steady if self._renews_many and job.is_steady else others).append(job)
+        commands = self._heartbeats(others, now_ns)
+        if steady:
+            sender = work_pb2.LeaseRenewal(
+                ingestor_id=self._ingestor_id, ingestor_epoch=self._ingestor_epoch, sent_at=now_ns
             )
+            commands += map(SendToBroker, renewals_of(steady, sender))
+            self._await_answer(steady, now_ns)
+        return commands
+
+    def _heartbeats(self, jobs: Sequence[RunningJob], now_ns: int) -> list[SlotCommand]:
+        commands: list[SlotCommand] = []
+        for job in jobs:
+            heartbeat = heartbeat_of(job, now_ns)
+            heartbeat.may_stay = job.is_leaving and self._leaving is not None and self._leaving.may_stay
             if job.is_realtime and (slot := self._slots.get(job.slot_id)) is not None:
                 heartbeat.slot.CopyFrom(self._offer(slot))
-            if self._awaited_ns is None:
-                self._awaited_ns = now_ns
+            self._unanswered[job.key] = job
             commands.append(SendToBroker(heartbeat))
+        self._await_answer(jobs, now_ns)
         return commands
+
+    def _await_answer(self, jobs: Sequence[RunningJob], now_ns: int) -> None:
+        self._reports.sent(jobs, now_ns)
+        if jobs and self._awaited_ns is None:
+            self._awaited_ns = now_ns
 
     def _offers(self, now_ns: int, *, every_ns: int) -> list[SlotCommand]:
         if self._drain is not None:
@@ -573,12 +632,6 @@ class SlotEngine:
                 reject = self._reject(key, work_pb2.WorkReject.SHUTTING_DOWN, job.covered, wait_ns=0)
                 commands += [CancelJob(key, ErrorCode.UNAVAILABLE), SendToBroker(reject)]
         return commands if self._jobs else [*commands, Exit()]
-
-
-def _renew(job: RunningJob, sent_ns: int, now_ns: int) -> None:
-    if now_ns < job.end_ns:
-        job.lease_until_ns = max(job.lease_until_ns, sent_ns + job.lease_ns)
-        job.is_confirmed = True
 
 
 def _resumed(request: work_pb2.DataRequest, logged: Logged, cut: work_pb2.FeedCut) -> work_pb2.DataRequest:

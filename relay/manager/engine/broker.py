@@ -246,6 +246,15 @@ class Broker:
         lease = self._leases.get(job_id)
         return lease if lease is not None and lease.attempt == attempt else None
 
+    def lease_on(self, ingestor_id: str, ingestor_epoch: int, slot_id: int, offer_sequence: int) -> Lease | None:
+        """Return the lease of the attempt that has consumed an offer; None if it has ended."""
+        slot = self._slots.get((ingestor_id, slot_id))
+        if slot is None or slot.state is not SlotState.BUSY:
+            return None
+        offer = slot.assignment
+        is_same = offer.ingestor_epoch == ingestor_epoch and offer.offer_sequence == offer_sequence
+        return self.lease_of(slot.job_id, slot.attempt) if is_same else None
+
     def complete(self, job_id: str, attempt: int, *, now_ns: int) -> Lease | None:
         """The worker ended an attempt; its slot waits for the next offer. None when the attempt is stale."""
         lease = self.lease_of(job_id, attempt)

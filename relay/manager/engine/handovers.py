@@ -85,6 +85,12 @@ class Handovers:
         """Return whether a lease is that of a shadow."""
         return lease_name.endswith(_SHADOW)
 
+    def concerns(self, job_id: str) -> bool:
+        """Return whether a job's next heartbeat may begin, advance or end a handover."""
+        if job_id in self._handovers or job_id in self._promotions:
+            return True
+        return self._realtime.jobs[job_id].feed in self._realtime.standby_feeds
+
     def on_shadow(self, message: work_pb2.WorkHeartbeat, route: Route, *, now_ns: int) -> list[Command]:
         """Handle a shadow's heartbeat. Control messages that may have been lost are sent again."""
         job_id = message.job_id

@@ -297,21 +297,41 @@ class RealtimeTable:
         else:
             self._watchdog.forget(job.job_id)
             changed = replace(job, failures=0) if job.failures else job
+        changed = self._advanced(changed, message)
+        return again if changed is job else [self._save(changed), *again]
+
+    def is_steady(self, lease: Lease) -> bool:
+        """Return whether a lease is that of a feed that is wanted to go on, and whose last heartbeat said it works."""
+        job = self._jobs.get(lease.job_id)
+        report = self._reports.get(lease.job_id)
+        if job is None or report is None or job.state is not _State.RUNNING or job.job_id in self.cuts:
+            return False
+        return report.attempt == lease.attempt and not (report.notice or report.log_error or report.standby)
+
+    def on_progress(self, job_id: str, progress: work_pb2.FeedProgress) -> list[Command]:
+        """A steady feed has advanced."""
+        job = self._jobs[job_id]
+        self._reports[job_id].last_event_at = progress.last_event_at
+        changed = self._advanced(job, progress)
+        return [] if changed is job else [self._save(changed)]
+
+    def _advanced(self, job: RealtimeJob, message: work_pb2.WorkHeartbeat | work_pb2.FeedProgress) -> RealtimeJob:
+        """Return the job with the place after which its next attempt resumes."""
         resume_after = _later_id(job.resume_after, message.last_logged_trade_id)
         # An attempt can learn of an id from its predecessor's acknowledgements, and of that trade's time only later.
         has_time = (
             resume_after == message.last_logged_trade_id and message.last_logged_until and not job.resume_until_ns
         )
-        if resume_after != job.resume_after or has_time:
-            if job.resume_after and series_base(int(resume_after)) > series_base(int(job.resume_after)):
-                self.new_series[job.ticker] = resume_after
-            changed = replace(
-                changed,
-                resume_after=resume_after,
-                resume_after_ns=message.last_logged_time,
-                resume_until_ns=message.last_logged_until,
-            )
-        return again if changed is job else [self._save(changed), *again]
+        if resume_after == job.resume_after and not has_time:
+            return job
+        if job.resume_after and series_base(int(resume_after)) > series_base(int(job.resume_after)):
+            self.new_series[job.ticker] = resume_after
+        return replace(
+            job,
+            resume_after=resume_after,
+            resume_after_ns=message.last_logged_time,
+            resume_until_ns=message.last_logged_until,
+        )
 
     def completed(self, message: work_pb2.WorkComplete, *, now_ns: int) -> list[Command]:
         """A worker reported an attempt's end: it was stopped, or the exchange refused the ticker."""

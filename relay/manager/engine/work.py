@@ -36,6 +36,7 @@ _TYPES = {
 }
 _EXCHANGE = re.compile(r"[A-Z0-9_]+", re.ASCII)
 _NAME_BYTES_MAX = 128
+_SLOT_TYPES = frozenset(work_pb2.WorkerReady.SlotType.values())
 _REFUSED_SLOT_NS = 5 * NANOSECONDS
 
 
@@ -79,6 +80,8 @@ class WorkEngine:
             name = self._handovers.lease_name(message.job_id, message.attempt)
             is_renewed = self._broker.lease_of(name, message.attempt) is not None
             return [*commands, self.ping(route, message if is_renewed else None, now_ns=now_ns)]
+        if isinstance(message, work_pb2.LeaseRenewal):
+            return self._on_renewal(message, route, now_ns=now_ns)
         if isinstance(message, work_pb2.WorkComplete):
             return self._completed(message, now_ns=now_ns)
         if isinstance(message, work_pb2.WorkReject):
@@ -175,6 +178,28 @@ class WorkEngine:
             # CANCEL names the job only: it would stop the newer attempt on the same ingestor too.
             return []
         return [SendWork(route, _cancel(message.job_id))]
+
+    def _on_renewal(self, message: work_pb2.LeaseRenewal, route: Route, *, now_ns: int) -> list[Command]:
+        """Renew the leases of the feeds to which there is nothing to say. The others are asked for a heartbeat."""
+        progress = {one.slot_id: one for one in message.progress}
+        sender = message.ingestor_id, message.ingestor_epoch
+        commands: list[Command] = []
+        renewed: dict[int, int] = {}
+        declined = []
+        for slot_id, offer_sequence in zip(message.slot_ids, message.offer_sequences, strict=True):
+            lease = self._broker.lease_on(*sender, slot_id, offer_sequence)
+            if lease is None or not self._realtime.is_steady(lease) or self._handovers.concerns(lease.job_id):
+                declined.append(slot_id)
+                continue
+            self._broker.on_heartbeat(lease.job_id, lease.attempt, route, now_ns=now_ns)
+            renewed[slot_id] = offer_sequence
+            if slot_id in progress:
+                commands += self._realtime.on_progress(lease.job_id, progress[slot_id])
+        echo = work_pb2.LeaseRenewal(sent_at=message.sent_at, slot_ids=list(renewed), offer_sequences=renewed.values())
+        ping = self._ping(now_ns)
+        ping.renewal.CopyFrom(echo)
+        ping.declined_slots.extend(declined)
+        return [*commands, SendWork(route, ping)]
 
     def _completed(self, message: work_pb2.WorkComplete, *, now_ns: int) -> list[Command]:
         name = self._handovers.lease_name(message.job_id, message.attempt)
@@ -284,13 +309,21 @@ class WorkEngine:
 
     def ping(self, route: Route, renewed: work_pb2.WorkHeartbeat | None = None, *, now_ns: int) -> SendWork:
         """Tell an ingestor the epoch; a new one makes it repeat its offers and heartbeats."""
-        ping = work_pb2.BrokerPing(
-            broker_epoch=self._epoch, sent_at=now_ns, term=self._term, names_leases=True, hands_over=True
-        )
+        ping = self._ping(now_ns)
         if renewed is not None:
             lease = work_pb2.RenewedLease(job_id=renewed.job_id, attempt=renewed.attempt, sent_at=renewed.sent_at)
             ping.renewed.CopyFrom(lease)
         return SendWork(route, ping)
+
+    def _ping(self, now_ns: int) -> work_pb2.BrokerPing:
+        return work_pb2.BrokerPing(
+            broker_epoch=self._epoch,
+            sent_at=now_ns,
+            term=self._term,
+            names_leases=True,
+            hands_over=True,
+            renews_many=True,
+        )
 
 
 def is_sound(message: Message) -> bool:
@@ -300,8 +333,10 @@ def is_sound(message: Message) -> bool:
             0 < len(message.ingestor_id) <= _NAME_BYTES_MAX
             and len(message.exchange) <= _NAME_BYTES_MAX
             and _EXCHANGE.fullmatch(message.exchange) is not None
-            and message.slot_type in work_pb2.WorkerReady.SlotType.values()
+            and message.slot_type in _SLOT_TYPES
         )
+    if isinstance(message, work_pb2.LeaseRenewal):
+        return len(message.slot_ids) == len(message.offer_sequences)
     if isinstance(message, work_pb2.WorkHeartbeat) and message.HasField("slot") and not is_sound(message.slot):
         return False
     return 0 < len(getattr(message, "job_id", "")) <= _NAME_BYTES_MAX

@@ -1,0 +1,130 @@
+"""Feeds that only work share one heartbeat, and anything else falls back to a heartbeat of their own."""
+
+import pytest
+
+from ingestors.engine.slots.job_state import CancelJob, ExchangeSlots, SendToBroker
+from ingestors.engine.slots.leases import SlotEngine
+from ingestors.engine.slots.log_watermark import Logged
+from relay.protocol.v1 import work_pb2
+from tests.unit.relay.manager.test_realtime import LiveWorld
+from tests.unit.relay.manager.world import SECOND
+
+FEEDS = [f"A{number}/USDT.BINANCE" for number in range(30)]
+
+
+class Link(LiveWorld):
+    """The engines of a manager and of an ingestor, on which all feeds run."""
+
+    def __init__(self):
+        super().__init__()
+        self.engine = SlotEngine(ingestor_id="i", ingestor_epoch=7, slots=[ExchangeSlots("BINANCE", 0, len(FEEDS))])
+        self.drops = ()
+        self.is_manager_old = False
+        self.cancelled = []
+        self.exchanges.add("BINANCE")
+        self.want(*FEEDS)
+        self.seconds(6)
+        self.keys = {job.feed: key for key, job in self.engine.running.items()}
+        for key in self.keys.values():
+            self.engine.on_notice(key, "")
+        self.seconds(1)
+
+    def seconds(self, count):
+        """Return the ingestor's heartbeats of this time."""
+        self.told = []
+        for _ in range(count):
+            self.now_ns += SECOND
+            self.carry(self.engine.on_timer(self.now_ns))
+            self.pass_seconds(0)
+            self.run(self.work.assign(self.now_ns))
+            self.carry([])
+        return [one for one in self.told if not isinstance(one, work_pb2.WorkerReady)]
+
+    def carry(self, commands):
+        for command in commands:
+            if isinstance(command, CancelJob):
+                self.cancelled.append(command.key)
+            elif isinstance(command, SendToBroker) and not isinstance(command.message, self.drops):
+                self.told.append(command.message)
+                self.tell(command.message)
+        while self.sent:
+            message = self.sent.pop(0).message
+            if self.is_manager_old and isinstance(message, work_pb2.BrokerPing):
+                message.renews_many = False
+            if not isinstance(message, self.drops):
+                self.carry(self.engine.on_message(message, self.now_ns))
+
+    def job(self, feed):
+        return self.realtime.jobs[self.keys[feed].job_id]
+
+
+def test_one_message_in_five_seconds_keeps_all_leases():
+    link = Link()
+    assert [(type(one), len(one.slot_ids)) for one in link.seconds(60)] == [(work_pb2.LeaseRenewal, len(FEEDS))] * 12
+    assert (link.realtime.unserved(), link.engine.counts.started) == ([], len(FEEDS))
+
+
+@pytest.mark.parametrize("drops", [(), work_pb2.LeaseRenewal])
+def test_progress_reaches_the_manager_also_if_its_renewal_is_lost(drops):
+    link = Link()
+    link.engine.on_progress(link.keys[FEEDS[3]], rows=1, last_event_ns=5, logged=Logged("7", 5, 6))
+    link.seconds(1)
+    link.engine.on_progress(link.keys[FEEDS[3]], rows=2, last_event_ns=8, logged=Logged("9", 8, 9))
+    link.drops = drops
+    told = link.seconds(11)
+    job = link.job(FEEDS[3])
+    assert (job.resume_after, job.resume_after_ns, job.resume_until_ns) == ("9", 8, 9)
+    assert link.realtime.newest_of(FEEDS[3]) == 8
+    assert drops or sum(len(one.progress) for one in told) == 1
+
+
+def test_a_problem_and_its_end_are_reported():
+    link = Link()
+    link.engine.on_notice(link.keys[FEEDS[0]], "no connection")
+    link.engine.on_notice(link.keys[FEEDS[1]], "", log_error="too large")
+    link.seconds(5)
+    assert (link.realtime.problem_of(FEEDS[0]), link.realtime.log_error_of(FEEDS[1])) == ("no connection", "too large")
+    for key in link.keys.values():
+        link.engine.on_notice(key, "")
+    link.seconds(5)
+    assert (link.realtime.problem_of(FEEDS[0]), link.realtime.log_error_of(FEEDS[1])) == ("", "")
+
+
+def test_a_stop_that_was_lost_is_sent_again():
+    link = Link()
+    link.want(*FEEDS[1:])
+    link.drops = work_pb2.WorkStop
+    link.seconds(61)
+    link.drops = ()
+    link.seconds(6)
+    assert set(link.cancelled) == {link.keys[FEEDS[0]]}
+
+
+def test_feeds_are_adopted_after_an_outage_and_after_a_restart_of_the_manager():
+    link = Link()
+    link.drops = work_pb2.DataRequest, work_pb2.WorkHeartbeat, work_pb2.LeaseRenewal, work_pb2.WorkerReady
+    link.seconds(40)
+    assert link.realtime.unserved() == sorted(FEEDS)
+    link.drops = ()
+    link.seconds(6)
+    link.restart()
+    link.want(*FEEDS)
+    link.seconds(7)
+    assert {link.realtime.problem_of(feed) for feed in FEEDS} == {""}
+    assert {type(one) for one in link.seconds(20)} == {work_pb2.LeaseRenewal}
+    assert (link.cancelled, link.engine.counts.started) == ([], len(FEEDS))
+
+
+def test_an_older_manager_gets_a_heartbeat_of_each_feed():
+    link = Link()
+    link.is_manager_old = True
+    link.seconds(5)
+    assert [type(one) for one in link.seconds(5)] == [work_pb2.WorkHeartbeat] * len(FEEDS)
+
+
+@pytest.mark.parametrize(("epoch", "sequence"), [(8, 1), (7, 2)])
+def test_another_process_or_offer_renews_no_lease(epoch, sequence):
+    link = Link()
+    link.tell(work_pb2.LeaseRenewal(ingestor_id="i", ingestor_epoch=epoch, slot_ids=[0], offer_sequences=[sequence]))
+    [ping] = (one.message for one in link.sent)
+    assert (list(ping.renewal.slot_ids), list(ping.declined_slots)) == ([], [0])
