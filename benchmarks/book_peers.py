@@ -16,7 +16,7 @@ from types import SimpleNamespace
 
 from benchmarks.book_exchange import Levels
 from ingestors.engine.connections.isolation import IsolatedBooks
-from ingestors.engine.feeds.books import BookEngine
+from ingestors.engine.feeds.books.engine import BookEngine
 from ingestors.engine.feeds.values import BookChange
 from ingestors.engine.values import Listing
 from ingestors.exchanges.binance.books import BinanceBookProtocol, read_snapshot

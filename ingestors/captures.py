@@ -11,9 +11,9 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from ingestors.capture_holes import CaptureHoles
-from ingestors.engine.feeds.book_quotes import BookQuotes
-from ingestors.engine.feeds.books import BookEngine
-from ingestors.engine.feeds.messages import MessageEngine
+from ingestors.engine.feeds.books.engine import BookEngine
+from ingestors.engine.feeds.books.quotes import BookQuotes
+from ingestors.engine.feeds.messages.engine import MessageEngine
 from ingestors.engine.feeds.ordering import InOrder
 from ingestors.engine.feeds.trade_runs import TradeRun
 from ingestors.engine.feeds.values import BadTrade, BookChange, FeedEvent, Leave, Messages, Trades

@@ -11,6 +11,7 @@ import structlog
 from google.protobuf.message import Message
 
 from ingestors.clock import Clock
+from ingestors.engine.feeds.roles import Role
 from ingestors.engine.slots.job_state import (
     Abandon,
     CancelJob,
@@ -228,15 +229,15 @@ class Worker:
                 self._is_over = True
 
     def _steer_handover(self, command: Release | SetStandby | Abandon) -> None:
-        handover = None if self._live is None else self._live.handover_of(command.key)
-        if handover is None:
+        attempt = None if self._live is None else self._live.attempt_of(command.key)
+        if attempt is None:
             return
         if isinstance(command, Release):
-            handover.release(command.successor, command.from_ns)
+            attempt.release(command.successor, command.from_ns)
         elif isinstance(command, SetStandby):
-            handover.set_standby(command.attempt, command.from_ns)
+            attempt.set_standby(command.attempt, command.from_ns)
         else:
-            handover.abandon()
+            attempt.abandon()
 
     async def _job(self, key: JobKey, request: work_pb2.DataRequest) -> JobResult:
         def progress(rows: int, covered: tuple[Range, ...], newest_ns: int) -> None:
@@ -246,9 +247,8 @@ class Worker:
             self._engine.on_progress(key, rows=ticks, last_event_ns=newest_ns, logged=logged)
             if self._live is not None:
                 self._engine.on_notice(key, self._live.problem(request), log_error=self._live.log_error(request))
-                if (handover := self._live.handover_of(key)) is not None:
-                    self._engine.on_holding(key, handover.holds_from)
-                    self._engine.on_standby(key, *handover.standby)
+                if (attempt := self._live.attempt_of(key)) is not None:
+                    self._report_role(key, attempt.role)
 
         if (exchange := self._exchanges.get(request.ticker.rpartition(".")[2])) is not None:
             exchange.learn_from(request)
@@ -260,6 +260,13 @@ class Worker:
                 partial(self._engine.is_confirmed, key),
             )
         return await self._runner.run(request, progress, lambda text: self._engine.on_notice(key, text))
+
+    def _report_role(self, key: JobKey, role: Role) -> None:
+        self._engine.on_holding(key, role.holds_from)
+        if (standby := role.relied_on) is None:
+            self._engine.on_standby(key, 0, None)
+        else:
+            self._engine.on_standby(key, standby.attempt, standby.mark)
 
     def _on_job_done(self, key: JobKey, ticker: str, task: asyncio.Task[JobResult]) -> None:
         self._jobs.pop(key, None)

@@ -10,7 +10,7 @@ import msgspec
 from ingestors.clock import Clock
 from ingestors.doctor.findings import REPORT, Verdict, ok, unknown, warning, wrong
 from ingestors.doctor.listener import Listener
-from ingestors.engine.feeds.books import BookEngine
+from ingestors.engine.feeds.books.engine import BookEngine
 from ingestors.engine.feeds.ordering import Distinct, OutOfSequence, Sequencer
 from ingestors.engine.feeds.records import FeedRecords
 from ingestors.engine.feeds.values import BadTrade, BookChange, LiveTrade, Messages, Trades

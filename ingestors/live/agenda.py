@@ -6,7 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from ingestors.engine.feeds.proof import ConnectionProof
-from ingestors.live.feed import Feed
+from ingestors.live.feeds.feed import Feed
 
 if TYPE_CHECKING:
     from relay_accel._ticks import IngestLanes
@@ -33,8 +33,8 @@ class Agenda:
         """Register a feed."""
         feed.on_stirred = partial(self._stirred.__setitem__, feed, None)
         feed.on_stirred()
-        if feed.lane is not None:
-            self._lanes.setdefault(feed.lane.native, {})[ticker] = feed
+        if feed.gate.lane is not None:
+            self._lanes.setdefault(feed.gate.lane.native, {})[ticker] = feed
 
     def remove(self, ticker: str, feed: Feed) -> None:
         """Unregister a feed."""
@@ -42,8 +42,8 @@ class Agenda:
         self._stirred.pop(feed, None)
         self._unflushed.pop(feed, None)
         self._end_rest(feed)
-        if feed.lane is not None:
-            del self._lanes[feed.lane.native][ticker]
+        if feed.gate.lane is not None:
+            del self._lanes[feed.gate.lane.native][ticker]
 
     def due(self) -> list[Feed]:
         """Return the feeds whose timer has to be called."""
@@ -61,7 +61,7 @@ class Agenda:
         """Flush the feeds that may hold messages for the log; return how many count as flushed."""
         for native, feeds in self._lanes.items():
             self._unflushed.update((feeds[ticker], None) for ticker in native.undrained() if ticker in feeds)
-        flushed = sum(feed.flush() for feed in sorted(self._unflushed, key=Feed.log_order))
+        flushed = sum(feed.flush() for feed in sorted(self._unflushed, key=lambda feed: feed.output.log_order()))
         self._unflushed = {feed: None for feed in self._unflushed if feed.holds_back}
         return flushed
 

@@ -16,10 +16,11 @@ from ingestors.exchanges.exchange import Exchange
 from ingestors.exchanges.registry import definition_of
 from ingestors.live.aliases import AliasedConnections
 from ingestors.live.connections import LiveConnections
-from ingestors.live.feed import FeedDependencies
+from ingestors.live.dependencies import FeedDependencies
 from ingestors.live.forwarder import LogForwarder
+from ingestors.live.live_market import LiveMarket
 from ingestors.live.markets import open_live
-from ingestors.live.service import LiveMarket, LiveService
+from ingestors.live.service import LiveService
 from ingestors.live.spill import LogEntry, Spill
 from ingestors.settings import IngestorSettings
 from relay.eventlog import EventLog

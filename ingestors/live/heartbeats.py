@@ -9,7 +9,8 @@ from typing import Any, NamedTuple
 
 import structlog
 
-from ingestors.live.feed import FeedDependencies
+from ingestors.live.dependencies import FeedDependencies
+from relay.protocol.deadlines import OTHERS_REST_NS, TRADES_REST_NS
 from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["Heartbeats", "ends_bar"]
@@ -17,9 +18,8 @@ __all__ = ["Heartbeats", "ends_bar"]
 _LOG = structlog.get_logger(__name__)
 _AT_ONCE = 32
 _FEEDS_WITHOUT_REST = 200
-_TRADES_REST_S = 5
-_OTHERS_REST_S = 10
-_REST_NS = _TRADES_REST_S * NANOSECONDS
+_TRADES_REST_S = TRADES_REST_NS // NANOSECONDS
+_OTHERS_REST_S = OTHERS_REST_NS // NANOSECONDS
 _MINUTE_NS = 60 * NANOSECONDS
 
 
@@ -31,10 +31,10 @@ def ends_bar(due_ns: int, *, told_ns: int, traded_ns: int) -> bool:
         told_ns: what the last one has reported.
         traded_ns: the time of the newest trade.
     """
-    step_ns = _REST_NS if due_ns - traded_ns <= _MINUTE_NS else _MINUTE_NS
+    step_ns = TRADES_REST_NS if due_ns - traded_ns <= _MINUTE_NS else _MINUTE_NS
     ends_ns = due_ns - due_ns % step_ns, traded_ns - traded_ns % NANOSECONDS + NANOSECONDS
     # The last bound lets a feed whose time stands still return to the slower rate.
-    return any(told_ns < end_ns <= due_ns < end_ns + _REST_NS for end_ns in ends_ns)
+    return any(told_ns < end_ns <= due_ns < end_ns + TRADES_REST_NS for end_ns in ends_ns)
 
 
 class _Entry(NamedTuple):

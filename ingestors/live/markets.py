@@ -19,10 +19,10 @@ from ingestors.exchanges.definition import AdapterContext, BookSync, Consecutive
 from ingestors.exchanges.exchange import Exchange
 from ingestors.exchanges.registry import definition_of
 from ingestors.live.connections import EventConsumer, LiveConnections
-from ingestors.live.feed import FeedDependencies
+from ingestors.live.dependencies import FeedDependencies
 from ingestors.live.lanes import ExchangeLanes
+from ingestors.live.live_market import LiveMarket
 from ingestors.live.live_socket import SocketBounds
-from ingestors.live.service import LiveMarket
 from ingestors.raw.streams import RawStream
 from ingestors.settings import IngestorSettings
 from relay.config.exchanges import registered_exchanges

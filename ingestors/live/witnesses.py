@@ -16,7 +16,7 @@ from ingestors.engine.values import Listing
 from ingestors.exchanges.definition import BestPrices
 from ingestors.exchanges.host_gate import needed_as
 from ingestors.exchanges.quotes import best_of
-from ingestors.live.feed import Feed
+from ingestors.live.feeds.feed import Feed
 from relay.errors import RelayError
 from relay.observability import Counters
 from relay.protocol.kinds.registry import BOOK, QUOTE
@@ -164,13 +164,13 @@ class Witnesses:
         other = self._watched.get(one.sibling)
         if other is not None and other.watch.proved_ns > one.compared_ns and not other.channel.feed.is_in_doubt:
             one.compared_ns = other.watch.proved_ns
-            seen_ns = one.compared_ns - other.channel.feed.age_ms * 1_000_000
+            seen_ns = one.compared_ns - other.channel.feed.lag.age_ms * 1_000_000
             if watch.is_settled(seen_ns) and _is_comparable(one) and (shown := other.channel.feed.best) is not None:
                 watch.on_sibling(one.channel.feed.best, shown, seen_ns, now_ns)
         if (trades := self._feed_of(one.ticker)) is not None:
-            if 0 < one.traded_ns < trades.newest_ns:
+            if 0 < one.traded_ns < trades.output.newest_ns:
                 watch.on_trade(now_ns)
-            one.traded_ns = trades.newest_ns
+            one.traded_ns = trades.output.newest_ns
 
     def _on_mute(self, one: _Watched) -> None:
         self._counters.add(f"live.{one.channel.kind}.muted")

@@ -11,9 +11,9 @@ from typing import Any
 
 import msgspec
 
-from ingestors.engine.feeds.book_quotes import BookQuotes
-from ingestors.engine.feeds.books import BookEngine
-from ingestors.engine.feeds.messages import MessageEngine
+from ingestors.engine.feeds.books.engine import BookEngine
+from ingestors.engine.feeds.books.quotes import BookQuotes
+from ingestors.engine.feeds.messages.engine import MessageEngine
 from ingestors.engine.feeds.ordering import InOrder, Rising
 from ingestors.engine.feeds.splices import BookSplice, MessageSplice
 from ingestors.engine.feeds.trade_runs import TradeRun

@@ -11,7 +11,7 @@ import aiohttp
 import pytest
 
 from ingestors.clock import system_clock
-from ingestors.engine.feeds.books import BookAction
+from ingestors.engine.feeds.books.schedule import BookAction
 from ingestors.engine.feeds.values import BadTrade, BookChange, Leave, Messages, Refused, Subscribed
 from ingestors.exchanges.ccxt.rest import CcxtAdapter
 from ingestors.exchanges.ccxt.settings import CcxtSettings

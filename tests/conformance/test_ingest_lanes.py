@@ -175,7 +175,7 @@ async def play(name, seed, steps=2_000, **how):
 
 def native_share(ingestor):
     counted = sum(ingestor.counters.get(f"live.{kind}.native") for kind in ("ticks", "quote", "book"))
-    return counted / ingestor.feed.emitted
+    return counted / ingestor.feed.output.emitted
 
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.soak) for n in range(1, 40))])
@@ -188,7 +188,7 @@ def test_every_combination_publishes_and_logs_the_same(name, seed):
         assert found.published == expected.published
         assert found.logged == expected.logged
         assert found.feed.logged.trade_id == expected.feed.logged.trade_id
-        assert found.feed.emitted == expected.feed.emitted > 250
+        assert found.feed.output.emitted == expected.feed.output.emitted > 250
         assert (native_share(found) > 0.1) == is_native
 
 

@@ -70,7 +70,9 @@ def progress(world, from_ns, end_ns):
     """In a time without faults, every wanted feed stores everything, and nothing else runs."""
     yield from all_stored(world, from_ns, end_ns)
     wanted = world.recorded_feeds()
-    running = Counter(feed for one in world.ingestors for feed, own in one.live._feeds.items() if not own.is_shadow)
+    running = Counter(
+        feed for one in world.ingestors for feed, own in one.live.attempts.items() if own.feed.output.is_open
+    )
     for feed in running - Counter(wanted):
         yield f"progress: {feed} runs twice, or for nobody"
     for feed in Counter(wanted) - running:

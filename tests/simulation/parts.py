@@ -17,9 +17,10 @@ from ingestors.engine.slots.job_state import ExchangeSlots, JobResult
 from ingestors.engine.slots.leases import SlotEngine
 from ingestors.exchanges.definition import BestPrices, BookSync, ConsecutiveIds, LocalNumbers
 from ingestors.live.connections import LiveConnections
-from ingestors.live.feed import FeedDependencies
+from ingestors.live.dependencies import FeedDependencies
 from ingestors.live.forwarder import LogForwarder
-from ingestors.live.service import LiveMarket, LiveService
+from ingestors.live.live_market import LiveMarket
+from ingestors.live.service import LiveService
 from ingestors.worker import Worker
 from relay.errors import RelayError
 from relay.manager.engine.quotas import Quotas

@@ -21,10 +21,10 @@ def subscribed(world):
     subscriber = Subscriber(world)
     # The model of the fast path has no snapshot topics.
     for ingestor in world.ingestors:
-        for name, feed in ingestor.live._feeds.items():
+        for name, attempt in ingestor.live.attempts.items():
             if name.endswith("|book"):
-                feed._leave_lane()
-                feed._journal.announce()
+                with attempt.feed.gate.closed():
+                    attempt.feed._journal.announce()
     world.scheduler.run(2 * SECOND)
     subscriber.events.clear()
     subscriber.since = world.scheduler.now

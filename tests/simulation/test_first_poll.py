@@ -12,17 +12,17 @@ def _trade_while_mute(world, name, end):
     market = exchange.markets[f"QUIET/USDT.{name}"]
     exchange._trade(market)
     world.scheduler.run(10 * SECOND)
-    [old] = [one for one in world.ingestors if market.ticker in one.live._feeds]
+    [old] = [one for one in world.ingestors if market.ticker in one.live.attempts]
     [new] = [one for one in world.ingestors if one is not old]
     getattr(old, end)()
-    run_until(world, lambda: (feed := new.live._feeds.get(market.ticker)) and feed._engine.expected)
+    run_until(world, lambda: (one := new.live.attempts.get(market.ticker)) and one.feed._engine.expected)
     assert not new.counters.get(f"live.{name.lower()}.stalled")
     for socket in exchange.sockets:
         if socket.kind == "tick" and market.ticker in socket.tickers:
             socket.tickers.remove(market.ticker)
     exchange._trade(market)
     world.scheduler.run(2 * MINUTE)
-    return market, new.live._feeds[market.ticker]
+    return market, new.live.attempts[market.ticker].feed
 
 
 def _quiet_world():

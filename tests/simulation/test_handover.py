@@ -80,7 +80,7 @@ def test_a_successor_that_loses_its_connections_is_waited_for():
     with _one_ingestor() as world:
         subscriber = subscribed(world)
         old, new = _begin(world)
-        run_until(world, lambda: len(new.live._feeds) == len(world.recorded_feeds()), step=10 * MS)
+        run_until(world, lambda: len(new.live.attempts) == len(world.recorded_feeds()), step=10 * MS)
         world.scheduler.run(200 * MS)
         for exchange in world.exchanges.values():
             for socket in [one for one in exchange.sockets if one.process is new.process]:

@@ -4,6 +4,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from ingestors.engine.feeds.roles import Active, Shadow
 from relay.protocol.ranges import Range, subtract
 from relay_client import BookUnavailable, BookUpdate, Gap
 from tests.simulation import checks
@@ -73,7 +74,7 @@ def test_the_standby_takes_over_and_no_stored_time_is_lost(event, delays):
         books = {one.ticker: one for one in subscriber.events if isinstance(one, BookUpdate | BookUnavailable)}
         assert {ticker: type(one) for ticker, one in books.items()} == dict.fromkeys(world.markets, BookUpdate)
         world.scheduler.run(SECOND)
-        assert not any(feed.is_shadow for feed in world.ingestors[1].live._feeds.values())
+        assert all(isinstance(one.role, Active) for one in world.ingestors[1].live.attempts.values())
         world.scheduler.run(30 * SECOND)
         assert_nothing_lost(world, subscriber)
         assert [one for one in subscriber.events if isinstance(one, Gap)] == []
@@ -88,7 +89,7 @@ def test_an_ingestor_that_only_seemed_dead_doubles_nothing_and_becomes_the_stand
         world.scheduler.run(pause_s * SECOND)
         first.process.resume()
         _wait_for_standbys(world)
-        assert not any(feed.is_shadow for feed in second.live._feeds.values())
+        assert all(isinstance(one.role, Active) for one in second.live.attempts.values())
         assert_nothing_lost(world, subscriber)
         assert [one for one in subscriber.events if isinstance(one, Gap)] == []
 
@@ -105,7 +106,7 @@ def test_a_pause_of_the_manager_moves_no_feed():
         world.scheduler.run(5 * SECOND)
         world.manager.process.resume()
         world.scheduler.run(10 * SECOND)
-        assert all(feed.is_shadow for feed in world.ingestors[1].live._feeds.values())
+        assert all(isinstance(one.role, Shadow) for one in world.ingestors[1].live.attempts.values())
 
 
 def test_the_recording_says_so_when_its_standby_is_gone():
@@ -177,7 +178,7 @@ def test_when_all_connections_close_a_standby_that_takes_over_before_it_is_back_
         _drop_all(world)
         later = Range(world.scheduler.now + 2 * SECOND, world.scheduler.now + 20 * SECOND)
         world.scheduler.run(90 * SECOND)
-        assert not any(feed.is_shadow for feed in world.ingestors[1].live._feeds.values())
+        assert all(isinstance(one.role, Active) for one in world.ingestors[1].live.attempts.values())
         feeds = [feed for feed in world.recorded_feeds() if feed.endswith("|quote") or feed.startswith("BUSY")]
         assert [feed for feed in feeds if subtract(later, world.tables.complete_time(feed))] == []
         assert [*world.scheduler.errors, *checks.safety(world)] == []

@@ -9,7 +9,8 @@ from types import SimpleNamespace
 from ingestors.engine.connections.commands import CloseSocket, OpenSocket, PlanRules, SendPing, SendText
 from ingestors.engine.connections.isolation import IsolatedBooks
 from ingestors.engine.connections.plan import ConnectionPlan
-from ingestors.engine.feeds.books import BookAction, BookEngine
+from ingestors.engine.feeds.books.engine import BookEngine
+from ingestors.engine.feeds.books.schedule import BookAction
 from ingestors.engine.feeds.values import BadTrade, BookChange, Connected, Disconnected, Stalled
 from ingestors.engine.values import Listing
 from ingestors.exchanges.binance.books import BinanceBookProtocol, read_snapshot

@@ -12,11 +12,12 @@ from ingestors.engine.values import Listing, ListingStatus
 from ingestors.exchanges.definition import AdapterContext, BookSync, ConsecutiveIds, LocalNumbers
 from ingestors.exchanges.registry import definition_of
 from ingestors.live.agenda import Agenda
-from ingestors.live.book_feed import BookFeed
 from ingestors.live.connections import LiveConnections
-from ingestors.live.feed import FeedDependencies
+from ingestors.live.dependencies import FeedDependencies
+from ingestors.live.feeds.books import BookFeed
+from ingestors.live.feeds.builder import FeedBuilder
 from ingestors.live.lanes import ExchangeLanes
-from ingestors.live.service import LiveMarket, LiveService
+from ingestors.live.live_market import LiveMarket
 from ingestors.settings import IngestorSettings
 from relay.observability import Counters
 from relay.protocol.kinds.registry import KINDS
@@ -110,10 +111,9 @@ class Ingestor:
         clocks = self.wall_ns, self.monotonic_ns
         shared = FeedDependencies(self, Stamper(EPOCH), self, "", *clocks, self.counters, is_batched=is_batched)
         rules = GapFillRules(fill_trades_max=0)
-        service = LiveService(shared=shared, log=None, markets={}, source_id="test", rules=rules, clock=self)
         market = LiveMarket(self.connections, self._ordering(side.ordering, exchange), None)
         request = work_pb2.DataRequest(ticker=ticker, attempt=1, realtime={"kind": kind})
-        self.feed = service._new_feed(listing, market, request, lambda: self.lease_end_ns)
+        self.feed = FeedBuilder(shared, "test", rules).build(listing, market, request, lambda: self.lease_end_ns)
         self.agenda = Agenda()
         self.agenda.add(ticker, self.feed)
         self.connections.add(listing, self.feed.on_event)

@@ -12,7 +12,7 @@ from ingestors.engine.slots.job_state import JobKey
 from ingestors.exchanges.definition import AdapterContext
 from ingestors.exchanges.exchange import open_exchange
 from ingestors.exchanges.registry import definition_of
-from ingestors.live.feed import FeedDependencies
+from ingestors.live.dependencies import FeedDependencies
 from ingestors.live.markets import open_live
 from ingestors.live.service import LiveService
 from ingestors.neighbors import share_address
@@ -190,7 +190,7 @@ class Recorder(Process):
         found = {}
         for (kind, symbol), request in self.requests.items():
             if kind == "book":
-                feed = self.service._feeds.get(feed_name(request.ticker, kind))
+                feed = self.service._feed_of(feed_name(request.ticker, kind))
                 found[symbol] = feed._driver.engine.limit if feed and feed._journal.levels is not None else 0
         return found
 

@@ -17,8 +17,8 @@ from ingestors.engine.feeds.values import Connected, Disconnected, LiveTrade, So
 from ingestors.engine.values import Listing
 from ingestors.exchanges.binance.stand_in.sbe import SIMULATED_KEY
 from ingestors.exchanges.exchange import Exchange, open_exchange
+from ingestors.live.live_market import LiveMarket
 from ingestors.live.markets import open_live
-from ingestors.live.service import LiveMarket
 from ingestors.settings import IngestorSettings
 from relay.observability import Counters
 from relay.protocol.tickers import parse_ticker

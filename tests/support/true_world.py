@@ -9,7 +9,7 @@ import pyarrow as pa
 
 from ingestors.engine.connections.commands import CloseSocket, OpenSocket, PlanRules, SendPing, SendText
 from ingestors.engine.connections.plan import ConnectionPlan
-from ingestors.engine.feeds.messages import MessageEngine
+from ingestors.engine.feeds.messages.engine import MessageEngine
 from ingestors.engine.feeds.ordering import Rising
 from ingestors.engine.feeds.records import FeedRecords
 from ingestors.engine.feeds.values import SocketEvent
@@ -17,9 +17,9 @@ from ingestors.engine.values import Listing
 from ingestors.exchanges.binance.books import BinanceBookProtocol, BinanceQuoteProtocol, read_snapshot
 from ingestors.exchanges.binance.usdm.socket import UsdmBooks, UsdmQuotes
 from ingestors.exchanges.definition import BookSync
-from ingestors.live.book_feed import BookFeed
-from ingestors.live.feed import FeedDependencies
-from ingestors.live.message_feed import MessageFeed
+from ingestors.live.dependencies import FeedDependencies
+from ingestors.live.feeds.books import BookFeed
+from ingestors.live.feeds.messages import MessageFeed
 from relay.observability import Counters
 from relay.protocol.books.samples import sample_table
 from relay.protocol.books.stored import missing_of

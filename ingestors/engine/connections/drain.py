@@ -10,10 +10,10 @@ from collections.abc import Iterable
 
 from ingestors.engine.connections.commands import PlanCommand
 from ingestors.engine.feeds.values import BadTrade, Carried, LatestTrade, Messages, Replaced, Trades
+from relay.protocol.deadlines import REPLACED_NS
 
 __all__ = ["Drain"]
 
-_WAIT_MAX_NS = 3 * 10**9
 _HELD_MAX = 100_000
 _HELD = (Trades, Messages, LatestTrade, BadTrade, Replaced, Carried)
 
@@ -72,7 +72,7 @@ class Drain:
 
     def overdue(self, now_ns: int) -> list[str]:
         """Return the tickers that have waited too long."""
-        return [ticker for ticker, joined_ns in self.joined_ns.items() if now_ns - joined_ns >= _WAIT_MAX_NS]
+        return [ticker for ticker, joined_ns in self.joined_ns.items() if now_ns - joined_ns >= REPLACED_NS]
 
     def release(self, ticker: str) -> list[PlanCommand]:
         """End a ticker's wait, and return its events."""

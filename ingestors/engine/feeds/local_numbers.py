@@ -15,7 +15,7 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
-from ingestors.engine.feeds.shadow import Seam
+from ingestors.engine.feeds.joining import Seam
 from ingestors.engine.feeds.values import LiveTrade
 
 __all__ = ["Bridge", "LocalNumbering"]

@@ -13,19 +13,14 @@ from __future__ import annotations
 
 from collections import deque
 
+from relay.protocol.deadlines import DOUBT_NS, PING_AFTER_NS, PROMPT_NS
 from relay.protocol.scaled import INT64_MAX
 
 __all__ = ["LATE", "SILENT", "ConnectionProof", "Transits"]
 
 _SECOND_NS = 10**9
-_DOUBT_NS = 2_750_000_000
-"""Leaves a quarter of a second to tell the user within three."""
-_PROMPT_NS = 2_250_000_000
-"""Lower than the limit, so that a link near the limit does not flap."""
 _SETTLE_NS = 300_000_000
 """A pong can overtake messages that wait in the exchange's own queue."""
-_PING_AFTER_NS = 1_200_000_000
-"""Longer than the second between the heartbeats of Kraken and Coinbase, which make pings needless."""
 _UNWATCHED_NS = 2 * _SECOND_NS
 _PINGS_MAX = 3
 """Pings in a row without a frame. After a stall they arrive together, and Binance allows five messages a second."""
@@ -79,7 +74,7 @@ class Transits:
         self._last_ns = time_ns
         if time_ns <= self._newest_ns:
             # A backlog keeps its order. This is a slower channel, a wrong timestamp, or a clock that was set back.
-            self._older_count += has_risen and self._newest_ns - time_ns > _DOUBT_NS
+            self._older_count += has_risen and self._newest_ns - time_ns > DOUBT_NS
             if self._older_count < _STEPPED_BACK_COUNT:
                 return
             self.forget()
@@ -155,12 +150,12 @@ class ConnectionProof:
         if self.doubt:
             return INT64_MAX
         usual_ns = self._transits.usual_ns
-        return 0 if usual_ns is None else now_ns - usual_ns - _DOUBT_NS + 1
+        return 0 if usual_ns is None else now_ns - usual_ns - DOUBT_NS + 1
 
     def on_read(self, read_ns: int) -> None:
         """The next frames were read at this time. The exchange sent them after the last ping that it has answered."""
         since_ns = min(self._read_ns, self._answered_ping_ns) if self._answered_ping_ns is not None else None
-        is_prompt = since_ns is not None and read_ns - since_ns < _DOUBT_NS
+        is_prompt = since_ns is not None and read_ns - since_ns < DOUBT_NS
         # After late frames a pong may overtake data, so the flag is set again only once the doubt has ended.
         self.is_read_promptly = is_prompt and (self.is_read_promptly or not self.doubt)
         self._read_ns = read_ns
@@ -191,7 +186,7 @@ class ConnectionProof:
 
     def check(self, now_ns: int) -> str:
         """Return :attr:`doubt` as of now."""
-        if now_ns - self._frame_ns >= _DOUBT_NS:
+        if now_ns - self._frame_ns >= DOUBT_NS:
             self.doubt = SILENT
             self._prompt_since_ns = None
         elif self.doubt and self._prompt_since_ns is not None and now_ns - self._prompt_since_ns >= _SETTLE_NS:
@@ -212,7 +207,7 @@ class ConnectionProof:
         measured_ns = self._transits.measured_ns
         is_undated = self._has_data and (measured_ns is None or now_ns - measured_ns > _SECOND_NS)
         is_slow = self._delay_ns > _SECOND_NS or bool(self._unanswered)
-        return is_undated or is_slow or now_ns - self._frame_ns >= _PING_AFTER_NS
+        return is_undated or is_slow or now_ns - self._frame_ns >= PING_AFTER_NS
 
     def on_ping(self, now_ns: int) -> int:
         """A ping is sent; return its number."""
@@ -231,9 +226,9 @@ class ConnectionProof:
 
     def _judge(self, now_ns: int) -> None:
         delay_ns = self._delay_ns = max(self._ping_delay_ns(now_ns), self._timestamp_delay_ns(now_ns))
-        if delay_ns >= _DOUBT_NS:
+        if delay_ns >= DOUBT_NS:
             self.doubt = LATE
-        if delay_ns >= _PROMPT_NS:
+        if delay_ns >= PROMPT_NS:
             self._prompt_since_ns = None
         elif self._prompt_since_ns is None:
             self._prompt_since_ns = now_ns

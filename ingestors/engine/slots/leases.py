@@ -35,6 +35,7 @@ from ingestors.engine.slots.log_watermark import NOT_LOGGED, Logged
 from ingestors.engine.slots.reports import ReportSchedule, heartbeat_of, renewals_of
 from ingestors.engine.slots.table import SlotTable
 from relay.protocol.codes import ErrorCode
+from relay.protocol.deadlines import LEASE_NS, PULSE_NS, WORK_HEARTBEAT_NS
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, to_wire
@@ -43,13 +44,11 @@ from relay.protocol.scaled import INT64_MAX
 from relay.protocol.topics import feed_name
 from relay.protocol.v1 import work_pb2
 
-__all__ = ["HEARTBEAT_INTERVAL_NS", "LIVE_TYPES", "OFFER_INTERVAL_NS", "SlotCounts", "SlotEngine"]
+__all__ = ["LIVE_TYPES", "OFFER_INTERVAL_NS", "SlotCounts", "SlotEngine"]
 
 LIVE_TYPES = (work_pb2.DataRequest.REALTIME_TICKS, work_pb2.DataRequest.REALTIME_RECORDS)
 
 OFFER_INTERVAL_NS = 5 * NANOSECONDS
-HEARTBEAT_INTERVAL_NS = 5 * NANOSECONDS
-_LEASE_DEFAULT_MS = 15_000
 _MILLISECOND_NS = 1_000_000
 _ENDED_JOBS_MAX = 1_000
 _PAUSE_NS = 2 * NANOSECONDS
@@ -58,8 +57,6 @@ _ANSWER_NS = 5 * NANOSECONDS
 """Without a manager that answers within this time, a handover cannot begin."""
 _AWAY_NS = NANOSECONDS
 """A feed does not wait for a standby's takeover, which needs the manager, once that has not answered for so long."""
-_PULSE_NS = NANOSECONDS * 2 // 5
-"""The manager lets the standbys take over from an ingestor that is silent for two seconds."""
 _Control = work_pb2.IngestorControl
 
 
@@ -161,7 +158,7 @@ class SlotEngine:
 
     def is_broker_away(self, now_ns: int) -> bool:
         """Return whether the broker has left heartbeats unanswered for the length of a lease."""
-        return self._awaited_ns is not None and now_ns - self._awaited_ns >= _LEASE_DEFAULT_MS * _MILLISECOND_NS
+        return self._awaited_ns is not None and now_ns - self._awaited_ns >= LEASE_NS
 
     def handover(self, now_ns: int) -> tuple[int, int] | None:
         """Return how many feeds wait for a successor and for how long at most; None if none does."""
@@ -313,7 +310,7 @@ class SlotEngine:
 
     def _pulse(self, now_ns: int) -> None:
         """Where a standby is involved, send one heartbeat early, which shows that the whole process runs."""
-        if 0 <= now_ns - self._pulse_ns < _PULSE_NS:
+        if 0 <= now_ns - self._pulse_ns < PULSE_NS:
             return
         self._pulse_ns = now_ns
         if self._watched:
@@ -402,7 +399,7 @@ class SlotEngine:
 
     def _start(self, key: JobKey, request: work_pb2.DataRequest, slot: WorkerSlot, now_ns: int) -> list[SlotCommand]:
         self._slots.take(slot, key)
-        lease_ns = (request.lease_ms or _LEASE_DEFAULT_MS) * _MILLISECOND_NS
+        lease_ns = request.lease_ms * _MILLISECOND_NS or LEASE_NS
         since_ns = now_ns
         if slot.is_realtime:
             since_ns = max(self._arrived_ns(now_ns), slot.first_offered_ns or 0)
@@ -564,7 +561,7 @@ class SlotEngine:
     def _due_reports(self, now_ns: int) -> list[SlotCommand]:
         steady: list[RunningJob] = []
         others: list[RunningJob] = []
-        for job in self._reports.due(now_ns - HEARTBEAT_INTERVAL_NS):
+        for job in self._reports.due(now_ns - WORK_HEARTBEAT_NS):
             (steady if self._renews_many and job.is_steady else others).append(job)
         commands = self._heartbeats(others, now_ns)
         if steady:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from relay.manager.engine.fair_queue import FairQueue
 from relay.manager.engine.model import Assignment, Route
 from relay.manager.engine.slots import Slot, SlotBoard, SlotKey, SlotState
+from relay.protocol.deadlines import LEASE_NS
 from relay.protocol.v1 import work_pb2
 
 __all__ = ["Attempt", "Broker", "BrokerLimits", "Lease", "OfferResult"]
@@ -38,7 +39,7 @@ class BrokerLimits:
         park_max_ns: the longest that a worker can have a slot parked (the longest ban that exchanges impose).
     """
 
-    lease_ns: int = 15_000_000_000
+    lease_ns: int = LEASE_NS
     repeat_ns: int = 5_000_000_000
     offer_ttl_ns: int = 16_000_000_000
     spent_ttl_ns: int = 3_600_000_000_000

@@ -5,12 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from relay.protocol.backoff import backoff_ns
+from relay.protocol.deadlines import RESTART_NS
 from relay.protocol.periods import NANOSECONDS
 
-__all__ = ["RESTART_MAX_NS", "RESTART_NS", "STOP_NS", "FeedWatchdog"]
+__all__ = ["RESTART_MAX_NS", "STOP_NS", "FeedWatchdog"]
 
-RESTART_NS = 180 * NANOSECONDS
-"""Longer than the ingestor's own retries take, so that a restart is the last remedy."""
 RESTART_MAX_NS = 1_800 * NANOSECONDS
 STOP_NS = 30 * NANOSECONDS
 """An attempt that has not ended this long after it was told to loses its lease."""

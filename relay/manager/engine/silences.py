@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
+from relay.protocol.deadlines import GONE_NS, PRESENT_NS
 from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["Silences"]
 
-_GONE_NS = 2 * NANOSECONDS
-"""An ingestor that has or is a standby sends about four heartbeats in this time."""
-_PRESENT_NS = NANOSECONDS
 _STEP_MAX_NS = NANOSECONDS // 2
 _FORGOTTEN_NS = 60 * NANOSECONDS
 
@@ -29,8 +27,8 @@ class Silences:
         step_ns = min(max(0, now_ns - self._advanced_ns), _STEP_MAX_NS)
         self._advanced_ns = now_ns
         self._silent_ns = {name: one + step_ns for name, one in self._silent_ns.items() if one < _FORGOTTEN_NS}
-        return {name for name, silent_ns in self._silent_ns.items() if silent_ns >= _GONE_NS}
+        return {name for name, silent_ns in self._silent_ns.items() if silent_ns >= GONE_NS}
 
     def is_present(self, ingestor_id: str) -> bool:
         """Return whether an ingestor was heard within the last second."""
-        return self._silent_ns.get(ingestor_id, _GONE_NS) <= _PRESENT_NS
+        return self._silent_ns.get(ingestor_id, GONE_NS) <= PRESENT_NS

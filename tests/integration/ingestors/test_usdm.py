@@ -10,15 +10,15 @@ import pytest
 
 from ingestors.captures import read_captures
 from ingestors.doctor.run import examine
-from ingestors.engine.feeds.messages import MessageEngine
+from ingestors.engine.feeds.messages.engine import MessageEngine
 from ingestors.engine.feeds.records import FeedRecords
 from ingestors.engine.feeds.values import BadTrade, Connected, Messages
 from ingestors.exchanges.binance.usdm.socket import UsdmBooks, UsdmLiquidations, UsdmMarks, UsdmQuotes, UsdmTrades
 from ingestors.exchanges.definition import SteadyState
 from ingestors.exchanges.derivatives import make_derivative
 from ingestors.exchanges.past import trade_fetch
-from ingestors.live.feed import FeedDependencies
-from ingestors.live.state_feed import StateFeed
+from ingestors.live.dependencies import FeedDependencies
+from ingestors.live.feeds.states import StateFeed
 from ingestors.settings import IngestorSettings
 from ingestors.simulation.captures import load_captures
 from ingestors.simulation.faults import FaultKind, HttpFault

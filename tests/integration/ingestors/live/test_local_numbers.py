@@ -12,8 +12,8 @@ from ingestors.exchanges import registry
 from ingestors.exchanges.ccxt.stream import CcxtStream
 from ingestors.exchanges.definition import ExchangeDefinition
 from ingestors.exchanges.exchange import open_exchange
+from ingestors.live.dependencies import for_ever
 from ingestors.live.factory import open_live_service
-from ingestors.live.feed import for_ever
 from ingestors.settings import IngestorSettings
 from ingestors.simulation.server import SimulatedExchange
 from ingestors.simulation.socket_faults import SocketFault, SocketFaultKind

@@ -19,11 +19,12 @@ from ingestors.engine.values import Listing
 from ingestors.exchanges.bybit.socket import BybitQuotes, BybitTrades
 from ingestors.exchanges.definition import LocalNumbers
 from ingestors.live.connections import LiveConnections
-from ingestors.live.feed import FeedDependencies
+from ingestors.live.dependencies import FeedDependencies
 from ingestors.live.forwarder import LogForwarder
 from ingestors.live.lanes import ExchangeLanes
+from ingestors.live.live_market import LiveMarket
 from ingestors.live.live_socket import SocketBounds
-from ingestors.live.service import LiveMarket, LiveService
+from ingestors.live.service import LiveService
 from ingestors.live.spill import Spill
 from relay.observability import Counters
 from relay.protocol.evidence import proved, runs_of, spans_of_rows

@@ -47,7 +47,7 @@ class Feeds:
     def log_error(self, request):
         return ""
 
-    def handover_of(self, key):
+    def attempt_of(self, key):
         return None
 
     async def run(self, request, progress, lease_end_ns, is_confirmed):

@@ -191,7 +191,7 @@ async def test_the_book_and_the_quote_of_a_market_that_has_ended_end_too(how):
     await world.run(10)
     assert all(world.shown(way, ticker) for way in LIVE)
     for feed in world.feeds.values() if how == "delisted" else ():
-        feed.on_listing(replace(world.listings[ticker], status=ListingStatus.DELISTED))
+        feed.market.listing = replace(world.listings[ticker], status=ListingStatus.DELISTED)
     await world.run(60)
     assert [world.shown(way, ticker) for way in LIVE] == [None] * 3
     assert [how in reason for reason in losses(world)] == [True]

@@ -5,8 +5,9 @@ import random
 import pytest
 
 from ingestors.engine.connections.isolation import IsolatedBooks
-from ingestors.engine.feeds import books
-from ingestors.engine.feeds.books import BookAction
+from ingestors.engine.feeds.books import buffer
+from ingestors.engine.feeds.books.engine import BookEngine
+from ingestors.engine.feeds.books.schedule import BookAction
 from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.values import BadTrade, BookChange, Leave, LostCause
 from ingestors.exchanges.binance.books import BinanceQuoteProtocol
@@ -194,7 +195,7 @@ def test_until_a_snapshot_is_requested_only_recent_deltas_wait_and_the_last_stil
     for second in range(10):
         kept.engine.on_change(delta(second + 1, second, seconds=second))
     kept.engine.on_unrequested(START_NS + 9 * S)
-    assert [change.sequence for change in kept.engine._buffered] == [8, 9, 10]
+    assert [change.sequence for change in kept.engine._buffer.after(0)] == [8, 9, 10]
     kept.engine.on_unrequested(now_ns := START_NS + 60 * S)
     kept.engine.on_fetched(BookChange("T", b"[[99,1]]", b"", 0, now_ns, True, 8))
     assert kept.journal.reason == "the exchange's snapshot is older than its stream"
@@ -211,7 +212,7 @@ def test_a_book_that_stays_crossed_is_resynchronized_unless_its_market_is_halted
 
 
 def test_retries_back_off_to_a_minute_and_waiting_deltas_are_bounded(monkeypatch):
-    monkeypatch.setattr(books, "BUFFERED_MAX", 5)
+    monkeypatch.setattr(buffer, "BUFFERED_MAX", 5)
     kept, asked = Kept("T", (0, 0), is_fetched=True, count=lambda _: None), []
     kept.engine.on_connected(START_NS)
     for second in range(600):
@@ -220,7 +221,7 @@ def test_retries_back_off_to_a_minute_and_waiting_deltas_are_bounded(monkeypatch
             asked.append(second)
         if action is BookAction.FETCH:
             kept.engine.on_fetch_failed("429", START_NS + second * S)
-    assert (asked[-1] - asked[-2], len(kept.engine._buffered), kept.journal.reason) == (60, 5, "429")
+    assert (asked[-1] - asked[-2], len(kept.engine._buffer.after(0)), kept.journal.reason) == (60, 5, "429")
 
 
 @pytest.mark.parametrize("api", APIS)
@@ -260,7 +261,7 @@ def test_a_new_snapshot_that_lacks_updates_does_not_replace_a_right_book():
         return BookChange("BTC/USDT.BINANCE", bids, b'[["9","1"]]', START_NS, START_NS, **fields)
 
     journal = BookJournal("BTC/USDT.BINANCE", store=lambda _: None)
-    engine = books.BookEngine(journal, (0, 0), is_fetched=True)
+    engine = BookEngine(journal, (0, 0), is_fetched=True)
     engine.on_connected(START_NS)
     engine.on_change(change(b'[["6","1"]]', sequence=11, previous=10))
     engine.on_fetched(change(b'[["5","1"]]', is_snapshot=True, sequence=10))

@@ -2,11 +2,11 @@
 
 import pytest
 
+from ingestors.engine.feeds.resumption import takeover_wait_ns
 from ingestors.engine.slots.job_state import ExchangeSlots, JobKey, JobResult
 from ingestors.engine.slots.leases import SlotEngine
 from ingestors.engine.slots.log_watermark import Logged
 from ingestors.engine.slots.table import LIVE_OFFERS_MAX
-from ingestors.live.numbered_feed import takeover_wait_ns
 from relay.protocol.v1 import work_pb2
 from tests.unit.ingestors.engine.test_slots import S, _offers, _ping, _request
 from tests.unit.relay.manager.world import BTC, World

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from ingestors.engine.connections.commands import PlanRules
-from ingestors.engine.feeds.messages import MessageEngine
+from ingestors.engine.feeds.messages.engine import MessageEngine
 from ingestors.engine.feeds.ordering import Distinct, Latest, Rising
 from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.values import (

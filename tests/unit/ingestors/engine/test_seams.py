@@ -2,10 +2,9 @@
 
 import pytest
 
-from ingestors.engine.feeds.messages import MessageEngine
+from ingestors.engine.feeds.messages.engine import MessageEngine
 from ingestors.engine.feeds.ordering import Distinct
 from ingestors.engine.feeds.proof import ConnectionProof
-from ingestors.engine.feeds.shadow import Held
 from relay.protocol.evidence import Run, Span, proved
 from relay.protocol.ranges import Range
 from relay.protocol.v1.contract_pb2 import Liquidation
@@ -26,10 +25,10 @@ def stored(before, held, later):
     """Return the amounts in the table, and how many runs they are."""
     old = MessageEngine(Distinct, quiet_ns=0)
     new = MessageEngine(Distinct, quiet_ns=0)
-    new.held = Held()
+    new.joiner.hold()
     feed(old, before)
     feed(new, held)
-    new.succeed(old.last, old.newest_ns, T0 + 100 * S, is_whole=True)
+    new.succeed(old.numbering.last, old.numbering.newest_ns, T0 + 100 * S, is_whole=True)
     feed(new, later, first=len(held))
     rows = old.take_rows() + new.take_rows()
     return [int(row.amount) for row in rows], len({row.number - index for index, row in enumerate(rows)})

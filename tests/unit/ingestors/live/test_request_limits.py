@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from ingestors.engine.budget import HostBudget
+from ingestors.engine.feeds.roles import Active
 from ingestors.engine.feeds.witness import Best
 from ingestors.exchanges.coinbase.errors import DEFAULT_LIMITS
 from ingestors.exchanges.definition import BestPrices
@@ -29,7 +30,7 @@ async def test_the_busiest_books_are_deep_first_and_the_others_start_shallow_and
             assert {depths[symbol] for symbol in server.busiest[:40]} == {1_000}
             assert set(depths.values()) == {100, 1_000}
             assert await seconds_until(lambda: set(recorder.depths().values()) == {1_000}, most=90, every=1) <= 90
-            assert {feed.interruptions for feed in recorder.service._feeds.values()} == {1}
+            assert {one.feed.interruptions for one in recorder.service.attempts.values()} == {1}
     assert (server.outside, server.refused) == (0, 0)
 
 
@@ -65,7 +66,7 @@ async def _seconds_without_books(*, are_shadows):
             server.close_all()
             await elapse(1)
             recorder.take_over()
-            assert not any(feed.is_shadow for feed in recorder.service._feeds.values())
+            assert all(isinstance(one.role, Active) for one in recorder.service.attempts.values())
             await elapse(0.1)
             return await seconds_until(lambda: all(recorder.depths().values()), most=120, every=1)
 

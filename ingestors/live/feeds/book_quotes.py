@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from ingestors.engine.feeds.book_quotes import BookQuotes
+from ingestors.engine.feeds.books.quotes import BookQuotes
 from ingestors.engine.feeds.commands import FeedPhase
-from ingestors.engine.feeds.messages import MessageEngine
+from ingestors.engine.feeds.messages.engine import MessageEngine
 from ingestors.engine.feeds.ordering import InOrder
 from ingestors.engine.feeds.records import FeedRecords
-from ingestors.engine.feeds.values import Carried, Messages, Refused, SocketEvent
+from ingestors.engine.feeds.values import Carried, Messages, SocketEvent
 from ingestors.engine.values import Listing
 from ingestors.exchanges.definition import BookSync
-from ingestors.live.book_driver import BookDriver
-from ingestors.live.feed import FeedDependencies
-from ingestors.live.message_feed import MessageFeed
+from ingestors.live.dependencies import FeedDependencies
+from ingestors.live.feeds.book_driver import BookDriver
+from ingestors.live.feeds.messages import MessageFeed
 from relay.protocol.books.journal import BookJournal
 
 __all__ = ["BookQuoteFeed"]
@@ -39,16 +39,14 @@ class BookQuoteFeed(MessageFeed):
         self._quotes = BookQuotes(records.ticker, self._journal)
 
     def on_event(self, event: SocketEvent) -> None:
-        if type(event) is Refused:
-            self._on_fault(event)
-        elif type(event) is Carried:
+        if type(event) is Carried:
             super().on_event(event)
         self._driver.on_event(event)
         self._follow()
 
     def on_timer(self, now_ns: int) -> None:
         self._driver.engine.check(now_ns, self._shared.wall_ns())
-        self._driver.on_timer(self._status)
+        self._driver.on_timer(self.market.listing.status)
         super().on_timer(now_ns)
         self._wake()
         if self._engine.state is not FeedPhase.DOWN:
@@ -62,8 +60,8 @@ class BookQuoteFeed(MessageFeed):
         """Any update of the book shows that the channel works."""
         return None if self._engine.heard is None else self._journal.received_ns
 
-    def _reason(self, state: FeedPhase) -> str:
-        return "" if state is FeedPhase.UP else self.fault or self._journal.reason or self._engine.reason
+    def reason(self, phase: FeedPhase) -> str:
+        return "" if phase is FeedPhase.UP else self.fault or self._journal.reason or self._engine.reason
 
     def _follow(self) -> None:
         if (quote := self._quotes.take()) is not None:

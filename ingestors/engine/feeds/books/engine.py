@@ -10,46 +10,28 @@ withheld from subscribers while its connection is not proved.
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable, Sequence
-from enum import Enum
 
+from ingestors.engine.feeds.books.buffer import DeltaBuffer
+from ingestors.engine.feeds.books.schedule import SNAPSHOT_NS, BookAction, SnapshotSchedule
+from ingestors.engine.feeds.books.successor import SuccessorMessages
 from ingestors.engine.feeds.clock_steps import ForwardSteps
 from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.values import BookChange
-from relay.protocol.backoff import backoff_ns
 from relay.protocol.books.journal import BookJournal, RunState
 from relay.protocol.books.levels import UNBOUNDED, Bounds, PriceLevels, narrowed
 from relay.protocol.books.validity import CROSSED
+from relay.protocol.deadlines import QUIET_MARGIN_NS, REPLACED_NS
 from relay.protocol.scaled import INT64_MAX
 
-__all__ = ["BookAction", "BookEngine"]
+__all__ = ["BookEngine"]
 
 _SECOND_NS = 10**9
-BUFFERED_MAX = 10_000
-BUFFERED_BYTES_MAX = 16 * 2**20
-"""Limits of the deltas buffered for a snapshot. Beyond them the oldest are dropped, so a newer snapshot is needed."""
 _STALE_NS = 2 * _SECOND_NS
 """How much older than its request a snapshot may be."""
-_RETRY_MAX_NS = 60 * _SECOND_NS
-_SETTLED_NS = 5 * _SECOND_NS
-"""A book that was valid for this long is resynchronized at once."""
-_SNAPSHOT_NS = 10 * _SECOND_NS
 _JOIN_NS = _SECOND_NS
-_QUIET_MARGIN_NS = 5 * _SECOND_NS
-"""How long the exchange may take to send an update."""
-_OVERLAP_NS = 3 * _SECOND_NS
-_REFRESH_NS = 5 * _SECOND_NS
 _UNASKED_NS = 10 * _SECOND_NS
 """How much older than its arrival a snapshot may be that comes unasked."""
-
-
-class BookAction(Enum):
-    """What the engine asks of its driver."""
-
-    RESUBSCRIBE = "resubscribe"
-    FETCH = "fetch"
-    """Get a snapshot, for :meth:`BookEngine.on_fetched` or :meth:`BookEngine.on_fetch_failed`."""
 
 
 class BookEngine:
@@ -81,16 +63,11 @@ class BookEngine:
         self._is_recorded = is_recorded
         self.limit = 0
         self._count = count
-        self._buffered: deque[BookChange] = deque()
-        self._ahead: deque[BookChange] = deque(maxlen=BUFFERED_MAX)
-        """A second connection's deltas that the book has not reached yet."""
-        self._trailing: list[BookChange] = []
-        """A newer connection's snapshot and deltas, while they are older than the book."""
+        self._buffer = DeltaBuffer()
+        self._successor = SuccessorMessages()
+        self._schedule = SnapshotSchedule(is_fetched=is_fetched)
         self._fetched: BookChange | None = None
-        self._is_connected = self._is_fetching = self._wants_refresh = False
-        self._is_fetch_interrupted = False
-        self._buffered_bytes = self._connection = self._failures = 0
-        self._due_ns = self._valid_ns = 0
+        self._connection = 0
         self._proof: ConnectionProof | None = None
         self._ended = ""
         self._steps = ForwardSteps()
@@ -101,12 +78,12 @@ class BookEngine:
     @property
     def has_deadline(self) -> bool:
         """Whether :meth:`on_timer` may have something to do."""
-        return self.journal.levels is None or self._wants_refresh or self.journal.crossed_ns > 0
+        return self.journal.levels is None or self._schedule.wants_refresh or self.journal.crossed_ns > 0
 
     @property
     def is_fetching(self) -> bool:
         """Whether it waits for the answer to :attr:`BookAction.FETCH`."""
-        return self._is_fetching
+        return self._schedule.is_fetching
 
     @property
     def exchange_ns(self) -> int:
@@ -116,9 +93,9 @@ class BookEngine:
     @property
     def expected(self) -> RunState | None:
         """The state from which a lane may apply the connection's deltas; None if the engine must take the next."""
-        if self.has_deadline or self._is_fetching or self._fetched is not None or self._first_sequence is None:
+        if self.has_deadline or self._schedule.is_fetching or self._fetched is not None or self._first_sequence is None:
             return None
-        if self._proof is None or self._proof.connection != self._connection or self._ahead or self._trailing:
+        if self._proof is None or self._proof.connection != self._connection or self._successor:
             return None
         return self.journal.run_state
 
@@ -154,18 +131,16 @@ class BookEngine:
         """Store how far the connection proves that the book has not changed. That needs the exchange's clock."""
         if self._proof is None or not (exchange_ns := self._proof.exchange_ns):
             return
-        age_ns = now_ns - self._steps.total_ns - self.journal.received_ns - _QUIET_MARGIN_NS
-        self.journal.quiet(exchange_ns - _QUIET_MARGIN_NS, age_ns=age_ns - self._proof.uncertainty_ns)
+        age_ns = now_ns - self._steps.total_ns - self.journal.received_ns - QUIET_MARGIN_NS
+        self.journal.quiet(exchange_ns - QUIET_MARGIN_NS, age_ns=age_ns - self._proof.uncertainty_ns)
 
     def on_connected(self, now_ns: int) -> None:
         """The ticker is subscribed."""
-        self._is_connected = True
-        self._due_ns = now_ns if self._is_fetched else now_ns + max(_SNAPSHOT_NS, self._pause_ns())
+        self._schedule.on_connected(now_ns)
 
     def on_disconnected(self, reason: str, now_ns: int) -> None:
         """Messages are missed until :meth:`on_connected`."""
-        self._is_connected = False
-        self._is_fetch_interrupted = self._is_fetching
+        self._schedule.on_disconnected()
         self._forget_deltas()
         if self.journal.levels is not None:
             self.fail(reason, now_ns)
@@ -194,23 +169,23 @@ class BookEngine:
         if journal.levels is not None and (self._is_fetched or change.connection == self._connection):
             self._on_delta(journal.levels, change)
             self._catch_up(change.received_ns)
-        if self._is_fetched and (self._wants_refresh or journal.levels is None):
-            self._buffer(change)
+        if self._is_fetched and (self._schedule.wants_refresh or journal.levels is None):
+            self._keep(change)
         elif self._is_fetched and self._is_recorded:
-            self._buffer(change)
-            self._drop_older(change.received_ns - _UNASKED_NS)
+            self._keep(change)
+            self._buffer.drop_older(change.received_ns - _UNASKED_NS)
 
     def begin_refresh(self) -> bool:
         """Fetch a snapshot for a book that needs none, as after :attr:`BookAction.FETCH`; return whether it may."""
-        if self.has_deadline or self._is_fetching or self._ended:
+        if self.has_deadline or self._schedule.is_fetching or self._ended:
             return False
-        self._wants_refresh = self._is_fetching = True
-        self._is_fetch_interrupted = False
+        self._schedule.wants_refresh = True
+        self._schedule.begin_fetch()
         return True
 
     def on_fetched(self, snapshot: BookChange) -> None:
         """Take a snapshot from REST. It is used once the stream has reached it."""
-        self._is_fetching = False
+        self._schedule.is_fetching = False
         if self._ended:
             return
         self._steps.reset()
@@ -228,12 +203,12 @@ class BookEngine:
 
     def on_fetch_failed(self, reason: str, now_ns: int) -> None:
         """The snapshot could not be had. A valid book stays."""
-        self._is_fetching = False
+        self._schedule.is_fetching = False
         self._reject(reason, now_ns)
 
     def on_unrequested(self, now_ns: int) -> None:
-        """Drop stale buffered deltas while no snapshot request runs. The last is kept to detect a stale snapshot."""
-        self._drop_older(now_ns - _STALE_NS)
+        """Drop stale buffered deltas while no snapshot request runs."""
+        self._buffer.drop_older(now_ns - _STALE_NS)
 
     def on_timer(self, now_ns: int, *, is_trading: bool = True) -> BookAction | None:
         """Do what is due. The book of a market that is not trading may be crossed."""
@@ -244,55 +219,35 @@ class BookEngine:
             self.fail(CROSSED, now_ns)
         is_valid = self.journal.levels is not None
         fetched = self._fetched
-        if not self._is_connected or self._is_fetching or (is_valid and not self._wants_refresh):
+        if (
+            not self._schedule.is_connected
+            or self._schedule.is_fetching
+            or (is_valid and not self._schedule.wants_refresh)
+        ):
             return None
         if fetched is not None:
             # The stream has sent nothing newer for a while, so the snapshot is current, unless it may be older than the
             # subscription. Another one is fetched then.
             if not is_valid and now_ns - fetched.received_ns >= _JOIN_NS:
                 self._fetched = None
-                if not self._is_fetch_interrupted:
+                if not self._schedule.is_fetch_interrupted:
                     # Otherwise a hole before the first delta would be taken for a second connection that is ahead.
                     fetched.connection = 0 if self._proof is None else self._proof.connection
                     self._start(fetched)
             return None
-        if now_ns < self._due_ns:
-            return None
-        if self._is_fetched and (is_valid or self._failures % 4 != 3):
-            self._is_fetching = True
-            self._is_fetch_interrupted = False
-            return BookAction.FETCH
-        self._failures += 1
-        self._due_ns = now_ns + max(_SNAPSHOT_NS, self._pause_ns())
-        return BookAction.RESUBSCRIBE
+        return self._schedule.take_action(now_ns, is_valid=is_valid)
 
     def _on_invalid(self, now_ns: int, *, was_valid: bool) -> None:
         if was_valid:
             self._count("invalidated")
-            self._failures = 0 if now_ns - self._valid_ns >= _SETTLED_NS else self._failures
-        self._ahead.clear()
-        self._trailing.clear()
+        self._successor.clear()
         self._fetched = None
-        self._wants_refresh = False
-        due_ns = now_ns + self._pause_ns()
-        self._due_ns = due_ns if was_valid or self._is_fetched else min(due_ns, self._due_ns)
-        self._failures += was_valid
+        self._schedule.on_invalid(now_ns, was_valid=was_valid)
 
-    def _pause_ns(self) -> int:
-        return backoff_ns(_SECOND_NS // 8, self._failures, max_ns=_RETRY_MAX_NS) if self._failures else 0
-
-    def _buffer(self, change: BookChange) -> None:
-        self._buffered.append(change)
-        self._buffered_bytes += _size(change)
-        while len(self._buffered) > BUFFERED_MAX or self._buffered_bytes > BUFFERED_BYTES_MAX:
-            self._buffered_bytes -= _size(self._buffered.popleft())
+    def _keep(self, change: BookChange) -> None:
+        self._buffer.add(change)
         if self._fetched is not None and (change.sequence or 0) >= (self._fetched.sequence or 0):
             self._join(self._fetched)
-
-    def _drop_older(self, since_ns: int) -> None:
-        buffered = self._buffered
-        while len(buffered) > 1 and buffered[0].received_ns < since_ns:
-            self._buffered_bytes -= _size(buffered.popleft())
 
     def _on_delta(self, levels: PriceLevels, change: BookChange) -> None:
         journal = self.journal
@@ -320,29 +275,15 @@ class BookEngine:
         journal = self.journal
         if journal.levels is None or change.connection <= self._connection or self._is_fetched:
             return False
-        is_older = 0 < journal.time_ns - change.time_ns <= _OVERLAP_NS
-        is_late = is_older and journal.is_dated and change.received_ns - journal.received_ns <= _OVERLAP_NS
-        if change.is_snapshot:
-            self._trailing = [change] if is_late else []
-            return is_late
-        if not self._trailing or change.connection != self._trailing[0].connection:
-            return False
-        is_later = change.time_ns > journal.time_ns
-        if not is_later:
-            self._trailing.append(change)
-        if not is_late or len(self._trailing) > BUFFERED_MAX:
-            snapshot, *deltas = self._trailing
-            self._trailing = []
-            snapshot.time_ns = journal.time_ns
-            snapshot.received_ns = journal.received_ns
-            self._start(snapshot, deltas)
-        return not is_later
+        is_taken, book = self._successor.trail(change, journal)
+        if book:
+            self._start(book[0], book[1:])
+        return is_taken
 
     def _catch_up(self, received_ns: int) -> None:
         """Go over to a connection that is ahead. Otherwise its lead would be a hole when the other one is closed."""
         journal = self.journal
-        while self._ahead and journal.levels is not None and (self._ahead[0].previous or 0) <= (journal.sequence or 0):
-            change = self._ahead.popleft()
+        while journal.levels is not None and (change := self._successor.take_reached(journal.sequence or 0)):
             change.received_ns = received_ns
             self._on_delta(journal.levels, change)
 
@@ -359,18 +300,18 @@ class BookEngine:
             if is_new and self._first_sequence is not None and change.connection >= self._connection:
                 self._forget_deltas()
                 self.fail(f"the exchange's sequence fell from {current} to {sequence}", change.received_ns)
-            elif is_new and change.received_ns - journal.received_ns > _SNAPSHOT_NS:
+            elif is_new and change.received_ns - journal.received_ns > SNAPSHOT_NS:
                 self.fail(f"the stream stays behind the snapshot at {current}", change.received_ns)
-        elif change.connection == self._connection or change.received_ns - journal.received_ns > _OVERLAP_NS:
+        elif change.connection == self._connection or change.received_ns - journal.received_ns > REPLACED_NS:
             self.fail(f"updates are missing between sequence {current} and {sequence}", change.received_ns)
         else:
-            self._ahead.append(change)
+            self._successor.add_ahead(change)
         return False
 
     def _join(self, snapshot: BookChange) -> None:
         journal = self.journal
         number = snapshot.sequence or 0
-        later = [change for change in self._buffered if (change.sequence or 0) > number]
+        later = self._buffer.after(number)
         if journal.levels is not None:
             if number <= (journal.sequence or 0):
                 self._refresh(snapshot, later)
@@ -378,7 +319,6 @@ class BookEngine:
             self._reject("the exchange's snapshot is older than its stream", snapshot.received_ns)
         elif later:
             self._forget_deltas()
-            later.sort(key=lambda change: change.sequence or 0)
             snapshot.connection = later[0].connection
             self._start(snapshot)
             for change in later:
@@ -392,7 +332,7 @@ class BookEngine:
         fault = _applied(levels, snapshot)
         bounds = narrowed(levels, UNBOUNDED, snapshot.limit)
         decimals = levels.decimals
-        for change in sorted(later, key=lambda change: change.sequence or 0):
+        for change in later:
             if (change.previous or 0) <= number < (change.sequence or 0) <= (journal.sequence or 0):
                 fault = fault or _applied(levels, change)
                 number = change.sequence or 0
@@ -403,19 +343,17 @@ class BookEngine:
         self.limit = snapshot.limit
         self._forget_deltas()
         journal.snapshot(levels, journal.time_ns if journal.is_dated else 0, journal.received_ns, number, bounds)
-        self._wants_refresh = False
-        self._due_ns = snapshot.received_ns + _REFRESH_NS
-        self._failures = 0
+        self._schedule.on_refreshed(snapshot.received_ns)
         self._set_safe(levels)
 
     def _reject(self, reason: str, now_ns: int) -> None:
         self._count("snapshots.failed")
         self._fetched = None
-        self._failures = self._failures + 1
         if self.journal.levels is None:
+            self._schedule.on_failed()
             self.fail(reason, now_ns)
         else:
-            self._due_ns = now_ns + max(_REFRESH_NS, self._pause_ns())
+            self._schedule.on_refresh_failed(now_ns)
 
     def _start(self, snapshot: BookChange, deltas: Sequence[BookChange] = ()) -> None:
         levels = PriceLevels(*self._decimals)
@@ -423,7 +361,8 @@ class BookEngine:
         fault = _applied(levels, snapshot)
         bounds = UNBOUNDED if fault else narrowed(levels, UNBOUNDED, snapshot.limit)
         if fault := fault or _followed(levels, snapshot, deltas):
-            self._failures += journal.levels is None
+            if journal.levels is None:
+                self._schedule.on_failed()
             self.fail(fault, snapshot.received_ns)
             return
         levels.take_changes()
@@ -436,11 +375,12 @@ class BookEngine:
         sequence = deltas[-1].sequence if deltas else snapshot.sequence
         journal.snapshot(levels, snapshot.time_ns, snapshot.received_ns, sequence, bounds, depth=snapshot.depth)
         if journal.levels is None:
-            self._failures += not was_valid
+            if not was_valid:
+                self._schedule.on_failed()
             self._on_invalid(snapshot.received_ns, was_valid=was_valid)
             return
         if not was_valid:
-            self._valid_ns = self._due_ns = snapshot.received_ns
+            self._schedule.on_valid(snapshot.received_ns)
         self._set_safe(levels)
         self._watch(levels, was_crossed=was_crossed)
 
@@ -457,16 +397,11 @@ class BookEngine:
         if self.journal.crossed_ns and not was_crossed:
             self._count("crossed")
         if bid < self.safe[0] or ask > self.safe[1]:
-            self._wants_refresh = self._is_fetched
+            self._schedule.wants_refresh = self._is_fetched
 
     def _forget_deltas(self) -> None:
-        self._buffered.clear()
-        self._buffered_bytes = 0
+        self._buffer.clear()
         self._fetched = None
-
-
-def _size(change: BookChange) -> int:
-    return len(change.bids) + len(change.asks or b"")
 
 
 def _followed(levels: PriceLevels, snapshot: BookChange, deltas: Sequence[BookChange]) -> str:

@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import AbstractContextManager, nullcontext
 
 import structlog
 
-from ingestors.engine.feeds.books import BookAction, BookEngine
+from ingestors.engine.feeds.books.engine import BookEngine
+from ingestors.engine.feeds.books.schedule import BookAction
 from ingestors.engine.feeds.values import BadTrade, BookChange, Carried, Connected, Disconnected, SocketEvent, Stalled
 from ingestors.engine.values import Listing, ListingStatus
 from ingestors.exchanges.definition import BookSync
 from ingestors.exchanges.host_gate import needed_as
 from ingestors.exchanges.snapshot_turns import BookDemand
 from ingestors.exchanges.trade_parsing import Scale
-from ingestors.live.feed import FeedDependencies
+from ingestors.live.dependencies import FeedDependencies
 from relay.errors import RelayError
 from relay.protocol.books.journal import BookJournal
 from relay.protocol.books.levels import UNBOUNDED
@@ -32,7 +34,7 @@ class BookDriver:
         resubscribe: makes the exchange start the ticker again.
         on_fetched: called when a fetch has ended, with or without success.
         is_shadow: returns whether another attempt has the book.
-        leave_lane: gives the book back to the engine.
+        lane_closed: returns a context in which the engine has the book.
     """
 
     def __init__(
@@ -45,9 +47,9 @@ class BookDriver:
         on_fetched: Callable[[], None] = lambda: None,
         *,
         is_shadow: Callable[[], bool] = lambda: False,
-        leave_lane: Callable[[], None] = lambda: None,
+        lane_closed: Callable[[], AbstractContextManager[None]] = nullcontext,
     ) -> None:
-        self._leave_lane = leave_lane
+        self._lane_closed = lane_closed
         self._on_fetched = on_fetched
         scale = Scale.of(listing)
         self._listing = listing
@@ -154,9 +156,9 @@ class BookDriver:
         fetch = self._sync.fetch
         async with turns.turn(demand, self._shared.monotonic_ns) as need:
             if demand.is_deepening:
-                self._leave_lane()
-                if not self._is_shallow() or not self.engine.begin_refresh():
-                    return
+                with self._lane_closed():
+                    if not self._is_shallow() or not self.engine.begin_refresh():
+                        return
             if self._sync.shallow is not None and not turns.is_full_depth(demand):
                 fetch = self._sync.shallow.fetch
             if fetch is not None:

@@ -1,24 +1,88 @@
-"""The rows of a shadow's book, until they can follow its predecessor's last row (decision 0085).
+"""The joiner of a book: holds its rows until they can follow the predecessor's last row (decision 0085).
 
-The two books are never mixed: a whole book of the shadow's, as it was at that row's time, stands between them.
+The two books are never mixed: a whole book of the successor's, as it was at that row's time, stands between them.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
-from ingestors.engine.feeds.shadow import HOLD_NS
+from relay.protocol.books.journal import BookJournal
 from relay.protocol.books.levels import PriceLevels
+from relay.protocol.deadlines import HOLD_NS
 from relay.protocol.v1.book_pb2 import BookUpdate
 from relay.protocol.v1.work_pb2 import FeedCut
 
-__all__ = ["HeldBook"]
+__all__ = ["BookJoiner"]
 
 _WHOLE = (BookUpdate.SNAPSHOT, BookUpdate.CHECKPOINT)
+_ROWS_AFTER_MARK_MAX = 1_000_000
+"""More than an attempt stores within its lease."""
 
 
-class HeldBook:
+class BookJoiner:
+    """Stands between a journal and the log.
+
+    Args:
+        store: takes the rows that are not held.
+
+    Attributes:
+        cut: the predecessor's, kept until the held rows after it are stored.
+    """
+
+    def __init__(self, store: Callable[[bytes], None]) -> None:
+        self._store = store
+        self._held: _HeldBook | None = None
+        self.cut: FeedCut | None = None
+
+    @property
+    def is_holding(self) -> bool:
+        """Whether rows wait for a cut, or for a row after it."""
+        return self._held is not None
+
+    @property
+    def holds_from(self) -> int | None:
+        """The time from which the held rows show the book; None if they do not."""
+        return None if self._held is None else self._held.from_ns
+
+    def hold(self, *, attempt: int, amount_unit: str) -> None:
+        """Hold rows from now on. The arguments are named in snapshots."""
+        self._held = _HeldBook(attempt=attempt, amount_unit=amount_unit)
+
+    def add(self, body: bytes) -> None:
+        """Take a serialized row of the journal."""
+        if self._held is None:
+            self._store(body)
+        else:
+            self._held.add(body)
+
+    def take_over(self, cut: FeedCut, journal: BookJournal, wall_ns: int) -> None:
+        """Go on from a cut."""
+        if cut.is_mark:
+            # The predecessor may have stored other rows after the mark, so skip the numbers that it may have used.
+            cut.number = max(cut.number + _ROWS_AFTER_MARK_MAX, wall_ns // 1000)
+        self.cut = cut
+        if self._held is not None and journal.is_settled:
+            journal.renumber(self._held.align(cut))
+        self.follow(journal)
+
+    def follow(self, journal: BookJournal) -> bool:
+        """Store the held rows as soon as they reach past the cut. Return whether that has just happened."""
+        if self.cut is None or self._held is None or not journal.is_settled:
+            return False
+        if (found := self._held.after(self.cut)) is None:
+            return False
+        bodies, offset = found
+        self._held = None
+        self.cut = None
+        for body in bodies:
+            self._store(body)
+        journal.renumber(offset)
+        return True
+
+
+class _HeldBook:
     """Takes a journal's rows in place of the log, back to a whole book that is at least :data:`HOLD_NS` old.
 
     Args:

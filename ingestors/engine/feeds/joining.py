@@ -1,4 +1,7 @@
-"""What a shadow attempt holds until it takes a feed over, and where its predecessor has ended (decision 0085)."""
+"""The joiner: the stage that lets one stream continue another attempt's at its cut (decision 0085).
+
+Until the cut is known it holds the recent messages. Those of messages and of books build on what is here.
+"""
 
 from __future__ import annotations
 
@@ -6,10 +9,11 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Generic, TypeVar
 
-__all__ = ["HOLD_NS", "Held", "Seam"]
+from ingestors.engine.feeds.values import BadTrade, Disconnected, SocketEvent, Stalled, Trades
+from relay.protocol.deadlines import HOLD_NS
 
-HOLD_NS = 30 * 10**9
-"""How long a shadow keeps messages. It exceeds a lease, which is the longest wait for a cut."""
+__all__ = ["Held", "Seam", "TradeJoiner"]
+
 _ITEMS_MAX = 50_000
 
 T = TypeVar("T")
@@ -96,3 +100,44 @@ class Seam:
     def is_passed(self) -> bool:
         """Whether every further message is new."""
         return self._is_passed
+
+
+class TradeJoiner:
+    """Holds trades as they came. Their ordering finds the cut among them, by the ids."""
+
+    def __init__(self) -> None:
+        self._held: Held[Trades] | None = None
+
+    @property
+    def interruptions(self) -> int:
+        """How often the held trades were dropped, because some after them may be missing."""
+        return 0 if self._held is None else self._held.interruptions
+
+    def hold(self) -> None:
+        """Hold trades from now on."""
+        self._held = Held()
+
+    def takes(self, event: SocketEvent, now_ns: int) -> bool:
+        """Return whether an event is held. Any other goes on to the ordering."""
+        if self._held is None:
+            return False
+        if isinstance(event, Trades):
+            self._held.add(event, now_ns)
+            return True
+        if isinstance(event, Disconnected | Stalled | BadTrade):
+            self._held.clear()
+        return False
+
+    def holds_all_after(self, time_ns: int, last_ids: Sequence[str]) -> bool:
+        """Return whether no trade was evicted that follows another attempt's last ones."""
+        dropped = None if self._held is None else self._held.dropped
+        if dropped is None or not dropped.trades:
+            return True
+        newest = dropped.trades[-1]
+        return newest.time_ns < time_ns or newest.native_id in last_ids
+
+    def release(self) -> list[Trades]:
+        """Hold no more, and return what was held."""
+        held = self._held or Held()
+        self._held = None
+        return held.take()

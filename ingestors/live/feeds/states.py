@@ -9,15 +9,15 @@ from typing import Any
 import structlog
 
 from ingestors.engine.feeds.commands import FeedPhase
-from ingestors.engine.feeds.messages import MessageEngine
+from ingestors.engine.feeds.messages.engine import MessageEngine
 from ingestors.engine.feeds.records import FeedRecords
 from ingestors.engine.feeds.values import Connected, Messages, SocketEvent
 from ingestors.engine.request_plan import Need
 from ingestors.engine.values import Listing
 from ingestors.exchanges.definition import SteadyState
 from ingestors.exchanges.host_gate import needed_as
-from ingestors.live.feed import FeedDependencies
-from ingestors.live.message_feed import MessageFeed
+from ingestors.live.dependencies import FeedDependencies
+from ingestors.live.feeds.messages import MessageFeed
 from relay.errors import RelayError
 from relay.protocol.periods import NANOSECONDS
 
@@ -73,11 +73,11 @@ class StateFeed(MessageFeed):
     def on_timer(self, now_ns: int) -> None:
         super().on_timer(now_ns)
         self._wake()
-        if self._engine.doubt:
+        if self._engine.doubt.reason:
             # The channel's silence says nothing while its connection is in doubt, or its market has ended.
             self._heard_ns = now_ns
         is_waiting = self._engine.is_subscribed or self._is_silent
-        if is_waiting and now_ns - self._heard_ns >= _SILENCE_NS and not self._is_lagging:
+        if is_waiting and now_ns - self._heard_ns >= _SILENCE_NS and not self.lag.is_lagging:
             self._heard_ns = now_ns
             self._is_silent = True
             self._interrupt(FeedPhase.MUTE)
@@ -93,13 +93,13 @@ class StateFeed(MessageFeed):
         self._is_silent = False
         super().stop()
 
-    def _reason(self, state: FeedPhase) -> str:
-        return _SILENT if self._is_silent and not self.fault else super()._reason(state)
+    def reason(self, phase: FeedPhase) -> str:
+        return _SILENT if self._is_silent and not self.fault else super().reason(phase)
 
     async def _ask(self, poll: Callable[[Listing], Any]) -> None:
         try:
             with needed_as(Need.POLL):
-                message = await poll(self._listing)
+                message = await poll(self.market.listing)
         except (RelayError, ValueError, LookupError, TypeError) as error:
             self._valid_ns = _POLLED_VALID_NS
             self._shared.counters.add(f"live.{self._kind.name}.polls_failed")

@@ -10,6 +10,7 @@ import structlog
 
 from ingestors.engine.feeds.commands import FeedPhase
 from ingestors.engine.feeds.local_numbers import Bridge, LocalNumbering
+from ingestors.engine.feeds.resumption import last_ids_of
 from ingestors.engine.feeds.values import (
     BadTrade,
     Connected,
@@ -27,42 +28,22 @@ from ingestors.engine.outcomes import ExchangeError
 from ingestors.engine.request_plan import Need
 from ingestors.exchanges.definition import LocalNumbers
 from ingestors.exchanges.host_gate import needed_as
-from ingestors.live.feed_runtime import FeedRuntime
+from ingestors.live.feeds.trades import TradeFeed
 from ingestors.live.lanes import Lane
 from relay.protocol.backoff import backoff_ns
-from relay.protocol.v1 import work_pb2
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.v1.work_pb2 import FeedCut
 
-__all__ = ["NumberedFeed", "numbering_after", "takeover_wait_ns"]
+__all__ = ["NumberedTradeFeed"]
 
 _LOG = structlog.get_logger(__name__)
-_SECOND_NS = 10**9
-_RETRY_NS = _SECOND_NS // 2
-_RETRY_MAX_NS = 32 * _SECOND_NS
-_HOLD_MAX_NS = 5 * _SECOND_NS
-_IN_FLIGHT_NS = _SECOND_NS
-"""A new subscription may begin with trades that happened a moment before it."""
+_RETRY_NS = NANOSECONDS // 2
+_RETRY_MAX_NS = 32 * NANOSECONDS
+_HOLD_MAX_NS = 5 * NANOSECONDS
 
 
-def takeover_wait_ns(asked: work_pb2.RealtimeParams, *, ended_epoch: int) -> int:
-    """Return how long an attempt waits before it subscribes, so that no earlier one publishes the same trades."""
-    if not asked.predecessor_lease_ms or 0 != asked.predecessor_epoch == ended_epoch:
-        return 0
-    return asked.predecessor_lease_ms * 1_000_000 + _IN_FLIGHT_NS
-
-
-def numbering_after(cut: work_pb2.FeedCut) -> LocalNumbering:
-    """Return the numbering of a new attempt, which goes on with the run of a cut if the recent trades reach it."""
-    numbering = LocalNumbering()
-    numbering.succeed(cut.number, cut.time, cut.until, _ids_of(cut))
-    return numbering
-
-
-def _ids_of(cut: work_pb2.FeedCut) -> list[str]:
-    return cut.last.decode().splitlines()
-
-
-class NumberedFeed(FeedRuntime):
-    """Takes the arguments of :class:`FeedRuntime`. Its engine must be set to fill no gap.
+class NumberedTradeFeed(TradeFeed):
+    """Puts the numbering before the engine, which must be set to fill no gap. See :class:`TradeFeed` for the arguments.
 
     The next attempt gives the same trades other numbers, so the lease is checked before each publication: a paused
     process reads its sockets before a timer can end its jobs.
@@ -73,13 +54,15 @@ class NumberedFeed(FeedRuntime):
         self._ordering = ordering
         self._numbering = numbering
         self._fetch: asyncio.Task[None] | None = None
-        self._due_ns = self._held_ns = self._failures = 0
+        self._due_ns = 0
+        self._held_ns = 0
+        self._failures = 0
 
     @property
     def published(self) -> TradeMark | None:
         """The number and the time of the newest trade that this attempt has published."""
         number = self._engine.last_number
-        return (number, self.newest_ns) if self.emitted and number is not None else None
+        return (number, self.output.newest_ns) if self.output.emitted and number is not None else None
 
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
         # The frames that carried discarded or held trades prove nothing.
@@ -90,12 +73,7 @@ class NumberedFeed(FeedRuntime):
         if self._numbering.is_holding and now_ns - self._held_ns >= _HOLD_MAX_NS:
             self._restart()
         # REST may lag by any time, so only a trade that the stream has delivered shows how far it must reach.
-        is_due = (
-            not self.is_shadow
-            and self._numbering.is_holding
-            and self._engine.state is FeedPhase.UP
-            and now_ns >= self._due_ns
-        )
+        is_due = self._numbering.is_holding and self._engine.state is FeedPhase.UP and now_ns >= self._due_ns
         if is_due and self._fetch is None:
             self._fetch = asyncio.get_running_loop().create_task(self._fetch_recent())
         super().on_timer(now_ns)
@@ -114,32 +92,19 @@ class NumberedFeed(FeedRuntime):
     def has_reached(self, from_ns: int) -> bool:
         return super().has_reached(from_ns) and not self._numbering.is_holding
 
-    def can_repeat(self, mark: work_pb2.FeedCut) -> bool:
+    def can_repeat(self, mark: FeedCut) -> bool:
         """The same trades get the same numbers only if none of them has been dropped."""
-        dropped = None if self._held is None else self._held.dropped
-        if dropped is None or not dropped.trades:
-            return True
-        newest = dropped.trades[-1]
-        return newest.time_ns < mark.time or newest.native_id in _ids_of(mark)
+        return self._joiner.holds_all_after(mark.time, last_ids_of(mark))
 
-    def take_over(self, cut: work_pb2.FeedCut) -> None:
-        self._numbering.succeed(cut.number, cut.time, cut.until, _ids_of(cut), has_all=cut.is_mark and cut.is_whole)
-        super().take_over(cut)
+    def _join(self, cut: FeedCut) -> None:
+        self._numbering.succeed(cut.number, cut.time, cut.until, last_ids_of(cut), has_all=cut.is_mark and cut.is_whole)
+        super()._join(cut)
 
-    def on_event(self, event: SocketEvent) -> None:
-        if self.is_shadow:
-            super().on_event(event)
-            return
-        self._leave_lane()
-        self._on_event(event)
-        self._wake()
-        self._enter_lane()
-
-    def _position(self, *, is_proved: bool) -> work_pb2.FeedCut:
+    def _position(self, *, is_proved: bool) -> FeedCut:
         """Return the cut at the last published trade. From an earlier one, the successor would renumber trades."""
         self._cancel_fetch()
         engine = self._engine
-        return work_pb2.FeedCut(
+        return FeedCut(
             is_whole=is_proved and engine.state is FeedPhase.UP and not engine.open_gaps,
             number=engine.last_number,
             time=engine.times_ns[0],
@@ -156,42 +121,52 @@ class NumberedFeed(FeedRuntime):
         ids = lane.native.trade_ids(lane.symbol)
         if not super()._drain(lane):
             return False
-        self._numbering.advance(ids, self.newest_ns)
+        self._numbering.advance(ids, self.output.newest_ns)
         # REST names the newest trade of a silent market by its time.
-        lane.newest[self._records.ticker] = self.newest_ns // 1_000
+        lane.newest[self._records.ticker] = self.output.newest_ns // 1_000
         return True
 
-    def _on_event(self, event: SocketEvent) -> None:
+    def _order(self, event: SocketEvent) -> None:
+        with self.gate.closed():
+            if isinstance(event, Trades):
+                self._number(event)
+            else:
+                self._follow_connection(event)
+        self._wake()
+
+    def _number(self, event: Trades) -> None:
         numbering = self._numbering
-        now_ns = self._shared.monotonic_ns()
-        if isinstance(event, Trades):
-            if not event.is_snapshot:
-                was_holding = numbering.is_holding
-                self._publish_trades(numbering.on_live(event.trades))
-                if numbering.is_holding and not was_holding:
-                    self._held_ns = self._due_ns = now_ns
-                elif was_holding and not numbering.is_holding:
-                    self._cancel_fetch()
-            elif not (numbering.is_interrupted and self._bridged(event.trades) is Bridge.COMPLETE):
-                self._publish_trades(numbering.on_repeated(event.trades))
+        if event.is_snapshot:
+            if not (numbering.is_interrupted and self._bridged(event.trades) is Bridge.COMPLETE):
+                self._pass_on(numbering.on_repeated(event.trades))
             return
+        was_holding = numbering.is_holding
+        self._pass_on(numbering.on_live(event.trades))
+        if numbering.is_holding and not was_holding:
+            self._held_ns = self._shared.monotonic_ns()
+            self._due_ns = self._held_ns
+        elif was_holding and not numbering.is_holding:
+            self._cancel_fetch()
+
+    def _follow_connection(self, event: SocketEvent) -> None:
         if isinstance(event, Replaced):
-            numbering.on_replaced()
+            self._numbering.on_replaced()
         elif isinstance(event, Disconnected | Stalled | BadTrade):
             self._cancel_fetch()
-            self._publish_trades(numbering.interrupt())
-        super().on_event(event)
+            self._pass_on(self._numbering.interrupt())
+        super()._order(event)
         if isinstance(event, BadTrade) and self._engine.state is FeedPhase.UP:
             # Without consecutive ids, an unreadable message must count as an interruption.
-            super().on_event(Disconnected(event.ticker, LostCause.SEQUENCE))
-            super().on_event(Connected(event.ticker))
+            super()._order(Disconnected(event.ticker, LostCause.SEQUENCE))
+            super()._order(Connected(event.ticker))
         self._failures = 0
 
     async def _fetch_recent(self) -> None:
         try:
             with needed_as(Need.FEED):
-                recent = await self._ordering.recent(self._listing)
-            bridge = self._bridged(recent)
+                recent = await self._ordering.recent(self.market.listing)
+            with self.gate.closed():
+                bridge = self._bridged(recent)
         except ExchangeError as error:
             self._shared.counters.add("live.fills.failed")
             _LOG.warning("recent_trades_failed", ticker=self._records.ticker, reason=str(error))
@@ -203,25 +178,24 @@ class NumberedFeed(FeedRuntime):
         self._failures += 1
 
     def _bridged(self, recent: Sequence[LiveTrade]) -> Bridge:
-        self._leave_lane()
         if (bridge := self._numbering.bridge(recent)) is Bridge.COMPLETE:
             self._cancel_fetch()
             missed, held = self._numbering.resume(recent)
             self._shared.counters.add("feed.backfilled", len(missed))
-            self._publish_trades(missed, is_past=True)
-            self._publish_trades(held)
+            self._pass_on(missed, is_past=True)
+            self._pass_on(held)
             if self._is_leased():
-                super().on_event(LatestTrade(self._records.ticker, self._engine.last_number or 0, recent[-1].time_ns))
+                super()._order(LatestTrade(self._records.ticker, self._engine.last_number or 0, recent[-1].time_ns))
         return bridge
 
     def _restart(self) -> None:
-        self._leave_lane()
         self._cancel_fetch()
-        self._publish_trades(self._numbering.restart())
+        with self.gate.closed():
+            self._pass_on(self._numbering.restart())
 
-    def _publish_trades(self, trades: Sequence[LiveTrade], *, is_past: bool = False) -> None:
+    def _pass_on(self, trades: Sequence[LiveTrade], *, is_past: bool = False) -> None:
         if trades and self._is_leased():
-            super().on_event(Trades(self._records.ticker, trades, is_past))
+            super()._order(Trades(self._records.ticker, trades, is_past))
 
     def _cancel_fetch(self) -> None:
         fetch = self._fetch

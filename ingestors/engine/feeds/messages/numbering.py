@@ -1,0 +1,107 @@
+"""The third stage of a feed of messages: numbers them, and decides which are stored.
+
+A run of numbers starts at the wall clock in microseconds and counts up by one. Every interruption starts a new run. So
+consecutive numbers prove that nothing was missed, as trade ids do, and the evidence rule applies unchanged. A message
+that is not stored leaves a hole in the numbers, so the time around it is missing.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from ingestors.engine.feeds.messages.order import MessageOrder, is_dated
+from ingestors.engine.feeds.quiet import QuietTime
+from relay.protocol.books.validity import STEP_NS
+
+__all__ = ["Numbering"]
+
+
+class Numbering:
+    """The runs of one attempt.
+
+    Attributes:
+        last, last_number: the message that was numbered last.
+        newest_ns: the highest time of a stored message.
+        is_unbroken: the next message continues the run.
+        gap_count: runs that have ended.
+        breaks: how often a run was interrupted, also where no other has begun yet.
+    """
+
+    def __init__(self, order: MessageOrder, quiet: QuietTime) -> None:
+        self._order = order
+        self._quiet = quiet
+        self._rows: list[Any] = []
+        self._suspects: list[Any] = []
+        self.last: Any = None
+        self.last_number: int | None = None
+        self.newest_ns = 0
+        self.is_unbroken = False
+        self.gap_count = 0
+        self.breaks = 0
+
+    @property
+    def is_undecided(self) -> bool:
+        """Whether the last message waits for the next to confirm its timestamp."""
+        return bool(self._suspects)
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether the next message would continue the run, and all of it has been stored."""
+        return self.is_unbroken and not self._suspects
+
+    def number(self, message: Any, wall_ns: int) -> None:
+        """Give a message the next number."""
+        number = (self.last_number or 0) + 1
+        is_continued = self.is_unbroken
+        if not is_continued:
+            number = max(number + 1, wall_ns // 1000)
+            self.gap_count += self.last is not None
+        message.number = number
+        self.last = message
+        self.last_number = number
+        self.is_unbroken = True
+        if not self._order.is_of_states:
+            self._keep(message)
+        elif self._order.is_suspect and is_dated(message):
+            self._suspects.append(message)
+        elif is_continued and message.timestamp < self.newest_ns - STEP_NS:
+            self.gap_count += 1
+            self.newest_ns = message.timestamp
+        else:
+            self._keep(message)
+
+    def decide(self, *, is_confirmed: bool) -> None:
+        """A message has confirmed the suspect time before it, or refuted it."""
+        if is_confirmed:
+            for suspect in self._suspects:
+                self._keep(suspect)
+        elif self._suspects:
+            self.gap_count += 1
+        self._suspects.clear()
+
+    def follow(self, last: Any, newest_ns: int) -> None:
+        """Go on after messages that a lane or another attempt has numbered."""
+        self.last = last
+        self.last_number = last.number
+        self.newest_ns = newest_ns
+
+    def break_run(self) -> None:
+        """End the run, so that the time up to the next message counts as unknown even if no message is missed."""
+        self.is_unbroken = False
+        self.breaks += 1
+
+    def on_interrupted(self) -> None:
+        """Messages may be missed from here on, so none can confirm a suspect time."""
+        self.break_run()
+        self._suspects.clear()
+
+    def take_rows(self) -> list[Any]:
+        """Return the messages to store since the last call."""
+        rows = self._rows
+        self._rows = []
+        return rows
+
+    def _keep(self, message: Any) -> None:
+        self._rows.append(message)
+        self.newest_ns = max(self.newest_ns, message.timestamp)
+        self._quiet.on_live(message.timestamp, message.received_at)

@@ -1,0 +1,122 @@
+"""What an attempt does for its standby: it reports marks, and ends at its first interruption (decision 0085)."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from relay.protocol.v1.work_pb2 import FeedCut
+
+__all__ = ["LogProgress", "Standby", "TransferableFeed"]
+
+
+class TransferableFeed(Protocol):
+    """What a handover asks of a feed of any kind."""
+
+    @property
+    def holds_from(self) -> int | None:
+        """The exchange time that its predecessor must reach, or 0 for any; None if it could not take over yet."""
+
+    @property
+    def interruptions(self) -> int:
+        """A count that changes whenever it may have missed a message. Trades count only while they are held."""
+
+    @property
+    def is_in_doubt(self) -> bool:
+        """Whether its connection is known to be silent or late."""
+
+    @property
+    def is_interrupted(self) -> bool:
+        """Whether it is connecting, so that a handover gains nothing by waiting for it."""
+
+    def has_passed(self, wall_ns: int, subscribed_ns: int) -> bool:
+        """Return whether its connection has passed a time, and its channel was not mute when the shadow subscribed."""
+
+    def has_reached(self, from_ns: int) -> bool:
+        """Return whether a successor with this :attr:`holds_from` could go on from here."""
+
+    def can_repeat(self, mark: FeedCut) -> bool:
+        """Return whether it can go on from a mark without doubling what another attempt has stored after it."""
+
+    def place(self) -> FeedCut | None:
+        """Flush to the log and return its position; None if no shadow could continue its run from there."""
+
+    def cut(self, *, is_proved: bool) -> FeedCut | None:
+        """Publish and log nothing more, and return where it has ended; None, and go on, if its lease has ended.
+
+        Args:
+            is_proved: its connection has delivered everything up to a time when the successor was subscribed.
+        """
+
+    def silence(self) -> None:
+        """Publish and log nothing more, whatever its lease."""
+
+    def take_over(self, cut: FeedCut) -> None:
+        """Publish and log what follows another attempt's cut, and go on as an ordinary feed."""
+
+
+class LogProgress(Protocol):
+    """How far the event log has the records of this process."""
+
+    @property
+    def appended(self) -> int:
+        """How many records were handed to it."""
+
+    @property
+    def is_straight(self) -> bool:
+        """Whether none waits to be handed to it."""
+
+    def has_logged(self, appended: int) -> bool:
+        """Return whether it has the records up to an earlier value of :attr:`appended`."""
+
+
+class Standby:
+    """An attempt's view of its standby, which has held every message since before ``wall_ns``.
+
+    Args:
+        attempt: the standby's.
+        from_ns: the time of the standby's first book; 0 for other kinds.
+
+    Attributes:
+        is_relied_on: the attempt has passed the standby's start, and begins no new run from now on.
+        mark: the newest place up to which the log has everything. The standby repeats what follows it.
+    """
+
+    def __init__(self, attempt: int, *, from_ns: int, wall_ns: int) -> None:
+        self._from_ns = from_ns
+        self._interruptions = 0
+        self._unlogged: tuple[FeedCut, int] | None = None
+        self.attempt = attempt
+        self.wall_ns = wall_ns
+        self.is_relied_on = False
+        self.mark: FeedCut | None = None
+
+    def is_needed(self, feed: TransferableFeed) -> bool:
+        """Return whether the feed may have missed a message that the standby has."""
+        if not self.is_relied_on:
+            return feed.is_interrupted
+        return feed.is_in_doubt or feed.interruptions != self._interruptions
+
+    def advance(self, feed: TransferableFeed, log: LogProgress) -> None:
+        """Move the mark on, once the feed has passed the standby's start."""
+        if not feed.has_passed(self.wall_ns, self.wall_ns):
+            return
+        if self._unlogged is not None and log.has_logged(self._unlogged[1]):
+            self.mark = self._unlogged[0]
+            self._unlogged = None
+        if feed.is_interrupted or feed.is_in_doubt or not feed.has_reached(self._from_ns):
+            return
+        if not self.is_relied_on:
+            self.is_relied_on = True
+            self._interruptions = feed.interruptions
+        if self._unlogged is None and (place := feed.place()) is not None and log.is_straight:
+            place.successor = self.attempt
+            place.is_mark = True
+            self._unlogged = place, log.appended
+
+    def cut(self, feed: TransferableFeed) -> FeedCut | None:
+        """End the feed, and return from where the standby goes on; None if the lease has ended."""
+        cut = feed.cut(is_proved=self.is_relied_on)
+        if cut is None:
+            return None
+        cut.successor = self.attempt
+        return cut if cut.is_whole or self.mark is None else self.mark

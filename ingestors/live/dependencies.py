@@ -1,0 +1,41 @@
+"""What all feeds of a process share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from ingestors.live.forwarder import LogForwarder
+from relay.observability import Counters
+from relay.protocol.scaled import INT64_MAX
+from relay.protocol.stamps import Stamper
+from relay.transport.sinks import TickSink
+
+__all__ = ["FeedDependencies", "for_ever"]
+
+
+def for_ever() -> int:
+    """Return the end of a lease that never ends."""
+    return INT64_MAX
+
+
+@dataclass(frozen=True, slots=True)
+class FeedDependencies:
+    """The outputs and clocks of a process.
+
+    Attributes:
+        sink: fast path.
+        topic_prefix: of the event log's topics.
+        lagging_after_ns: a feed that is further behind reports it in its heartbeats.
+        is_batched: the log gets tick batches instead of one record for each tick.
+    """
+
+    sink: TickSink
+    stamper: Stamper
+    forwarder: LogForwarder
+    topic_prefix: str
+    wall_ns: Callable[[], int]
+    monotonic_ns: Callable[[], int]
+    counters: Counters
+    lagging_after_ns: int = 5_000_000_000
+    is_batched: bool = False

@@ -1,0 +1,55 @@
+"""The deadlines of live feeds that depend on each other, in ingestors and the manager. Times are in nanoseconds."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+
+from relay.protocol.periods import NANOSECONDS
+
+PING_AFTER_NS = 1_200_000_000
+"""A silent connection is pinged. The heartbeats of Kraken and Coinbase, one a second, make that needless."""
+PROMPT_NS = 2_250_000_000
+"""A connection in doubt must be less late than this, so that a link near the limit does not flap."""
+DOUBT_NS = 2_750_000_000
+"""A connection that is so late or silent is in doubt. That leaves a quarter second to tell the user within three."""
+REPLACED_NS = 3 * NANOSECONDS
+"""How long a connection's messages wait for the one that it replaces."""
+QUIET_MARGIN_NS = 5 * NANOSECONDS
+"""How long the exchange may take to send an update of a book."""
+
+PULSE_NS = NANOSECONDS * 2 // 5
+"""An ingestor that has or is a standby sends the manager some heartbeat this often."""
+PRESENT_NS = NANOSECONDS
+"""A standby takes over only if its ingestor was heard within this time."""
+GONE_NS = 2 * NANOSECONDS
+"""The standbys take over from an ingestor that is silent for so long."""
+WORK_HEARTBEAT_NS = 5 * NANOSECONDS
+"""Between two heartbeats of a job."""
+LEASE_NS = 15 * NANOSECONDS
+"""Unless the manager's settings say otherwise."""
+HOLD_NS = 30 * NANOSECONDS
+"""How long a shadow keeps messages."""
+
+TRADES_REST_NS = 5 * NANOSECONDS
+OTHERS_REST_NS = 10 * NANOSECONDS
+"""Between two heartbeats of a feed when nobody waits for them, in a process with many feeds."""
+RELEASE_NS = 35 * NANOSECONDS
+"""How long a released feed waits to pass its successor's start: for an idle connection's ping, or a quiet row."""
+RESTART_NS = 180 * NANOSECONDS
+"""A feed that does not work for so long gets a new attempt. That is the last remedy, after the ingestor's own."""
+
+ORDERS = {
+    "a connection answers a ping before it is doubted": (PING_AFTER_NS, PROMPT_NS, DOUBT_NS),
+    "a replaced connection that holds messages back is doubted before the wait for it ends": (DOUBT_NS, REPLACED_NS),
+    "a book is called quiet only for time that a doubt would have covered": (DOUBT_NS, QUIET_MARGIN_NS),
+    "one lost pulse moves no feed, and a standby is sooner than a lease": (2 * PULSE_NS, PRESENT_NS, GONE_NS, LEASE_NS),
+    "one lost heartbeat ends no lease": (2 * WORK_HEARTBEAT_NS, LEASE_NS),
+    "a shadow holds all since the last mark of an attempt that has died": (WORK_HEARTBEAT_NS + LEASE_NS, HOLD_NS),
+    "a resting book can prove its quiet time for a release": (OTHERS_REST_NS + QUIET_MARGIN_NS, RELEASE_NS),
+    "a release ends before the watchdog acts": (RELEASE_NS, RESTART_NS),
+}
+"""By reason, times that must ascend."""
+
+for _reason, _times_ns in ORDERS.items():
+    if any(earlier >= later for earlier, later in pairwise(_times_ns)):
+        raise AssertionError(f"expected ascending deadlines, so that {_reason}; got {_times_ns}")
