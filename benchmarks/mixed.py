@@ -13,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing
 from itertools import zip_longest
 from pathlib import Path
 
@@ -31,12 +32,12 @@ from benchmarks.report import Report
 
 __all__ = ["run"]
 
-_RELEASE = "ef2aff09"
+_RELEASE = "b254b111"
 _WORKS = {"trades": ("tick",), "mix": tuple(STREAMS), "quotes": ("quote",), "books": ("book",)}
 _FIRST_RATES = {
     "current": {"mix": 90_000, "trades": 120_000, "quotes": 150_000, "books": 24_000},
     "without raw messages": {"mix": 90_000},
-    "release": {"mix": 8_000, "trades": 45_000, "quotes": 9_000, "books": 7_000},
+    "release": {"mix": 90_000, "trades": 120_000, "quotes": 150_000, "books": 24_000},
 }
 """Where the search begins. It is best a little below the limit, because a trial that loses rows costs a restart."""
 _STEP = 1.15
@@ -84,6 +85,10 @@ class _Recorder:
         if not trial.is_whole:
             self.close()
         return trial
+
+    def idle_cores(self, seconds: int) -> dict[str, float]:
+        """Return the cores of each process without messages, after a trial that has held."""
+        return {} if self._path is None else self._path.idle_cores(seconds)
 
     def sustained(self, works: Sequence[str], *, quick: bool) -> dict[str, Trial]:
         """Return each work's fastest trial that holds. The works take turns, because a machine's speed drifts."""
@@ -140,8 +145,8 @@ def run(*, quick: bool) -> Report:
             _peers(report, rates, markets, folder)
         if "bytes" in parts and RECORDING.exists():
             _bytes(report, folder)
-    if "exchange" in parts:
-        _whole_exchange(report, markets if quick else _EXCHANGE_MARKETS, 3 if quick else 60)
+        if "exchange" in parts:
+            _whole_exchange(report, markets if quick else _EXCHANGE_MARKETS, 3 if quick else 60, folder / "exchange")
     if "live" in parts:
         measure_live(report, tickers=10 if quick else 200, seconds=3 if quick else 20, is_searching=False)
     if "latency" in parts:
@@ -198,7 +203,7 @@ def _release(report: Report, rates: Mapping[str, int], markets: int, folder: Pat
     finally:
         recorder.close()
     report.notes[f"sustained by {_RELEASE}"] = old
-    for work, goal in {"mix": 6, "quotes": 8, "books": 4, "trades": 0.95}.items():
+    for work, goal in {"mix": 1.25, "quotes": 0.95, "books": 2, "trades": 0.95}.items():
         if work in rates:
             report.ratio(f"{work}_to_release", rates[work] / old[work], goal_min=goal)
 
@@ -233,12 +238,19 @@ def _bytes(report: Report, folder: Path) -> None:
     report.ratio("quote_bytes_to_tardis_gzip", ours / theirs, goal_max=0.7)
 
 
-def _whole_exchange(report: Report, markets: int, seconds: int) -> None:
-    recorder = _Recorder(report, "current", markets)
-    try:
+def _whole_exchange(report: Report, markets: int, seconds: int, folder: Path) -> None:
+    with closing(_Recorder(report, "current", markets)) as recorder:
         trial = recorder.trial("mix", _EXCHANGE_RATE, seconds, is_checked=True)
-    finally:
-        recorder.close()
+        idle = recorder.idle_cores(seconds)
     report.notes[f"memory of {markets:,} markets, MiB"] = trial.memory_mib
-    report.ratio("cores_for_a_whole_exchange", sum(trial.cpu_us.values()) * trial.rate / 1e6, goal_max=0.7)
+    report.notes[f"cores for {markets:,} markets without messages"] = idle
+    report.ratio("cores_for_a_whole_exchange", sum(trial.cpu_us.values()) * trial.rate / 1e6)
     report.ratio("gib_for_a_whole_exchange", sum(trial.memory_mib.values()) / 1024, goal_max=3)
+    if idle:
+        report.ratio("cores_without_messages", sum(idle.values()), goal_max=0.15)
+    folder.mkdir()
+    if (release := install_release(folder, _RELEASE)) is None:
+        return
+    with closing(_Recorder(report, "release", markets, release)) as recorder:
+        old = recorder.trial("mix", _EXCHANGE_RATE, seconds)
+    report.ratio("whole_exchange_to_release", sum(trial.cpu_us.values()) / sum(old.cpu_us.values()), goal_max=0.4)

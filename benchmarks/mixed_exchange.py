@@ -30,7 +30,7 @@ from typing import Any
 import numpy as np
 from aiohttp import web
 
-from benchmarks.real_mix import FIRST_NUMBER, STREAMS, Message, real_mix, text_of
+from benchmarks.real_mix import BEST, FIRST_NUMBER, STREAMS, Message, real_mix, text_of
 from benchmarks.rendered_exchange import DIGITS, Server, serve
 from benchmarks.tls_socket import PING, PONG, TEXT, TlsSocket, frame
 from tests.support.tls import certificate
@@ -199,9 +199,17 @@ class _Mixed(Server):
             sent = {kind: track.truth() for kind, track in self._tracks.items()}
             status = {"streams": streams, "snapshots": self._snapshots, "behind_s": self._behind_s}
             return web.json_response({"sent": sent, **status})
+        if name == "ticker/bookTicker":
+            return self._best_prices(request.query.get("symbol"))
         if name == "depth":
             return web.json_response(self._snapshot(int(request.query["symbol"][1:5])))
         return await super().rest(request)
+
+    def _best_prices(self, symbol: str | None) -> web.Response:
+        best = {"bidPrice": BEST["b"], "bidQty": BEST["B"], "askPrice": BEST["a"], "askQty": BEST["A"]}
+        if symbol is not None:
+            return web.json_response({"symbol": symbol, **best})
+        return web.json_response([{"symbol": f"C{market:04}USDT", **best} for market in range(self._tickers)])
 
     def _accept_all(self, listener: socket.socket) -> None:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

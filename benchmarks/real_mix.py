@@ -2,6 +2,9 @@
 
 Each tenth of a second of the recording goes to one market, drawn by Zipf's law. A market's deltas are played forwards
 and then undone, so that its book is the same at the start of each cycle. Without the recording, messages are invented.
+
+The platform compares a silent market's last quote with its book and with REST. So that they agree, each book has fixed
+best levels between its recorded sides, and the last quote of each burst shows those.
 """
 
 from __future__ import annotations
@@ -11,15 +14,18 @@ import json
 import random
 from collections import Counter
 from dataclasses import dataclass
+from decimal import Decimal
 from typing import Any, NamedTuple
 
 from benchmarks.book_exchange import RECORDING, Levels, book_cycle
 
-__all__ = ["FIRST_NUMBER", "STREAMS", "Message", "Mix", "real_mix", "text_of"]
+__all__ = ["BEST", "FIRST_NUMBER", "STREAMS", "Message", "Mix", "real_mix", "text_of"]
 
 STREAMS = {"tick": "trade", "quote": "bookTicker", "book": "depth@100ms"}
 FIRST_NUMBER = 10**11
 """Of ids and sequences, so that all have twelve digits."""
+BEST = {"b": "100000.00000000", "B": "1.00000000", "a": "100000.01000000", "A": "1.00000000"}
+"""The best levels of every market at rest. The recorded bids are lower, and the asks are raised above them."""
 _BURST_S = 0.1
 _DELTAS_MAX = 200
 """Played before they are undone."""
@@ -54,7 +60,13 @@ def real_mix(markets: int) -> Mix:
     bursts = int(events[-1][0] / _BURST_S) + 1
     owners = random.Random(1).choices(range(markets), [1 / rank for rank in range(1, markets + 1)], k=bursts)
     placed = [(kind, owners[int(at_s / _BURST_S)], at_s, fields) for at_s, kind, fields in events]
-    book, deltas = book_cycle(_DELTAS_MAX)
+    recorded_book, recorded_deltas = book_cycle(_DELTAS_MAX)
+    bids, asks = _with_raised_asks(recorded_book)
+    book = [[[BEST["b"], BEST["B"]], *bids], [[BEST["a"], BEST["A"]], *asks]]
+    deltas = list(map(_with_raised_asks, recorded_deltas))
+    last_quotes = {int(at_s / _BURST_S): fields for at_s, kind, fields in events if kind == "quote"}
+    for fields in last_quotes.values():
+        fields.update(BEST)
     counts = Counter(market for kind, market, _, _ in placed if kind == "book")
     loops = {market: iter(_closed_loops(deltas, count)) for market, count in counts.items()}
     messages = []
@@ -75,6 +87,11 @@ def text_of(message: Message, number: int, time: int) -> bytes:
     }
     whole = {"stream": f"{symbol.lower()}@{STREAMS[message.kind]}", "data": heads[message.kind] | message.fields}
     return json.dumps(whole, separators=(",", ":")).encode()
+
+
+def _with_raised_asks(levels: Levels) -> Levels:
+    bids, asks = levels
+    return [bids, [[str(Decimal(price) + Decimal(BEST["a"])), amount] for price, amount, *_ in asks]]
 
 
 def _closed_loops(deltas: list[Levels], count: int) -> list[Levels]:

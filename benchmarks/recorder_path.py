@@ -103,7 +103,19 @@ class RecorderPath(TickPath):
             truth = self.ask("truth")
             return bool(truth["streams"] >= len(STREAMS) * markets and truth["snapshots"] >= markets)
 
+        def is_deepened() -> bool:
+            before = self.ask("truth")["snapshots"]
+            time.sleep(3)
+            return bool(self.ask("truth")["snapshots"] == before)
+
         wait_for(is_subscribed, what="the subscriptions and snapshots", within_s=900)
+        wait_for(is_deepened, what="the deeper snapshots", within_s=900)
+
+    def idle_cores(self, seconds: int) -> dict[str, float]:
+        """Return the cores that each process uses while the exchange sends no messages."""
+        before = self.cpu_seconds()
+        time.sleep(seconds)
+        return {part: round((used - before[part]) / seconds, 3) for part, used in self.cpu_seconds().items()}
 
     def play(self, kinds: Sequence[str]) -> None:
         """Choose the kinds that the exchange sends."""

@@ -101,6 +101,8 @@ class PublisherSink:
         self._links: list[_Link] = []
         self._poll_due_ns = 0
         self._batch: list[bytes] | None = None
+        self._is_read: dict[bytes, bool] = {}
+        """By topic, until a subscription changes. Every feed asks each second."""
         limits = SocketLimits(send_queue_max=queue_max, receive_queue_max=queue_max)
         try:
             for number, endpoint in enumerate(endpoints):
@@ -116,7 +118,9 @@ class PublisherSink:
         return all(link.knows_readers for link in self._links)
 
     def is_read(self, topic: bytes) -> bool:
-        return any(link.subscribed.reads(topic) for link in self._links)
+        if (is_read := self._is_read.get(topic)) is None:
+            is_read = self._is_read[topic] = any(link.subscribed.reads(topic) for link in self._links)
+        return is_read
 
     def publish(self, topic: bytes, body: bytes) -> None:
         if not self.is_read(topic) and self.knows_readers:
@@ -145,7 +149,10 @@ class PublisherSink:
         if is_due:
             self._poll_due_ns = now_ns + _POLL_NS
         for link in self._links:
+            digest = link.subscribed.digest
             link.turn(now_ns, is_due=is_due)
+            if link.subscribed.digest != digest:
+                self._is_read.clear()
         self._counters.set("live.rings", sum(link.has_ring for link in self._links))
 
     def take_subscriptions(self) -> list[tuple[bytes, bool]]:

@@ -96,6 +96,9 @@ class BarShard:
         self.builder = BarBuilder(parameters.rules, self._periods_of)
         self.partitions: dict[str, int] = {}
         self._interval: int | None = None
+        self._gauges = BarGauges()
+        self._counted_s: int | None = None
+        self._may_have_holes: set[str] = set()
         if data:
             bars, listed, count = _DECODER.decode(data)
             self.builder.restore(bars)
@@ -139,7 +142,14 @@ class BarShard:
         self._interval = interval
         running = builder.running(parameters.periods.leased if may_rest else None)
         result.running = [message for bar in running if (message := _message(bar, result)) is not None]
-        result.gauges = self.gauges()
+        # Only the holes and the deadline decide anything. The rest takes a visit to every ticker, so it may be older.
+        now_s = parameters.now_ns // NANOSECONDS
+        if may_rest and now_s == self._counted_s:
+            result.gauges = self._gauges._replace(due_ns=builder.due_ns(), holes=self._holes(self._may_have_holes))
+        else:
+            result.gauges = self._gauges = self.gauges()
+            self._counted_s = now_s
+        self._may_have_holes = {ticker for ticker, _ in result.gauges.holes}
         return result
 
     def _fold(self, records: pa.Table, result: BarResult) -> list[tuple[MadeBar | Recompute, int, int]]:
@@ -148,6 +158,7 @@ class BarShard:
         for ticker, partition, offset, payload in summed_events(records):
             if self.partitions.get(ticker) != partition and not isinstance(payload, PeriodsWanted):
                 self._move(ticker, partition, result)
+            self._may_have_holes.add(ticker)
             if isinstance(payload, TradeRun):
                 builder.on_run(ticker, payload)
             elif isinstance(payload, BarTrade):
@@ -179,8 +190,12 @@ class BarShard:
             len(tickers),
             sum(one.repeats for one in tickers),
             sum(one.numbers.forgotten for one in tickers),
-            tuple((one.ticker, hole) for one in tickers for hole in (*one.gaps.holes, *one.gaps.overdue)),
+            self._holes(one.ticker for one in tickers if one.gaps.holes or one.gaps.overdue),
         )
+
+    def _holes(self, tickers: Iterable[str]) -> tuple[tuple[str, IdGap], ...]:
+        states = filter(None, map(self.builder.tickers.get, sorted(tickers)))
+        return tuple((one.ticker, hole) for one in states for hole in (*one.gaps.holes, *one.gaps.overdue))
 
     def _periods_of(self, ticker: str) -> Iterable[int]:
         return self._periods.of(ticker)

@@ -111,7 +111,10 @@ class ConnectionPlan:
         serving = self._serving(ticker)
         if len(serving) > 1:
             serving = [one for one in serving if ticker in one.drain.joined_ns] or serving
-        return max((min(one.alive_wall_ns, one.active_ns + offset_ns) for one in serving), default=0)
+        alive_ns = 0
+        for connection in serving:
+            alive_ns = max(alive_ns, min(connection.alive_wall_ns, connection.active_ns + offset_ns))
+        return alive_ns
 
     def numbers_of(self, ticker: str) -> list[int]:
         """Return the connections on which a ticker is subscribed."""
@@ -119,7 +122,10 @@ class ConnectionPlan:
 
     def delay_ns(self, ticker: str, now_ns: int) -> int:
         """Return how late messages arrive on a ticker's connection."""
-        return max((connection.delay_ns(now_ns) for connection in self._serving(ticker)), default=0)
+        delay_ns = 0
+        for connection in self._serving(ticker):
+            delay_ns = max(delay_ns, connection.delay_ns(now_ns))
+        return delay_ns
 
     def is_in_doubt(self, ticker: str, now_ns: int) -> bool:
         """Return whether all of a ticker's connections are silent or late."""

@@ -113,6 +113,7 @@ class SeriesHoles:
 
     Attributes:
         compared_ns: the time before it has been compared with the tables.
+        read_ns: when that was done.
         stride: how many times the usual range a job may take. It grows while jobs find nothing, as before a listing.
         is_served: its last job has worked, so several may run at once.
     """
@@ -121,6 +122,7 @@ class SeriesHoles:
         self.series = series
         self.promise = promise
         self.compared_ns = 0
+        self.read_ns = 0
         self.stride = 1
         self.is_served = False
         self._missing: list[Range] = []

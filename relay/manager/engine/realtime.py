@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Set
 from dataclasses import dataclass, replace
 
 from relay.manager.engine.broker import Broker, Lease
@@ -69,6 +69,10 @@ class RealtimeTable:
         self._new_id = new_id
         self._jobs: dict[str, RealtimeJob] = {}
         self._by_feed: dict[str, str] = {}
+        self._active: set[str] = set()
+        self._running: set[str] = set()
+        self._working: set[str] = set()
+        """The running feeds whose attempt has reported that it receives, and that the log takes its records."""
         self._wanted: frozenset[str] = frozenset()
         self._unwanted_ns: dict[str, int] = {}
         self._refused: set[str] = set()
@@ -98,9 +102,9 @@ class RealtimeTable:
         return self._jobs
 
     @property
-    def active_feeds(self) -> list[str]:
+    def active_feeds(self) -> Set[str]:
         """The feeds that run or wait for a slot."""
-        return [job.feed for job in self._jobs.values() if job.state in (_State.QUEUED, _State.RUNNING)]
+        return self._active
 
     def owns(self, job_id: str) -> bool:
         """Return whether a job is one of these."""
@@ -108,7 +112,7 @@ class RealtimeTable:
 
     def is_running(self, feed: str) -> bool:
         """Return whether a feed has a slot."""
-        return self._state_of(feed) is _State.RUNNING
+        return feed in self._running
 
     def has_standby(self, feed: str) -> bool:
         """Return whether another ingestor holds a feed's recent messages."""
@@ -120,9 +124,11 @@ class RealtimeTable:
 
     def unserved(self) -> list[str]:
         """Return the wanted feeds that no ingestor works on now."""
-        running = _State.RUNNING
-        served = {feed for feed, job_id in self._by_feed.items() if self._jobs[job_id].state is running}
-        return sorted(self._wanted - served)
+        return sorted(self._wanted - self._running)
+
+    def troubled(self, feeds: frozenset[str]) -> frozenset[str]:
+        """Return those of some feeds that may have a problem or a log error. A barred feed is not wanted."""
+        return (feeds - self._working) | (feeds - self._wanted)
 
     def failure_of(self, feed: str) -> str:
         """Return why a feed's last attempt failed; empty if it did not."""
@@ -158,7 +164,7 @@ class RealtimeTable:
     def restore(self, jobs: Iterable[RealtimeJob], *, now_ns: int) -> None:
         """Restore stored jobs. Demand is not known yet, so each active job gets one grace period to be wanted again."""
         for job in jobs:
-            self._jobs[job.job_id] = job
+            self._save(job)
             self._by_feed[job.feed] = job.job_id
             if job.state is not _State.IDLE:
                 self._unwanted_ns[job.job_id] = now_ns
@@ -281,6 +287,7 @@ class RealtimeTable:
         if not self._broker.on_heartbeat(job.job_id, message.attempt, route, now_ns=now_ns):
             return self._on_unleased(job, message, route, now_ns=now_ns)
         self._reports[job.job_id] = message
+        self._index(job)
         if planned_wait_seconds(message.notice):
             self._awaiting.setdefault(job.exchange, set()).add(job.job_id)
         elif job.exchange in self._awaiting:
@@ -491,15 +498,22 @@ class RealtimeTable:
 
     def _save(self, job: RealtimeJob) -> SaveRealtime:
         self._jobs[job.job_id] = job
+        self._index(job)
         return SaveRealtime(job)
+
+    def _index(self, job: RealtimeJob) -> None:
+        """Keep the sets of feeds up to date, so that no turn has to visit every job."""
+        feed = job.feed
+        is_running = job.state is _State.RUNNING
+        report = self._report_of(job)
+        is_working = is_running and report is not None and not (report.notice or report.log_error)
+        is_active = is_running or job.state is _State.QUEUED
+        for feeds, is_member in ((self._active, is_active), (self._running, is_running), (self._working, is_working)):
+            (feeds.add if is_member else feeds.discard)(feed)
 
     def _stop_message(self, job: RealtimeJob, route: Route) -> SendWork:
         reason = _NOT_WORKING if job.feed in self._wanted else _NO_DEMAND
         return SendWork(route, work_pb2.WorkStop(job_id=job.job_id, attempt=job.attempt, reason=reason))
-
-    def _state_of(self, feed: str) -> RealtimeState | None:
-        job = self._jobs.get(self._by_feed.get(feed, ""))
-        return None if job is None else job.state
 
 
 def _exchange_of(feed: str) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import heapq
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from operator import attrgetter
 
 from relay.access.owners import user_id
 from relay.access.table import Caller
@@ -32,6 +33,9 @@ _JOB_ROWS_MAX = 5_000
 _DAY_SECONDS = 86_400
 _RECENT_NS = 3_600 * NANOSECONDS
 """How far back each comparison reads. Whole promises are reread at this interval, to notice imports and deletions."""
+_TAILS_MIN = 1_500
+_TURNS_MAX = 5
+"""With more series, each comparison takes those that have waited longest, and every series waits at most so many."""
 
 
 class Reconciler:
@@ -62,9 +66,10 @@ class Reconciler:
         self.failures: dict[Series, str] = {}
 
     def questions(self, promises: Mapping[Series, Promise], *, now_ns: int) -> dict[Series, Range]:
-        """Return the ranges to read: the end of each promise, and all of it if it is new or once an hour."""
+        """Return the ranges to read: the ends of promises, and all of one if it is new or once an hour."""
         is_whole = abs(now_ns - self._all_compared_ns) >= _RECENT_NS
         questions = {}
+        tails = []
         for series, promise in promises.items():
             known = self._series.get(series)
             within = promise.within
@@ -73,7 +78,11 @@ class Reconciler:
                 if promise.has_ended and known.compared_ns >= within.end_ns:
                     continue
                 within = Range(max(within.start_ns, start_ns), within.end_ns)
+                tails.append(known)
             questions[series] = within
+        tails.sort(key=attrgetter("read_ns"))
+        for waiting in tails[max(_TAILS_MIN, -(-len(tails) // _TURNS_MAX)) :]:
+            del questions[waiting.series]
         return questions
 
     def compare(
@@ -94,9 +103,11 @@ class Reconciler:
         for (series, read), found in zip(questions.items(), stored, strict=True):
             received_ns = self._received_ns(feed_name(series.ticker, series.kind)) if series.is_live else 0
             self._series[series].compare(read, found, fetches[series], received_ns=received_ns, now_ns=now_ns)
+            self._series[series].read_ns = now_ns
         if all(questions.get(series) == promise.within for series, promise in promises.items()):
             self._all_compared_ns = now_ns
-        self._compared_ns = now_ns
+        growing = (holes for holes in self._series.values() if not holes.promise.has_ended)
+        self._compared_ns = min((holes.read_ns for holes in growing), default=now_ns)
         self._turns.clear()
         self.failures.clear()
         for series, holes in self._series.items():

@@ -14,7 +14,7 @@ from relay.protocol.alarms import Alarm
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.recordings import BARS, has_fetched_series, live_kinds, planned_wait_seconds
 from relay.protocol.times import format_ns
-from relay.protocol.topics import feed_name
+from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1.recording_pb2 import RecordingProblem, RecordingState
 from relay.protocol.v1.user_event_pb2 import CUSTOM, UserEvent
 
@@ -71,6 +71,9 @@ class Problem(NamedTuple):
 
 class FeedStates(Protocol):
     """What the ingestors have reported, by the name of a feed."""
+
+    def troubled(self, feeds: frozenset[str]) -> frozenset[str]:
+        """Return those of some feeds that may have a problem or a log error."""
 
     def problem_of(self, feed: str) -> str:
         """Return why a feed receives nothing; empty if it runs."""
@@ -163,7 +166,7 @@ class RecordingHealth:
         elif self.read_error and (has_fetched_series(recording) or recording.since or "*" in recording.name):
             yield Problem(_Place(), Cause.UNFETCHED, f"the tables cannot be read: {self.read_error}", now_ns)
         live = live_kinds(recording)
-        for ticker in entry.tickers:
+        for ticker in self._suspects(entry):
             for kind in entry.kinds_of(ticker):
                 place = _Place(ticker, kind)
                 problem = self._of_feed(place, now_ns) if kind in live else None
@@ -175,6 +178,12 @@ class RecordingHealth:
             for period in entry.periods_of(ticker):
                 if reason := self._fetch_failures.get(Series(ticker, BARS, period)):
                     yield Problem(_Place(ticker, BARS, period), Cause.UNFETCHED, reason, now_ns)
+
+    def _suspects(self, entry: Entry) -> list[str]:
+        """Return the tickers of an entry that may have a problem, so that thousands of sound ones cost nothing."""
+        feeds = self._feeds.troubled(entry.feeds) | (entry.feeds & self._sink.marked)
+        tickers = {split_feed(feed)[0] for feed in feeds}
+        return entry.tickers if self._fetch_failures else [ticker for ticker in entry.tickers if ticker in tickers]
 
     def _of_feed(self, place: _Place, now_ns: int) -> Problem | None:
         feed = feed_name(place.ticker, place.kind)

@@ -43,6 +43,7 @@ class Entry:
         owner: None without keys, and for an entry of the settings.
         problem: why it has no tickers, or not all that match.
         unserved: the tickers and kinds that a pattern skips.
+        feeds: the names of its live ones.
         ended: its markets that are no longer traded, each with the time at which that was noticed.
     """
 
@@ -51,16 +52,12 @@ class Entry:
     tickers: list[str] = field(default_factory=list)
     problem: str = ""
     unserved: frozenset[tuple[str, str]] = frozenset()
+    feeds: frozenset[str] = frozenset()
     ended: Mapping[str, int] = field(default_factory=dict)
 
     @property
     def key(self) -> str:
         return _key(self.recording)
-
-    @property
-    def feeds(self) -> list[str]:
-        live = live_kinds(self.recording)
-        return [feed_name(ticker, kind) for ticker in self.tickers for kind in self.kinds_of(ticker) if kind in live]
 
     def saved(self) -> SaveRecording:
         """Return the command that stores it."""
@@ -179,6 +176,7 @@ class RecordingList:
                 entry.tickers, entry.problem = _admitted(entry, matching, live[mark])
                 entry.problem = entry.problem or refusal
                 live[mark].update(entry.tickers if live_kinds(entry.recording) else ())
+            entry.feeds = _feeds_of(entry)
         self.feeds = frozenset(feed for entry in self.entries.values() for feed in entry.feeds)
         with_standby = [entry for entry in self.entries.values() if entry.recording.standby]
         self.standby_feeds = frozenset(feed for entry in with_standby for feed in entry.feeds)
@@ -224,6 +222,11 @@ class RecordingList:
                     "remove or combine some",
                     code=ErrorCode.QUOTA,
                 )
+
+
+def _feeds_of(entry: Entry) -> frozenset[str]:
+    places = product(entry.tickers, live_kinds(entry.recording))
+    return frozenset(feed_name(*place) for place in places if place not in entry.unserved)
 
 
 def _skip_unserved(entry: Entry, matching: list[str], markets: ActiveMarkets) -> tuple[list[str], str]:

@@ -54,7 +54,13 @@ class SinkWatch:
     def __init__(self, lag_max_ns: int) -> None:
         self._lag_max_ns = lag_max_ns
         self._feeds: dict[str, _Feed] = {}
+        self._marked: frozenset[str] = frozenset()
         self.read_error = ""
+
+    @property
+    def marked(self) -> frozenset[str]:
+        """The feeds that may have a mark."""
+        return self._marked
 
     def note(self, newest_ns: Mapping[str, int], now_ns: int) -> None:
         """Add a mark for each recorded feed, given the time of its newest message (0 if it has reported none)."""
@@ -67,6 +73,7 @@ class SinkWatch:
             if len(feed.marks) > _MARKS_MAX:
                 # The oldest dates the problem, and the newest ones show when it has ended.
                 del feed.marks[1]
+        self._marked = frozenset(name for name, feed in self._feeds.items() if feed.marks)
 
     def wanted(self) -> list[FeedRange]:
         """Return where to look for a row of each mark."""
@@ -76,7 +83,8 @@ class SinkWatch:
         """Clear the marks whose ranges hold a row, and all earlier marks, since skipped rows are reported as holes."""
         self.read_error = ""
         having = set(stored)
-        for name, feed in self._feeds.items():
+        for name in self._marked:
+            feed = self._feeds[name]
             cleared = [index for index, mark in enumerate(feed.marks) if _range_of(name, mark) in having]
             if cleared:
                 del feed.marks[: cleared[-1] + 1]

@@ -264,3 +264,22 @@ def test_a_hole_without_a_source_is_lost_although_the_jobs_lag():
     desk.show = lambda *_, **__: None
     assert len(desk.run_for(10 * SECOND, step_s=1)) == 1
     assert [state for _, state, _ in desk.holes()] == ["LOST"]
+
+
+def test_many_series_take_turns_and_each_hole_is_found(monkeypatch):
+    monkeypatch.setattr("relay.manager.engine.reconciler._TAILS_MIN", 4)
+    desk = Desk()
+    desk.tables = Lake()
+    desk.listed = [f"A{number}/USDT.BINANCE" for number in range(30)]
+    desk.ask("ADD", "*/USDT.BINANCE")
+    desk.turn(60)
+    assert len(desk.tables.reads) == 30
+    desk.tables.reads.clear()
+    for ticker in desk.listed:
+        desk.tables.holes[ticker, "tick"] = [Range(desk.now_ns + SECOND, desk.now_ns + 2 * SECOND)]
+    began_ns = desk.now_ns
+    for minute in range(1, 6):
+        assert desk.ask("LIST").states[0].holes.compared_at == began_ns
+        desk.turn(60)
+        assert len({one.ticker for one in desk.tables.reads}) == len(desk.tables.reads) == 6 * minute
+    assert sum(one.count for one in desk.ask("LIST").states[0].holes.totals) == 30

@@ -18,6 +18,9 @@ class Feeds:
 
     notice = ""
 
+    def troubled(self, feeds):
+        return feeds
+
     def problem_of(self, _):
         return self.notice
 
