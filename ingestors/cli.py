@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import gc
 import random
 import signal
 import socket
@@ -29,6 +28,7 @@ from relay.config.public_data import inherited_notice, keep_public_data
 from relay.errors import RelayError, SettingsError
 from relay.eventlog import EventLog
 from relay.observability import StatusServer, configure_logging, new_counters, watch_parent
+from relay.observability.garbage import collect_seldom
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
 from relay.transport import new_context, shorten_time_slice
@@ -77,7 +77,7 @@ def command(
         watch_parent(parent_pid, lambda: None)
         log = _open_log(settings)
         shorten_time_slice()
-        _collect_seldom()
+        collect_seldom()
         try:
             uvloop.run(serve(settings, log, parent_pid=parent_pid))
         finally:
@@ -192,12 +192,6 @@ def _with_public_data(settings: IngestorSettings) -> IngestorSettings:
     if not is_chosen and (notice := inherited_notice(inherited, settings.exchanges)):
         _LOG.warning("public_data_inherited", reason=notice)
     return settings.with_inherited_public_data()
-
-
-def _collect_seldom() -> None:
-    """Make garbage collection rare: a full collection stops every feed for up to half a second."""
-    gc.freeze()
-    gc.set_threshold(20_000)
 
 
 def _open_log(settings: IngestorSettings) -> EventLog:

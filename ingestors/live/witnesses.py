@@ -30,6 +30,8 @@ _LATE_NS = 3 * 10**9
 _AT_ONCE = 64
 _REQUESTS_AT_ONCE = 4
 """Where each market needs a request, so that the budget sets the pace, and not the round trip."""
+_ALONG_MAX = 400
+"""With more channels, only those come along that would be due before the next request: each comparison costs CPU."""
 _BOOK_DELAY_NS = 60 * 10**9
 """Books give way to quotes for so long. Their witnesses only notice a fault, and those of quotes prove time."""
 
@@ -240,7 +242,10 @@ def _groups(prices: BestPrices, due: Sequence[_Watched], own: Sequence[_Watched]
     """Return the tickers of each of the next requests."""
     tickers = list(dict.fromkeys(one.ticker for one in due))
     if (size := prices.markets_max) is None:
-        # The others come along for nothing, and are then due together.
+        # The others come along in the same request, and are then due together.
+        if len(own) > _ALONG_MAX:
+            until_ns = now_ns + prices.pause_ns
+            own = [one for one in own if one.watch.poll_due_ns(is_waiting=False) <= until_ns]
         return [{*tickers, *(one.ticker for one in own if one.watch.is_settled(now_ns))}]
     return [set(tickers[start : start + size]) for start in range(0, len(tickers), size)[:_REQUESTS_AT_ONCE]]
 

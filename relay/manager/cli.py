@@ -12,6 +12,7 @@ from relay.eventlog import EventLog
 from relay.manager.process import require_accelerator, run_manager
 from relay.manager.settings import ManagerSettings
 from relay.observability import configure_logging, watch_parent
+from relay.observability.garbage import collect_seldom
 from relay.protocol.codes import ErrorCode
 from relay.tables import TableSettings
 from relay.tables.port import TableReader
@@ -72,6 +73,7 @@ def command(
                 return
             folder.set_aside_for_rejoin(settings)
         watch_parent(parent_pid, lambda: None)
+        collect_seldom()
         run_manager(
             settings,
             open_tables=lambda: _open_tables(settings),
