@@ -269,3 +269,79 @@ def test_a_product_works_on_whatever_a_script_has_made(client, script):
 def test_a_table_of_ours_exists(client, query):
     script = f"CREATE TABLE IF NOT EXISTS ticks AS {query}; SELECT count(price) FROM ticks"
     assert client.sql(script, **OWN)[0][0].as_py() == len(TRADES)
+
+
+COPY = "CREATE TABLE a AS SELECT price, amount FROM ticks"
+FINE = "INSERT INTO a (price, amount) VALUES (0.000000001234, 0)"
+PRODUCT = "SELECT sum(price * amount) FROM a"
+
+
+@pytest.fixture(scope="module")
+def local(world):
+    with world.client(reader_endpoint="off") as opened:
+        yield opened
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        f"{COPY}; BEGIN; {FINE}; {PRODUCT}; COMMIT",
+        f"BEGIN; {COPY}; {PRODUCT}; {FINE}; COMMIT",
+        f"{COPY}; {FINE}; CREATE INDEX i ON a (price); {PRODUCT}",
+        f"CREATE TABLE a AS SELECT price, amount, price * amount AS v FROM ticks; {FINE}",
+        f"{COPY}; CREATE OR REPLACE TABLE a AS SELECT *, price * amount FROM a; {FINE}",
+        f"{COPY}; BEGIN; {PRODUCT}; UPDATE a SET (price, amount) = (0.000000001234, 0); COMMIT",
+        f"{COPY}; UPDATE a SET price = 0.000000001234 WHERE price * amount > 0",
+        f"{COPY}; PREPARE p AS UPDATE a SET price = 0.000000001234 WHERE price * amount > 0; EXECUTE p",
+        f"{COPY}; INSERT INTO a (price) SELECT 0.000000001234 FROM a WHERE price * amount > 0",
+        f"{COPY}; MERGE INTO a USING (SELECT 1) ON price * amount > 0 "
+        "WHEN MATCHED THEN UPDATE SET price = 0.000000001234",
+        "CREATE TABLE a AS SELECT CASE WHEN price * amount > 0 THEN 0.000000001234 ELSE price END AS price FROM ticks",
+    ],
+)
+def test_nothing_that_is_written_beside_a_product_is_rounded(local, script):
+    lowest = local.sql(f"{script}; SELECT min(price) FROM a", **OWN)[0]
+    assert lowest.to_pylist() == [Decimal("1.234e-9")]
+    assert lowest.type == WIDE
+
+
+def test_a_factor_that_its_product_replaces_keeps_all_places(local):
+    script = f"{COPY}; UPDATE a SET amount = price * amount * 0.00001; SELECT sum(amount) * 100000 FROM a"
+    assert local.sql(script, **OWN)[0][0].as_py() == TURNOVER
+
+
+@pytest.mark.parametrize(
+    ("statement", "advice"),
+    [
+        ("INSERT INTO a SELECT price, price * amount FROM a", "write to another column"),
+        ("INSERT INTO a (SELECT price, price * amount FROM a)", "write to another column"),
+        ("UPDATE a SET amount = TRY(price * amount)", "leave TRY out"),
+    ],
+)
+def test_a_product_that_could_only_be_rounded_or_null_is_refused(local, statement, advice):
+    with pytest.raises(SettingsError, match=advice):
+        local.sql(f"{COPY}; {statement}", **OWN)
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "CREATE TABLE a (p, q) AS SELECT price, amount FROM ticks; SELECT TRY(p * q) FROM a",
+        f"{COPY}; ALTER TABLE a RENAME TO b; SELECT TRY(price * amount) FROM b",
+        f"{COPY}; ALTER TABLE a RENAME price TO p; SELECT TRY(p * amount) FROM a",
+        f"{COPY}; CREATE INDEX i ON a (price); SELECT TRY(price * amount) FROM a",
+        f"BEGIN; {COPY}; CREATE TABLE b AS SELECT TRY(price * amount) FROM a; COMMIT; FROM b",
+        f"{COPY}; ALTER TABLE a ADD v DECIMAL(38, 18); UPDATE a SET v = TRY(price * amount); SELECT v FROM a",
+        "SELECT TRY(price % 1000000 * amount) FROM ticks",
+    ],
+)
+def test_try_hides_no_overflow_in_any_copy(local, script):
+    assert sum(local.sql(script, **OWN)[0].to_pylist()) == TURNOVER
+
+
+def test_a_product_leaves_an_index_and_a_declared_type_as_they_were(local):
+    copy = "CREATE TABLE a AS SELECT trade_number, price, amount, (price * amount)::DECIMAL(38, 8) AS v FROM ticks"
+    script = f"{copy}; CREATE UNIQUE INDEX i ON a (trade_number); {PRODUCT}"
+    assert local.sql(f"{script}; SELECT v FROM a", **OWN)[0].type == pa.decimal128(38, 8)
+    with pytest.raises(SettingsError, match="Duplicate key"):
+        local.sql(f"{script}; INSERT INTO a FROM a", **OWN)

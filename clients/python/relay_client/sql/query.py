@@ -105,15 +105,14 @@ class _Query:
         self._scope.stopped.set()
         if self._views is not None:
             with suppress(self._duckdb.Error):
-                self._views.database.interrupt()
+                self._views.interrupt()
 
-    def run(self, *, is_narrow: bool = False) -> pa.Table:
+    def run(self) -> pa.Table:
         """Run the script in a new database, and return the result of its last statement."""
         from relay_client.sql.steps import StepRunner
         from relay_client.sql.views import Views
 
         duckdb = self._duckdb
-        runner = None
         with (
             tempfile.TemporaryDirectory(prefix="relay-sql-") as folder,
             closing(duckdb.connect(config={"temp_directory": folder})) as database,
@@ -122,13 +121,9 @@ class _Query:
                 database.execute(_SETUP)
                 steps = steps_of(database, self._query)
                 self._views = Views(database, self._scope, self._query, self._parameters)
-                runner = StepRunner(self._views, self._scope, steps, self._parameters, is_narrow=is_narrow)
-                return runner.run()
+                return StepRunner(self._views, self._scope, steps, self._parameters).run()
             except duckdb.Error as error:
-                if not (runner and runner.may_begin_again and runner.is_overflow(error)):
-                    self._fail(error)
-        # Wide decimals have reached a product in a form that the step alone could not narrow.
-        return self.run(is_narrow=True)
+                self._fail(error)
 
     def _fail(self, error: Exception) -> NoReturn:
         from relay_client.sql.views import TABLES
@@ -139,5 +134,10 @@ class _Query:
             raise SettingsError(
                 f"the query failed: {error}; the tables are {', '.join(sorted(TABLES))}. They are read-only, and are "
                 "market.NAME in a statement that creates your own NAME. Your own tables last for one script"
+            ) from error
+        if "overflow in multiplication of decimal" in str(error).lower():
+            raise SettingsError(
+                f"the query failed: {error}. DuckDB adds the places of the factors, and a column that the statement "
+                "writes to has 18; cast the factors to fewer places or to DOUBLE, or write to another column"
             ) from error
         raise SettingsError(f"the query failed: {error}") from error

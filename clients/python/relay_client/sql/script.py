@@ -9,16 +9,15 @@ from typing import Any
 
 from relay_client.common.extras import extra
 
-__all__ = ["Statement", "Step", "multiplies", "steps_of", "words_of"]
+__all__ = ["Statement", "Step", "multiplies", "quoted", "steps_of", "words_of"]
 
 _TOKEN = re.compile(rb'"[^"]*"|\d[\w.]*|[\w\x80-\xff]+|\*+|.', re.DOTALL)
 _BEFORE_STAR = frozenset({"select", "distinct", "all", "returning", "by", ",", "(", "."})
 _FLOATS = frozenset({"double", "float", "real"})
 _SMALL_NUMBER = re.compile(r"[\d.]{1,6}")
-_READS = frozenset({"SELECT", "EXPLAIN", "MULTI"})
-_EXECUTES_PLAN = frozenset({"analyze", "analyse"})
-_CHANGES_ROWS = frozenset({"create", "insert", "update", "delete", "merge"})
-_ROLLED_BACK = frozenset({*_READS, "CREATE", "INSERT", "UPDATE", "DELETE", "MERGE_INTO", "DROP", "ALTER", "EXECUTE"})
+_ROLLED_BACK = frozenset(
+    {"SELECT", "EXPLAIN", "MULTI", "CREATE", "INSERT", "UPDATE", "DELETE", "MERGE_INTO", "DROP", "ALTER", "EXECUTE"}
+)
 _OF_THE_SESSION = frozenset({"SET", "PREPARE", "ATTACH", "LOAD"})
 _WRITES_FILES = frozenset({"copy", "export", "secret", "install", "postgres_execute", "mysql_execute"})
 _OWN_NAME = re.compile(
@@ -47,14 +46,6 @@ class Statement:
         return str(self.parsed.type.name)
 
     @property
-    def only_reads(self) -> bool:
-        """Whether it changes no database."""
-        # DuckDB gives this type to any statement that it divides, such as an INSERT from a PIVOT.
-        if self.kind == "MULTI" and ("pivot" not in self.words or not _CHANGES_ROWS.isdisjoint(self.words)):
-            return False
-        return self.kind in _READS | _OF_THE_SESSION and _EXECUTES_PLAN.isdisjoint(self.words)
-
-    @property
     def own_table(self) -> str:
         """The name that it takes for a table or view of the user's in the default schema, if any."""
         text = " ".join(self.words)
@@ -68,7 +59,8 @@ class Statement:
     def makes_copy(self) -> bool:
         """Whether it creates a table that takes its types from a query."""
         head = self.words[: self.words.index("as")] if "as" in self.words else ()
-        return self.kind in ("CREATE", "MULTI") and "table" in head and "(" not in head
+        # Within parentheses, it defines a generated column.
+        return self.kind in ("CREATE", "MULTI") and "table" in head and head.count("(") == head.count(")")
 
     @property
     def copied(self) -> str:
@@ -107,11 +99,6 @@ class Step:
         """Whether it may write outside of any database."""
         return not _WRITES_FILES.isdisjoint(self.words)
 
-    @property
-    def only_reads(self) -> bool:
-        """Whether it changes no database."""
-        return all(one.only_reads for one in self.statements)
-
     def fails_cleanly(self, words: Sequence[str]) -> bool:
         """Return whether a failure leaves nothing behind, given its words and those of what it names."""
         # A rollback does not undo what a statement did to the session.
@@ -142,9 +129,14 @@ def multiplies(words: Sequence[str]) -> bool:
             continue
         if any(padded[place] == ":" and padded[place + 1] in _FLOATS for place in (at - 2, at + 2)):
             continue
-        if not _SMALL_NUMBER.fullmatch(padded[at - 1]) or padded[at - 2] in ("*", "/"):
+        if not _SMALL_NUMBER.fullmatch(padded[at - 1]) or padded[at - 2] in ("*", "/", "%"):
             return True
     return "multiply" in words
+
+
+def quoted(*names: str) -> str:
+    """Return the parts of a name as SQL."""
+    return ".".join('"' + name.replace('"', '""') + '"' for name in names)
 
 
 def words_of(text: str) -> list[str]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import nullcontext, suppress
+from enum import Enum, auto
 from typing import Any
 
 import pyarrow as pa
@@ -15,7 +16,8 @@ import pyarrow as pa
 from relay.errors import RetryableError
 from relay.protocol.codes import ErrorCode
 from relay_client.common.extras import extra
-from relay_client.sql.own_objects import Copies, Definitions
+from relay_client.sql.copies import Copies
+from relay_client.sql.definitions import Definitions
 from relay_client.sql.script import Statement, Step, multiplies
 from relay_client.sql.streams import Scope
 from relay_client.sql.views import Views
@@ -23,69 +25,62 @@ from relay_client.sql.views import Views
 __all__ = ["StepRunner"]
 
 
+class _Narrow(Enum):
+    """What has narrow decimals in an attempt."""
+
+    NOTHING = auto()
+    OUR_TABLES = auto()
+    COPIES_TOO = auto()
+
+
 class StepRunner:
-    """Runs one script in one database.
+    """Runs one script in one database."""
 
-    Args:
-        is_narrow: every step gets narrow decimals.
-
-    Attributes:
-        may_begin_again: with narrow decimals throughout, because all that it did so far ends with this database.
-    """
-
-    def __init__(self, views: Views, scope: Scope, steps: Sequence[Step], parameters: Any, *, is_narrow: bool) -> None:
+    def __init__(self, views: Views, scope: Scope, steps: Sequence[Step], parameters: Any) -> None:
         self._views = views
         self._database = views.database
         self._scope = scope
         self._steps = steps
         self._parameters = parameters
-        self._is_narrow = is_narrow
         self._definitions = Definitions(views.database)
-        self._copies = Copies(views.database)
+        self._copies = Copies(views)
         self._duckdb = extra("duckdb")
-        self.may_begin_again = False
 
     def run(self) -> pa.Table:
         """Return the result of the last statement."""
         result = pa.table({})
-        has_attached = False
-        is_private = True
         for place, step in enumerate(self._steps):
-            words = self._definitions.expanded(step.words, self._views.names)
-            has_attached |= "attach" in step.words
-            is_clean = step.fails_cleanly(words)
-            is_private &= not step.writes_files and (is_clean or not has_attached)
-            self.may_begin_again = is_private and (place > 0 or not is_clean) and not self._is_narrow
-            result = self._run_step(step, words, self._steps[place + 1 :])
-            is_private &= step.only_reads or not has_attached
+            result = self._run_step(step, self._steps[place + 1 :])
         return result
 
-    def is_overflow(self, error: Exception) -> bool:
-        """Return whether narrower decimals may avoid an error."""
-        kinds = self._duckdb.OutOfRangeException, self._duckdb.ConversionException
-        return isinstance(error, kinds) and self._views.failure is None
-
-    def _run_step(self, step: Step, words: Sequence[str], later: Sequence[Step]) -> pa.Table:
-        copied = self._copies.read_by(words)
+    def _run_step(self, step: Step, later: Sequence[Step]) -> pa.Table:
+        words = self._expanded(step.words)
         is_clean = step.fails_cleanly(words)
-        # Whether our tables are narrow, and which columns of copies.
-        attempts = [(False, []), (True, []), *([(True, copied)] if copied else [])]
-        if self._is_narrow or self._must_begin_narrow(step, words, later):
+        attempts = [_Narrow.NOTHING, _Narrow.OUR_TABLES]
+        if step.is_transaction or self._copies.may_be_read(words):
+            attempts.append(_Narrow.COPIES_TOO)
+        if self._must_begin_narrow(step, words, later):
             attempts = attempts[-1:]
         while True:
-            is_narrow, columns = attempts[0]
-            self._views.show(is_narrow=is_narrow)
+            self._views.show(is_narrow=attempts[0] is not _Narrow.NOTHING)
             try:
-                with self._copies.narrowed(columns):
-                    return self._attempt(step)
+                return self._attempt(step, attempts[0])
             except self._duckdb.Error as error:
                 if self._views.failure is None and self._views.has_lost_files():
                     if not is_clean:
                         raise _lost_files(step) from error
                     continue
                 del attempts[0]
-                if not (is_clean and attempts and self.is_overflow(error)):
+                if not (is_clean and attempts and self._is_overflow(error)):
                     raise
+
+    def _is_overflow(self, error: Exception) -> bool:
+        """Return whether narrower decimals may avoid an error."""
+        kinds = self._duckdb.OutOfRangeException, self._duckdb.ConversionException
+        return isinstance(error, kinds) and self._views.failure is None
+
+    def _expanded(self, words: Sequence[str]) -> list[str]:
+        return self._definitions.expanded(words, self._views.names)
 
     def _must_begin_narrow(self, step: Step, words: Sequence[str], later: Sequence[Step]) -> bool:
         """Return whether an overflow would go unseen, or come too late to be made good."""
@@ -102,7 +97,7 @@ class StepRunner:
     def _may_multiply(self, words: Sequence[str]) -> bool:
         """What is not attached yet may hold any product, but to attach it alone computes none."""
         hides_some = "attach" in words and words.count(";") > 1
-        return hides_some or multiplies(self._definitions.expanded(words, self._views.names))
+        return hides_some or multiplies(self._expanded(words))
 
     def _can_read(self, copy: Statement) -> bool:
         """Compute the rows of a ``COPY`` with wide decimals, without writing them."""
@@ -114,11 +109,15 @@ class StepRunner:
             return False
         return True
 
-    def _attempt(self, step: Step) -> pa.Table:
+    def _attempt(self, step: Step, narrow: _Narrow) -> pa.Table:
         given_up = set(self._views.given_up)
         try:
             for statement in step.statements:
-                result = self._result(statement)
+                words = self._expanded(statement.words)
+                # The other statements of a transaction may rename a column, or make it a key.
+                is_narrow = narrow is _Narrow.COPIES_TOO and (not step.is_transaction or multiplies(words))
+                with self._copies.narrowed(words) if is_narrow else nullcontext():
+                    result = self._result(statement)
         except self._duckdb.Error:
             if step.is_transaction:
                 self._views.given_up = given_up
@@ -135,7 +134,7 @@ class StepRunner:
         if self._scope.stopped.is_set():
             raise InterruptedError("the query was stopped")
         self._views.give_up(statement.own_table)
-        with self._copies.noting() if statement.makes_copy else nullcontext():
+        with self._copies.noting(statement):
             relation = self._database.sql(statement.parsed, params=self._parameters_of(statement))
             result = pa.table({}) if relation is None else relation.to_arrow_table()
         self._definitions.note(statement)
@@ -151,7 +150,9 @@ def _hands_on(step: Step, later: Sequence[Step]) -> bool:
         # Where a later statement copies to is no file that it reads.
         texts = (one.copied or one.parsed.query for other in later for one in other.statements)
         return any("parquet" in text.lower() for text in texts)
-    return any(one.kind == "SET" and "variable" in one.words for one in step.statements)
+    # One of our views that is renamed stays as it is then.
+    forms = ("SET", "variable"), ("ALTER", "view")
+    return any(one.kind == kind and word in one.words for one in step.statements for kind, word in forms)
 
 
 def _lost_files(step: Step) -> RetryableError:

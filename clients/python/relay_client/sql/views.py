@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import threading
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -19,9 +20,10 @@ from relay_client.common.flow import run
 from relay_client.history.result import BAR_COLUMNS
 from relay_client.sql.bounds import Bounds, analyze
 from relay_client.sql.holes import MISSING_COLUMNS, missing_rows
+from relay_client.sql.script import quoted
 from relay_client.sql.streams import COMPUTED_COLUMNS, RowStream, Scope, stored_series
 
-__all__ = ["TABLES", "Views"]
+__all__ = ["TABLES", "WIDE_TYPE", "Views", "narrow_type"]
 
 _MISSING = "missing"
 _KIND_OF_TABLE = {kind.storage.table: kind for kind in KINDS.values() if kind.storage.number}
@@ -31,6 +33,8 @@ TABLES = {name: kind.storage.columns for name, kind in _KIND_OF_TABLE.items()} |
     _MISSING: MISSING_COLUMNS,
 }
 """The columns of each table."""
+WIDE_TYPE = "DECIMAL(38,18)"
+_WHOLE_DIGITS = 20
 _SCALES = (8, 12)
 _LISTS_TABLES = re.compile(
     r"\b(show|information_schema|pg_catalog|pragma|duckdb_\w+|sqlite_\w+|query\w*)\b", re.IGNORECASE
@@ -43,6 +47,8 @@ class Views:
 
     Attributes:
         given_up: the names that the script has taken for its own tables.
+        was_narrow: whether any step so far has seen narrow decimals.
+        uninterrupted: held while a table changes its types. An attached one would stay half changed.
     """
 
     def __init__(self, database: Any, scope: Scope, query: str, parameters: Any) -> None:
@@ -54,6 +60,8 @@ class Views:
             table for table in TABLES if table in self._needs.rows or table in query.lower() or lists_tables
         ]
         self.given_up: set[str] = set()
+        self.was_narrow = False
+        self.uninterrupted = threading.Lock()
         self._is_in_place = True
         self._streams: list[RowStream] = []
         self._files: list[str] = []
@@ -82,6 +90,14 @@ class Views:
         percent = self.database.query_progress()
         return percent / 100 if percent >= 0 else None
 
+    def interrupt(self) -> None:
+        """End the running statement, from another thread, unless it must be completed."""
+        if self.uninterrupted.acquire(blocking=False):
+            try:
+                self.database.interrupt()
+            finally:
+                self.uninterrupted.release()
+
     def give_up(self, name: str) -> None:
         """Leave a name to a table of the user's. Ours stays in the schema ``market``."""
         if name not in self._tables or name in self.given_up:
@@ -96,6 +112,7 @@ class Views:
         Args:
             is_narrow: decimals have only the scale that they need, which costs a pass over them the first time.
         """
+        self.was_narrow |= is_narrow
         if self.has_lost_files():
             self._is_in_place = False
             self._streams = []
@@ -129,9 +146,7 @@ class Views:
                     source, [one for one in names if one in present], schema, bounds
                 )
             types |= self._narrow[table]
-        columns = [
-            f'{_quoted(name) if name in present else "NULL"}::{kind} AS "{name}"' for name, kind in types.items()
-        ]
+        columns = [f'{quoted(name) if name in present else "NULL"}::{kind} AS "{name}"' for name, kind in types.items()]
         rows = f"SELECT {', '.join(columns)} FROM {source}"  # noqa: S608 - our own names
         for place in ("market",) if table in self.given_up else ("main", "market"):
             self.database.execute(f'CREATE OR REPLACE VIEW memory.{place}."{table}" AS {rows}')
@@ -207,17 +222,21 @@ class Views:
         for name in decimals:
             fitting = [scale for scale in _SCALES if next(answers) is not False]
             if fitting:
-                types[name] = f"DECIMAL(38, {fitting[0]})"
+                types[name] = narrow_type(fitting[0])
         return types
+
+
+def narrow_type(scale: int) -> str:
+    """Return the type for stored numbers that need only some places.
+
+    With all 38 digits, DuckDB would round the finer numbers that meet it in a ``CASE`` or a ``UNION``.
+    """
+    return f"DECIMAL({_WHOLE_DIGITS + scale},{scale})"
 
 
 def _condition(need: Bounds) -> str:
     times = f"time_ns >= {need.start_ns} AND time_ns < {need.end_ns}"
     return times if need.tickers is None else f"{times} AND ticker IN ({', '.join(map(_literal, need.tickers))})"
-
-
-def _quoted(name: str) -> str:
-    return f'"{name}"'
 
 
 def _literal(text: str) -> str:

@@ -1,0 +1,145 @@
+"""The tables that took their types from a query of a script.
+
+DuckDB rounds what is written to a column with too few places, in silence. So a copy has 18 places whenever it is
+written to, and fewer only while a statement that needs them reads it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from typing import Any
+
+from relay.errors import SettingsError
+from relay_client.common.extras import extra
+from relay_client.sql.script import Statement, quoted
+from relay_client.sql.views import WIDE_TYPE, Views, narrow_type
+from relay_client.sql.writes import Writes
+
+__all__ = ["Copies"]
+
+_Table = tuple[str, ...]
+"""Database, schema and name."""
+_TABLES = "SELECT table_oid, database_name, schema_name, table_name FROM duckdb_tables()"
+_OF_TABLE = "WHERE database_name = ? AND schema_name = ? AND table_name = ?"
+_INDEXES = f"SELECT index_name, is_unique, expressions::VARCHAR[] FROM duckdb_indexes() {_OF_TABLE}"  # noqa: S608
+_KEYS = f"SELECT unnest(constraint_column_names) FROM duckdb_constraints() {_OF_TABLE} AND constraint_type = ?"  # noqa: S608
+_WIDE = re.compile(r"DECIMAL\(38,(?:1[89]|[23]\d)\)")
+_NARROW = re.compile(r"DECIMAL\((2[89]|3\d),([89]|1[0-7])\)")
+_SCALES = (8, 12, 16)
+
+
+class Copies:
+    """Keeps track of them, and changes their types without changing a value."""
+
+    def __init__(self, views: Views) -> None:
+        self._views = views
+        self._database = views.database
+        self._duckdb = extra("duckdb")
+        self._tables: set[_Table] = set()
+
+    def may_be_read(self, words: Sequence[str]) -> bool:
+        """Return whether some words name a copy."""
+        return any(table[-1].lower() in words for table in self._tables)
+
+    @contextmanager
+    def noting(self, statement: Statement) -> Iterator[None]:
+        """Note what a statement copies or renames. A new copy keeps no narrow type that its query has had."""
+        is_renaming = statement.kind == "ALTER" and self.may_be_read(statement.words)
+        if not statement.makes_copy and not is_renaming:
+            yield
+            return
+        before = set(self._database.execute(_TABLES).fetchall())
+        yield
+        for row in set(self._database.execute(_TABLES).fetchall()) - before:
+            self._tables.add(row[1:])
+            if self._views.was_narrow and not is_renaming:
+                with self._views.uninterrupted:
+                    self._widen(row[1:], "".join(statement.words))
+
+    @contextmanager
+    def narrowed(self, words: Sequence[str]) -> Iterator[None]:
+        """Give the columns that a statement only reads the fewest places that keep their values, while it runs.
+
+        Raises:
+            SettingsError: ``TRY`` could hide the overflow of a column that must stay wide.
+        """
+        writes = Writes(words)
+        existing = {row[1:] for row in self._database.execute(_TABLES).fetchall()}
+        changed = []
+        try:
+            for table in sorted(self._tables & existing):
+                if table[-1].lower() in writes.read:
+                    wide = self._only_read(table, writes, has_try="try" in words)
+                    narrow = {name: self._narrowest(table, name, kind) for name, kind in wide.items()}
+                    changed.append((table, wide, narrow))
+                    with self._views.uninterrupted:
+                        self._alter(table, narrow)
+            yield
+        finally:
+            for table, wide, narrow in changed:
+                # The statement may have dropped the table, or failed in a transaction, whose rollback does the same.
+                with (
+                    self._views.uninterrupted,
+                    suppress(self._duckdb.CatalogException, self._duckdb.TransactionException),
+                ):
+                    types = self._types(table)
+                    self._alter(table, {name: wide[name] for name in wide if types.get(name) == narrow[name]})
+
+    def _only_read(self, table: _Table, writes: Writes, *, has_try: bool) -> dict[str, str]:
+        """Return the types of the wide columns that may be narrowed."""
+        types = self._types(table)
+        wide = {name: kind for name, kind in types.items() if _WIDE.search(kind)}
+        fixed = writes.columns_of(table[-1].lower(), [name.lower() for name in types])
+        fixed.update(name.lower() for [name] in self._database.execute(_KEYS, [*table, "PRIMARY KEY"]).fetchall())
+        if has_try and (risky := [name for name in wide if name.lower() in fixed & writes.read]):
+            raise SettingsError(
+                f"expected TRY around a product only of columns that are no key and that the statement does not write "
+                f"to, found {risky[0]} of {table[-1]}, whose 18 places would make it null; leave TRY out, or cast the "
+                "factors to fewer places and compute them in a statement of their own"
+            )
+        return {name: kind for name, kind in wide.items() if name.lower() not in fixed}
+
+    def _widen(self, table: _Table, declared: str) -> None:
+        def widened(found: re.Match[str]) -> str:
+            return found[0] if f"({found[1]},{found[2]})" in declared else WIDE_TYPE
+
+        types = self._types(table).items()
+        self._alter(
+            table, {name: self._fitting(table, name, kind, [_NARROW.sub(widened, kind)]) for name, kind in types}
+        )
+
+    def _narrowest(self, table: _Table, name: str, wide: str) -> str:
+        return self._fitting(table, name, wide, [_WIDE.sub(narrow_type(scale), wide) for scale in _SCALES])
+
+    def _fitting(self, table: _Table, name: str, own: str, kinds: Sequence[str]) -> str:
+        """Return the first type that keeps all values of a column, or else its own."""
+        if kinds == [own]:
+            return own
+        column = quoted(name)
+        tests = [
+            f"bool_and({column} IS NOT DISTINCT FROM TRY_CAST(TRY_CAST({column} AS {one}) AS {own}))" for one in kinds
+        ]
+        answers = self._database.execute(f"SELECT {', '.join(tests)} FROM {quoted(*table)}").fetchone()  # noqa: S608
+        return next((kind for kind, fits in zip(kinds, answers, strict=True) if fits is not False), own)
+
+    def _types(self, table: _Table) -> dict[str, str]:
+        relation = self._database.sql(f"FROM {quoted(*table)}")
+        return dict(zip(relation.columns, map(str, relation.types), strict=True))
+
+    def _alter(self, table: _Table, wanted: Mapping[str, str]) -> None:
+        types = self._types(table)
+        changes = {name: kind for name, kind in wanted.items() if kind != types[name]}
+        if not changes:
+            return
+        execute = self._database.execute
+        # DuckDB alters no table that has an index.
+        indexes = execute(_INDEXES, table).fetchall()
+        for index, _, _ in indexes:
+            execute(f"DROP INDEX {quoted(*table[:-1], index)}")
+        for name, kind in changes.items():
+            execute(f"ALTER TABLE {quoted(*table)} ALTER {quoted(name)} TYPE {kind}")
+        for index, is_unique, keys in indexes:
+            sort = "UNIQUE INDEX" if is_unique else "INDEX"
+            execute(f"CREATE {sort} {quoted(index)} ON {quoted(*table)} ({', '.join(keys)})")

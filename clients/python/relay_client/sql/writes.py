@@ -1,0 +1,72 @@
+"""Tells from a statement's words which columns it writes to. Wherever that is unclear, the answer is all of them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+
+__all__ = ["Writes"]
+
+_BEFORE_ASSIGNMENT = ("set", ",")
+
+
+class Writes:
+    """The targets of one statement.
+
+    Attributes:
+        read: its words, without the names that only say where it writes.
+    """
+
+    def __init__(self, words: Sequence[str]) -> None:
+        self._words = [*words, ";", ";", ";"]
+        self._targets: set[int] = set()
+        self._listed: dict[str, list[Sequence[str]]] = {}
+        self._updated: set[str] = set()
+        self._assigned: set[str] = set()
+        for at, word in enumerate(words):
+            if word in ("into", "copy", "update"):
+                self._note_table(at)
+            elif word in _BEFORE_ASSIGNMENT and "update" in words:
+                self._note_assignment(at + 1)
+        self.read = {word for at, word in enumerate(words) if at not in self._targets}
+
+    def columns_of(self, table: str, columns: Collection[str]) -> set[str]:
+        """Return which of a table's columns may be written to. All names are in lower case."""
+        found = set(self._assigned) if table in self._updated or table in self._listed else set()
+        for listed in self._listed.get(table, ()):
+            # The parentheses may hold a query instead.
+            found.update(listed if listed and set(listed) <= set(columns) else columns)
+        return found
+
+    def _note_table(self, keyword: int) -> None:
+        words = self._words
+        at = keyword + 1
+        while words[at + 1] == ".":
+            at += 2
+        table = words[at]
+        if words[keyword] == "copy" and (table == "(" or words[at + 1] == "to"):
+            return
+        if words[keyword] == "update":
+            self._updated.add(table)
+        elif words[keyword - 1] != "merge":
+            self._targets.add(at)
+            self._listed.setdefault(table, []).append(self._names_in_parentheses(at + 1))
+        elif "insert" in words or not self._names_what_it_updates():
+            self._listed.setdefault(table, []).append(())
+        else:
+            self._updated.add(table)
+
+    def _names_what_it_updates(self) -> bool:
+        words = self._words
+        return all(words[at + 1] == "set" and words[at + 2] != "*" for at, one in enumerate(words) if one == "update")
+
+    def _note_assignment(self, at: int) -> None:
+        self._assigned.update(self._names_in_parentheses(at))
+        if self._words[at + 1] == "=":
+            self._assigned.add(self._words[at])
+            self._targets.add(at)
+
+    def _names_in_parentheses(self, at: int) -> list[str]:
+        words = self._words
+        if words[at] != "(" or ")" not in words[at:]:
+            return []
+        return [word for word in words[at + 1 : words.index(")", at)] if word != ","]
