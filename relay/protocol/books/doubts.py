@@ -7,14 +7,17 @@ to rebuild the book only there. A doubt too many costs time, and changes no answ
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from itertools import groupby
+from operator import itemgetter
 from typing import Any
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.books.stored import BookCursor, BookPage, seconds_of, whole_starts
+from relay.protocol.books.levels import PriceLevels
+from relay.protocol.books.stored import level_rows, whole_starts
 from relay.protocol.books.validity import CROSSED_NS, is_crossed, shows_loss
 from relay.protocol.books.withdrawals import is_raised, is_update
 from relay.protocol.periods import NANOSECONDS
@@ -26,6 +29,13 @@ _FRESH_MICROSECONDS = 500_000
 _REACH_NS = CROSSED_NS + 2 * NANOSECONDS
 """Missing time begins at most this long after the row that shows its cause."""
 _PAGE_ROWS = 32_768
+_PLAYED_COLUMNS = [
+    *("time_ns", "kind", "part", "price_decimals", "amount_decimals"),
+    *("bid_prices", "bid_amounts", "ask_prices", "ask_amounts"),
+]
+_Second = tuple[int, int, int, bool, bool]
+"""Of a run's rows in one second: the run, the first and last time, whether one is a whole book, and whether the book
+is crossed after them."""
 
 
 def is_fresh(number: Any, time_ns: Any) -> Any:
@@ -50,10 +60,14 @@ def doubts_of(rows: pa.Table) -> dict[str, list[Range]]:
     found = defaultdict[int, list[Range]](list)
     for index in np.flatnonzero(_is_doubtful(rows, is_linked, wholes)).tolist():
         found[codes[index]].append(_doubt(int(times[index]), int(times[index])))
-    ends = np.append(np.flatnonzero(~is_linked) + 1, len(rows))
-    runs, firsts = np.unique(ends.searchsorted(wholes, "right"), return_index=True)
-    for start, end in zip(wholes[firsts].tolist(), ends[runs].tolist(), strict=True):
-        found[codes[start]] += _crossings(rows.slice(start, end - start))
+    runs = np.append(0, np.cumsum(~is_linked))
+    last_wholes = np.full(len(rows), -1)
+    last_wholes[wholes] = wholes
+    last_wholes = np.maximum.accumulate(last_wholes)
+    is_playable = (last_wholes >= 0) & (runs[last_wholes] == runs)
+    run_codes = codes[np.append(True, ~is_linked)]
+    for run, doubt in _crossings(_ends_of_seconds(rows, runs, is_playable)):
+        found[run_codes[run]].append(doubt)
     return {tickers.dictionary[code].as_py(): union(doubts) for code, doubts in found.items() if doubts}
 
 
@@ -83,34 +97,49 @@ def _is_doubtful(rows: pa.Table, is_linked: Any, wholes: Any) -> Any:
     return found
 
 
-def _crossings(rows: pa.Table) -> Iterator[Range]:
-    """Yield the crossings that last long, or may reach beyond these rows, which begin with a whole book.
+def _ends_of_seconds(rows: pa.Table, runs: Any, is_playable: Any) -> Iterator[_Second]:
+    """Play the rows that follow a whole book of their run. All runs share the pages, as a sink's file has hundreds."""
+    levels = PriceLevels(0, 0)
+    for at in range(0, len(rows), _PAGE_ROWS):
+        mask = is_playable[at : at + _PAGE_ROWS]
+        if not mask.any():
+            continue
+        page = rows.slice(at, _PAGE_ROWS).select(_PLAYED_COLUMNS)
+        page = (page if mask.all() else page.filter(mask)).combine_chunks()
+        page_runs = runs[at : at + _PAGE_ROWS][mask]
+        times = page["time_ns"].to_numpy()
+        starts = np.append(0, np.flatnonzero(np.diff(times // NANOSECONDS) | np.diff(page_runs)) + 1)
+        ends = np.append(starts[1:], len(page))
+        wholes = np.append(-1, whole_starts(page))
+        last_wholes = wholes[wholes.searchsorted(ends) - 1]
+        price_decimals, amount_decimals = (page[name].to_numpy() for name in ("price_decimals", "amount_decimals"))
+        played = level_rows(page)
+        columns = starts, ends, last_wholes, page_runs[starts], times[starts], times[ends - 1]
+        for start, end, whole, run, first_ns, last_ns in zip(*(one.tolist() for one in columns), strict=True):
+            if whole >= start:
+                levels = PriceLevels(int(price_decimals[whole]), int(amount_decimals[whole]))
+            levels.apply_rows(played, max(start, whole), end)
+            yield run, first_ns, last_ns, whole >= start, is_crossed(levels.best())
+
+
+def _crossings(seconds: Iterable[_Second]) -> Iterator[tuple[int, Range]]:
+    """Yield the crossings that last long, or may reach beyond the file, each with its run.
 
     The rows before a file's first whole book cannot be played. A long crossing there has a whole book of its own from
     the journal, so a crossed one is a doubt however little of the crossing follows it.
     """
-    cursor = BookCursor()
-    since_ns = crossed_ns = 0
-    has_whole = False
-    for at in range(0, len(rows), _PAGE_ROWS):
-        page = BookPage(rows.slice(at, _PAGE_ROWS))
-        whole_seconds = set((page.times[page.starts] // NANOSECONDS).tolist())
-        times = page.times.tolist()
-        for start, end in seconds_of(page, 0, len(times)):
-            is_whole = times[start] // NANOSECONDS in whole_seconds
-            if is_whole:
-                cursor.play(page, start, end)
-            else:
-                # Every writer pays for this, and it takes a third of the time.
-                cursor.levels.apply_rows(page.levels, start, end)
-            if is_crossed(cursor.levels.best()):
-                since_ns = since_ns or times[start]
-                crossed_ns = times[end - 1]
+    for run, own in groupby(seconds, itemgetter(0)):
+        since_ns = crossed_ns = 0
+        has_whole = False
+        for _, first_ns, last_ns, is_whole, ends_crossed in own:
+            if ends_crossed:
+                since_ns = since_ns or first_ns
+                crossed_ns = last_ns
                 has_whole |= is_whole
             elif since_ns:
-                if has_whole or times[end - 1] >= since_ns + CROSSED_NS:
-                    yield _doubt(since_ns, crossed_ns)
+                if has_whole or last_ns >= since_ns + CROSSED_NS:
+                    yield run, _doubt(since_ns, crossed_ns)
                 since_ns = 0
                 has_whole = False
-    if since_ns:
-        yield _doubt(since_ns, crossed_ns)
+        if since_ns:
+            yield run, _doubt(since_ns, crossed_ns)

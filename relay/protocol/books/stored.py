@@ -32,10 +32,10 @@ __all__ = [
     "Stretch",
     "begins_whole",
     "last_update_ns",
+    "level_rows",
     "missing_of",
     "pages_of",
     "sampled",
-    "seconds_of",
     "stretches_of",
     "whole_starts",
 ]
@@ -49,6 +49,17 @@ _WHOLE = pa.array(["SNAPSHOT", "CHECKPOINT"])
 def whole_starts(rows: pa.Table) -> Any:
     """Return the indices at which a whole book begins."""
     return np.flatnonzero(pc.is_in(rows["kind"], _WHOLE).to_numpy() & (rows["part"].to_numpy() == 0))
+
+
+def level_rows(rows: pa.Table) -> LevelRows:
+    """Return the levels of rows whose columns have one chunk each."""
+
+    def side(name: str) -> list[Any]:
+        prices, amounts = (rows[f"{name}_{what}"].chunk(0) for what in ("prices", "amounts"))
+        offsets = prices.offsets.to_numpy().astype(np.int64)
+        return [offsets - offsets[0], prices.flatten().to_numpy(), amounts.flatten().to_numpy()]
+
+    return LevelRows(side("bid"), side("ask"))
 
 
 class BookPage:
@@ -66,13 +77,7 @@ class BookPage:
     @cached_property
     def levels(self) -> LevelRows:
         """The rows' levels."""
-
-        def side(name: str) -> list[Any]:
-            prices, amounts = (self.rows[f"{name}_{what}"].chunk(0) for what in ("prices", "amounts"))
-            offsets = prices.offsets.to_numpy().astype(np.int64)
-            return [offsets - offsets[0], prices.flatten().to_numpy(), amounts.flatten().to_numpy()]
-
-        return LevelRows(side("bid"), side("ask"))
+        return level_rows(self.rows)
 
     def value(self, name: str, index: int) -> Any:
         """Return a cell."""
@@ -169,7 +174,7 @@ class BookCursor:
                 yield time_ns
 
 
-def seconds_of(page: BookPage, start: int, end: int) -> Iterator[tuple[int, int]]:
+def _seconds_of(page: BookPage, start: int, end: int) -> Iterator[tuple[int, int]]:
     """Yield the start and the end of each second's rows."""
     seconds = page.times[start:end] // NANOSECONDS
     return pairwise([start, *(np.flatnonzero(np.diff(seconds)) + start + 1).tolist(), end])
@@ -193,7 +198,7 @@ class _Crossings:
             self._since_ns = None
             self._is_cut = False
         kept = stretch
-        for start, end in seconds_of(page, stretch.start, stretch.end):
+        for start, end in _seconds_of(page, stretch.start, stretch.end):
             if not self._is_cut and self._since_ns is not None and page.times[end - 1] >= self._since_ns + CROSSED_NS:
                 self._is_cut = True
                 if start > kept.start:
