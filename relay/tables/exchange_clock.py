@@ -91,7 +91,9 @@ class ExchangeClock:
 
         They begin with a minute before all times, so that every time has one that starts no later.
         """
-        minutes = np.unique(times // _MINUTE_NS) * _MINUTE_NS
+        minutes = times // _MINUTE_NS
+        # Most times share the minute of the one before, and to drop those costs less than to sort them.
+        minutes = np.unique(minutes[np.diff(minutes, prepend=-_NONE) != 0]) * _MINUTE_NS
         hours = np.unique(np.concatenate([minutes - _REACH_NS, minutes + _REACH_NS]) // _HOUR_NS)
         self._measure({hour + step for hour in hours.tolist() for step in (-1, 0, 1)})
         starts = np.append(-_NONE, hours[:, None] * _HOUR_NS + np.arange(60) * _MINUTE_NS)

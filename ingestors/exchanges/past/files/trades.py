@@ -29,8 +29,9 @@ from relay.files.source import OtherMarketError
 from relay.files.staging import Staging
 from relay.files.trade_values import cut_to_milliseconds
 from relay.protocol.ranges import Range, intersect
-from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS, plain_text
+from relay.protocol.scaled import INT64_MAX, plain_text
 from relay.protocol.times import format_ns
+from relay.tables.decimal_columns import as_scaled
 
 __all__ = ["NumberedTradeFiles", "UnnumberedTradeFiles", "runs_in_file_order"]
 
@@ -187,10 +188,6 @@ def _columns(rows: pa.Table, listing: Listing) -> TradeColumns:
 
 def _units(numbers: pa.ChunkedArray, decimals_min: int) -> tuple[NDArray[np.int64], int]:
     """Return scaled integers with the market's decimals, or as many more as the values need."""
-    for decimals in range(decimals_min, STORED_DECIMALS + 1):
-        try:
-            scaled = numbers.combine_chunks().cast(pa.decimal128(38, decimals))
-            return scaled.view(pa.decimal128(38, 0)).cast(pa.int64()).to_numpy(), decimals
-        except pa.ArrowInvalid:
-            continue
-    raise ArchiveError(f"expected numbers of at most {INT64_MAX} units")
+    if (scaled := as_scaled(numbers.combine_chunks(), decimals_min)) is None:
+        raise ArchiveError(f"expected numbers of at most {INT64_MAX} units")
+    return scaled
