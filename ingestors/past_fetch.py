@@ -6,12 +6,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
-from ingestors.clock import Clock
 from ingestors.engine.slots.job_state import JobResult
-from ingestors.exchanges.exchange import Exchange
 from ingestors.exchanges.past.port import OUT_OF_REACH, Lack, PastSource, PastTask
-from ingestors.log_writer import AttemptLog
-from ingestors.statistics_fetch import Retrying
+from ingestors.fetch_attempt import FetchAttempt
 from ingestors.unlisted_markets import find_unlisted
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
@@ -25,19 +22,12 @@ from relay.protocol.v1.work_pb2 import DataRequest
 __all__ = ["PastFetch"]
 
 
-class PastFetch:
+class PastFetch(FetchAttempt):
     """A job of the type PAST or PAST_COST."""
 
-    def __init__(
-        self, exchange: Exchange, request: DataRequest, log: AttemptLog, *, ask: Retrying, clock: Clock
-    ) -> None:
-        self._exchange = exchange
-        self._request = request
-        self._log = log
-        self._ask = ask
-        self._clock = clock
-        self._kind = request.historical.kind
-        self._covered = list(from_wire(request.covered))
+    def __post_init__(self) -> None:
+        self._kind = self.request.historical.kind
+        self._covered = list(from_wire(self.request.covered))
         self._rows = 0
         self._records = 0
         self._awaited: Lack | None = None
@@ -48,7 +38,7 @@ class PastFetch:
         Raises:
             BannedError: give the job back.
         """
-        is_estimate = self._request.type == DataRequest.PAST_COST
+        is_estimate = self.request.type == DataRequest.PAST_COST
         try:
             task, sources = await self._task(self._sources(), is_estimate=is_estimate)
             result = await (self._estimate(sources, task) if is_estimate else self._fetch(sources, task))
@@ -63,33 +53,29 @@ class PastFetch:
         return result
 
     def _sources(self) -> Sequence[PastSource]:
-        if sources := self._exchange.sources.get(self._kind):
+        if sources := self.exchange.sources.get(self._kind):
             return sources
         what = "trades" if self._kind == TICK.name else f"data of the kind {self._kind}"
-        text = f"{self._exchange.name} serves no past {what} here; load its files with `relay import`"
+        text = f"{self.exchange.name} serves no past {what} here; load its files with `relay import`"
         if self._kind in KINDS and not KINDS[self._kind].no_feed:
             text += ", or recent raw messages with `relay import --raw … --fill`"
-        raise PeerError(market_fault(self._request.ticker, self._kind) or text, code=ErrorCode.NOT_IMPLEMENTED)
+        raise PeerError(market_fault(self.request.ticker, self._kind) or text, code=ErrorCode.NOT_IMPLEMENTED)
 
     async def _task(self, sources: Sequence[PastSource], *, is_estimate: bool) -> tuple[PastTask, Sequence[PastSource]]:
         """Return the task and its sources. A market that is no longer listed has only its archives."""
-        params = self._request.historical
+        params = self.request.historical
         trade = params.trade if params.HasField("trade") else None
-        task_of = partial(
-            PastTask, self._exchange, ask=self._ask, emit=self._emit, is_estimate=is_estimate, trade=trade
-        )
+        task_of = partial(PastTask, self.exchange, ask=self.ask, emit=self._emit, is_estimate=is_estimate, trade=trade)
         try:
-            listing = await self._ask(partial(self._exchange.markets.find, self._request.ticker))
+            listing = await self.ask(partial(self.exchange.markets.find, self.request.ticker))
         except PeerError as error:
             if error.code != ErrorCode.UNKNOWN_SYMBOL or not self._missing():
                 raise
-            return await find_unlisted(
-                self._exchange, self._request.ticker, self._kind, self._missing(), task_of, error
-            )
+            return await find_unlisted(self.exchange, self.request.ticker, self._kind, self._missing(), task_of, error)
         return task_of(listing), sources
 
     def _missing(self) -> list[Range]:
-        params = self._request.historical
+        params = self.request.historical
         return subtract(Range(params.start_time, params.end_time), self._covered)
 
     async def _estimate(self, sources: Sequence[PastSource], task: PastTask) -> JobResult:
@@ -117,7 +103,7 @@ class PastFetch:
                 break
             try:
                 plan = await source.plan(task, missing)
-                self._log.notify(plan.cost)
+                self.log.notify(plan.cost)
                 lack = await plan.run()
             except PeerError as error:
                 lack = Lack(error.code, str(error))
@@ -139,13 +125,13 @@ class PastFetch:
         return JobResult(True, self._rows, ErrorCode.NO_DATA if code in OUT_OF_REACH else code, reasons)
 
     async def _emit(self, record: PastRows) -> None:
-        record.ticker = self._request.ticker
+        record.ticker = self.request.ticker
         record.kind = self._kind
-        record.job_id = self._request.job_id
-        record.attempt = self._request.attempt
+        record.job_id = self.request.job_id
+        record.attempt = self.request.attempt
         record.batch_index = self._records
-        record.fetched_at = self._clock.wall_ns()
+        record.fetched_at = self.clock.wall_ns()
         self._records += 1
         self._rows += row_count(record)
         self._covered = list(union([*self._covered, *covered_by(record)]))
-        await self._log.emit_past(record)
+        await self.log.emit_past(record)

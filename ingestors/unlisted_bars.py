@@ -7,7 +7,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
-from ingestors.clock import Clock
 from ingestors.engine.history.batches import BatchLimits, BatchWriter, JobIdentity, first_bars
 from ingestors.engine.history.past_bars import PastBars
 from ingestors.engine.markets.listings import market_record
@@ -15,8 +14,7 @@ from ingestors.engine.slots.job_state import JobResult
 from ingestors.engine.values import BARS
 from ingestors.exchanges.exchange import Exchange
 from ingestors.exchanges.past.port import PastSource, PastTask
-from ingestors.log_writer import AttemptLog
-from ingestors.statistics_fetch import Retrying
+from ingestors.fetch_attempt import FetchAttempt
 from ingestors.unlisted_markets import archives_of, find_unlisted
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
@@ -25,7 +23,6 @@ from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
 from relay.protocol.ranges import Range, from_wire, subtract, to_wire, union
 from relay.protocol.sources import API
 from relay.protocol.v1.market_pb2 import OHLCBatch, PastRows
-from relay.protocol.v1.work_pb2 import DataRequest
 
 __all__ = ["UnlistedBars"]
 
@@ -36,20 +33,13 @@ _CANDLE_SECONDS_MIN = 60
 """A month of shorter candles would not fit into memory."""
 
 
-class UnlistedBars:
+class UnlistedBars(FetchAttempt):
     """One attempt at a history job whose ticker the exchange does not list."""
 
-    def __init__(
-        self, exchange: Exchange, request: DataRequest, log: AttemptLog, *, ask: Retrying, clock: Clock
-    ) -> None:
-        self._exchange = exchange
-        self._request = request
-        self._log = log
-        self._ask = ask
-        self._clock = clock
-        self._period_seconds = request.historical.period_seconds
-        self._candle_seconds = _candle_seconds(exchange, self._period_seconds)
-        self._limit = request.historical.limit
+    def __post_init__(self) -> None:
+        self._period_seconds = self.request.historical.period_seconds
+        self._candle_seconds = _candle_seconds(self.exchange, self._period_seconds)
+        self._limit = self.request.historical.limit
         self._reasons: dict[str, None] = {}
         self._covered: list[Range] = []
         self._source_name = ""
@@ -63,11 +53,11 @@ class UnlistedBars:
         """
         kind = BARS if self._candle_seconds else TICK.name
         missing = self._missing()
-        if not missing or not archives_of(self._exchange, kind):
+        if not missing or not archives_of(self.exchange, kind):
             raise unknown
-        task_of = partial(PastTask, self._exchange, ask=self._ask, emit=_ignore, period_seconds=self._candle_seconds)
-        task, sources = await find_unlisted(self._exchange, job.ticker, kind, missing, task_of, unknown)
-        market = market_record(task.listing, self._exchange.adapter.capabilities, updated_at_ns=self._clock.wall_ns())
+        task_of = partial(PastTask, self.exchange, ask=self.ask, emit=_ignore, period_seconds=self._candle_seconds)
+        task, sources = await find_unlisted(self.exchange, job.ticker, kind, missing, task_of, unknown)
+        market = market_record(task.listing, self.exchange.adapter.capabilities, updated_at_ns=self.clock.wall_ns())
         writer = BatchWriter(job, market, limits=limits)
         try:
             for span in self._steps(missing):
@@ -85,10 +75,10 @@ class UnlistedBars:
         return await self._finish(writer, status, ErrorCode.NO_DATA, f"{job.ticker} is not listed; {lacks}", missing)
 
     def _missing(self) -> list[Range]:
-        params = self._request.historical
+        params = self.request.historical
         period = self._period_seconds
         whole = Range(align_up_ns(params.start_time, period), align_up_ns(params.end_time, period))
-        delivered = () if self._limit else from_wire(self._request.covered)
+        delivered = () if self._limit else from_wire(self.request.covered)
         inner = (Range(align_up_ns(one.start_ns, period), align_down_ns(one.end_ns, period)) for one in delivered)
         return subtract(whole, inner)
 
@@ -110,7 +100,7 @@ class UnlistedBars:
             await asyncio.to_thread(bars.add, record)
 
         plan = await source.plan(replace(task, emit=take), [span])
-        self._log.notify(plan.cost)
+        self.log.notify(plan.cost)
         if (lack := await plan.run()) is not None:
             self._reasons[lack.text] = None
         settled = await asyncio.to_thread(bars.settled)
@@ -119,13 +109,13 @@ class UnlistedBars:
         self._covered = union([*self._covered, *settled.covered])
         writer.add(settled)
         if writer.has_pending:
-            await self._emit(await asyncio.to_thread(writer.flush, self._clock.wall_ns()))
+            await self._emit(await asyncio.to_thread(writer.flush, self.clock.wall_ns()))
 
     async def _finish(
         self, writer: BatchWriter, status: OHLCBatch.Status, code: str, message: str, asked: Sequence[Range] = ()
     ) -> JobResult:
-        await self._emit(writer.finish(self._clock.wall_ns(), status=status, code=code, message=message, asked=asked))
-        await self._log.settle()
+        await self._emit(writer.finish(self.clock.wall_ns(), status=status, code=code, message=message, asked=asked))
+        await self.log.settle()
         return JobResult(status != OHLCBatch.ERROR, writer.rows, code, message)
 
     async def _emit(self, batches: Sequence[OHLCBatch]) -> None:
@@ -134,7 +124,7 @@ class UnlistedBars:
             if batch.covered:
                 batch.archive = self._source_name
                 batch.archived.extend(to_wire(from_wire(batch.covered)))
-            await self._log.emit(batch)
+            await self.log.emit(batch)
 
 
 def _candle_seconds(exchange: Exchange, period_seconds: int) -> int:

@@ -4,6 +4,8 @@ The routes are a feed, its raw messages, a capture of the same traffic, a fetch 
 and an import of the archive's files. A new adapter or kind is tested by registering.
 """
 
+import asyncio
+
 import pyarrow.compute as pc
 import pytest
 
@@ -16,13 +18,17 @@ from relay.protocol.kinds.registry import KINDS
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.scaled import from_scaled
 from relay.protocol.tickers import parse_ticker
+from relay.tables.merge import BAR_NUMBERS
 from spark_jobs.imports.job import ImportRequest, run_import
+from spark_jobs.run import STREAMING_JOBS
 from tests.conformance.test_adapters import OTHER_APIS
-from tests.integration.spark_jobs.test_past_trades import DAYS, TICKER, TRADES, inside
-from tests.support.archives import DAY, MIDNIGHT, S
-from tests.support.binance_files import BinanceWithFiles
+from tests.integration.spark_jobs.test_past_trades import DAYS, NEW_YEAR, TICKER, TRADES, inside
+from tests.support.archives import DAY, MIDNIGHT, ArchiveLake, S
+from tests.support.binance_files import API, ARCHIVE, BinanceWithFiles
 from tests.support.books import levels_of, stored_books
+from tests.support.ingestors import bench, history_request
 from tests.support.routes import RECORDED, ROUTES, Routes
+from tests.support.stream_jobs import DrivenJob
 
 COMPARED = Range(RECORDED.start_ns + 3 * S, RECORDED.end_ns - 2 * S)
 SINCE_MIDNIGHT = Range(MIDNIGHT + 1, MIDNIGHT + DAY)
@@ -196,3 +202,54 @@ def test_binances_spot_trades_are_the_same_from_the_api_the_archive_and_its_file
     assert by_import | {"backfill": None} == by_api | {"backfill": None}
     # The API names the ids at the ends of a range, and a file only its own.
     assert [proved(routes, route, TICKER, "tick", DAYS) for route in ROUTES[3:]] == [[DAYS], [DAYS], [between]]
+
+
+def candle(n, start_ms):
+    """Every seventh has no trade, and every fifth no buyer."""
+    if n % 7 == 3:
+        return [
+            start_ms,
+            *["0.00000012"] * 4,
+            "0.00000000",
+            start_ms + 299_999,
+            "0.00000000",
+            0,
+            *["0.00000000"] * 2,
+            "0",
+        ]
+    prices = "0.00000012", f"{1 + n}.10000000", "0.00000001", "0.50000000"
+    bought = ("3.00000001", "1.50000000") if n % 5 else ("0.00000000", "0.00000000")
+    return [
+        start_ms,
+        *prices,
+        f"{10**12 + n}.00000001",
+        start_ms + 299_999,
+        f"{5 * 10**11}.25000000",
+        n + 1,
+        *bought,
+        "0",
+    ]
+
+
+def test_binances_bars_are_the_same_from_the_api_the_archive_and_its_files_also_once_delisted(tmp_path):
+    """The other exchanges have only their API for bars. ``test_bar_builders.py`` compares those made of trades."""
+    month = Range(NEW_YEAR, NEW_YEAR + 31 * DAY)
+    starts_ms = range(month.start_ns // 10**6, month.end_ns // 10**6, 300_000)
+    candles = {start_ms: candle(n, start_ms) for n, start_ms in enumerate(starts_ms)}
+    lakes = {route: ArchiveLake(tmp_path / route) for route in ("api", "archive", "delisted", "file")}
+    for route in ("api", "archive", "delisted"):
+        lake = lakes[route]
+        exchange = BinanceWithFiles([], "OTHER/ETH" if route == "delisted" else "XRP/ETH", candles)
+        own = {"binance": {"base_url": API, "archive_url": "" if route == "api" else ARCHIVE}}
+        used = bench("BINANCE", transport=exchange.transport(), log=lake.log, exchange=own, spill_path=lake.folder)
+        assert asyncio.run(used.run(history_request(TICKER, month, period_seconds=300))).code == ""
+        assert bool(exchange.count("/api/v3/klines")) == (route == "api")
+        DrivenJob(lambda lake=lake: STREAMING_JOBS["history"](lake.context())).turn()
+    path = tmp_path / "XRPETH-5m-2025-01.csv"
+    path.write_text("".join(",".join(map(str, row)) + "\n" for row in candles.values()))
+    run_import(ImportRequest([path], parse_ticker(TICKER)), lakes["file"].settings.tables())
+    bars = {route: lake.tables.read_bars(TICKER, 300, within=month) for route, lake in lakes.items()}
+    assert len(bars["api"]) == len(candles)
+    for route, lake in lakes.items():
+        assert bars[route].select(["start", *BAR_NUMBERS]) == bars["api"].select(["start", *BAR_NUMBERS]), route
+        assert lake.tables.coverage(TICKER, 300, within=month) == [month], route

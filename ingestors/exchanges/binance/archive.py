@@ -16,16 +16,15 @@ from urllib.parse import quote
 import structlog
 
 from ingestors.engine.history.values import BarsWanted
-from ingestors.engine.values import BarsPage, Listing
+from ingestors.engine.values import BarsPage, FetchedBar, Listing
 from ingestors.exchanges.archives import ArchiveError, ArchiveFile
-from ingestors.exchanges.binance.rest import INTERVALS, bars_page
+from ingestors.exchanges.binance.rest import INTERVALS
 from ingestors.exchanges.binance.settings import BinanceSettings
 from ingestors.exchanges.binance.socket import BinanceStream
 from ingestors.exchanges.definition import AdapterContext
 from ingestors.exchanges.past.files.downloads import Downloads
 from ingestors.exchanges.past.files.source import HOUR_NS, NEIGHBORS_NS, FileSource, days_of, months_of
 from ingestors.exchanges.past.port import PastSource, PastTask
-from ingestors.exchanges.trade_parsing import ticks_ns
 from relay.errors import PeerError, SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
@@ -44,7 +43,6 @@ _TRADES_MIN_NS = 3_600 * NANOSECONDS
 """For less of a day, the API's pages cost less than the day's file."""
 _FILE_BARS_MIN = 3_000
 """A file takes two requests, and a page of the API holds a thousand bars."""
-_BARS_BYTES_MAX = 64 * 2**20
 _FIRST_NS = parse_iso_ns("2017-07-01T00:00:00Z")
 _SINGLE_COLUMNS = "id,price,amount,-,time,buyer_maker,-"
 _AGGREGATED_COLUMNS = "id,price,amount,-,-,time,buyer_maker,-"
@@ -139,7 +137,7 @@ class BinanceArchive:
                     yield run
 
     def bars(self, listing: Listing, within: Range, *, now_ns: int) -> _Bars:
-        return _Bars(self, quote(listing.native_symbol, safe=""), within, now_ns)
+        return _Bars(self, listing, within, now_ns)
 
     async def check(self, listing: Listing, *, now_ns: int) -> str:
         end_ns = (now_ns // _DAY_NS - 1) * _DAY_NS
@@ -172,18 +170,19 @@ class BinanceArchive:
 class _Bars:
     """Keeps the rows of one file at a time."""
 
-    def __init__(self, archive: BinanceArchive, symbol: str, within: Range, now_ns: int) -> None:
+    def __init__(self, archive: BinanceArchive, listing: Listing, within: Range, now_ns: int) -> None:
         self._archive = archive
-        self._symbol = symbol
+        self._ticker = listing.ticker
+        self._symbol = quote(listing.native_symbol, safe="")
         self._within = within
         self._now_ns = now_ns
         self._path = ""
-        self._rows = dict[int, bytes]()
+        self._rows = dict[int, FetchedBar]()
         self._failures = 0
 
     async def page(self, wanted: BarsWanted) -> BarsPage | None:
         period_ns = wanted.period_seconds * NANOSECONDS
-        rows = list[bytes]()
+        rows = list[FetchedBar]()
         # The API sends a row for every bucket, so only an unbroken series is certain to be its answer.
         for start_ns in range(wanted.window.start_ns, wanted.window.end_ns, period_ns)[: wanted.rows_max]:
             if start_ns not in self._rows:
@@ -191,8 +190,7 @@ class _Bars:
             if start_ns not in self._rows:
                 return None
             rows.append(self._rows[start_ns])
-        page = bars_page([row.decode("ascii", "replace").split(",") for row in rows])
-        return page if rows and not page.bad else None
+        return BarsPage(tuple(rows)) if rows else None
 
     async def _load(self, start_ns: int, period_seconds: int) -> None:
         interval = INTERVALS[period_seconds]
@@ -206,30 +204,18 @@ class _Bars:
                 if file.path != self._path:
                     self._path = file.path
                     self._rows = {}
-                    await self._read(file)
+                    await self._read(file, period_seconds)
                 return
 
-    async def _read(self, file: ArchiveFile) -> None:
+    async def _read(self, file: ArchiveFile, period_seconds: int) -> None:
+        reader = await asyncio.to_thread(import_module, "ingestors.exchanges.past.files.bars")
         try:
             async with self._archive.downloaded(file) as path:
-                self._rows = await asyncio.to_thread(_rows_by_start, path)
+                bars, _ = await asyncio.to_thread(reader.read_bars, path, self._ticker, period_seconds)
+                self._rows = {bar.start_ns: bar for bar in bars}
                 self._failures = 0
         except ArchiveError:
             self._failures += 1
-
-
-def _rows_by_start(path: Path) -> dict[int, bytes]:
-    with zipfile.ZipFile(path) as packed:
-        [name] = packed.namelist()
-        with packed.open(name) as text:
-            content = text.read(_BARS_BYTES_MAX)
-    if len(content) == _BARS_BYTES_MAX:
-        raise ValueError("it is too large")
-    lines = [line for line in content.splitlines() if line[:1].isdigit()]
-    rows = {ticks_ns(int(line.partition(b",")[0])): line for line in lines}
-    if len(rows) < len(set(lines)):
-        raise ValueError("it has two different rows for one time")
-    return rows
 
 
 def _months(name: str, within: Range, now_ns: int) -> Iterator[ArchiveFile]:

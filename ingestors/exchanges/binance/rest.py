@@ -217,7 +217,7 @@ def _time_ns(value: object) -> int:
 
 
 def bars_page(rows: Sequence[Any]) -> BarsPage:
-    """Read klines, which the API and the archive send with the same columns."""
+    """Read the API's klines."""
     try:
         return BarsPage(_plain_bars(rows))
     except (PeerError, LookupError, TypeError, ValueError):

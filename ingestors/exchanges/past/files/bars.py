@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from decimal import Decimal
 from pathlib import Path
 
@@ -12,15 +13,24 @@ import pyarrow as pa
 
 from ingestors.engine.history.batches import bar_message
 from ingestors.engine.values import EXACT, FetchedBar
+from ingestors.exchanges.archives import ArchiveError
 from ingestors.exchanges.past.port import PastTask, rows_record
 from relay.files.options import ReadOptions
 from relay.files.reader import MarketFile
-from relay.files.rows import OFF_GRID, grid_offsets, unique_bars
+from relay.files.rows import OFF_GRID, ROW_COLUMNS, grid_offsets, unique_bars
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, intersect, union
+from relay.protocol.tickers import Ticker
 from relay.protocol.v1.market_pb2 import PastRows
 
-__all__ = ["BarFiles"]
+__all__ = ["BarFiles", "read_bars"]
+
+_PRICES = ("open", "high", "low", "close")
+_SUMS = ("volume", "quote_volume", "buy_volume", "trades")
+_ROWS_MAX = 500_000
+_ROWS_AT_ONCE = 1_000
+"""Converting them holds the GIL, for which live ticks wait."""
+_USUAL_NUMBER = pa.decimal128(38, 8)
 
 
 class BarFiles:
@@ -42,19 +52,48 @@ class BarFiles:
         ticker = self._task.listing.ticker
         period_seconds = self._task.period_seconds
         period_ns = period_seconds * NANOSECONDS
-        file = MarketFile(path, ticker, ReadOptions(kind="ohlc", volume_unit="base"), skip_bad_rows=True)
-        unique, clashes = unique_bars(pa.concat_tables(file.batches()))
-        on_grid = unique.filter(grid_offsets(unique["time"], period_seconds) == 0)
-        bars = []
-        for row in on_grid.to_pylist():
-            if not intersect(Range(row["time"], row["time"] + 1), wanted):
-                continue
-            # The reader takes a volume of 0 in every row for an absent one, but these files always have it.
-            volume, value, bought = (row[name] or Decimal(0) for name in ("volume", "quote_volume", "buy_volume"))
-            prices = row["open"], row["high"], row["low"], row["close"]
-            sold = EXACT.subtract(volume, bought)
-            bars.append(FetchedBar(row["time"], *prices, volume, value, bought, sold, row["trades"] or 0))
+        found, left_out = read_bars(path, ticker, period_seconds)
+        bars = [bar for bar in found if intersect(Range(bar.start_ns, bar.start_ns + 1), wanted)]
         messages = (bar_message(bar, str(ticker), period_seconds) for bar in bars)
         proved = union(Range(bar.start_ns, bar.start_ns + period_ns) for bar in bars)
-        left_out = Counter({OFF_GRID: len(unique) - len(on_grid), "bars that contradict each other": len(clashes)})
-        return rows_record("", messages, proved), file.skipped + left_out
+        return rows_record("", messages, proved), left_out
+
+
+def read_bars(path: Path, ticker: Ticker, period_seconds: int) -> tuple[list[FetchedBar], Counter[str]]:
+    """Return a file's bars by time, each once, and how many were left out, by reason.
+
+    Raises:
+        ArchiveError, SettingsError: it is damaged.
+    """
+    file = MarketFile(path, ticker, ReadOptions(kind="ohlc", volume_unit="base"), skip_bad_rows=True)
+    parts = [ROW_COLUMNS["bars"].empty_table()]
+    for rows in file.batches():
+        parts.append(rows)
+        if sum(map(len, parts)) > _ROWS_MAX:
+            raise ArchiveError(f"expected at most {_ROWS_MAX:,} candles in a file")
+    unique, clashes = unique_bars(pa.concat_tables(parts))
+    on_grid = unique.filter(grid_offsets(unique["time"], period_seconds) == 0)
+    # The reader takes a column that is 0 in every row for an absent one, but these files always have it.
+    whole = on_grid.select(["time", *_PRICES, *_SUMS])
+    for name in _SUMS:
+        if whole[name].null_count == len(whole):
+            whole = whole.set_column(whole.column_names.index(name), name, whole[name].fill_null(0))
+    whole = whole.drop_null()
+    left_out = Counter({OFF_GRID: len(unique) - len(on_grid), "bars that contradict each other": len(clashes)})
+    left_out["bars with an empty cell"] = len(on_grid) - len(whole)
+    return [bar for part in whole.to_batches(_ROWS_AT_ONCE) for bar in _fetched(part)], file.skipped + left_out
+
+
+def _fetched(rows: pa.RecordBatch) -> Iterator[FetchedBar]:
+    prices = [_numbers(rows[name]) for name in _PRICES]
+    volumes, values, bought = (_numbers(rows[name]) for name in _SUMS[:-1])
+    sold = map(EXACT.subtract, volumes, bought)
+    counts = rows["trades"].to_numpy().tolist()
+    return map(FetchedBar, rows["time"].to_numpy().tolist(), *prices, volumes, values, bought, sold, counts)
+
+
+def _numbers(column: pa.Array) -> list[Decimal]:
+    # With all 18 places, the prices of a batch would not fit one scale.
+    with suppress(pa.ArrowInvalid):
+        column = column.cast(_USUAL_NUMBER)
+    return list(map(Decimal, column.cast(pa.string()).to_numpy(zero_copy_only=False)))
