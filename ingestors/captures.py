@@ -109,6 +109,8 @@ class _Reader:
                 engine.journal.advance(engine.journal.received_ns)
             if not engine.journal.runs:
                 self._sink.on_count(ticker, "books without a snapshot")
+            elif engine.journal.levels is None:
+                self._sink.on_book_lost(ticker, self._received_ns)
             engine.journal.invalidate("the recorded connection ends", self._received_ns)
             for name in misdated_counts(engine.journal).elements():
                 self._sink.on_count(ticker, name)

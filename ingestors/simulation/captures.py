@@ -122,6 +122,9 @@ class _Read:
     def on_proved(self, ticker: str, kind: str, within: Range) -> None:
         """Ignore the proved range."""
 
+    def on_book_lost(self, ticker: str, until_ns: int) -> None:
+        """Ignore the loss."""
+
 
 def _rows_of(
     readers: Mapping[str, Sequence[StandIn]], lines: Iterable[bytes]

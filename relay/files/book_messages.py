@@ -124,6 +124,7 @@ class BookMessages:
 
     Attributes:
         counts: what a report should say.
+        lost_until_ns: the time of the last line so far, if the book is unknown there.
 
     Raises:
         SettingsError: the file is of another format or market.
@@ -152,6 +153,7 @@ class BookMessages:
             )
         self.layout = f"{exchange.lower()}-books"
         self.counts: Counter[str] = Counter()
+        self.lost_until_ns = 0
         self._journal = BookJournal(str(ticker), store=store)
         self._recent: set[int] = set()
         self._earlier: set[int] = set()
@@ -200,6 +202,7 @@ class BookMessages:
             self.counts["repeated updates, skipped"] += 1
         else:
             self._lose("a missing update")
+        self.lost_until_ns = time_ns if journal.levels is None else 0
 
     def _is_repeated(self, line: bytes, time_ns: int) -> bool:
         """Return whether an out-of-order line is a repeat. Without sequence numbers, only its text can show that."""

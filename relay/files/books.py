@@ -57,6 +57,9 @@ class BookReader:
 
     Args:
         counts: takes what the report should say.
+
+    Attributes:
+        lost_until_ns: the time of the file's last row, if the book is unknown there.
     """
 
     def __init__(self, file: MarketFile, ticker: Ticker, counts: Counter[str]) -> None:
@@ -70,6 +73,7 @@ class BookReader:
         self._swept = UNBOUNDED
         self._swept_from = UNBOUNDED
         self._widened_ns = 0
+        self.lost_until_ns = 0
 
     def tables(self, batches: Iterable[pa.Table]) -> Iterator[pa.Table]:
         """Yield the table's rows, given the file's.
@@ -86,6 +90,7 @@ class BookReader:
                 for received_ns in read(rows):  # noqa: B007 - for the end and for the error
                     if self._rows.is_full:
                         yield self._taken()
+            self.lost_until_ns = received_ns if self._journal.levels is None else 0
             self._journal.invalidate("the file ends", received_ns)
             self._counts += misdated_counts(self._journal)
             if len(self._rows):

@@ -75,6 +75,9 @@ class CaptureSink(Protocol):
     def on_proved(self, ticker: str, kind: str, within: Range) -> None:
         """Record a time range in which no row is missing."""
 
+    def on_book_lost(self, ticker: str, until_ns: int) -> None:
+        """Record that a book is still unknown when its connection ends."""
+
 
 ReadCapture = Callable[[Iterable[Path], CaptureOptions, CaptureSink], None]
 
@@ -113,6 +116,9 @@ class _Tickers(set[str]):
         """Nothing is reported."""
 
     def on_proved(self, ticker: str, kind: str, within: Range) -> None:
+        """Nothing is stored."""
+
+    def on_book_lost(self, ticker: str, until_ns: int) -> None:
         """Nothing is stored."""
 
 

@@ -47,6 +47,7 @@ class SeriesReader:
     Attributes:
         counts: what the report should say about the rows.
         proved: of a kind without a feed, the time that the rows prove; complete once they have been read.
+        lost_until_ns: see :class:`~relay.files.books.BookReader`.
     """
 
     def __init__(self, file: MarketFile, ticker: Ticker, options: SeriesOptions) -> None:
@@ -60,6 +61,7 @@ class SeriesReader:
         self._number = 0
         self.counts: Counter[str] = Counter()
         self.proved: list[Range] = []
+        self.lost_until_ns = 0
 
     def tables(self, watch: Callable[[pa.Table], None] = lambda _: None) -> Iterator[pa.Table]:
         """Yield the rows in the order of their numbers. ``watch`` is given each of the file's own batches.
@@ -69,7 +71,9 @@ class SeriesReader:
         """
         batches = _watched(self._file.batches(), watch)
         if self._form.form.is_levels:
-            yield from BookReader(self._file, self._ticker, self.counts).tables(batches)
+            book = BookReader(self._file, self._ticker, self.counts)
+            yield from book.tables(batches)
+            self.lost_until_ns = book.lost_until_ns
             return
         kind = self._form.kind
         for rows in self._in_order(batches):

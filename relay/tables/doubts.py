@@ -39,8 +39,12 @@ class Doubts:
 
     def of(self, ticker: str) -> list[Range]:
         """Return the parts of the range in which a ticker is in doubt, or unchecked."""
+        return self.beside(ticker, self.unchecked_time(ticker))
+
+    def unchecked_time(self, ticker: str, lasting_ns: int = 0) -> list[Range]:
+        """Return the time of the unchecked files that may hold a ticker, and so long after each."""
         files = [file for file in self.unchecked if file.may_hold(ticker, self.around)]
-        return self.beside(ticker, (Range(file.first_ns - 1, min(file.last_ns + 2, INT64_MAX)) for file in files))
+        return [Range(file.first_ns - 1, min(file.last_ns + 2 + lasting_ns, INT64_MAX)) for file in files]
 
     def beside(self, ticker: str, others: Iterable[Range]) -> list[Range]:
         """Return a ticker's noted doubts and others. One outside the range becomes the range's nearest moment."""

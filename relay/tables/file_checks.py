@@ -52,7 +52,7 @@ def checked_files(
             return {}
         try:
             unknown = _unknown(snapshot, kind, ticker, [span for _, span in parts])
-        except (RelayError, ValueError) as error:
+        except RelayError as error:
             _LOG.error("file_not_checked ticker=%s error=%s", ticker, str(error)[:500])
             for name, _ in parts:
                 found.pop(name, None)

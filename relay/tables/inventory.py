@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from functools import cache, partial
 from itertools import chain
-from typing import Any
+from typing import Any, NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -16,11 +16,11 @@ from pyiceberg.catalog import Catalog
 from pyiceberg.expressions import AlwaysTrue, And, BooleanExpression
 from pyiceberg.expressions.parser import parse
 
-from relay.protocol.evidence import REACH_NS, Run, spans_of_rows
+from relay.protocol.evidence import REACH_NS, Run, SpanSource, spans_of_rows
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import KINDS
 from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, intersect, union
+from relay.protocol.ranges import Range, intersect, subtract, union
 from relay.protocol.recordings import BARS
 from relay.protocol.sources import API, FEED
 from relay.protocol.times import TIME_NS_MAX
@@ -49,7 +49,9 @@ from relay.tables.summary_reads import Question, summary_of
 __all__ = ["inventory", "proved_of"]
 
 _UNCHECKED_ROWS_MAX = 100_000
-"""More rows of books are not rebuilt until maintenance has checked their files. Only their losses are in doubt."""
+"""More rows of books are not rebuilt until maintenance has checked their files. The inventory calls their time
+unknown. Recordings go by their numbers and losses meanwhile, or an upgrade would fetch all stored books again."""
+_ALL_TIME = Range(0, 2**63 - 1)
 _DAY_NS = 86_400 * NANOSECONDS
 _LEAD_NS = _DAY_NS
 """Rows from this long before ``since`` are read too, because the last of them proves the time up to the next."""
@@ -75,6 +77,21 @@ class _Tally:
             )
             for name, parts in sorted(self.by_source.items())
         )
+
+
+class _Proof(NamedTuple):
+    """A ticker's rows and proved time.
+
+    Attributes:
+        unchecked: what of that time only the numbers of a kind that is rebuilt vouch for.
+        end_ns: of its imported files, if a book is lost before it.
+    """
+
+    ticker: str
+    tally: _Tally
+    proved: list[Range]
+    unchecked: Sequence[Range]
+    end_ns: int
 
 
 def inventory(
@@ -113,8 +130,8 @@ def proved_of(catalog: Catalog | None, wanted: Sequence[FeedRange]) -> list[Sequ
         tables = _Tables(catalog, own[0].ticker if len(tickers) == 1 else None, tickers.__contains__)
         since_ns = max(0, min(one.within.start_ns for one in own) // _DAY_NS * _DAY_NS)
         until_ns = max(one.within.end_ns for one in own) + REACH_NS
-        for ticker, _, ranges in _proofs(tables, KINDS[name], Range(since_ns, until_ns), REACH_NS):
-            known[ticker, name] = ranges
+        for proof in _proofs(tables, KINDS[name], Range(since_ns, until_ns), REACH_NS):
+            known[proof.ticker, name] = proof.proved
     return [intersect(one.within, known.get((one.ticker, one.kind), ())) for one in wanted]
 
 
@@ -196,7 +213,7 @@ def _bars(tables: _Tables, since_ns: int) -> Iterator[StoredSeries]:
         yield StoredSeries(ticker, BARS, period, span, tally.rows, tally.size_bytes, *known, tally.sources(period_ns))
 
 
-def _proofs(tables: _Tables, kind: Kind, within: Range, lead_ns: int) -> Iterator[tuple[str, _Tally, list[Range]]]:
+def _proofs(tables: _Tables, kind: Kind, within: Range, lead_ns: int) -> Iterator[_Proof]:
     """Yield each ticker's rows and proved time. Both may reach beyond the range's end."""
     matching = And(equal_filter("kind", kind.name), since_filter("end", within.start_ns))
     spans = tables.by_ticker(SPANS_TABLE, matching, SPANS_COLUMNS.names)
@@ -210,20 +227,23 @@ def _proofs(tables: _Tables, kind: Kind, within: Range, lead_ns: int) -> Iterato
         tally = tallies.get((ticker, 0), _Tally())
         claims = spans_of_rows(spans[ticker], gaps.get(ticker, ()))
         read = snapshot.pages_of(ticker) if snapshot else None
-        if unchecked_rows <= _UNCHECKED_ROWS_MAX:
-            own = doubts.of(ticker)
-        else:
+        own = doubts.of(ticker)
+        unchecked: list[Range] = []
+        if kind.rule.rebuilding and unchecked_rows > _UNCHECKED_ROWS_MAX:
             own = doubts.beside(ticker, (Range(loss_ns - 1, loss_ns + 1) for loss_ns in tally.losses_ns))
-        evidence = Evidence(tally.runs, claims, read, own)
-        yield ticker, tally, intersect(Range(within.start_ns, 2**63 - 1), proved_time(kind, evidence, within))
+            unchecked = doubts.unchecked_time(ticker, kind.rule.rebuilding.lasting_ns)
+        proved = proved_time(kind, Evidence(tally.runs, claims, read, own), within)
+        imported = (row["end_ns"] for row in spans[ticker] if row["source"] == SpanSource.IMPORT)
+        end_ns = max(imported, default=0) if kind.rule.rebuilding else 0
+        yield _Proof(ticker, tally, intersect(Range(within.start_ns, 2**63 - 1), proved), unchecked, end_ns)
 
 
 def _series(tables: _Tables, kind: Kind, since_ns: int) -> Iterator[StoredSeries]:
-    for ticker, tally, ranges in _proofs(tables, kind, Range(since_ns, TIME_NS_MAX), _LEAD_NS):
+    for ticker, tally, proved, unchecked, end_ns in _proofs(tables, kind, Range(since_ns, TIME_NS_MAX), _LEAD_NS):
         if not (tally.rows or tally.runs):
             continue
-        known = tuple(ranges)
-        span = Range(tally.first_ns, tally.last_ns + 1) if tally.rows else Range(since_ns, since_ns)
+        known = tuple(subtract(_ALL_TIME, [*subtract(_ALL_TIME, proved), *unchecked]) if unchecked else proved)
+        span = Range(tally.first_ns, max(tally.last_ns + 1, end_ns)) if tally.rows else Range(since_ns, since_ns)
         if tally.rows or known:
             yield StoredSeries(
                 ticker, kind.name, 0, span, tally.rows, tally.size_bytes, known, sources=tally.sources(1)

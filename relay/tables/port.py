@@ -76,7 +76,7 @@ class StoredSeries:
 
     Attributes:
         kind: a data kind such as "tick", or "ohlc" for bars, which have a ``period_seconds`` above 0.
-        span: from the first row to the end of the last.
+        span: from the first row to the end of the last, or of an imported file whose book is lost before it ends.
         size_bytes: an estimate, because a file holds several tickers.
         covered: the time that is proved to be stored in full; it can reach beyond ``span``.
         provisional: bars that were fetched within the settling time, and are not covered yet.

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Any
 
 import numpy as np
@@ -59,9 +60,30 @@ class Extent:
 
     def overlaps(self, later: Extent) -> bool:
         """Return whether an extent that starts later overlaps this one by more than the tolerated edge."""
+        if not self.has_receipts and not self.is_of_books and later.is_cut_from(self):
+            return False
         is_next = self.has_receipts and later.received.start_ns >= self.received.end_ns
         edge_ns = RECEIPT_LAG_NS if is_next and later.span.end_ns >= self.span.end_ns else 0
         return later.span.start_ns < self.span.end_ns - edge_ns
+
+    def is_cut_from(self, earlier: Extent) -> bool:
+        """Return whether this one begins in the moment in which another ends, and is numbered after it."""
+        return self.span.start_ns == earlier.span.end_ns - 1 and self.numbers.start_ns >= earlier.numbers.end_ns
+
+    def beyond_cuts(self, rows: pa.Table) -> Any:
+        """Return a mask of the stored rows that end a run in this extent's first moment, or begin one in its last."""
+        times = rows["time_ns"].to_numpy()
+        numbers = rows["number"].to_numpy()
+        is_inside = (times >= self.span.start_ns) & (times < self.span.end_ns)
+        sides = (
+            (numbers < self.numbers.start_ns, self.span.start_ns),
+            (numbers >= self.numbers.end_ns, self.span.end_ns - 1),
+        )
+        found = np.zeros(len(rows), bool)
+        for is_other, cut_ns in sides:
+            if (times[is_inside & is_other] == cut_ns).all():
+                found |= is_inside & is_other
+        return found
 
     def holds(self, rows: pa.Table) -> Any:
         """Return a mask of the stored rows in this extent, excluding those of the previous or next file."""
@@ -106,12 +128,16 @@ def joined_extents(extents: Iterable[Extent], ticker: str, kind: Kind) -> tuple[
         first, second = (each.received if by_receipt else each.span for each in (kept[-1], one))
         both = Range(max(first.start_ns, second.start_ns), min(first.end_ns, second.end_ns))
         if both and kind is not BOOK:
-            raise SettingsError(
-                f"expected files that follow one another, found {kind.storage.table} of {ticker} in two of them in "
-                f"{describe([both])}, which would be doubled; import one of them. Nothing was stored"
-            )
+            raise _doubling_error(kind, ticker, both)
         kept[-1] = kept[-1].widened(one)
     return tuple(kept)
+
+
+def _doubling_error(kind: Kind, ticker: str, both: Range) -> SettingsError:
+    return SettingsError(
+        f"expected files that follow one another, found {kind.storage.table} of {ticker} in two of them in "
+        f"{describe([both])}, which would be doubled; import one of them. Nothing was stored"
+    )
 
 
 def resolve_runs(
@@ -139,6 +165,8 @@ def resolve_runs(
         _Comparison(kind, extent, pa.concat_tables([nothing, *(parts[at] for at in extent.sources if at in parts)]))
         for extent in extents
     ]
+    for earlier, later in pairwise(found):
+        later.check_cut_from(earlier)
     for within, page in stored():
         for comparison in found:
             comparison.add(within, page, is_strict=replace)
@@ -155,7 +183,7 @@ def resolve_runs(
         outcomes[one.extent] = REPLACING if one.held else NEW
         counts += Counter({ADDED: len(one.rows), REPLACED: one.held})
         taken.append(one.rows)
-    replaced = [extent for extent, outcome in outcomes.items() if outcome == REPLACING]
+    replaced = [one for one in found if outcomes[one.extent] == REPLACING]
     if replaced:
         # A replacement removes all rows of the chunk's time, so the others are written again.
         taken += [page.filter(~np.logical_or.reduce([one.holds(page) for one in replaced])) for _, page in stored()]
@@ -178,9 +206,33 @@ class _Comparison:
         self.held = 0
         self.is_equal = True
 
+    def holds(self, page: pa.Table) -> Any:
+        """Return a mask of the stored rows that these stand for. A file may be cut amid the rows of one moment."""
+        is_held = self.extent.holds(page)
+        if self.extent.has_receipts or self.extent.is_of_books:
+            return is_held
+        is_beyond = self.extent.beyond_cuts(page)
+        if is_beyond.any():
+            is_beyond[is_beyond] = ~self._repeats(page.filter(is_beyond))
+        return is_held & ~is_beyond
+
+    def check_cut_from(self, earlier: _Comparison) -> None:
+        """Raise if another file of this import has rows of the moment with which this one begins, too."""
+        if self.extent.is_of_books or not self.extent.is_cut_from(earlier.extent):
+            return
+        shared = earlier.rows.filter(pc.equal(earlier.rows["time_ns"], self.extent.span.start_ns))
+        if not earlier.extent.has_receipts and self._repeats(shared).any():
+            moment = Range(self.extent.span.start_ns, self.extent.span.start_ns + 1)
+            raise _doubling_error(self._kind, shared["ticker"][0].as_py(), moment)
+
+    def _repeats(self, others: pa.Table) -> Any:
+        """Return which of some other rows are among these."""
+        near = self.rows.filter(pc.is_in(self.rows["time_ns"], pc.unique(others["time_ns"])))
+        return match_rows(self._kind, near, others).is_offered
+
     def add(self, within: Range, page: pa.Table, *, is_strict: bool) -> None:
         """Compare a page. With ``is_strict``, equal rows also have the same numbers and times of receipt."""
-        held = page.filter(self.extent.holds(page))
+        held = page.filter(self.holds(page))
         self.held += len(held)
         self._ticker = self._ticker or (held["ticker"][0].as_py() if len(held) else "")
         self._has_neighbors |= bool((places_in([self.extent.span], page["time_ns"]) == 0).any())

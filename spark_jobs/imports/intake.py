@@ -87,6 +87,7 @@ class Intake:
         self._reading: dict[tuple[str, str], FileReport] = {}
         self._messages: dict[tuple[str, str], MessageRows] = {}
         self._ticks: defaultdict[str, list[CapturedTick]] = defaultdict(list)
+        self._lost_until_ns: dict[str, int] = {}
         self._path = Path()
         self.counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
         self.warnings: list[str] = []
@@ -134,7 +135,10 @@ class Intake:
                 self._series[ticker, kind].staging.end_file()
                 if kind == "trades":
                     report.proved = list(union(self.proved.pop((ticker, TICK.name), ())))
+                elif kind == BOOK.name:
+                    report.lost_until_ns = self._lost_until_ns.get(ticker, 0)
             self._reading = {}
+            self._lost_until_ns = {}
 
     def on_row(self, ticker: str, kind: str, body: bytes) -> None:
         """Take a numbered, serialized message of a capture."""
@@ -158,6 +162,10 @@ class Intake:
     def on_proved(self, ticker: str, kind: str, within: Range) -> None:
         """Record a time range for which a capture has every row."""
         self.proved[ticker, kind].append(within)
+
+    def on_book_lost(self, ticker: str, until_ns: int) -> None:
+        """Record that a book is still unknown when its connection ends."""
+        self._lost_until_ns[ticker] = until_ns
 
     def _stage_messages(self, ticker: str, kind: str) -> None:
         self._stage_captured(ticker, kind, self._messages.pop((ticker, kind)).take())
@@ -242,6 +250,7 @@ class Intake:
                 show(file.content.fraction_read)
         if report.rows:
             self._series_of(str(ticker), BOOK.name).staging.end_file()
+        report.lost_until_ns = file.book.lost_until_ns
         self.counts[str(ticker)] += file.book.counts
 
     def _stage_table(self, file: MarketFile, request: ImportRequest, ticker: Ticker) -> None:
@@ -265,6 +274,7 @@ class Intake:
             self.counts[str(ticker)] += file.skipped
         if reader is not None:
             report.proved = reader.proved
+            report.lost_until_ns = reader.lost_until_ns
             self.counts[str(ticker)] += reader.counts
         if request.complete:
             _check_complete(file)

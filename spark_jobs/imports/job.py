@@ -146,7 +146,7 @@ class _SeriesImport:
             series.ticker,
             series.kind,
             period_seconds,
-            tuple(InputFile(file_name(Path(file.path)), file.settled_ns) for file in series.files),
+            tuple(InputFile(file_name(Path(file.path)), file.first_ns, file.settled_ns) for file in series.files),
             time.time_ns(),
             request.replace,
             request.skip_off_grid,
@@ -242,7 +242,9 @@ def _spans_of(file: FileReport, unsettled: Sequence[Range], *, has_feed: bool) -
     if has_feed and file.extent is not None:
         span = file.whole
         numbers = file.extent.numbers
-        return [(file, Span(span.start_ns, span.end_ns, numbers.start_ns, numbers.end_ns - 1))]
+        # A book's span proves nothing, and shows the inventory how far its file went.
+        end_ns = max(span.end_ns, min(file.lost_until_ns, time.time_ns()) + 1)
+        return [(file, Span(span.start_ns, end_ns, numbers.start_ns, numbers.end_ns - 1))]
     return [(file, Span(span.start_ns, span.end_ns)) for span in _without(file.proved, unsettled)]
 
 

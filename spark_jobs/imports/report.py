@@ -20,7 +20,7 @@ from relay.protocol.ranges import Range
 from relay.protocol.recordings import BARS
 from relay.protocol.scaled import plain_text
 from relay.protocol.times import TIME_NS_MAX, format_ns
-from spark_jobs.imports.feed_runs import Extent, extent_of
+from spark_jobs.imports.feed_runs import EQUAL, NEW, REPLACING, Extent, extent_of
 from spark_jobs.imports.resolve import ADDED, KEPT
 
 __all__ = ["CAPTURE", "FileReport", "ImportOutcome", "ImportReport", "SimulatedCounts"]
@@ -38,6 +38,7 @@ _SHOWN_IF_SET = {
     "imported_from",
     "fetched_from",
 }
+_OUTCOME_TEXTS = {NEW: "added", EQUAL: "already stored", REPLACING: "stored in place of other rows"}
 _ABSENT = {
     "id": "trades have no id and get negative numbers derived from their times",
     "taker_buy": "trades without a side are stored with taker_buy null; --columns names a side column",
@@ -54,6 +55,7 @@ class FileReport:
         extent: of rows in a table's columns.
         proved: of a kind without a feed, or of trades without ids, the time of which the file has every row.
         gap_count: of a feed's rows, how often their numbers are not consecutive.
+        lost_until_ns: of a book that is lost and not found again, the time at which the file ends.
     """
 
     path: str
@@ -74,6 +76,7 @@ class FileReport:
     proved: list[Range] = field(default_factory=list)
     unread_columns: list[str] = field(default_factory=list)
     gap_count: int = 0
+    lost_until_ns: int = 0
     _last_number: int | None = None
 
     @property
@@ -222,7 +225,9 @@ class ImportReport:
     def lines(self) -> list[str]:
         """Return the report as lines of text."""
         summaries = [
-            "{ticker} {kind}: {rows:,} rows from {first} to {last}, {outcome}".format_map(one) for one in self.series()
+            "{ticker} {kind}: {rows:,} rows from {first} to {last}, ".format_map(one)
+            + _OUTCOME_TEXTS.get(one["outcome"], one["outcome"])
+            for one in self.series()
         ]
         if self.files[0].layout == CAPTURE:
             return summaries + self._capture_lines()

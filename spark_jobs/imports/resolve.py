@@ -133,13 +133,14 @@ def resolve_bars(
 
 
 def resolve_ticks(
-    new: pa.Table, stored: pa.Table, span: Range, proved: Sequence[Range], *, replace: bool
+    new: pa.Table, stored: pa.Table, span: Range, proved: Sequence[Range], *, starts_ns: Sequence[int], replace: bool
 ) -> Resolution:
     """Resolve new trades against stored ones, which stay unless ``replace`` is set.
 
     Args:
         stored: the ticks in ``span``, and those elsewhere whose numbers lie among the new ones.
         proved: by the tables.
+        starts_ns: the times with which the files begin.
 
     Raises:
         SettingsError: the trades would double stored ones or contradict them.
@@ -169,7 +170,7 @@ def resolve_ticks(
         )
     elif (is_unexpected := contradicting(TICK, new, matches, proved)).any():
         raise unexpected_error("trades", new["time_ns"].to_numpy()[is_unexpected], stored["time_ns"].to_numpy())
-    new = _with_free_numbers(new, stored_numbers[~yields], _is_taken(matches, yields))
+    new = _with_free_numbers(new, stored_numbers[~yields], _is_taken(matches, yields), starts_ns)
     return _resolved(new, stored, matches, yields, is_inside, order="trade_number")
 
 
@@ -186,8 +187,10 @@ def _check_times(new: pa.Table, stored: pa.Table, matches: Matches) -> None:
         )
 
 
-def _with_free_numbers(new: pa.Table, used: Any, is_taken: Any) -> pa.Table:
+def _with_free_numbers(new: pa.Table, used: Any, is_taken: Any, starts_ns: Sequence[int]) -> pa.Table:
     """Move made-up numbers that other stored trades have, as when two files each have a part of one moment's trades.
+
+    A file that begins in that moment has its later trades, and any other its earlier ones.
 
     Raises:
         SettingsError: the numbers are another installation's. They prove time, so they cannot be moved.
@@ -201,14 +204,19 @@ def _with_free_numbers(new: pa.Table, used: Any, is_taken: Any) -> pa.Table:
             f"expected the number {numbers[clashing[-1]]} to be the stored trade's, found it on another trade; "
             "pass --fill, which gives the file's trades new numbers"
         )
-    occupied = {*used.tolist(), *numbers[is_taken].tolist()}
-    free = -(2**63)
-    for at in clashing.tolist():
-        free = max(free, int(numbers[at]))
-        while free in occupied:
-            free += 1
-        occupied.add(free)
-        numbers[at] = free
+    times_ns = new["time_ns"].to_numpy()
+    is_moved = is_taken & np.isin(times_ns, times_ns[clashing])
+    occupied = {*used.tolist(), *numbers[is_taken & ~is_moved].tolist()}
+    for time_ns in np.unique(times_ns[clashing]).tolist():
+        moment = np.flatnonzero(times_ns == time_ns)
+        free = int(numbers[moment[0]])
+        if time_ns not in starts_ns:
+            free -= int(np.logical_and.accumulate(is_taken[moment]).sum())
+        for at in moment[is_taken[moment]].tolist():
+            while free in occupied:
+                free += 1
+            occupied.add(free)
+            numbers[at] = free
     place = new.schema.get_field_index("trade_number")
     return new.set_column(place, new.schema.field(place), pa.array(numbers))
 

@@ -53,9 +53,10 @@ _CLOCK_SLACK_NS = 300 * NANOSECONDS
 
 @dataclass(frozen=True, slots=True)
 class InputFile:
-    """A file's name, and the time up to which the exchange had settled its bars when the file was last written."""
+    """A file's name, its first time, and up to when the exchange had settled its bars when it was last written."""
 
     name: str
+    first_ns: int
     settled_ns: int
 
 
@@ -193,7 +194,8 @@ def _ticks(parameters: ImportParameters, rows: pa.Table, result: ChunkResult) ->
         else TICKS_COLUMNS.empty_table()
     )
     new = as_ticks(unique, ticker=parameters.ticker)
-    return resolve_ticks(new, stored, result.span, parameters.proved, replace=parameters.replace)
+    starts_ns = [file.first_ns for file in parameters.inputs]
+    return resolve_ticks(new, stored, result.span, parameters.proved, starts_ns=starts_ns, replace=parameters.replace)
 
 
 def _feed_rows(parameters: ImportParameters, parts: dict[int, pa.Table], result: ChunkResult) -> Resolution:

@@ -253,6 +253,9 @@ def test_files_of_an_older_release_give_the_same_answer_before_and_after_mainten
             check(case, summaries(lake, case) | {"calls": lake.missing(BOOK, case.ticker, within=WITHIN)})
 
     check_all()
+    with monkeypatch.context() as many:
+        many.setattr(inventory, "_UNCHECKED_ROWS_MAX", -1)
+        assert [series.covered for series in lake.inventory("*")] == [()] * len(cases)
     assert tidy_manifests(open_catalog(tables), "books", closed_before_ns=0, stopping=threading.Event()) == 1
     monkeypatch.setattr(inventory, "_UNCHECKED_ROWS_MAX", -1)
     assert not lake.snapshot(BOOK).doubts(BOOK, WITHIN).unchecked
@@ -261,6 +264,30 @@ def test_files_of_an_older_release_give_the_same_answer_before_and_after_mainten
     # Another commit writes the manifest again, and must carry what was found.
     TableDeleter(tables).order("book", Deletion(cases.pop(0).ticker, "book", 0, at(20), at(30), time.time_ns()))
     check_all()
+
+
+@pytest.mark.parametrize("is_maintained", [False, True])
+def test_a_row_that_fits_no_book_is_missing_time_and_hides_no_other_books_crossing(
+    tmp_path, monkeypatch, is_maintained
+):
+    crossed = book_case(*SCENARIOS[2])
+    broken = book_case("BROKEN", [(0, 60, {})], [])
+    amounts = broken.rows["bid_amounts"].to_pylist()
+    amounts[30] = []
+    field = broken.rows.schema.field("bid_amounts")
+    rows = broken.rows.set_column(broken.rows.column_names.index(field.name), field, pa.array(amounts, field.type))
+    tables = TableSettings(f"sqlite:///{tmp_path}/catalog.db", f"file://{tmp_path}/warehouse")
+    writer = BulkWriter(tables)
+    view = writer.view(BOOK.storage.table, "")
+    writer.commit(view, view.write(pa.concat_tables([rows, crossed.rows])))
+    lake = open_tables(tables)
+    if is_maintained:
+        tidy_manifests(open_catalog(tables), "books", closed_before_ns=0, stopping=threading.Event())
+        monkeypatch.setattr(inventory, "_UNCHECKED_ROWS_MAX", -1)
+    assert bool(lake.snapshot(BOOK).doubts(BOOK, WITHIN).unchecked) != is_maintained
+    check(crossed, summaries(lake, crossed))
+    for holes in summaries(lake, broken).values():
+        assert not subtract(Range(at(30), at(40)), holes)
 
 
 @pytest.mark.parametrize("way", ["direct", "reader"])

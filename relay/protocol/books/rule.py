@@ -61,20 +61,32 @@ def _lost_heads(read: ReadPage, within: Range, runs: Sequence[Run]) -> Iterator[
 
 def _missing_around(read: ReadPage, window: Range, limits: Range) -> tuple[list[Range], int]:
     """Return what is missing in a window that grows until the book is known at both its ends, and where it ends."""
-    found = missing_of(read, window)
+    found = _missing_in(read, window)
     step_ns = QUIET_NS
     while found and found[0].start_ns == window.start_ns > limits.start_ns:
         step_ns *= _GROWTH
         earlier = Range(max(limits.start_ns, window.start_ns - step_ns), window.start_ns)
-        found = [*missing_of(read, earlier), *found]
+        found = [*_missing_in(read, earlier), *found]
         window = Range(earlier.start_ns, window.end_ns)
     step_ns = QUIET_NS
     while found and found[-1].end_ns == window.end_ns < limits.end_ns:
         step_ns *= _GROWTH
         later = Range(window.end_ns, min(limits.end_ns, window.end_ns + step_ns))
-        found += missing_of(read, later)
+        found += _missing_in(read, later)
         window = Range(window.start_ns, later.end_ns)
     return found, window.end_ns
+
+
+def _missing_in(read: ReadPage, window: Range) -> list[Range]:
+    """Return what is missing in a window. So is the time around a row whose levels are not those of a book."""
+    try:
+        return missing_of(read, window)
+    except ValueError:
+        if window.end_ns - window.start_ns <= _NEAR_NS:
+            return [window]
+    middle_ns = (window.start_ns + window.end_ns) // 2
+    halves = Range(window.start_ns, middle_ns), Range(middle_ns, window.end_ns)
+    return union(hole for half in halves for hole in _missing_in(read, half))
 
 
 RULE = Rule(_spanned, rebuilding=Rebuilding(doubts_of, _missing, CHECKPOINT_NS))

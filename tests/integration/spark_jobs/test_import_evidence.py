@@ -9,7 +9,7 @@ import pytest
 
 from ingestors.exchanges.derivatives import make_derivative
 from relay.errors import SettingsError
-from relay.protocol.kinds.registry import BOOK, FUNDING, OPEN_INTEREST, TICK
+from relay.protocol.kinds.registry import BOOK, FUNDING, OPEN_INTEREST, QUOTE, TICK
 from relay.protocol.ranges import Range
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.venues import own_symbols
@@ -365,3 +365,68 @@ def test_the_book_of_a_dated_future_of_bybit_needs_no_option(tmp_path):
     line = json.dumps({"topic": "orderbook.200.DOGEUSDT-05JUN26", "type": "snapshot", "ts": T, "cts": T, "data": data})
     [report] = checked(tmp_path, "a.data", line + "\n", "DOGE/USDT:USDT-260605.BYBIT").reports
     assert report.files[0].kind == "book"
+
+
+@pytest.mark.parametrize("parts", [[(18, 40), (0, 18)], [(0, 17), (17, 40)], [(18, 40), (0, 40)], [(19, 40), (0, 19)]])
+def test_trades_without_ids_keep_their_order_wherever_files_are_cut(lake, parts):
+    for first, end in parts:
+        lines = [f"{T + 1 + n // 4 * 7},{100 + n},1,buy" for n in range(first, end)]
+        lake.load(saved(lake, "trades.csv", "\n".join(["time,price,amount,side", *lines, ""])), "--ticker", PERPETUAL)
+    assert lake.rows(TICK, PERPETUAL).sort_by("trade_number")["price"].to_pylist() == list(range(100, 140))
+
+
+def quote_file(lake, first, end):
+    """Four quotes share each timestamp."""
+    head = "update_id,best_bid_price,best_bid_qty,best_ask_price,best_ask_qty,transaction_time,event_time"
+    lines = [f"{n + 1},{100 + n},1,{200 + n},1,{T + n // 4 * 700},{T + 3 + n // 4 * 700}" for n in range(first, end)]
+    return saved(lake, f"{first}-{end}.csv", "\n".join([head, *lines, ""]))
+
+
+@pytest.mark.parametrize("imports", [[[0], [1]], [[1], [0]], [[0, 1]]])
+def test_files_of_quotes_may_be_cut_inside_a_millisecond(lake, imports):
+    paths = quote_file(lake, 0, 18), quote_file(lake, 18, 40)
+    for places in imports:
+        lake.load(*(paths[at] for at in places), "--ticker", PERPETUAL)
+    for path in paths:
+        lines = import_files(ImportRequest([path], parse_ticker(PERPETUAL)), lake.settings).lines()
+        assert any(line.endswith("Z, already stored") for line in lines)
+    assert lake.rows(QUOTE, PERPETUAL).sort_by("number")["bid_price"].to_pylist() == list(range(100, 140))
+    [series] = open_tables(lake.settings).inventory(PERPETUAL)
+    cut_ns = (T + 2_800) * 10**6
+    assert series.missing == [Range(cut_ns, cut_ns + 1)]
+
+
+def test_files_that_share_a_quote_at_their_cut_are_refused(lake):
+    paths = quote_file(lake, 0, 18), quote_file(lake, 17, 40)
+    with pytest.raises(SettingsError, match="would be doubled"):
+        lake.load(*paths, "--ticker", PERPETUAL)
+    lake.load(paths[0], "--ticker", PERPETUAL)
+    with pytest.raises(SettingsError, match="found 1 stored rows"):
+        lake.load(paths[1], "--ticker", PERPETUAL)
+    lake.load(paths[1], "--ticker", PERPETUAL, "--replace")
+    assert lake.rows(QUOTE, PERPETUAL).sort_by("number")["bid_price"].to_pylist() == list(range(100, 140))
+
+
+@pytest.mark.parametrize("form", ["capture", "archive", "table"])
+def test_a_book_that_is_lost_until_its_file_ends_has_a_hole_in_the_inventory(lake, form):
+    """The fifth of ten updates is missing."""
+    lines = {
+        "capture": [f"wss://stream.bybit.com/v5/public/linear <-> {T // 1_000}"],
+        "archive": [],
+        "table": ["exchange,symbol,timestamp,local_timestamp,is_snapshot,side,price,amount"],
+    }[form]
+    for n in range(10):
+        time_ms = T + 1_000 * n
+        data = {"s": "BTCUSDT", "b": [["5", str(n + 1)]], "a": [["6", "2"]], "u": 5_000 + n, "seq": n + 1}
+        head = {"topic": "orderbook.200.BTCUSDT", "type": "delta" if n else "snapshot", "ts": time_ms}
+        text = json.dumps(head | {"data": data, "cts": time_ms}, separators=(",", ":"))
+        if form == "table":
+            price = "x" if n == 4 else 5
+            lines.append(f"bybit,BTCUSDT,{time_ms}000,{time_ms}000,{str(not n).lower()},bid,{price},{n + 1}")
+        elif n != 4:
+            lines.append(f"{time_ms // 1_000}.0: {text}" if form == "capture" else text)
+    path = saved(lake, "book", "\n".join([*lines, ""]))
+    ticker = None if form == "capture" else parse_ticker(BYBIT)
+    import_files(ImportRequest([path], ticker, skip_bad_rows=form == "table"), lake.settings)
+    [series] = open_tables(lake.settings).inventory(BYBIT, kind="book")
+    assert series.missing == [Range((T + 3_000) * 10**6 + 1, (T + 9_000) * 10**6)]
