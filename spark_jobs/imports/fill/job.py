@@ -130,6 +130,10 @@ class _Filler:
             return [self._fill_series(lake, offered, name) for offered in lake.inventory(pattern, kind=kind)]
 
     def _fill_series(self, source: LakeTables, offered: StoredSeries, name: str) -> FillReport:
+        if offered.kind == BOOK.name:
+            # The inventory calls unchecked books unknown, and no maintenance checks a backup. A fill rebuilds them.
+            [proved] = source.proved_of([FeedRange(offered.ticker, offered.kind, offered.span)])
+            offered = replace(offered, covered=tuple(proved))
         for _ in range(_TRIES):
             task = self._task(source, offered, name)
             try:

@@ -22,6 +22,7 @@ from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
 from relay.supervisor.backup import back_up
+from relay.tables import inventory, manifests
 from relay.tables.bulk import BulkWriter
 from relay_client.cli.data import command as data
 from relay_client.history.tick_flows import read_measured
@@ -293,6 +294,16 @@ def test_an_export_of_books_is_joined_at_whole_books(ours, tmp_path):
     assert [len(book.bids) for book in stored_books(pager(found), [at(step) for step in range(300)])] == [
         *range(1, 301)
     ]
+
+
+def test_the_books_of_an_older_release_fill_holes_although_they_are_unchecked(ours, theirs, monkeypatch):
+    ours.store(BOOK, book_rows(OURS))
+    with monkeypatch.context() as older:
+        older.setattr(manifests, "_DOUBTS_KEY", "unknown")
+        theirs.store(BOOK, book_rows(THEIRS))
+    monkeypatch.setattr(inventory, "_UNCHECKED_ROWS_MAX", -1)
+    ours.fill(theirs.data)
+    assert ours.missing() == {}
 
 
 def test_a_capture_adds_each_of_its_rows_once(ours, tmp_path):
