@@ -130,7 +130,8 @@ def proved_of(catalog: Catalog | None, wanted: Sequence[FeedRange]) -> list[Sequ
         tables = _Tables(catalog, own[0].ticker if len(tickers) == 1 else None, tickers.__contains__)
         since_ns = max(0, min(one.within.start_ns for one in own) // _DAY_NS * _DAY_NS)
         until_ns = max(one.within.end_ns for one in own) + REACH_NS
-        for proof in _proofs(tables, KINDS[name], Range(since_ns, until_ns), REACH_NS):
+        checked_ns = min(one.within.start_ns for one in own)
+        for proof in _proofs(tables, KINDS[name], Range(since_ns, until_ns), REACH_NS, checked_ns=checked_ns):
             known[proof.ticker, name] = proof.proved
     return [intersect(one.within, known.get((one.ticker, one.kind), ())) for one in wanted]
 
@@ -213,8 +214,13 @@ def _bars(tables: _Tables, since_ns: int) -> Iterator[StoredSeries]:
         yield StoredSeries(ticker, BARS, period, span, tally.rows, tally.size_bytes, *known, tally.sources(period_ns))
 
 
-def _proofs(tables: _Tables, kind: Kind, within: Range, lead_ns: int) -> Iterator[_Proof]:
-    """Yield each ticker's rows and proved time. Both may reach beyond the range's end."""
+def _proofs(tables: _Tables, kind: Kind, within: Range, lead_ns: int, *, checked_ns: int = 0) -> Iterator[_Proof]:
+    """Yield each ticker's rows and proved time. Both may reach beyond the range's end.
+
+    Args:
+        checked_ns: nothing before it is rebuilt, so the caller must leave that time out.
+    """
+    checked = Range(max(within.start_ns, checked_ns), within.end_ns)
     matching = And(equal_filter("kind", kind.name), since_filter("end", within.start_ns))
     spans = tables.by_ticker(SPANS_TABLE, matching, SPANS_COLUMNS.names)
     refuting = parse("cause IN ('SILENCE', 'SEQUENCE')")
@@ -232,7 +238,7 @@ def _proofs(tables: _Tables, kind: Kind, within: Range, lead_ns: int) -> Iterato
         if kind.rule.rebuilding and unchecked_rows > _UNCHECKED_ROWS_MAX:
             own = doubts.beside(ticker, (Range(loss_ns - 1, loss_ns + 1) for loss_ns in tally.losses_ns))
             unchecked = doubts.unchecked_time(ticker, kind.rule.rebuilding.lasting_ns)
-        proved = proved_time(kind, Evidence(tally.runs, claims, read, own), within)
+        proved = proved_time(kind, Evidence(tally.runs, claims, read, own), checked)
         imported = (row["end_ns"] for row in spans[ticker] if row["source"] == SpanSource.IMPORT)
         end_ns = max(imported, default=0) if kind.rule.rebuilding else 0
         yield _Proof(ticker, tally, intersect(Range(within.start_ns, 2**63 - 1), proved), unchecked, end_ns)
