@@ -189,7 +189,7 @@ class Recorder:
         events = self.health.check(entries.values(), now_ns)
         if not now_ns < self._losses_due_ns <= now_ns + _COMPARE_EVERY_NS:
             self._losses_due_ns = now_ns + _COMPARE_EVERY_NS
-            events += self._lost_time.check(entries, now_ns)
+            events += self._lost_time.check(entries, now_ns, compared_ns=self._reconciler.compared_ns)
         self._unsaved |= {key for key, entry in entries.items() if _told(entry) != before[key]}
         for event in events:
             details = event.payload.decode()

@@ -150,9 +150,11 @@ class PublisherSink:
             self._poll_due_ns = now_ns + _POLL_NS
         for link in self._links:
             digest = link.subscribed.digest
-            link.turn(now_ns, is_due=is_due)
-            if link.subscribed.digest != digest:
-                self._is_read.clear()
+            try:
+                link.turn(now_ns, is_due=is_due)
+            finally:
+                if link.subscribed.digest != digest:
+                    self._is_read.clear()
         self._counters.set("live.rings", sum(link.has_ring for link in self._links))
 
     def take_subscriptions(self) -> list[tuple[bytes, bool]]:

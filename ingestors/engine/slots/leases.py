@@ -332,6 +332,7 @@ class SlotEngine:
                 commands += self._start(key, _resumed(job.request, job.logged, cut), slot, now_ns)
                 self._jobs[key].lease_until_ns = now_ns
                 self._jobs[key].is_confirmed = True
+                del self._expiring[key]
         self._at_cuts.clear()
         return commands
 

@@ -5,7 +5,8 @@
     source ─► ordering ─► joiner ─► output
       └──────── lane ────────────────┘
 
-Trades are held before their ordering, because that finds the cut by the ids.
+Trades are held before their ordering, because that finds the cut by the ids. Of a book, only the rows to store pass
+the joiner: its readers start again from a whole book.
 """
 
 from __future__ import annotations

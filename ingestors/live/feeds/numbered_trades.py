@@ -194,7 +194,8 @@ class NumberedTradeFeed(TradeFeed):
             self._pass_on(self._numbering.restart())
 
     def _pass_on(self, trades: Sequence[LiveTrade], *, is_past: bool = False) -> None:
-        if trades and self._is_leased():
+        # Trades after the cut are the successor's, and counting them would shift this ingestor's later numbers.
+        if trades and self.output.is_open and self._is_leased():
             super()._order(Trades(self._records.ticker, trades, is_past))
 
     def _cancel_fetch(self) -> None:

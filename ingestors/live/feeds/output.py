@@ -18,7 +18,7 @@ class Output:
     """The topics and log records of one attempt.
 
     Attributes:
-        is_open: False while the attempt is a shadow, and after its cut. Nothing leaves it then.
+        is_open: False while the attempt is a shadow, and after its cut. Its methods drop what they get then.
         batch: the rows that wait for a log record.
         emitted, newest_ns: how many messages were published, and the newest one's exchange time.
     """

@@ -72,7 +72,7 @@ class _Account:
                 found[series] = union(lost)
         return found
 
-    def is_due(self, spans: _Spans, now_ns: int) -> bool:
+    def is_due(self, spans: _Spans, now_ns: int, compared_ns: int) -> bool:
         """Note the untold losses; return whether it is time to tell them."""
         if sum(map(_length_ns, spans.values())) < _LENGTH_MIN_NS:
             self.waiting = None
@@ -81,7 +81,8 @@ class _Account:
         if spans != waiting.spans:
             waiting.spans = spans
             waiting.changed_ns = now_ns
-        is_whole = now_ns - waiting.changed_ns >= _STEADY_NS or now_ns - waiting.found_ns >= _GATHER_MAX_NS
+        is_steady = now_ns - waiting.changed_ns >= _STEADY_NS and compared_ns >= waiting.found_ns
+        is_whole = is_steady or now_ns - waiting.found_ns >= _GATHER_MAX_NS
         pause_ns = backoff_ns(_PAUSE_NS, self.in_a_row, max_ns=_PAUSE_MAX_NS)
         return is_whole and abs(now_ns - self.told_ns) >= pause_ns
 
@@ -115,8 +116,8 @@ class LostTime:
         self._interruptions = interruptions
         self._accounts: dict[str, _Account] = {}
 
-    def check(self, entries: Mapping[str, Entry], now_ns: int) -> list[UserEvent]:
-        """Return an event for each entry that has new losses to tell."""
+    def check(self, entries: Mapping[str, Entry], now_ns: int, *, compared_ns: int) -> list[UserEvent]:
+        """Return an event for each entry that has new losses to tell. All series are compared up to ``compared_ns``."""
         self._accounts = {
             key: self._accounts.get(key) or _Account(entry.recording.losses_told_until)
             for key, entry in entries.items()
@@ -126,11 +127,11 @@ class LostTime:
             entry = entries[key]
             holes = self._interruptions(entry, now_ns - _HORIZON_NS)
             spans = account.untold(holes, after_ns=now_ns - _HORIZON_NS)
-            if account.is_due(spans, now_ns):
+            if account.is_due(spans, now_ns, compared_ns):
                 account.tell(spans, now_ns)
                 events.append(_loss_event(entry, spans, now_ns))
                 spans = {}
-            told_ns = _told_until_ns(account, holes, spans, now_ns)
+            told_ns = min(_told_until_ns(account, holes, spans, now_ns), compared_ns)
             entry.recording.losses_told_until = max(entry.recording.losses_told_until, told_ns)
         return events
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import heapq
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from operator import attrgetter
 
 from relay.access.owners import user_id
 from relay.access.table import Caller
@@ -47,6 +46,7 @@ class Reconciler:
         received_ns: returns the time of a feed's newest message.
 
     Attributes:
+        compared_ns: the time up to which all series are compared.
         failures: why a series that rests on fetches cannot be fetched.
     """
 
@@ -61,7 +61,7 @@ class Reconciler:
         self._turns: defaultdict[str, deque[SeriesHoles]] = defaultdict(deque)
         self._running: dict[str, str] = {}
         self._created_ns = 0
-        self._compared_ns = 0
+        self.compared_ns = 0
         self._all_compared_ns = 0
         self.failures: dict[Series, str] = {}
 
@@ -80,7 +80,8 @@ class Reconciler:
                 within = Range(max(within.start_ns, start_ns), within.end_ns)
                 tails.append(known)
             questions[series] = within
-        tails.sort(key=attrgetter("read_ns"))
+        # The distance, because the clock may have been set back.
+        tails.sort(key=lambda holes: -abs(now_ns - holes.read_ns))
         for waiting in tails[max(_TAILS_MIN, -(-len(tails) // _TURNS_MAX)) :]:
             del questions[waiting.series]
         return questions
@@ -107,7 +108,7 @@ class Reconciler:
         if all(questions.get(series) == promise.within for series, promise in promises.items()):
             self._all_compared_ns = now_ns
         growing = (holes for holes in self._series.values() if not holes.promise.has_ended)
-        self._compared_ns = min((holes.read_ns for holes in growing), default=now_ns)
+        self.compared_ns = min((holes.read_ns for holes in growing), default=now_ns)
         self._turns.clear()
         self.failures.clear()
         for series, holes in self._series.items():
@@ -166,7 +167,7 @@ class Reconciler:
 
     def holes_of(self, entry: Entry) -> RecordingHoles:
         """Return an entry's holes as clients see them: the totals, and the newest of each state."""
-        report = RecordingHoles(compared_at=self._compared_ns if self._all_compared_ns else 0)
+        report = RecordingHoles(compared_at=self.compared_ns if self._all_compared_ns else 0)
         known = (self._series[series] for series in series_of(entry) if series in self._series)
         summaries = [(holes.series, holes.summary(start_of(entry, holes.series))) for holes in known]
         for state in HoleState:

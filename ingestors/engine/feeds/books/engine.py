@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 
 from ingestors.engine.feeds.books.buffer import DeltaBuffer
 from ingestors.engine.feeds.books.schedule import SNAPSHOT_NS, BookAction, SnapshotSchedule
-from ingestors.engine.feeds.books.successor import SuccessorMessages
+from ingestors.engine.feeds.books.replacement import ReplacementMessages
 from ingestors.engine.feeds.clock_steps import ForwardSteps
 from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.values import BookChange
@@ -64,7 +64,7 @@ class BookEngine:
         self.limit = 0
         self._count = count
         self._buffer = DeltaBuffer()
-        self._successor = SuccessorMessages()
+        self._replacement = ReplacementMessages()
         self._schedule = SnapshotSchedule(is_fetched=is_fetched)
         self._fetched: BookChange | None = None
         self._connection = 0
@@ -95,7 +95,7 @@ class BookEngine:
         """The state from which a lane may apply the connection's deltas; None if the engine must take the next."""
         if self.has_deadline or self._schedule.is_fetching or self._fetched is not None or self._first_sequence is None:
             return None
-        if self._proof is None or self._proof.connection != self._connection or self._successor:
+        if self._proof is None or self._proof.connection != self._connection or self._replacement:
             return None
         return self.journal.run_state
 
@@ -240,7 +240,7 @@ class BookEngine:
     def _on_invalid(self, now_ns: int, *, was_valid: bool) -> None:
         if was_valid:
             self._count("invalidated")
-        self._successor.clear()
+        self._replacement.clear()
         self._fetched = None
         self._schedule.on_invalid(now_ns, was_valid=was_valid)
 
@@ -275,7 +275,7 @@ class BookEngine:
         journal = self.journal
         if journal.levels is None or change.connection <= self._connection or self._is_fetched:
             return False
-        is_taken, book = self._successor.trail(change, journal)
+        is_taken, book = self._replacement.trail(change, journal)
         if book:
             self._start(book[0], book[1:])
         return is_taken
@@ -283,7 +283,7 @@ class BookEngine:
     def _catch_up(self, received_ns: int) -> None:
         """Go over to a connection that is ahead. Otherwise its lead would be a hole when the other one is closed."""
         journal = self.journal
-        while journal.levels is not None and (change := self._successor.take_reached(journal.sequence or 0)):
+        while journal.levels is not None and (change := self._replacement.take_reached(journal.sequence or 0)):
             change.received_ns = received_ns
             self._on_delta(journal.levels, change)
 
@@ -305,7 +305,7 @@ class BookEngine:
         elif change.connection == self._connection or change.received_ns - journal.received_ns > REPLACED_NS:
             self.fail(f"updates are missing between sequence {current} and {sequence}", change.received_ns)
         else:
-            self._successor.add_ahead(change)
+            self._replacement.add_ahead(change)
         return False
 
     def _join(self, snapshot: BookChange) -> None:

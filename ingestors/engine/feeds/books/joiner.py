@@ -115,7 +115,10 @@ class _HeldBook:
             self._rows.popleft()
 
     def align(self, cut: FeedCut) -> int:
-        """Renumber the rows so that the last one up to the cut has the cut's number. Return the offset."""
+        """Renumber the rows so that the last one up to the cut has the cut's number. Return the offset.
+
+        Each attempt counts its own rows, and readers of the table take a jump in the numbers for a loss.
+        """
         before = [row for row in self._rows if row.timestamp <= cut.time]
         offset = cut.number - before[-1].number if before and cut.is_whole else 0
         for row in self._rows:

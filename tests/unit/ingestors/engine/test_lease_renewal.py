@@ -1,8 +1,9 @@
 """Feeds that only work share one heartbeat, and anything else falls back to a heartbeat of their own."""
 
 import pytest
+from google.protobuf.message import Message
 
-from ingestors.engine.slots.job_state import CancelJob, ExchangeSlots, SendToBroker
+from ingestors.engine.slots.job_state import CancelJob, ExchangeSlots, JobResult, SendToBroker
 from ingestors.engine.slots.leases import SlotEngine
 from ingestors.engine.slots.log_watermark import Logged
 from relay.protocol.v1 import work_pb2
@@ -128,3 +129,16 @@ def test_another_process_or_offer_renews_no_lease(epoch, sequence):
     link.tell(work_pb2.LeaseRenewal(ingestor_id="i", ingestor_epoch=epoch, slot_ids=[0], offer_sequences=[sequence]))
     [ping] = (one.message for one in link.sent)
     assert (list(ping.renewal.slot_ids), list(ping.declined_slots)) == ([], [0])
+
+
+def test_a_feed_that_ends_for_its_standby_without_a_manager_goes_on_from_its_own_cut():
+    link = Link()
+    key = link.keys[FEEDS[0]]
+    link.engine.on_standby(key, 2, None)
+    link.drops = Message
+    cut = work_pb2.FeedCut(is_whole=True, number=5, successor=2)
+    link.engine.on_finished(key, JobResult(True, 0, cut=cut), link.now_ns)
+    for _ in range(120):
+        link.now_ns += SECOND
+        link.carry(link.engine.on_timer(link.now_ns))
+    assert (key in link.engine.running, link.cancelled) == (True, [])

@@ -1,7 +1,7 @@
 """The stages of feeds, each by itself."""
 
 from ingestors.engine.feeds.books.schedule import BookAction, SnapshotSchedule
-from ingestors.engine.feeds.books.successor import SuccessorMessages
+from ingestors.engine.feeds.books.replacement import ReplacementMessages
 from ingestors.engine.feeds.joining import TradeJoiner
 from ingestors.engine.feeds.lag import FeedLag
 from ingestors.engine.feeds.messages.doubt import StateDoubt
@@ -95,10 +95,10 @@ def test_after_three_failed_fetches_a_book_subscribes_again():
 
 
 def test_the_deltas_of_a_connection_that_is_ahead_wait_until_the_book_has_reached_them():
-    successor = SuccessorMessages()
+    replacement = ReplacementMessages()
     delta = BookChange("T", b"", b"", T0, T0, sequence=8, previous=7)
-    successor.add_ahead(delta)
-    assert [successor.take_reached(sequence) for sequence in (6, 7, 8)] == [None, delta, None]
+    replacement.add_ahead(delta)
+    assert [replacement.take_reached(sequence) for sequence in (6, 7, 8)] == [None, delta, None]
 
 
 def test_a_lag_begins_at_the_limit_and_ends_at_half_of_it_but_not_without_a_connection():

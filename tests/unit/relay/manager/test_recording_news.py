@@ -158,6 +158,20 @@ def test_a_loss_that_was_not_told_before_a_crash_is_told_after_it():
     assert [one["seconds"] for one in owner.wait(300)] == [20]
 
 
+@pytest.mark.parametrize("has_restart", [False, True])
+def test_an_outage_of_series_that_take_turns_is_one_notice(monkeypatch, has_restart):
+    monkeypatch.setattr("relay.manager.engine.reconciler._TAILS_MIN", 1)
+    owner = Owner()
+    owner.wait(300)
+    owner.lose(BTC, 20)
+    owner.lose(ETH, 20)
+    told = owner.wait(130)
+    if has_restart:
+        owner.restart()
+    told += owner.wait(600)
+    assert [(one["feeds"], one["total_seconds"]) for one in told] == [(2, 40)]
+
+
 def test_a_hole_is_told_only_when_no_source_is_left():
     owner = Owner()
     owner.wait(300)

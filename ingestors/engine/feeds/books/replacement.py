@@ -10,7 +10,7 @@ from ingestors.engine.feeds.values import BookChange
 from relay.protocol.books.journal import BookJournal
 from relay.protocol.deadlines import REPLACED_NS
 
-__all__ = ["SuccessorMessages", "Trailed"]
+__all__ = ["ReplacementMessages", "Trailed"]
 
 
 class Trailed(NamedTuple):
@@ -25,7 +25,7 @@ class Trailed(NamedTuple):
     book: tuple[BookChange, ...] = ()
 
 
-class SuccessorMessages:
+class ReplacementMessages:
     """The messages of a second connection that cannot be applied yet.
 
     With snapshots by REST, both connections share one sequence, and deltas that are ahead wait for the book. Otherwise
