@@ -13,8 +13,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from ingestors.engine.feeds.books.buffer import DeltaBuffer
-from ingestors.engine.feeds.books.schedule import SNAPSHOT_NS, BookAction, SnapshotSchedule
 from ingestors.engine.feeds.books.replacement import ReplacementMessages
+from ingestors.engine.feeds.books.schedule import SNAPSHOT_NS, BookAction, SnapshotSchedule
 from ingestors.engine.feeds.clock_steps import ForwardSteps
 from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.values import BookChange

@@ -1,7 +1,7 @@
 """The stages of feeds, each by itself."""
 
-from ingestors.engine.feeds.books.schedule import BookAction, SnapshotSchedule
 from ingestors.engine.feeds.books.replacement import ReplacementMessages
+from ingestors.engine.feeds.books.schedule import BookAction, SnapshotSchedule
 from ingestors.engine.feeds.joining import TradeJoiner
 from ingestors.engine.feeds.lag import FeedLag
 from ingestors.engine.feeds.messages.doubt import StateDoubt
