@@ -73,13 +73,13 @@ def test_two_ingestors_with_the_same_feeds_store_each_row_once(is_log_away):
         world.ingestors[0].link.loss = 1
         world.log.is_away = is_log_away
         world.scheduler.run(MINUTE)
-        assert len(world.ingestors[1].live._feeds) == len(world.recorded_feeds())
-        assert world.ingestors[0].live._feeds
+        assert len(world.ingestors[1].live._attempts) == len(world.recorded_feeds())
+        assert world.ingestors[0].live._attempts
         world.ingestors[0].link.loss = 0
         world.log.is_away = False
         until_ns = world.scheduler.now
         world.scheduler.run(MINUTE)
-        assert not world.ingestors[0].live._feeds
+        assert not world.ingestors[0].live._attempts
         assert [*world.scheduler.errors, *checks.safety(world), *checks.progress(world, since_ns, until_ns)] == []
         for feed in world.recorded_feeds():
             # The moment at which one run follows the other is not proved.
