@@ -115,7 +115,14 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
         opened.callback(_stop_together, queries)
         opened.callback(lambda: state.update(ready=False))
         stored = StoredOffsets(settings, names, log, lambda: all(one.has_run or one.is_blocked for one in queries))
-        keeper = LogKeeper(log, topics, stored, checkpoint_folder=settings.checkpoint_folder, counters=counters)
+        keeper = LogKeeper(
+            log,
+            topics,
+            stored,
+            checkpoint_folder=settings.checkpoint_folder,
+            counters=counters,
+            specs=settings.topics(),
+        )
         opened.callback(keeper.close)
         keeper.start()
         warners = [one.warnings for one in (keeper, maintenance) if one is not None]

@@ -13,13 +13,13 @@ from pathlib import Path
 
 from ingestors.raw.streams import RawBlock
 from relay.files.raw.blocks import FILE_NS_MAX, RawFile, file_name, packed, raw_files
+from relay.observability.disk import RAW_FOLDER, read_budget
+from relay.observability.room import floor_bytes
 
 __all__ = ["RawBounds", "RawFolder"]
 
 _FILES_MIN = 32
 """Space is freed a file at a time, so a file is closed once it exceeds the size limit divided by this."""
-_RESERVE_SHARE = 0.1
-_RESERVE_BYTES_MAX = 10 * 2**30
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +69,7 @@ class RawFolder:
             if len(data) > self._room_bytes:
                 self.sweep(now_ns, wanted_bytes=len(data))
             if len(data) > self._room_bytes:
-                raise OSError("the disk is nearly full, or ingestor.raw_disk_percent leaves no room")
+                raise OSError("the disk is nearly full, or its budget or ingestor.raw_disk_percent leaves no room")
             file = self._file or self._open(now_ns)
             if file.write(data) != len(data):
                 raise OSError("the disk is full")
@@ -88,11 +88,10 @@ class RawFolder:
         """
         self._path.mkdir(parents=True, exist_ok=True)
         disk = shutil.disk_usage(self._path)
-        self._bytes_max = int(disk.total * self._bounds.disk_share)
+        self._bytes_max = self._within_budget(int(disk.total * self._bounds.disk_share))
         files = self._files(now_ns)
         self.size_bytes = sum(found.st_size for found in files.values())
-        reserve_bytes = min(int(disk.total * _RESERVE_SHARE), _RESERVE_BYTES_MAX)
-        room_bytes = min(self._bytes_max - self.size_bytes, disk.free - reserve_bytes)
+        room_bytes = min(self._bytes_max - self.size_bytes, disk.free - floor_bytes(disk.total))
         for path, found in files.items():
             if room_bytes < wanted_bytes or found.st_mtime_ns < now_ns - self._bounds.age_ns:
                 path.unlink(missing_ok=True)
@@ -113,6 +112,15 @@ class RawFolder:
         self._file = None
         self._written_bytes = 0
         self._markets = {}
+
+    def _within_budget(self, size_bytes: int) -> int:
+        """Only the folder that ``relay up`` measures has a share of its budget."""
+        if not self._path.match(str(RAW_FOLDER)):
+            return size_bytes
+        budget = read_budget(self._path.parent.parent)
+        if budget is None or budget.raw_bytes_max is None:
+            return size_bytes
+        return min(size_bytes, budget.raw_bytes_max)
 
     def _open(self, now_ns: int) -> FileIO:
         place = 0 if self._own is None else self._own.place + 1

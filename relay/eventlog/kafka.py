@@ -178,12 +178,35 @@ class KafkaEventLog:
             expired = dict(enumerate(self.end_offsets(topic)))
             expired.update(self.offsets_at(topic, now_ns - keep_ms * 1_000_000))
             starts = self.start_offsets(topic)
-            if all(offset <= starts[partition] for partition, offset in expired.items()):
-                return 0
-            limits = {partition: min(offset, expired.get(partition, 0)) for partition, offset in stored().items()}
-            due = [TopicPartition(topic, p, limit) for p, limit in limits.items() if limit > starts[p]]
+        except KafkaException as error:
+            raise _unavailable(f"deleting old records of {topic}", error) from error
+        if all(offset <= starts[partition] for partition, offset in expired.items()):
+            return 0
+        limits = {partition: min(offset, expired.get(partition, 0)) for partition, offset in stored().items()}
+        return self.delete_before(topic, limits)
+
+    def retention_ms(self, topic: str) -> int:
+        """Return how long a topic keeps its stored records; -1 is forever.
+
+        Raises:
+            RetryableError: the log refuses, or does not answer.
+        """
+        try:
+            return wanted_ms(read_retention(self._admin_client(), [topic], timeout_s=_ADMIN_TIMEOUT_S)[topic])
+        except KafkaException as error:
+            raise _unavailable(f"reading the retention of {topic}", error) from error
+
+    def delete_before(self, topic: str, offsets: Mapping[int, int]) -> int:
+        """Delete the records before an offset of each partition; return how many.
+
+        Raises:
+            RetryableError: the log refuses, or does not answer.
+        """
+        starts = self.start_offsets(topic)
+        due = [TopicPartition(topic, p, offset) for p, offset in offsets.items() if offset > starts[p]]
+        try:
             if due:
-                for done in admin.delete_records(due, request_timeout=_ADMIN_TIMEOUT_S).values():
+                for done in self._admin_client().delete_records(due, request_timeout=_ADMIN_TIMEOUT_S).values():
                     done.result()
         except KafkaException as error:
             raise _unavailable(f"deleting old records of {topic}", error) from error

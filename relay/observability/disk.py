@@ -5,17 +5,36 @@ from __future__ import annotations
 import json
 import os
 import shutil
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass, fields
 from pathlib import Path
+from typing import NamedTuple
 
 from rich.filesize import decimal
 
-from relay.observability.room import Need
+from relay.observability.budget import Budget
+from relay.observability.room import Need, write_padded
 
-__all__ = ["MAKE_ROOM", "SAMPLE_EVERY_S", "DiskState", "disk_state", "folder_sizes", "note_free_space"]
+__all__ = [
+    "LOG_FOLDERS",
+    "MAKE_ROOM",
+    "RAW_FOLDER",
+    "SAMPLE_EVERY_S",
+    "DiskState",
+    "disk_state",
+    "folder_growth",
+    "folder_sizes",
+    "note_free_space",
+    "occupied_bytes",
+    "read_budget",
+    "remove_budget",
+    "write_budget",
+]
 
+LOG_FOLDERS = {"kafka": "kafka", "embedded": "eventlog"}
+"""The subfolder of each kind of event log."""
+RAW_FOLDER = Path("ingestor", "raw")
 MAKE_ROOM = (
     "remove other files from it, enlarge it, lower topic_retention_hours, or run `relay data delete` "
     "(docs/operations.md#a-full-disk)"
@@ -26,24 +45,50 @@ _WINDOW_S = 7 * _DAY_S
 """Long enough to even out compaction and the log's retention, which free space in steps."""
 _WARN_DAYS = 14
 _WARN_SHARE = 0.1
+_BUDGET_FILE = Path("run", "budget.json")
+_BUDGET_BYTES = 1_024
+
+
+class _Sample(NamedTuple):
+    at_s: float
+    room_bytes: float
+    sizes: dict[str, int]
 
 
 @dataclass(frozen=True, slots=True)
 class DiskState:
-    """The disk of a data folder. Growth counts whatever fills it, and is None before an hour has been observed."""
+    """The disk of a data folder.
+
+    Growth counts whatever fills it, except what the budget would delete again. It is None before an hour has been
+    observed. Only a running ``relay up`` has a budget.
+    """
 
     free_bytes: int
     total_bytes: int
     growth_bytes_per_day: int | None
     days_left: float | None
+    budget: Budget | None = None
 
     @classmethod
-    def of(cls, free_bytes: int, total_bytes: int, samples: Sequence[Sequence[float]], now_s: float) -> DiskState:
-        """Estimate the growth from pairs of a time and the free bytes, oldest first."""
+    def of(
+        cls,
+        free_bytes: int,
+        total_bytes: int,
+        samples: Sequence[Sequence[float]],
+        now_s: float,
+        budget: Budget | None = None,
+    ) -> DiskState:
+        """Estimate the growth from pairs of a time and :attr:`room_bytes`, oldest first."""
         if not samples or now_s - samples[0][0] < SAMPLE_EVERY_S:
-            return cls(free_bytes, total_bytes, None, None)
-        growth = round((samples[0][1] - free_bytes) * _DAY_S / (now_s - samples[0][0]))
-        return cls(free_bytes, total_bytes, growth, free_bytes / growth if growth > 0 else None)
+            return cls(free_bytes, total_bytes, None, None, budget)
+        room_bytes = _room_bytes(free_bytes, budget)
+        growth = round((samples[0][1] - room_bytes) * _DAY_S / (now_s - samples[0][0]))
+        return cls(free_bytes, total_bytes, growth, room_bytes / growth if growth > 0 else None, budget)
+
+    @property
+    def room_bytes(self) -> int:
+        """What the tables can still take: the free space, and what would give way."""
+        return _room_bytes(self.free_bytes, self.budget)
 
     @property
     def is_full(self) -> bool:
@@ -56,10 +101,12 @@ class DiskState:
         if self.is_full:
             needed = decimal(Need.FEEDS.bytes_on(self.total_bytes))
             return f"the disk is full ({self}), so nothing new is stored until {needed} are free; {MAKE_ROOM}"
+        if self.budget is not None and self.budget.warning:
+            return f"{self.budget.warning} (disk: {self})"
         is_filling = self.days_left is not None and self.days_left < _WARN_DAYS
-        if not is_filling and self.free_bytes >= _WARN_SHARE * self.total_bytes:
+        if not is_filling and self.room_bytes >= _WARN_SHARE * self.total_bytes:
             return ""
-        return f"the disk is filling up ({self}); enlarge it, lower topic_retention_hours, or record less"
+        return f"the disk is filling up ({self}); enlarge it, set keep_days, or record less"
 
     def __str__(self) -> str:
         text = f"{decimal(self.free_bytes)} of {decimal(self.total_bytes)} free"
@@ -73,40 +120,84 @@ class DiskState:
 def disk_state(folder: Path, now_s: float) -> DiskState:
     """Return the state of a data folder's disk."""
     usage = shutil.disk_usage(folder)
-    return DiskState.of(usage.free, usage.total, _samples(folder, now_s), now_s)
+    samples = [(one.at_s, one.room_bytes) for one in _samples(folder, now_s)]
+    return DiskState.of(usage.free, usage.total, samples, now_s, read_budget(folder))
 
 
-def note_free_space(folder: Path, now_s: float) -> None:
-    """Add a sample. On a full disk there is none."""
+def note_free_space(folder: Path, now_s: float, sizes: Mapping[str, int]) -> None:
+    """Add a sample, with the sizes of the subfolders. On a full disk there is none."""
     with suppress(OSError):
-        samples = [*_samples(folder, now_s), (now_s, shutil.disk_usage(folder).free)]
+        room_bytes = _room_bytes(shutil.disk_usage(folder).free, read_budget(folder))
+        # A sample without sizes is of a release that had no budget, and counted the room differently.
+        earlier = [one for one in _samples(folder, now_s) if one.sizes]
         unfinished = _path(folder).with_suffix(".new")
-        unfinished.write_text(json.dumps(samples))
+        unfinished.write_text(json.dumps([*earlier, _Sample(now_s, room_bytes, dict(sizes))]))
         unfinished.replace(_path(folder))
+
+
+def read_budget(folder: Path) -> Budget | None:
+    """Return the budget that a data folder's supervisor has published; None if there is none."""
+    try:
+        found = json.loads((folder / _BUDGET_FILE).read_text())
+        # After `relay restart` the supervisor can be of another release than the parts.
+        return Budget(**{field.name: found[field.name] for field in fields(Budget)})
+    except (OSError, ValueError, KeyError, TypeError):
+        return None
+
+
+def write_budget(folder: Path, budget: Budget) -> None:
+    """Publish a budget, also on a full disk, where it matters most.
+
+    Raises:
+        OSError: the disk is broken, or has been full since the start.
+    """
+    write_padded(folder / _BUDGET_FILE, json.dumps(asdict(budget)), _BUDGET_BYTES)
+
+
+def remove_budget(folder: Path) -> None:
+    """Withdraw a budget that nobody keeps current any more."""
+    with suppress(OSError):
+        (folder / _BUDGET_FILE).unlink()
 
 
 def folder_sizes(folder: Path) -> dict[str, int]:
     """Return the bytes that each subfolder occupies, largest first."""
-    sizes = {path.name: _occupied(path) for path in folder.iterdir() if path.is_dir()}
+    sizes = {path.name: occupied_bytes(path) for path in folder.iterdir() if path.is_dir()}
     return dict(sorted(sizes.items(), key=lambda item: -item[1]))
 
 
-def _occupied(folder: Path) -> int:
+def folder_growth(folder: Path, sizes: Mapping[str, int], now_s: float) -> dict[str, int]:
+    """Return the bytes a day by which the subfolders have grown to ``sizes``; empty before an hour is observed."""
+    oldest = next((one for one in _samples(folder, now_s) if one.sizes), None)
+    if oldest is None or now_s - oldest.at_s < SAMPLE_EVERY_S:
+        return {}
+    days = (now_s - oldest.at_s) / _DAY_S
+    return {name: round((size - oldest.sizes.get(name, 0)) / days) for name, size in sizes.items()}
+
+
+def occupied_bytes(folder: Path) -> int:
+    """Return the bytes of all files below a folder; 0 if it does not exist."""
     total = 0
-    for parent, _, names in os.walk(folder):
-        for name in names:
-            # Files come and go meanwhile. Blocks are counted, because Kafka's index files are sparse.
+    # Files come and go meanwhile. Blocks are counted, because Kafka's index files are sparse.
+    with suppress(OSError), os.scandir(folder) as entries:
+        for entry in entries:
             with suppress(OSError):
-                total += Path(parent, name).lstat().st_blocks * 512
+                is_folder = entry.is_dir(follow_symlinks=False)
+                total += occupied_bytes(Path(entry)) if is_folder else entry.stat(follow_symlinks=False).st_blocks * 512
     return total
 
 
-def _samples(folder: Path, now_s: float) -> list[tuple[float, float]]:
+def _room_bytes(free_bytes: int, budget: Budget | None) -> int:
+    return free_bytes + (0 if budget is None else budget.yielding_bytes)
+
+
+def _samples(folder: Path, now_s: float) -> list[_Sample]:
     try:
-        pairs = [(float(at_s), float(free)) for at_s, free in json.loads(_path(folder).read_text())]
+        rows = json.loads(_path(folder).read_text())
+        samples = [_Sample(float(at_s), float(room), dict(*sizes)) for at_s, room, *sizes in rows]
     except (OSError, ValueError, TypeError):
         return []
-    return [pair for pair in pairs if 0 <= now_s - pair[0] <= _WINDOW_S]
+    return [one for one in samples if 0 <= now_s - one.at_s <= _WINDOW_S]
 
 
 def _path(folder: Path) -> Path:

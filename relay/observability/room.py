@@ -29,11 +29,13 @@ __all__ = [
     "RESERVE_FILE",
     "Need",
     "RoomWatch",
+    "floor_bytes",
     "give_up_reserve",
     "has_room",
     "keep_reserve",
     "lack_of_room",
     "remove_reserve",
+    "write_padded",
 ]
 
 FREE_BY_HAND = "remove other files from that disk first (docs/operations.md#a-full-disk)"
@@ -43,6 +45,8 @@ _STEP_INODES_MAX = 256
 _RESERVE_STEPS = 4
 RESERVE_FILE = "reserve"
 _LOOK_EVERY_S = 0.05
+_FLOOR_SHARE = 0.1
+_FLOOR_BYTES_MAX = 10 * 2**30
 
 
 class Need(IntEnum):
@@ -92,6 +96,31 @@ def lack_of_room(folder: Path, need: Need) -> str:
     if free_inodes < needed_inodes:
         return f"expected room for {needed_inodes:,} more files on the disk of {folder}, found {free_inodes:,} inodes"
     return ""
+
+
+def floor_bytes(total_bytes: int) -> int:
+    """Return the free bytes below which raw messages and stored log records give way."""
+    return max(min(int(total_bytes * _FLOOR_SHARE), _FLOOR_BYTES_MAX), Need.NEW_RESERVE.bytes_on(total_bytes))
+
+
+def write_padded(path: Path, text: str, size_bytes: int) -> None:
+    """Replace a file by a text that is padded to a size, so that a full disk has the blocks for every later one.
+
+    Raises:
+        OSError: the disk is broken, or has been full since the first try.
+    """
+    text = text.ljust(size_bytes)
+    draft = path.with_suffix(".draft")
+    try:
+        draft.write_text(text)
+        draft.replace(path)
+    except OSError:
+        draft.unlink(missing_ok=True)
+        if not path.exists():
+            raise
+        with path.open("r+") as file:
+            file.write(text)
+            file.truncate()
 
 
 def keep_reserve(folder: Path) -> None:

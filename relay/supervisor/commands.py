@@ -18,7 +18,6 @@ from urllib.parse import urlencode
 import click
 import psutil
 from rich.console import Console
-from rich.filesize import decimal
 from rich.markup import escape
 
 from relay.access.folder import KeysFolder
@@ -28,7 +27,7 @@ from relay.errors import RelayError, RetryableError, SettingsError
 from relay.files.captures import captured_tickers, is_capture
 from relay.files.options import ReadOptions, read_options
 from relay.observability.console import table_console
-from relay.observability.disk import disk_state, folder_sizes
+from relay.observability.disk import disk_state, folder_growth, folder_sizes
 from relay.protocol.periods import align_down_ns
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.times import format_ns, parse_iso_ns
@@ -41,7 +40,7 @@ from relay.supervisor.replan import NEEDS_A_STOP
 from relay.supervisor.restart_requests import ask_for_restart
 from relay.supervisor.service import unit_text, variables_notice
 from relay.supervisor.settings import UpSettings, unread_tables_notice
-from relay.supervisor.status_page import describe_parts, is_working, tables_of, verdict
+from relay.supervisor.status_page import describe_parts, disk_lines, is_working, tables_of, verdict
 from relay.supervisor.supervise import Supervisor
 
 __all__ = ["down", "restart", "service", "status", "up"]
@@ -233,8 +232,10 @@ def status(*, config: Path | None, shows_all: bool, as_json: bool, **overrides: 
     parts = [] if state is None else describe_parts(state.get("parts", []), status_token(settings))
     disk = None if state is None else disk_state(folder, time.time())
     sizes = {} if state is None else folder_sizes(folder)
+    growth = folder_growth(folder, sizes, time.time())
     if as_json:
-        usage = {} if disk is None else {"disk": asdict(disk) | {"folders": sizes, "warning": disk.warning}}
+        measured = {"folders": sizes, "folders_bytes_per_day": growth}
+        usage = {} if disk is None else {"disk": asdict(disk) | measured | {"warning": disk.warning}}
         click.echo(json.dumps({"running": state is not None, "data_folder": str(folder), "parts": parts, **usage}))
     elif disk is None:
         click.echo(f"not ok: {_not_running(folder, overrides['data_folder'], config)}")
@@ -245,8 +246,7 @@ def status(*, config: Path | None, shows_all: bool, as_json: bool, **overrides: 
             click.echo(f"warning: {warning}")
         for table in tables_of(parts, shows_all=shows_all):
             table_console().print(table)
-        largest = ", ".join(f"{name} {decimal(size)}" for name, size in list(sizes.items())[:3])
-        click.echo(f"data: {decimal(sum(sizes.values()))} in {folder} ({largest}); disk: {disk}")
+        click.echo("\n".join(disk_lines(folder, disk, sizes, growth)))
     is_storing = disk is not None and not disk.is_full
     raise SystemExit(0 if is_storing and parts and all(map(is_working, parts)) else 1)
 

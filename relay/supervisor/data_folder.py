@@ -5,6 +5,7 @@
     run/lock         held (flock, exclusive) while a supervisor runs; text: its pid and when it started; empty after a
                      clean stop
     run/state.json   the parts, as the holder knows them
+    run/budget.json  what raw messages and the log may take; see relay.observability.budget
     reserve          disk space for the commands that make room; see relay.observability.room
 """
 
@@ -22,7 +23,8 @@ import psutil
 
 from relay.access.locks import lock_file
 from relay.errors import SettingsError
-from relay.observability.room import remove_reserve
+from relay.observability.disk import remove_budget
+from relay.observability.room import remove_reserve, write_padded
 
 __all__ = [
     "RESTART_LEVEL",
@@ -46,7 +48,6 @@ _LOCK_S = 1.0
 """Readers hold the lock for an instant, shared; a start tries as long as that can take."""
 _SAME_START_S = 2
 _STATE_BYTES = 16_384
-"""The state is padded to this size, so that a full disk has the blocks for every later one."""
 _UNSAFE = '#?%,\\*[]{}"'
 """Characters that are special in a URL, a path list, a properties file or a pattern in which the path is used."""
 
@@ -101,6 +102,7 @@ class DataFolder:
         self._lock.write(f"{os.getpid()} {_started_s(os.getpid())}")
         self._lock.flush()
         (self.path / STATE_FILE).unlink(missing_ok=True)
+        remove_budget(self.path)
 
     def write_state(self, parts: Sequence[Mapping[str, Any]]) -> None:
         """Replace the state file.
@@ -109,22 +111,12 @@ class DataFolder:
             OSError: the disk is broken, or has been full since the start.
         """
         state = {"pid": os.getpid(), "restart_level": RESTART_LEVEL, "parts": parts}
-        text = json.dumps(state, indent=1).ljust(_STATE_BYTES)
-        draft = (self.path / STATE_FILE).with_suffix(".draft")
-        try:
-            draft.write_text(text)
-            draft.replace(self.path / STATE_FILE)
-        except OSError:
-            draft.unlink(missing_ok=True)
-            if not (self.path / STATE_FILE).exists():
-                raise
-            with (self.path / STATE_FILE).open("r+") as file:
-                file.write(text)
-                file.truncate()
+        write_padded(self.path / STATE_FILE, json.dumps(state, indent=1), _STATE_BYTES)
 
     def release(self, killed: Sequence[str] = ()) -> None:
         """Unlock the folder, mark the stop as clean, and record which parts had to be killed."""
         remove_reserve(self.path)
+        remove_budget(self.path)
         with suppress(OSError):
             (self.path / _KILLED_FILE).write_text(" ".join(killed))
         with suppress(OSError):

@@ -7,25 +7,26 @@ from pathlib import Path
 
 from relay.errors import SettingsError
 from relay.logserver.cli import require_accelerator
+from relay.observability.disk import LOG_FOLDERS
 from relay.supervisor.settings import UpSettings
 
 __all__ = ["LOG_PARTS", "choose_event_log", "log_folder", "segment_bytes"]
 
-_FOLDERS = {"kafka": "kafka", "embedded": "eventlog"}
-LOG_PARTS = tuple(_FOLDERS.values())
+LOG_PARTS = tuple(LOG_FOLDERS.values())
 """The names of the parts that are log servers, and of their folders."""
 _SEGMENTS_A_DISK = 512
 
 
 def log_folder(settings: UpSettings) -> Path:
     """Return the folder of the event log."""
-    return settings.data_folder.resolve() / _FOLDERS[settings.event_log or "kafka"]
+    return settings.data_folder.resolve() / LOG_FOLDERS[settings.event_log or "kafka"]
 
 
-def segment_bytes(folder: Path) -> int:
-    """Return the size of the log's segments. Retention frees whole ones, so a small disk gets small ones."""
+def segment_bytes(folder: Path, budget_bytes: int | None) -> int:
+    """Return the size of the log's segments. Only whole ones are freed, so a small disk or budget gets small ones."""
     existing = next(place for place in (folder, *folder.parents) if place.exists())
-    return min(max(shutil.disk_usage(existing).total // _SEGMENTS_A_DISK, 2 * 2**20), 128 * 2**20)
+    disk_bytes = shutil.disk_usage(existing).total
+    return min(max(min(disk_bytes, budget_bytes or disk_bytes) // _SEGMENTS_A_DISK, 2**20), 128 * 2**20)
 
 
 def choose_event_log(settings: UpSettings) -> str:
@@ -35,7 +36,7 @@ def choose_event_log(settings: UpSettings) -> str:
         SettingsError: the folder holds the other log, or the embedded one is not installed.
     """
     data = settings.data_folder.resolve()
-    present = [name for name, folder in _FOLDERS.items() if (data / folder).is_dir()]
+    present = [name for name, folder in LOG_FOLDERS.items() if (data / folder).is_dir()]
     current = present[0] if present else None
     chosen = settings.event_log or current or "kafka"
     if chosen == "embedded":
@@ -43,7 +44,7 @@ def choose_event_log(settings: UpSettings) -> str:
     if current is not None and current != chosen:
         raise SettingsError(
             f"{data} uses the event log {current}, not {chosen}. To switch, run with {current} until `relay status` "
-            f"shows no lag, stop, move {data / _FOLDERS[current]} away, and start with --event-log {chosen}. "
+            f"shows no lag, stop, move {data / LOG_FOLDERS[current]} away, and start with --event-log {chosen}. "
             "The tables stay; records that are only in the old log do not. Or choose another --data folder"
         )
     return chosen

@@ -120,11 +120,12 @@ class KafkaServer:
         """Address for clients."""
         return f"{self.host}:{self.port}"
 
-    def prepare(self, logins: Mapping[str, str] | None = None) -> None:
+    def prepare(self, logins: Mapping[str, str] | None = None, *, budget_bytes: int | None = None) -> None:
         """Write the settings and format the storage; a formatted one is left as it is.
 
         Args:
             logins: hex passwords by user, the broker's own first; with them, both ports demand SASL.
+            budget_bytes: of the data folder, if the user has set one.
 
         Raises:
             StorageError: the storage cannot be formatted; includes Kafka's output.
@@ -136,7 +137,7 @@ class KafkaServer:
                 host=self.host,
                 port=self.port,
                 controller_port=self.controller_port,
-                segment_bytes=segment_bytes(self.folder),
+                segment_bytes=segment_bytes(self.folder, budget_bytes),
                 data=property_text(str(self.folder / "data")),
             )
             + (_sasl_properties(logins) if logins else ""),

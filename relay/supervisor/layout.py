@@ -51,7 +51,7 @@ def prepared_kafka(settings: UpSettings, report: Callable[[str], None]) -> Kafka
     jars = ensure_jars("kafka", java, report=report)
     folder = settings.data_folder.resolve() / "kafka"
     kafka = KafkaServer(java, jars, folder, settings.ports.kafka, settings.ports.kafka_controller, settings.host)
-    kafka.prepare(log_logins(open_keys(settings)))
+    kafka.prepare(log_logins(open_keys(settings)), budget_bytes=settings.disk_budget_bytes())
     return kafka
 
 

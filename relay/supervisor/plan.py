@@ -198,7 +198,7 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
             "port": ports.kafka,
             "auto_create_topics": False,
             # Retention removes whole segments.
-            "topic_defaults": {"segment.bytes": str(segment_bytes(data))},
+            "topic_defaults": {"segment.bytes": str(segment_bytes(data, settings.disk_budget_bytes()))},
             "status_address": host,
             "status_port": ports.eventlog_status,
         }

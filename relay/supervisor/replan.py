@@ -79,7 +79,8 @@ def replan(request: dict[str, Any], *, parent_pid: int) -> dict[str, Any]:
     kept = {name: request["ports"][name] for name in OPTIONAL_PORTS}
     settings = settings.model_copy(update={"ports": settings.ports.model_copy(update=kept)})
     layout = lay_out(settings, lambda _: None, parent_pid=parent_pid, running=request["running"])
-    return {"layout": asdict(layout), "settings": settings.model_dump(include={"ready_seconds", "stop_seconds"})}
+    own = settings.model_dump(include={"ready_seconds", "stop_seconds", "disk_budget_gigabytes"})
+    return {"layout": asdict(layout), "settings": own}
 
 
 if __name__ == "__main__":

@@ -89,6 +89,13 @@ class UpSettings(ApplicationSettings):
     )
     recordings: tuple[RecordingSetting, ...] = Field((), description="standing recordings, as for the manager")
     keep_days: RetentionDays = Field({}, description="by data kind, such as tick or ohlc: delete rows older than this")
+    disk_budget_gigabytes: float | None = Field(
+        None,
+        ge=0.1,
+        le=1_000_000,
+        description="size of the data folder, for which raw messages and stored log records give way; "
+        "unset: what the disk has room for",
+    )
     managers: int = Field(
         1, ge=1, le=7, description="run a cluster of managers, on ports from ports.manager_cluster up"
     )
@@ -106,6 +113,10 @@ class UpSettings(ApplicationSettings):
     def keys_path(self) -> Path:
         """Return where the keys are, or would be."""
         return Path(self.keys_folder or os.environ.get("RELAY_KEYS") or self.data_folder / "keys").resolve()
+
+    def disk_budget_bytes(self) -> int | None:
+        """Return the disk budget that the user has set."""
+        return None if self.disk_budget_gigabytes is None else round(self.disk_budget_gigabytes * 10**9)
 
     def tables(self) -> TableSettings:
         """Return where the tables are."""

@@ -6,17 +6,21 @@ import urllib.error
 from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from http import HTTPStatus
+from pathlib import Path
 from typing import Any
 
 import psutil
+from rich.filesize import decimal
 from rich.markup import escape
 from rich.table import Table
 
+from relay.observability.disk import LOG_FOLDERS, DiskState
 from relay.supervisor.children import get_json
 
 __all__ = [
     "describe_part",
     "describe_parts",
+    "disk_lines",
     "is_working",
     "query_errors",
     "tables_of",
@@ -28,6 +32,12 @@ _STATUS_FIELDS = ("queries", "tickers", "cluster", "warnings", "failing_recordin
 _NO_STATUS_PAGE = (403, 404)
 """The simulation and the web server have none. Behind a proxy, the web server refuses all but its health check."""
 _SECONDS_SHOWN_MAX = 120
+_FOLDERS_SHOWN = 4
+_CONTENTS = {
+    "lake": "tables",
+    "ingestor": "raw messages and spills",
+    **dict.fromkeys(LOG_FOLDERS.values(), "event log"),
+}
 _ANSWER_WAIT_S = 15
 """A healthy part can take seconds to answer on a busy machine."""
 
@@ -175,6 +185,21 @@ def _recordings_table(parts: Iterable[Mapping[str, Any]]) -> Table | None:
             reason = "".join(character if character.isprintable() else " " for character in one["reason"])
             table.add_row(f"[red]{escape(one['name'])}[/red]", escape(feed), one["since"], escape(reason))
     return table if table.row_count else None
+
+
+def disk_lines(folder: Path, disk: DiskState, sizes: Mapping[str, int], growth: Mapping[str, int]) -> list[str]:
+    """Return the folder's size and budget, then the size and the daily growth of its largest subfolders."""
+    budget = ""
+    if disk.budget is not None:
+        origin = "" if disk.budget.is_set else ", by the free space"
+        budget = f" (budget {decimal(disk.budget.limit_bytes)}{origin})"
+    lines = [f"data: {decimal(sum(sizes.values()))} in {folder}{budget}; disk: {disk}"]
+    for name, size_bytes in list(sizes.items())[:_FOLDERS_SHOWN]:
+        change = ""
+        if name in growth:
+            change = f"{'-' if growth[name] < 0 else '+'}{decimal(abs(growth[name]))} a day"
+        lines.append(f"  {name:12} {decimal(size_bytes):>9}  {change:>16}  {_CONTENTS.get(name, '')}".rstrip())
+    return lines
 
 
 def is_working(part: Mapping[str, Any]) -> bool:

@@ -14,10 +14,11 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from relay.errors import RelayError, RetryableError, SettingsError
-from relay.observability.disk import MAKE_ROOM, SAMPLE_EVERY_S, disk_state, note_free_space
+from relay.observability.disk import MAKE_ROOM
 from relay.observability.room import FREE_BY_HAND, Need, give_up_reserve, keep_reserve, lack_of_room
 from relay.protocol.codes import ErrorCode
 from relay.supervisor.backup import remove_pins
+from relay.supervisor.budget_keeper import BudgetKeeper
 from relay.supervisor.children import Child, check_can_start, how_ended, is_ready, stop_all
 from relay.supervisor.class_archive import remove_old_archives
 from relay.supervisor.data_folder import RESTART_LEVEL, DataFolder, check_data_folder
@@ -45,6 +46,7 @@ __all__ = ["Supervisor"]
 Reporter = Callable[[str], None]
 _LEFTOVERS_S = 15.0
 """Parts notice that their supervisor was killed, and end within this time."""
+_WARN_EVERY_S = 86_400
 _STEADY_ROOM_S = 2.0
 """Room that has just appeared may be taken again by whatever has filled the disk."""
 
@@ -92,6 +94,7 @@ class Supervisor:
         self._children: list[Child] = []
         self._archiving: Child | None = None
         self._archive = ""
+        self._budget = BudgetKeeper(self._folder, lambda: (self._settings, self._environment))
         self.config_file = config_file_of(settings)
         self.web_url = ""
 
@@ -145,6 +148,7 @@ class Supervisor:
         """
         self._is_state_due = True
         self._watch_disk()
+        self._budget.start()
         self.poll()
         watches = {child: StartWatch(self._settings.ready_seconds, time.monotonic()) for child in self._children}
         jobs_due_s = time.monotonic() + self._settings.ready_seconds
@@ -251,20 +255,16 @@ class Supervisor:
 
     def stay(self) -> None:
         """Supervise the parts until :meth:`request_stop`."""
-        sampled_s = warned_s = float("-inf")
+        warned_s = float("-inf")
         while not self._stopping.wait(0.25 if self._restart is None else 0.05):
             self._continue_restart()
             self.poll()
             self._watch_disk()
             for child in self._children:
                 child.rotate_log()
-            if (now_s := time.monotonic()) - sampled_s >= SAMPLE_EVERY_S:
-                sampled_s = now_s
-                note_free_space(self._folder, time.time())
-                with suppress(OSError):
-                    if now_s - warned_s >= 86_400 and (warning := disk_state(self._folder, time.time()).warning):
-                        warned_s = now_s
-                        self._report(f"warning: {warning}")
+            if (warning := self._budget.warning) and time.monotonic() - warned_s >= _WARN_EVERY_S:
+                warned_s = time.monotonic()
+                self._report(f"warning: {warning}")
 
     def _continue_restart(self) -> None:
         if self._restart is None and (request := next_request(self._folder)) is not None:
@@ -366,6 +366,7 @@ class Supervisor:
         killed = stop_all(self._children, within_s=self._settings.stop_seconds)
         if killed:
             self._report(f"had to kill {', '.join(killed)}")
+        self._budget.close()
         self._data.release(killed)
 
     def _port_holder(self, port: int, *, until_s: float) -> str:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
+from pathlib import Path
 from typing import NamedTuple
 
 from pyiceberg.manifest import ManifestFile
@@ -19,6 +21,8 @@ __all__ = ["DeadFiles"]
 
 _GRACE = timedelta(minutes=4)
 """For reads that began just before the expiry. It is shorter than the default time between two expiries."""
+_WRONG_CLOCK = timedelta(days=1)
+"""Files that are due only after this long were noted by a clock that was ahead."""
 
 
 class _Dead(NamedTuple):
@@ -29,10 +33,16 @@ class _Dead(NamedTuple):
 
 
 class DeadFiles:
-    """The dead files of one table. Those forgotten at a restart are left to :mod:`relay.tables.orphans`."""
+    """The dead files of one table.
 
-    def __init__(self) -> None:
-        self._waiting: list[_Dead] = []
+    Args:
+        journal: a file that carries them over a restart. Those that are forgotten are left to
+            :mod:`relay.tables.orphans`, which must wait for days.
+    """
+
+    def __init__(self, journal: Path | None = None) -> None:
+        self._journal = journal
+        self._waiting = [] if journal is None else _read(journal)
         self._lists: dict[str, list[ManifestFile]] = {}
         self._data_files: dict[str, list[str]] = {}
 
@@ -47,13 +57,11 @@ class DeadFiles:
         named = self._named(table, table.metadata.snapshots, shared)
         self._lists = {path: found for path, found in self._lists.items() if plain_path(path) in named}
         self._data_files = {path: files for path, files in self._data_files.items() if plain_path(path) in named}
-        # A copied table may name files of its original.
-        own = plain_path(table.location()).rstrip("/") + "/"
-        locations = {dead[path] for path in dead.keys() - named if path.startswith(own)}
-        self._waiting.append(_Dead(now + _GRACE, locations, shared))
+        self._waiting.append(_Dead(now + _GRACE, {dead[path] for path in dead.keys() - named}, shared))
+        self._save()
 
     def is_due(self, now: datetime) -> bool:
-        return bool(self._waiting) and self._waiting[0].due <= now
+        return bool(self._waiting) and not timedelta() < self._waiting[0].due - now < _WRONG_CLOCK
 
     def remove(self, table: Table, now: datetime) -> int:
         """Remove the files whose grace is over; return how many."""
@@ -64,13 +72,28 @@ class DeadFiles:
                 return True
             return False
 
+        # A copied table may name files of its original, and so may a copied journal.
+        own = plain_path(table.location()).rstrip("/") + "/"
         removed = 0
         while self.is_due(now):
             # The catalog may have been restored meanwhile.
             named = self._named(table, table.metadata.snapshots, self._waiting[0].shared)
-            unnamed = [one for one in self._waiting.pop(0).locations if plain_path(one) not in named]
+            dead = {plain_path(one): one for one in self._waiting.pop(0).locations}
+            unnamed = [dead[path] for path in dead.keys() - named if path.startswith(own)]
             removed += sum(in_parallel(delete, unnamed, location=table.location()))
+        self._save()
         return removed
+
+    def _save(self) -> None:
+        if self._journal is None:
+            return
+        rows = [(one.due.isoformat(), sorted(one.locations), sorted(one.shared)) for one in self._waiting]
+        draft = self._journal.with_suffix(".draft")
+        # A full disk must not keep the files from being removed.
+        with suppress(OSError):
+            draft.parent.mkdir(parents=True, exist_ok=True)
+            draft.write_text(json.dumps(rows))
+            draft.replace(self._journal)
 
     def _manifests(self, table: Table, snapshots: Sequence[Snapshot]) -> list[list[ManifestFile]]:
         unread = [one for one in snapshots if one.manifest_list not in self._lists]
@@ -89,3 +112,11 @@ class DeadFiles:
         found = {*paths, *(snapshot.manifest_list for snapshot in snapshots)}
         found.update(*(self._data_files[path] for path in paths))
         return {plain_path(location): location for location in found}
+
+
+def _read(journal: Path) -> list[_Dead]:
+    try:
+        rows = json.loads(journal.read_text())
+        return [_Dead(datetime.fromisoformat(due), set(locations), set(shared)) for due, locations, shared in rows]
+    except (OSError, ValueError, TypeError):
+        return []

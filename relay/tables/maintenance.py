@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
+from pathlib import Path
 
 from relay.errors import SettingsError
 from relay.tables.catalog import TableSettings, open_catalog, open_table, storage_errors
@@ -23,7 +24,7 @@ from relay.tables.compaction import (
 from relay.tables.dead_files import DeadFiles
 from relay.tables.expiry import expirable_snapshots, expire_snapshots
 from relay.tables.orphans import find_orphans, remove_orphans
-from relay.tables.reclaim import reclaim
+from relay.tables.reclaim import reclaim, release_pinned
 from relay.tables.schema import COVERAGE_TABLE, SPANS_TABLE, TABLE_COLUMNS
 from relay.tables.tidying import merge_coverage, merge_spans, tidy_manifests
 
@@ -75,16 +76,20 @@ class MaintenancePlan:
 class TableMaintenance:
     """Does one kind of work at one table at a time; its commits are conflict-safe. One thread.
 
+    Args:
+        journals: a folder for the lists of dead files, so that they outlast this object.
+
     Raises:
         RetryableError: the catalog does not answer.
     """
 
-    def __init__(self, settings: TableSettings) -> None:
+    def __init__(self, settings: TableSettings, *, journals: Path | None = None) -> None:
         self._catalog = open_catalog(settings)
         self._seen: dict[str, str] = {}
         self._settled = defaultdict[str, set[Window]](set)
         self._spans_merged_on: int | None = None
-        self._dead = defaultdict[str, DeadFiles](DeadFiles)
+        self._journals = journals
+        self._dead: dict[str, DeadFiles] = {}
 
     def compact(
         self, name: str, rules: CompactionRules, *, closed_before_ns: int, stopping: threading.Event, now_ns: int = 0
@@ -131,7 +136,7 @@ class TableMaintenance:
         self, name: str, *, older_than: datetime, count_max: int, at_least: int = 1, now: datetime | None = None
     ) -> int:
         """Forget old snapshots. With ``now``, their files are noted for :meth:`remove_dead`."""
-        note = None if now is None else partial(self._dead[name].note, now=now)
+        note = None if now is None else partial(self._dead_of(name).note, now=now)
         return expire_snapshots(
             self._catalog, name, older_than=older_than, count_max=count_max, at_least=at_least, on_expired=note
         )
@@ -139,12 +144,16 @@ class TableMaintenance:
     def remove_dead(self, name: str, *, now: datetime) -> int:
         """Remove the files of the snapshots that expired some minutes ago; return how many."""
         with storage_errors(f"removing dead files of market.{name}"):
-            table = open_table(self._catalog, name) if self._dead[name].is_due(now) else None
-            return 0 if table is None else self._dead[name].remove(table, now)
+            table = open_table(self._catalog, name) if self._dead_of(name).is_due(now) else None
+            return 0 if table is None else self._dead_of(name).remove(table, now)
+
+    def release_pinned(self, name: str, *, older_than: datetime) -> None:
+        """See :func:`relay.tables.reclaim.release_pinned`."""
+        release_pinned(self._catalog, name, older_than=older_than)
 
     def reclaim(self, name: str) -> int:
         """See :func:`relay.tables.reclaim.reclaim`."""
-        return reclaim(self._catalog, name, self._dead[name])
+        return reclaim(self._catalog, name, self._dead_of(name))
 
     def remove_orphans(self, name: str, *, older_than: datetime) -> RemovedFiles:
         """Remove what no snapshot names; see :func:`relay.tables.orphans.find_orphans`."""
@@ -190,6 +199,11 @@ class TableMaintenance:
     def close(self) -> None:
         """Close the catalog's connections."""
         self._catalog.close()
+
+    def _dead_of(self, name: str) -> DeadFiles:
+        if name not in self._dead:
+            self._dead[name] = DeadFiles(None if self._journals is None else self._journals / f"{name}.json")
+        return self._dead[name]
 
     def _head(self, name: str) -> str:
         with storage_errors(f"opening market.{name}"):

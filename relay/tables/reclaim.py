@@ -20,7 +20,7 @@ from relay.tables.offsets import snapshots_with_offsets
 from relay.tables.scan_cache import checked_manifests
 from relay.tables.transaction import commit
 
-__all__ = ["reclaim"]
+__all__ = ["reclaim", "release_pinned"]
 
 _NEVER = datetime.max.replace(tzinfo=UTC)
 _PREFIX = "market-relay."
@@ -38,24 +38,40 @@ def reclaim(catalog: Catalog, name: str, dead: DeadFiles) -> int:
         table = open_table(catalog, name)
         if table is None:
             return 0
-        if _is_pinned(table):
-            # Oldest first, so that the jobs and logs keep their order.
-            for owner in _offsets_by_owner(table):
-                commit(catalog, name, partial(_carry, owner))
+        _release(catalog, name, table, _NEVER)
         now = datetime.now(UTC)
         expire_snapshots(catalog, name, older_than=now, count_max=1, on_expired=partial(dead.note, now=now))
         table = open_table(catalog, name)
         return 0 if table is None else dead.remove(table, _NEVER)
 
 
-def _is_pinned(table: Table) -> bool:
-    """Return whether a snapshot that keeps a job's offsets may name files that the head does not."""
+def release_pinned(catalog: Catalog, name: str, *, older_than: datetime) -> None:
+    """Let old snapshots expire that stay only for the offsets of an idle job, and keep replaced files alive.
+
+    Raises:
+        RetryableError: the table is unavailable.
+    """
+    with storage_errors(f"carrying the offsets of market.{name} forward"):
+        if (table := open_table(catalog, name)) is not None:
+            _release(catalog, name, table, older_than)
+
+
+def _release(catalog: Catalog, name: str, table: Table, older_than: datetime) -> None:
+    if _is_pinned(table, older_than):
+        # Oldest first, so that the jobs and logs keep their order.
+        for owner in _offsets_by_owner(table):
+            commit(catalog, name, partial(_carry, owner))
+
+
+def _is_pinned(table: Table, older_than: datetime) -> bool:
+    """Return whether an old snapshot that keeps a job's offsets may name files that the head does not."""
 
     def manifests(snapshot: Snapshot) -> set[str]:
         return {manifest.manifest_path for manifest in checked_manifests(snapshot, table.io)}
 
     head = table.current_snapshot()
-    return head is not None and any(not manifests(one) <= manifests(head) for one in _with_offsets(table))
+    old = [one for one in _with_offsets(table) if one.timestamp_ms < older_than.timestamp() * 1000]
+    return head is not None and any(not manifests(one) <= manifests(head) for one in old)
 
 
 def _carry(owner: tuple[str, ...], table: Table) -> None:

@@ -1,4 +1,4 @@
-"""Keeps the topics that this process stores: applies their retention, and notices when one was replaced."""
+"""Keeps the topics that this process stores: applies retention and disk budget, and notices when one was replaced."""
 
 from __future__ import annotations
 
@@ -11,9 +11,12 @@ from pathlib import Path
 import structlog
 
 from relay.errors import RelayError
-from relay.eventlog import LogIdentity
+from relay.eventlog import LogIdentity, TopicSpec
 from relay.eventlog.kafka import KafkaEventLog
+from relay.eventlog.segments import closed_segments
 from relay.observability import Counters
+from relay.observability.budget import segments_to_delete
+from relay.observability.disk import LOG_FOLDERS, occupied_bytes, read_budget
 from relay.observability.replaced_log import note_topic, replacement_warning
 from relay.protocol.times import format_ns
 
@@ -28,6 +31,7 @@ class LogKeeper:
 
     Args:
         stored: returns a topic's offsets, before which no job needs a record again.
+        specs: the topics as the settings have them. One gives way to the disk budget unless its retention was set.
     """
 
     def __init__(
@@ -38,10 +42,12 @@ class LogKeeper:
         *,
         checkpoint_folder: str,
         counters: Counters,
+        specs: Collection[TopicSpec] = (),
     ) -> None:
         self._log = log
         self._topics = topics
         self._stored = stored
+        self._specs = [one for one in specs if one.name in topics and not one.updates_retention]
         # Checkpoints on an object store have no place for the notes.
         self._notes = None if "://" in checkpoint_folder else Path(checkpoint_folder)
         self._counters = counters
@@ -68,6 +74,7 @@ class LogKeeper:
 
     def turn(self, now_ns: int) -> None:
         """Look at each topic once."""
+        is_log_there = False
         for topic in self._topics:
             if self._closing.is_set():
                 return
@@ -76,9 +83,12 @@ class LogKeeper:
             except RelayError:
                 # The jobs report a log that is away, and create a topic that is missing.
                 continue
+            is_log_there = True
             # Each fails alone: a full disk refuses the note, and a damaged table hides the offsets.
             self._try(f"the identity of {topic} cannot be noted", partial(self._note, topic, identity, now_ns))
             self._try(f"the retention of {topic} cannot be applied", partial(self._trim, topic, now_ns))
+        if is_log_there:
+            self._try("the log cannot give way to the disk budget", partial(self._give_way, now_ns))
 
     def _try(self, failure: str, step: Callable[[], None]) -> None:
         try:
@@ -92,6 +102,25 @@ class LogKeeper:
 
     def _trim(self, topic: str, now_ns: int) -> None:
         self._counters.add("log.records.trimmed", self._log.trim(topic, partial(self._stored, topic), now_ns=now_ns))
+
+    def _give_way(self, now_ns: int) -> None:
+        """Delete the oldest stored records, if the log lies in a data folder whose budget has no room for it."""
+        if self._notes is None or (budget := read_budget(self._notes.parent)) is None:
+            return
+        folders = [self._notes.parent / name for name in LOG_FOLDERS.values()]
+        excess_bytes = sum(map(occupied_bytes, folders)) - budget.log_bytes_max
+        if excess_bytes <= 0:
+            return
+        segments = [one for folder in folders for one in closed_segments(folder, self._topics)]
+        having_segments = {one.topic for one in segments}
+        # A retention that differs from the default was set on the broker, or by the settings of an earlier start.
+        stored = {
+            spec.name: self._stored(spec.name)
+            for spec in self._specs
+            if spec.name in having_segments and self._log.retention_ms(spec.name) == spec.retention_ms
+        }
+        for topic, offsets in segments_to_delete(segments, stored, excess_bytes=excess_bytes, now_ns=now_ns).items():
+            self._counters.add("log.records.over_budget", self._log.delete_before(topic, offsets))
 
     def _note(self, topic: str, identity: LogIdentity, now_ns: int) -> None:
         at = format_ns(now_ns - now_ns % 10**9)

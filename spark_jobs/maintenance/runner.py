@@ -13,6 +13,7 @@ from contextlib import closing
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from functools import partial
+from pathlib import Path
 
 import structlog
 
@@ -33,7 +34,7 @@ __all__ = ["MaintenanceRunner", "MaintenanceWork"]
 _LOG = structlog.get_logger(__name__)
 _MEBIBYTE = 2**20
 _WORTH_A_COMMIT = 20
-"""Fewer old snapshots are not worth a commit, except in the run that removes orphans."""
+"""In an object store, fewer old snapshots are not worth a commit, except in the run that removes orphans."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +67,7 @@ class MaintenanceRunner:
         self._settings = settings
         self._counters = counters
         self._now = now
-        self._open_lake = open_lake or (lambda: TableMaintenance(settings.tables()))
+        self._open_lake = open_lake or (lambda: TableMaintenance(settings.tables(), journals=_journals_of(settings)))
         self._lake: TableMaintenance | None = None
         self.warnings: list[str] = []
         counters.add("maintenance.failures", 0)
@@ -130,7 +131,7 @@ class MaintenanceRunner:
                 self._rules,
                 closed_before_ns=self._closed_before_ns(now),
                 now_ns=int(now.timestamp()) * NANOSECONDS,
-                snapshots_before=now - timedelta(hours=settings.snapshot_retention_hours),
+                snapshots_before=now - settings.snapshot_age(),
                 snapshots_max=settings.snapshots_max,
                 orphans_before=now - timedelta(hours=settings.maintenance_orphan_hours),
             )
@@ -198,11 +199,13 @@ class MaintenanceRunner:
 
     def _expire(self, name: str, work: MaintenanceWork) -> None:
         self._counters.add("maintenance.files.removed", self._opened().remove_dead(name, now=self._now()))
+        older_than = self._now() - self._settings.snapshot_age()
+        self._opened().release_pinned(name, older_than=older_than)
         expired = self._opened().expire(
             name,
-            older_than=self._now() - timedelta(hours=self._settings.snapshot_retention_hours),
+            older_than=older_than,
             count_max=self._settings.snapshots_max,
-            at_least=1 if work.is_removing_orphans else _WORTH_A_COMMIT,
+            at_least=1 if work.is_removing_orphans or self._settings.has_local_tables else _WORTH_A_COMMIT,
             now=self._now() if self._settings.maintenance_orphans_seconds else None,
         )
         if expired:
@@ -232,3 +235,8 @@ class MaintenanceRunner:
         if self._lake is None:
             self._lake = self._open_lake()
         return self._lake
+
+
+def _journals_of(settings: JobSettings) -> Path | None:
+    """Checkpoints on an object store have no place for the lists of dead files."""
+    return None if "://" in settings.checkpoint_folder else Path(settings.checkpoint_folder, "dead-files")

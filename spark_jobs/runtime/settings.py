@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from datetime import timedelta
 from pathlib import Path
 from typing import ClassVar, Literal
 
@@ -22,6 +23,8 @@ __all__ = ["JobSettings"]
 
 _OBJECT_STORE_SECONDS = 25
 """With the commit itself, rows are readable within 30 s, and well within the manager's ``archive_lag_seconds``."""
+_LOCAL_SNAPSHOT_AGE = timedelta(minutes=30)
+"""Expiry and removal each wait for a run of maintenance, and a replaced file is to go within the hour."""
 
 
 class JobSettings(LogClientSettings):
@@ -143,7 +146,12 @@ class JobSettings(LogClientSettings):
     triggers_rebuild_hours: int = Field(
         6, ge=0, le=24 * 30, description="how far back the log is read again when the state of triggers is lost"
     )
-    snapshot_retention_hours: int = Field(24, ge=1, le=24 * 365, description="table snapshots expire at this age")
+    snapshot_retention_hours: int = Field(
+        24,
+        ge=1,
+        le=24 * 365,
+        description="table snapshots expire at this age; unset: at 30 minutes on a local disk, which frees their files",
+    )
     snapshots_max: int = Field(
         200, ge=1, le=100_000, description="snapshots kept for each table; each one slows commits and reads"
     )
@@ -199,8 +207,19 @@ class JobSettings(LogClientSettings):
     def sink_seconds(self) -> int:
         """Return the time between two commits of the sink."""
         is_chosen = "ticks_trigger_seconds" in self.model_fields_set
-        is_local = self.warehouse.startswith("file:") or "://" not in self.warehouse
-        return self.ticks_trigger_seconds if is_chosen or is_local else _OBJECT_STORE_SECONDS
+        return self.ticks_trigger_seconds if is_chosen or self.has_local_tables else _OBJECT_STORE_SECONDS
+
+    def snapshot_age(self) -> timedelta:
+        """Return the age at which table snapshots expire."""
+        is_chosen = "snapshot_retention_hours" in self.model_fields_set
+        if self.has_local_tables and not is_chosen:
+            return _LOCAL_SNAPSHOT_AGE
+        return timedelta(hours=self.snapshot_retention_hours)
+
+    @property
+    def has_local_tables(self) -> bool:
+        """Whether the warehouse is a folder, and not an object store."""
+        return self.warehouse.startswith("file:") or "://" not in self.warehouse
 
     def tables(self) -> TableSettings:
         """Return where the tables are."""

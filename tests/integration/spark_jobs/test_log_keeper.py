@@ -1,8 +1,10 @@
 """The jobs' care of the log: retention behind the slowest reader, and a lasting warning about a replaced log."""
 
+import os
 import time
 import uuid
 from contextlib import closing
+from dataclasses import replace
 
 import pytest
 from click.testing import CliRunner
@@ -14,6 +16,8 @@ from relay.eventlog.kafka import KafkaEventLog
 from relay.eventlog.memory import MemoryEventLog
 from relay.logserver.commands import command
 from relay.observability import Counters
+from relay.observability.budget import Budget
+from relay.observability.disk import occupied_bytes, write_budget
 from relay.tables.writer import open_writable_tables
 from spark_jobs.maintenance.log_keeper import LogKeeper
 from spark_jobs.maintenance.stored_offsets import StoredOffsets, stored_topics
@@ -22,8 +26,21 @@ from spark_jobs.runtime.snapshot import JobSnapshot
 from spark_jobs.runtime.state_store import StateStore
 from spark_jobs.sink.job import SINKS
 from tests.support.lake import lake_in
+from tests.support.log_server import RunningLogServer
 
 HOUR_NS = 3_600 * 10**9
+
+
+@pytest.fixture(scope="module")
+def log_folder(tmp_path_factory):
+    return tmp_path_factory.mktemp("eventlog")
+
+
+@pytest.fixture(scope="module")
+def embedded(log_folder):
+    """A log of its own, whose size no other module changes."""
+    with closing(RunningLogServer(log_folder, environment={"RELAY_EVENTLOG_AUTO_CREATE_TOPICS": "false"})) as server:
+        yield server
 
 
 @pytest.fixture
@@ -40,18 +57,62 @@ def log(embedded, spec):
 
 def _keeper(log, spec, folder, stored=None):
     return LogKeeper(
-        log, [spec.name], lambda _: stored or {}, checkpoint_folder=str(folder / "checkpoints"), counters=Counters()
+        log,
+        [spec.name],
+        lambda _: stored or {},
+        checkpoint_folder=str(folder / "checkpoints"),
+        counters=Counters(),
+        specs=[spec],
     )
 
 
 def test_a_lower_retention_stops_where_the_jobs_are(embedded, log, spec, tmp_path):
     for _ in range(10):
         log.append(spec.name, key=b"k", value=b"v").result(30)
-    lower = ["alter", spec.name, "--set", "retention.ms=1000", "--server", f"tcp://{embedded.bootstrap_servers}"]
-    assert CliRunner().invoke(command, lower, catch_exceptions=False).exit_code == 0
+    _alter(embedded, spec, "retention.ms=1000")
     keeper = _keeper(log, spec, tmp_path, {0: 6})
     keeper.turn(time.time_ns() + HOUR_NS // 2)
     assert (log.start_offsets(spec.name), keeper.warnings()) == ([6], [])
+
+
+@pytest.fixture
+def _over_budget(embedded, log_folder, log, spec, tmp_path):
+    """Log ten segments of one record, in a data folder whose budget lacks the room for three and a half."""
+    _alter(embedded, spec, "segment.bytes=100000")
+    for _ in range(10):
+        log.append(spec.name, key=b"k", value=os.urandom(80_000)).result(30)
+    [partition] = log_folder.rglob(f"{spec.name}-0")
+    (tmp_path / "run").mkdir()
+    (tmp_path / "eventlog").symlink_to(partition.parent)
+    log_bytes_max = occupied_bytes(tmp_path / "eventlog") - 280_000
+    write_budget(tmp_path, Budget(0, True, 0, 0, raw_bytes_max=0, log_bytes_max=log_bytes_max, yielding_bytes=0))
+
+
+def _alter(embedded, spec, setting):
+    line = ["alter", spec.name, "--set", setting, "--server", f"tcp://{embedded.bootstrap_servers}"]
+    assert CliRunner().invoke(command, line, catch_exceptions=False).exit_code == 0
+
+
+@pytest.mark.parametrize(("stored", "start"), [(10, 4), (2, 2), (0, 0)])
+@pytest.mark.usefixtures("_over_budget")
+def test_the_oldest_stored_segments_give_way_to_the_budget(embedded, log, spec, tmp_path, stored, start):
+    keeper = _keeper(log, spec, tmp_path, {0: stored})
+    for _ in range(2):
+        keeper.turn(time.time_ns() + HOUR_NS // 2)
+        assert (log.start_offsets(spec.name), keeper.warnings()) == ([start], [])
+
+
+@pytest.mark.usefixtures("_over_budget")
+def test_a_retention_in_the_settings_holds_against_the_budget(embedded, log, spec, tmp_path):
+    _keeper(log, replace(spec, updates_retention=True), tmp_path, {0: 10}).turn(time.time_ns() + HOUR_NS // 2)
+    assert log.start_offsets(spec.name) == [0]
+
+
+@pytest.mark.usefixtures("_over_budget")
+def test_a_retention_on_the_broker_holds_against_the_budget(embedded, log, spec, tmp_path):
+    _alter(embedded, spec, "retention.ms=7200000")
+    _keeper(log, spec, tmp_path, {0: 10}).turn(time.time_ns() + HOUR_NS // 2)
+    assert log.start_offsets(spec.name) == [0]
 
 
 def test_a_replaced_log_is_reported_across_restarts_until_it_is_acknowledged(embedded, log, spec, tmp_path):

@@ -25,7 +25,7 @@ def test_days_left_and_the_warning(free_gb, before_gb, days_left, is_warned):
 def test_growth_is_unknown_without_a_recent_sample(tmp_path):
     (tmp_path / "run").mkdir()
     (tmp_path / "run" / "disk.json").write_text("[[1, ")
-    note_free_space(tmp_path, 0)
+    note_free_space(tmp_path, 0, {"run": 0})
     is_known = [disk_state(tmp_path, now_s).growth_bytes_per_day is not None for now_s in (60, DAY_S, 8 * DAY_S)]
     assert is_known == [False, True, False]
     assert folder_sizes(tmp_path).keys() == {"run"}

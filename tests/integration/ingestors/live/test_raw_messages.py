@@ -22,6 +22,8 @@ from relay.files.capture_lines import message_of, parse_line
 from relay.files.captures import CaptureOptions
 from relay.files.raw.extract import RawSelection, write_capture
 from relay.observability import Counters
+from relay.observability.budget import Budget
+from relay.observability.disk import RAW_FOLDER, write_budget
 from relay.protocol.ranges import Range
 from relay.protocol.v1.book_pb2 import BookUpdate, Quote
 from tests.support.live import listing
@@ -104,6 +106,32 @@ def test_the_oldest_files_go_for_age_for_size_and_for_a_filling_disk(tmp_path, m
     with pytest.raises(OSError, match="nearly full"):
         write(80)
     assert list(tmp_path.iterdir()) == [foreign]
+
+
+def test_raw_messages_keep_to_their_share_of_the_data_folders_budget(tmp_path, monkeypatch):
+    def write(number):
+        connection.received([b'["BTCUSDT",%d,"%b"]' % (number, os.urandom(1_000).hex().encode())], time.time_ns())
+        folder.write([stream.take()])
+
+    def allow(size_bytes):
+        write_budget(tmp_path, Budget(0, True, 0, 0, raw_bytes_max=size_bytes, log_bytes_max=0, yielding_bytes=0))
+        folder.sweep(time.time_ns())
+
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(total=10**9, free=10**9))
+    (tmp_path / "run").mkdir()
+    stream, connection = open_stream()
+    folder = RawFolder(tmp_path / RAW_FOLDER, RawBounds(DAY_NS, 0.05), [])
+    allow(20_000)
+    for number in range(40):
+        write(number)
+    assert 15_000 < sum(path.stat().st_size for path in (tmp_path / RAW_FOLDER).iterdir()) <= 20_000
+    allow(0)
+    assert not any((tmp_path / RAW_FOLDER).iterdir())
+    with pytest.raises(OSError, match="budget"):
+        write(40)
+    allow(None)
+    write(41)
+    folder.close()
 
 
 @in_loop

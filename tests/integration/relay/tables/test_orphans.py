@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import os
+import shutil
 import threading
 from collections.abc import Callable
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -187,3 +189,54 @@ def test_the_files_of_expired_snapshots_go_within_minutes_and_young_orphans_stay
     unnamed = find_orphans(open_catalog(settings), OHLC_TABLE, older_than=datetime.now(UTC) + FOUR_DAYS)
     assert [orphan.path for orphan in unnamed] == [str(young)]
     assert contents(settings, OHLC_TABLE, key=OHLC_KEY) == rows
+
+
+def _data_files(folder, name=OHLC_TABLE):
+    return sum(path.suffix == ".parquet" for path in files_on_disk(folder, name))
+
+
+def _rewritten_four_times(settings):
+    tables = open_writable_tables(settings)
+    for number in range(4):
+        tables.merge_bars(bars(range(3), close=number + 1, fetched_at_ns=number + 1), reached=HISTORY, batch_id=number)
+    return tables
+
+
+def _turns_with_restarts(job, minutes):
+    for minute in minutes:
+        runner = MaintenanceRunner(job, Counters(), now=lambda: datetime.now(UTC) + timedelta(minutes=minute))  # noqa: B023
+        assert runner.run(MaintenanceWork(is_removing_orphans=False), stopping=threading.Event())
+        runner.close()
+
+
+@pytest.mark.parametrize(("chosen", "left"), [({}, 1), ({"snapshot_retention_hours": 24}, 4)])
+def test_replaced_files_of_a_quiet_table_go_within_the_hour_despite_restarts(settings, tmp_path, chosen, left):
+    _rewritten_four_times(settings)
+    rows = contents(settings, OHLC_TABLE, key=OHLC_KEY)
+    job = job_settings(tmp_path, maintenance_tables=(OHLC_TABLE,), **chosen)
+    _turns_with_restarts(job, [35])
+    assert _data_files(tmp_path) == 4
+    _turns_with_restarts(job, [40])
+    assert _data_files(tmp_path) == left
+    assert contents(settings, OHLC_TABLE, key=OHLC_KEY) == rows
+
+
+def test_the_offsets_of_an_idle_job_keep_no_replaced_file(settings, tmp_path):
+    tables = open_writable_tables(settings)
+    tables.merge_bars(bars(range(3), close=9, fetched_at_ns=0), reached=replace(HISTORY, job="idle"), batch_id=0)
+    _rewritten_four_times(settings)
+    _turns_with_restarts(job_settings(tmp_path, maintenance_tables=(OHLC_TABLE,)), [35, 40])
+    assert _data_files(tmp_path) == 1
+    for job in ("idle", "history"):
+        known = open_writable_tables(settings).offsets(OHLC_TABLE, job=job, cluster_id="cluster", topic_id="topic")
+        assert known.end_offsets == HISTORY.end_offsets
+
+
+def test_a_copied_list_of_dead_files_removes_nothing_from_the_original(settings, tmp_path):
+    _rewritten_four_times(settings)
+    _turns_with_restarts(job_settings(tmp_path, maintenance_tables=(OHLC_TABLE,)), [35])
+    copy = tmp_path / "copy"
+    shutil.copytree(tmp_path / "checkpoints", copy / "checkpoints")
+    _rewritten_four_times(lake_in(copy))
+    _turns_with_restarts(job_settings(copy, maintenance_tables=(OHLC_TABLE,)), [40])
+    assert _data_files(tmp_path) == 4
