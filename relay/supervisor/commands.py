@@ -33,12 +33,13 @@ from relay.protocol.tickers import parse_ticker
 from relay.protocol.times import format_ns, parse_iso_ns
 from relay.supervisor.children import get_json
 from relay.supervisor.data_folder import RESTART_LEVEL, killed_parts, read_state
+from relay.supervisor.folder_exchanges import with_folders_exchanges
 from relay.supervisor.keys import status_token
 from relay.supervisor.own_command import own_command
 from relay.supervisor.plan import RELAY
 from relay.supervisor.replan import NEEDS_A_STOP
 from relay.supervisor.restart_requests import ask_for_restart
-from relay.supervisor.service import unit_text, variables_notice
+from relay.supervisor.service import source_options, unit_text, variables_notice
 from relay.supervisor.settings import UpSettings, unread_tables_notice
 from relay.supervisor.status_page import describe_parts, disk_lines, is_working, tables_of, verdict
 from relay.supervisor.supervise import Supervisor
@@ -89,7 +90,7 @@ def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: 
     4 not ready in time.
     """
     overrides["replay_options"] = {name: text for name, text in asdict(ReadOptions.take(overrides)).items() if text}
-    settings = _settings(overrides, config, is_quiet=False)
+    settings = with_folders_exchanges(_settings(overrides, config, is_quiet=False), overrides, config)
     if config is not None and (notice := unread_tables_notice(config)):
         click.echo(notice, err=True)
     _check_replay(settings)
@@ -192,16 +193,21 @@ def restart(*, config: Path | None, **overrides: Any) -> None:
 @_DATA
 @_CONFIG
 @click.option("--user", "is_user", is_flag=True, help="Print a unit for systemctl --user.")
+@click.option("--simulated", "is_simulated", is_flag=True, help="Print a unit that records the simulated exchange.")
 @click.argument("options", metavar="[UP_OPTIONS]...", nargs=-1, type=click.UNPROCESSED)
-def service(*, config: Path | None, is_user: bool, options: tuple[str, ...], **overrides: Any) -> None:
+def service(
+    *, config: Path | None, is_user: bool, is_simulated: bool, options: tuple[str, ...], **overrides: Any
+) -> None:
     """Print a systemd unit that runs ``relay up`` on this data folder. Its reload is ``relay restart``.
 
-    UP_OPTIONS are passed on to ``relay up``, such as --live.
+    UP_OPTIONS are passed on to ``relay up``, such as --live. A folder of real prices gets --live by itself, and a
+    unit for invented prices needs --simulated.
     """
-    up.make_context("up", list(options))
+    given = up.make_context("up", list(options)).params
     if config is None and os.environ.get("RELAY_CONFIG"):
         config = Path(os.environ["RELAY_CONFIG"])
     settings = _settings(overrides, config, is_quiet=True)
+    options += source_options(settings, config, given, is_simulated=is_simulated)
     click.echo(unit_text(settings, config, options, is_user=is_user), nl=False)
     if notice := variables_notice(settings, os.environ):
         click.echo(notice, err=True)

@@ -17,6 +17,7 @@ from relay.config import load_settings
 from relay.errors import RelayError, SettingsError
 from relay.supervisor.data_folder import RESTART_LEVEL
 from relay.supervisor.event_log import choose_event_log
+from relay.supervisor.folder_exchanges import with_folders_exchanges
 from relay.supervisor.keys import open_keys
 from relay.supervisor.layout import lay_out
 from relay.supervisor.optional_ports import OPTIONAL_PORTS
@@ -64,6 +65,7 @@ def replan(request: dict[str, Any], *, parent_pid: int) -> dict[str, Any]:
         raise SettingsError(f"the installed release cannot run beside the one that is running; {NEEDS_A_STOP}")
     config = Path(request["config"]) if request["config"] else None
     settings = load_settings(UpSettings, overrides=request["overrides"], config_file=config)
+    settings = with_folders_exchanges(settings, request["overrides"], config)
     if settings.event_log is None:
         settings = settings.model_copy(update={"event_log": choose_event_log(settings)})
     if request["replay_speed"] and not settings.replay_speed:
@@ -80,6 +82,7 @@ def replan(request: dict[str, Any], *, parent_pid: int) -> dict[str, Any]:
     settings = settings.model_copy(update={"ports": settings.ports.model_copy(update=kept)})
     layout = lay_out(settings, lambda _: None, parent_pid=parent_pid, running=request["running"])
     own = settings.model_dump(include={"ready_seconds", "stop_seconds", "disk_budget_gigabytes"})
+    own |= settings.model_dump(include={"exchanges"}, exclude_unset=True)
     return {"layout": asdict(layout), "settings": own}
 
 

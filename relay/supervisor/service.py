@@ -7,15 +7,63 @@ import json
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import Any
 
+from pydantic import TypeAdapter, ValidationError
+
+from relay.config.known import read_tables
 from relay.errors import SettingsError
 from relay.supervisor.data_folder import check_data_folder
 from relay.supervisor.environment_file import ENVIRONMENT_FILE, read_environment_file
 from relay.supervisor.settings import UpSettings
+from relay.tables.folder_source import FolderSource
 
-__all__ = ["unit_text", "variables_notice"]
+__all__ = ["source_options", "unit_text", "variables_notice"]
 
 _STOP_MARGIN_S = 20
+
+
+def source_options(
+    settings: UpSettings, config: Path | None, given: Mapping[str, Any], *, is_simulated: bool
+) -> tuple[str, ...]:
+    """Return what ``relay up`` needs besides, to serve the prices that are meant.
+
+    Args:
+        given: the parsed options of ``relay up``.
+        is_simulated: the user asks for the simulation.
+
+    Raises:
+        SettingsError: the unit would serve invented prices unasked, or not start on this folder.
+    """
+    folder = check_data_folder(settings.data_folder)
+    held = FolderSource.read(folder).kind
+    is_live = bool(given["live"]) or _is_true(_lasting_setting("live", folder, config))
+    if is_simulated and (is_live or held == "live"):
+        raise SettingsError(f"expected --simulated without --live, and on a folder without real prices, got {folder}")
+    if is_live and held not in ("", "live"):
+        raise SettingsError(f"expected a folder for real prices, but {folder} holds {held} data; pass another --data")
+    if is_live or is_simulated or given["replay_file"] or _lasting_setting("replay_file", folder, config):
+        return ()
+    if held == "live":
+        return ("--live",)
+    raise SettingsError(
+        f"expected --live or --simulated: this unit would record invented prices into {folder}, because a service gets "
+        "no variables of your shell. For real prices: relay service --live --data FOLDER"
+    )
+
+
+def _lasting_setting(name: str, folder: Path, config: Path | None) -> object:
+    """Return a setting as the service will find it, which is not as this shell has it."""
+    variables = {key.upper(): value for key, value in (read_environment_file(folder) or {}).items()}
+    table = {} if config is None else read_tables(config).get("up", {})
+    return variables.get(f"RELAY_UP_{name.upper()}", table.get(name))
+
+
+def _is_true(value: object) -> bool:
+    try:
+        return TypeAdapter(bool).validate_python(value)
+    except ValidationError:
+        return False
 
 
 def unit_text(settings: UpSettings, config: Path | None, options: Sequence[str], *, is_user: bool) -> str:

@@ -68,7 +68,9 @@ class UpSettings(ApplicationSettings):
     )
     live: bool = Field(False, description="fetch from the real exchanges instead of the simulated one")
     exchanges: tuple[ExchangeName, ...] = Field(
-        BUILT_IN_EXCHANGES, min_length=1, description="exchanges that the ingestor serves"
+        BUILT_IN_EXCHANGES,
+        min_length=1,
+        description="exchanges that the ingestor serves; unset: those that the data folder had last",
     )
     seed: int = Field(default=1, ge=0, description="seed of the simulated market")
     replay_file: Path | None = Field(None, description="file that the simulated exchange serves")

@@ -25,6 +25,7 @@ from relay.supervisor.data_folder import RESTART_LEVEL, DataFolder, check_data_f
 from relay.supervisor.data_source import claim_source
 from relay.supervisor.environment_file import ENVIRONMENT_FILE, edited_environment, read_environment_file
 from relay.supervisor.event_log import LOG_PARTS, choose_event_log
+from relay.supervisor.folder_exchanges import remember_exchanges
 from relay.supervisor.ingestors import adopt_spills
 from relay.supervisor.kafka_server import is_prepared
 from relay.supervisor.keys import open_keys, status_token
@@ -123,6 +124,7 @@ class Supervisor:
         settings = with_free_ports(settings, self._report)
         adopt_moved_tables(settings.tables(), report=self._report)
         claim_source(settings, self._report)
+        self._remember_exchanges(settings)
         remove_pins(self._folder)
         adopt_spills(settings)
         forget_requests(self._folder)
@@ -313,6 +315,13 @@ class Supervisor:
         yield from replacement.run(layout)
         self._environment = environment
         self._file_variables = edited
+        self._remember_exchanges(settings)
+
+    def _remember_exchanges(self, settings: UpSettings) -> None:
+        try:
+            remember_exchanges(settings)
+        except OSError as error:
+            self._report_disk_error(error, "the next start needs the setting up.exchanges again")
 
     def _report_variables(self, new: Mapping[str, str], given: Mapping[str, str], *, is_file_read: bool) -> None:
         """Name the variables that a restart changes, but not their values, which may be secrets."""

@@ -47,6 +47,9 @@ def test_the_tables_equal_the_exchange_after_manager_and_ingestor_were_down(plat
     platform.simulation("/control/drive", market | {"per_second": 50})
     since_ns = (time.time_ns() // MINUTE_NS - 180) * MINUTE_NS
     try:
+        tried = platform.command("record", "add", PATTERN, "--bars=1m", "--dry-run")
+        assert "bars of 1 market: 34.6 kB a day" in tried.stdout, tried.stdout + tried.stderr
+        assert PATTERN not in platform.command("record", "list", "--json").stdout
         added = platform.command(
             "record", "add", PATTERN.lower(), "--kind=tick", "--bars=1m", "--since", format_ns(since_ns)
         )

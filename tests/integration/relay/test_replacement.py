@@ -208,15 +208,15 @@ def test_the_unit_starts_and_reloads_this_folder(tmp_path):
 def test_no_unit_is_printed_for_a_path_that_would_add_a_line(tmp_path, monkeypatch):
     folder = tmp_path / "data\nNice=19"
     folder.mkdir()
-    named = CliRunner().invoke(service, ["--data", str(folder)])
+    named = CliRunner().invoke(service, ["--live", "--data", str(folder)])
     monkeypatch.chdir(folder)
-    current = CliRunner().invoke(service, ["--data", str(tmp_path)])
+    current = CliRunner().invoke(service, ["--live", "--data", str(tmp_path)])
     assert [(type(done.exception), done.stdout) for done in (named, current)] == [(SettingsError, "")] * 2
 
 
 def test_settings_of_the_shell_that_the_service_will_lack_are_named(tmp_path):
     (tmp_path / "environment").write_text("RELAY_UP_WEB=false\n")
     variables = {"RELAY_UP_LIVE": "true", "RELAY_UP_WEB": "false"}
-    warning = CliRunner().invoke(service, ["--data", str(tmp_path)], env=variables).stderr
+    warning = CliRunner().invoke(service, ["--live", "--data", str(tmp_path)], env=variables).stderr
     assert "RELAY_UP_LIVE" in warning
     assert "RELAY_UP_WEB" not in warning

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict, replace
 from typing import Any
 
@@ -15,12 +16,16 @@ from relay.protocol.feed_limits import RecordedFeeds, limit_warnings
 from relay.protocol.periods import format_period
 from relay_client.cli.data import percent
 from relay_client.cli.options import connection_options, json_option, note_simulation, open_client
+from relay_client.cli.record_estimate import estimate_lines
 from relay_client.client import Client
+from relay_client.common.flow import run
+from relay_client.recordings.flows import preview
 from relay_client.values.recording import Recording
 
 __all__ = ["command"]
 
 _START_S = 15
+_LIST_S = 5
 _PROBLEMS_SHOWN = 5
 _HOLES_SHOWN = 3
 _Shares = Mapping[str, float | None]
@@ -47,6 +52,7 @@ def command() -> None:
 @click.option("--bars", multiple=True, metavar="PERIODS", help="Keep these bars fetched: 1m, or 1m,1h,1d.")
 @click.option("--since", help="Also fetch the past, back to this date or time.")
 @click.option("--standby", is_flag=True, help="Keep a second connection in another ingestor, which takes over.")
+@click.option("--dry-run", is_flag=True, help="Only show the markets, their bytes a day and how long the disk lasts.")
 @connection_options
 def add(
     tickers: Sequence[str],
@@ -56,21 +62,21 @@ def add(
     timeout: int | None,
     *,
     standby: bool,
+    dry_run: bool,
     **options: Any,
 ) -> None:
     """Record TICKERS from now on. A pattern with * follows new listings; put it in quotes.
 
-    Adding a name again extends its recording. Feeds without a free slot wait, and are listed.
+    Adding a name again extends its recording. Feeds without a free slot wait, and are listed. It estimates the
+    bytes a day, from what is stored of these markets or from the exchange's count of trades.
     """
+    asked: dict[str, Any] = {"kinds": _split(kinds), "bars": _split(bars), "since": since, "standby": standby}
     with open_client(**options) as client:
-        names = set()
-        for ticker in tickers:
-            added = client.recordings.add(
-                ticker, kinds=_split(kinds), bars=_split(bars), since=since, standby=standby, timeout=timeout
-            )
-            names.add(added.name)
-            click.echo(f"recording {added.name}: {_what(added)}")
-        for entry in _started(client, names, timeout):
+        if dry_run:
+            entries, before = _preview(client, tickers, asked, timeout)
+        else:
+            entries, before = _add(client, tickers, asked, timeout)
+        for entry in entries:
             if "*" in entry.name:
                 markets = "market" if len(entry.tickers) == 1 else "markets"
                 click.echo(f"{entry.name} stands for {len(entry.tickers)} {markets} now")
@@ -78,7 +84,40 @@ def add(
                 exchange = entry.name.rpartition(".")[2]
                 click.echo(f"only spot markets match; a pattern for contracts has a colon, as in '*:*.{exchange}'")
             _show_problems(entry)
+        for line in estimate_lines(client, entries, before):
+            click.echo(line)
         note_simulation(client)
+
+
+def _add(
+    client: Client, tickers: Sequence[str], asked: Mapping[str, Any], timeout: int | None
+) -> tuple[list[Recording], list[Recording]]:
+    """Return the added recordings, and those from before."""
+    before: list[Recording] = []
+    # They serve only the estimate, and the addition has the better error.
+    with suppress(RelayError):
+        before = client.recordings.list(timeout=_LIST_S)
+    names = set()
+    for ticker in tickers:
+        added = client.recordings.add(ticker, **asked, timeout=timeout)
+        names.add(added.name)
+        click.echo(f"recording {added.name}: {_what(added)}")
+    return _started(client, names, timeout), before
+
+
+def _preview(
+    client: Client, tickers: Sequence[str], asked: Mapping[str, Any], timeout: int | None
+) -> tuple[list[Recording], list[Recording]]:
+    """Return the recordings that would be added, and the present ones."""
+    entries = [run(preview(client._context, ticker, **asked, timeout_s=timeout)) for ticker in tickers]
+    for entry in entries:
+        click.echo(f"would record {entry.name}: {_what(entry)}")
+    before = client.recordings.list(timeout=timeout)
+    exchanges = {ticker.rpartition(".")[2] for entry in entries for ticker in entry.tickers}
+    for exchange, warning in _beyond_limits([*before, *entries]).items():
+        if exchange in exchanges:
+            click.echo(warning, err=True)
+    return entries, before
 
 
 @command.command("remove")

@@ -23,13 +23,14 @@ from relay_client.common.times import TimeLike, parse_time_ns
 from relay_client.connection.context import ClientContext, answer_of, unexpected
 from relay_client.events.link import user_of
 from relay_client.market_flows import check_tickers, find_symbols
+from relay_client.ticker_lists import expand_tickers
 from relay_client.values.recording import Recording
 
 if TYPE_CHECKING:
     from relay.tables.port import StoredSeries
     from relay_client.common.lake import Tables
 
-__all__ = ["Names", "Periods", "add", "completeness", "find", "remove"]
+__all__ = ["Names", "Periods", "add", "completeness", "find", "preview", "remove"]
 
 Names = str | Iterable[str]
 Periods = str | int | Iterable[str | int]
@@ -56,23 +57,30 @@ def add(
 ) -> Flow[Recording]:
     """Add an entry after checking that it names a listed market."""
     context.session.check_usable()
-    entry = recording_pb2.Recording(
-        name=checked_pattern(ticker),
-        kinds=[checked_kind(kind).name for kind in _listed("kinds", kinds)],
-        periods=map(checked_period, _listed("bars", bars)),
-        since=0 if since is None else parse_time_ns(since, what="since"),
-        notify_user=user_of(context, notify_user),
-        standby=flag("standby", standby),
-    )
-    try:
-        entry = checked_recording(entry, now_ns=time.time_ns())
-    except PeerError as error:
-        raise SettingsError(str(error), code=error.code) from error
+    entry = _entry(ticker, kinds, bars, since, standby=standby, notify_user=user_of(context, notify_user))
     yield from _check_listed(context, entry, timeout_s)
     reply = yield from _ask(context, RecordingRequest(action=RecordingRequest.ADD, recording=entry), timeout_s)
     if entry.standby and not reply.states[0].recording.standby:
         raise PeerError(f"{entry.name} is recorded without a standby, which needs a relay of 0.4.0 or later")
     return Recording.of(reply.states[0])
+
+
+def preview(
+    context: ClientContext,
+    ticker: str,
+    *,
+    kinds: Names,
+    bars: Periods,
+    since: TimeLike | None,
+    standby: bool,
+    timeout_s: float | None,
+) -> Flow[Recording]:
+    """Check an entry as :func:`add` does, and return it with the markets that it would match. Nothing is added."""
+    context.session.check_usable()
+    entry = _entry(ticker, kinds, bars, since, standby=standby, notify_user="")
+    yield from _check_listed(context, entry, timeout_s)
+    tickers = yield from expand_tickers(context, entry.name, timeout_s=timeout_s)
+    return Recording.of(recording_pb2.RecordingState(recording=entry, tickers=tickers))
 
 
 def remove(context: ClientContext, ticker: str, *, timeout_s: float | None) -> Flow[bool]:
@@ -132,6 +140,23 @@ def completeness(context: ClientContext, entry: Recording, *, timeout_s: float |
         tickers = [ticker for ticker in entry.tickers if (ticker, kind) not in skipped]
         shares[name] = _share(tickers, stored, start_ns, end_ns)
     return shares
+
+
+def _entry(
+    ticker: str, kinds: Names, bars: Periods, since: TimeLike | None, *, standby: bool, notify_user: str
+) -> recording_pb2.Recording:
+    entry = recording_pb2.Recording(
+        name=checked_pattern(ticker),
+        kinds=[checked_kind(kind).name for kind in _listed("kinds", kinds)],
+        periods=map(checked_period, _listed("bars", bars)),
+        since=0 if since is None else parse_time_ns(since, what="since"),
+        notify_user=notify_user,
+        standby=flag("standby", standby),
+    )
+    try:
+        return checked_recording(entry, now_ns=time.time_ns())
+    except PeerError as error:
+        raise SettingsError(str(error), code=error.code) from error
 
 
 def _unserved(tickers: Sequence[str], tables: Tables) -> set[tuple[str, str]]:

@@ -1,0 +1,145 @@
+"""What ``relay record add`` says about the disk."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from rich.filesize import decimal
+
+from relay.errors import RelayError
+from relay.observability.disk import DiskState, disk_state
+from relay.observability.hosts import is_loopback
+from relay.protocol.contracts import is_contract
+from relay.protocol.kinds.registry import TICK
+from relay.protocol.periods import NANOSECONDS, align_down_ns
+from relay.protocol.ranges import Range
+from relay.protocol.recordings import BARS
+from relay.tables.port import StoredSeries
+from relay_client.client import Client
+from relay_client.engine.disk_estimate import Estimate, Series, estimates
+from relay_client.values.recording import Recording
+
+__all__ = ["estimate_lines"]
+
+_DAY_S = 86_400
+_RECENT_NS = 7 * _DAY_S * NANOSECONDS
+_WAIT_S = 5
+"""For each piece of evidence. Without it the estimate is unknown, and the command goes on."""
+_DAYS_SHOWN_MAX = 3_650
+
+
+def estimate_lines(client: Client, entries: Sequence[Recording], before: Sequence[Recording]) -> Iterator[str]:
+    """Yield what recordings add to the tables each day, and how long the disk will last.
+
+    Args:
+        before: the recordings that were running already.
+    """
+    wanted = _series_of(entries)
+    if not wanted:
+        return
+    now_s = time.time()
+    found = _estimates(client, entries, wanted, int(now_s) * NANOSECONDS)
+    yield from _growth_lines(wanted, found)
+    past_bytes = _past_bytes(entries, found, now_s)
+    if past_bytes:
+        yield f"the past adds up to {decimal(past_bytes)} once, for what has an estimate"
+    disk = _local_disk(client, now_s)
+    if disk is None:
+        yield "how long the disk will last is unknown here; `relay status` on the relay's machine measures it"
+        return
+    running = _series_of(before)
+    # The measured growth includes what is running already.
+    added = wanted if disk.growth_bytes_per_day is None else wanted - running
+    is_whole = added <= found.keys() and (disk.growth_bytes_per_day is not None or running <= wanted)
+    daily_bytes = max(disk.growth_bytes_per_day or 0, 0) + _sum(found, added)
+    yield f"disk: room for {decimal(disk.room_bytes)}; {_lasting(disk.room_bytes - past_bytes, daily_bytes, is_whole)}"
+    if disk.budget is not None and disk.budget.is_set:
+        left_bytes = disk.budget.limit_bytes - disk.budget.tables_bytes - past_bytes
+        yield f"budget: {decimal(disk.budget.limit_bytes)}; {_lasting(left_bytes, daily_bytes, is_whole)}"
+
+
+def _series_of(entries: Iterable[Recording]) -> set[Series]:
+    found = set()
+    for entry in entries:
+        found |= {Series(ticker, kind) for ticker in entry.tickers for kind in entry.kinds}
+        found |= {Series(ticker, BARS, period) for ticker in entry.tickers for period in entry.periods}
+    return found
+
+
+def _estimates(
+    client: Client, entries: Sequence[Recording], wanted: Collection[Series], now_ns: int
+) -> dict[Series, Estimate]:
+    # From a midnight, the inventory is answered without reading a row.
+    within = Range(align_down_ns(now_ns - _RECENT_NS, _DAY_S), now_ns)
+    since = time.strftime("%Y-%m-%d", time.gmtime(within.start_ns // NANOSECONDS))
+    name = entries[0].name if len(entries) == 1 else "*"
+    stored: list[StoredSeries] = []
+    with suppress(RelayError):
+        for kind in sorted({kind for entry in entries for kind in entry.kinds}):
+            stored += client.inventory(name, kind=kind, since=since, timeout=_WAIT_S)
+    measured = estimates(wanted, stored, within, {})
+    unmeasured = {one.ticker for one in wanted if one.kind == TICK.name and one not in measured}
+    return estimates(wanted, stored, within, _trades_per_day(client, unmeasured))
+
+
+def _trades_per_day(client: Client, tickers: Collection[str]) -> dict[str, int]:
+    counts = {}
+    for exchange in sorted({ticker.rpartition(".")[2] for ticker in tickers}):
+        with suppress(RelayError):
+            day = client.statistics(exchange, contracts=any(map(is_contract, tickers)), timeout=_WAIT_S)
+            counts |= {row.ticker: row.trades for row in day.rows if row.trades is not None}
+    return counts
+
+
+def _growth_lines(wanted: Collection[Series], found: Mapping[Series, Estimate]) -> Iterator[str]:
+    if not found:
+        total = "unknown"
+    else:
+        total = f"{'about' if len(found) == len(wanted) else 'at least'} {decimal(_sum(found, wanted))} a day"
+    yield f"growth of the tables: {total}"
+    groups: dict[tuple[str, str], list[Series]] = {}
+    for one in wanted:
+        groups.setdefault((one.kind, found[one].basis if one in found else ""), []).append(one)
+    for (kind, basis), members in sorted(groups.items()):
+        count = len({one.ticker for one in members})
+        what = f"{'bars' if kind == BARS else kind} of {count:,} {'market' if count == 1 else 'markets'}"
+        if basis:
+            yield f"  {what}: {decimal(_sum(found, members))} a day, {basis}"
+        else:
+            yield f"  {what}: unknown until ten minutes are stored; docs/sizing.md has typical figures"
+
+
+def _sum(found: Mapping[Series, Estimate], series: Iterable[Series]) -> int:
+    return sum(found[one].bytes_per_day for one in series if one in found)
+
+
+def _past_bytes(entries: Iterable[Recording], found: Mapping[Series, Estimate], now_s: float) -> int:
+    return sum(
+        round(_sum(found, _series_of([entry])) * (now_s - entry.since.timestamp()) / _DAY_S)
+        for entry in entries
+        if entry.since is not None
+    )
+
+
+def _lasting(room_bytes: int, daily_bytes: int, is_whole: bool) -> str:
+    if daily_bytes <= 0:
+        return "how long it will last is unknown"
+    days = max(room_bytes, 0) / daily_bytes
+    if days > _DAYS_SHOWN_MAX:
+        return "it lasts over ten years" if is_whole else "how long it will last is unknown"
+    return f"it lasts {'about' if is_whole else 'at most'} {days:,.0f} days, unless keep_days deletes rows"
+
+
+def _local_disk(client: Client, now_s: float) -> DiskState | None:
+    """Return the disk of the relay's data folder, if a platform runs in that folder on this machine."""
+    if not is_loopback(client._context.settings.gateway_host):
+        return None
+    with suppress(RelayError, OSError):
+        uri = client.probe(timeout=_WAIT_S).catalog_uri
+        if uri.startswith("sqlite:///"):
+            disk = disk_state(Path(uri.removeprefix("sqlite:///")).parent.parent, now_s)
+            return None if disk.budget is None else disk
+    return None

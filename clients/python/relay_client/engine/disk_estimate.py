@@ -1,0 +1,76 @@
+"""How many bytes a day a recording adds to the tables, as far as there is evidence. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import TYPE_CHECKING, NamedTuple
+
+from relay.protocol.kinds.registry import TICK
+from relay.protocol.ranges import Range, intersect
+
+if TYPE_CHECKING:
+    from relay.tables.port import StoredSeries
+
+__all__ = ["Basis", "Estimate", "Series", "estimates"]
+
+_DAY_S = 86_400
+_MEASURED_NS_MIN = 600 * 10**9
+"""A shorter time says more about the files' overhead than about the market."""
+_TRADE_BYTES = 17
+_BAR_BYTES = 24
+"""Of real data in the tables; docs/sizing.md has the figures."""
+
+
+class Series(NamedTuple):
+    """One ticker's data kind, or one period of its bars."""
+
+    ticker: str
+    kind: str
+    period_seconds: int = 0
+
+
+class Basis(StrEnum):
+    """What an estimate rests on."""
+
+    STORED = "measured on what is stored"
+    TRADE_COUNT = "from the exchange's count of trades in 24 hours"
+    PERIOD = "from the number of bars"
+
+
+@dataclass(frozen=True, slots=True)
+class Estimate:
+    """The growth of one series."""
+
+    bytes_per_day: int
+    basis: Basis
+
+
+def estimates(
+    wanted: Iterable[Series], stored: Iterable[StoredSeries], within: Range, trades_per_day: Mapping[str, int]
+) -> dict[Series, Estimate]:
+    """Return the estimate of each series that has one. Markets differ a thousandfold, so none stands in for another.
+
+    Args:
+        stored: the inventory of the time ``within``.
+        trades_per_day: by ticker.
+    """
+    known = {Series(one.ticker, one.kind, one.period_seconds): one for one in stored}
+    found = {}
+    for series in wanted:
+        if series.period_seconds:
+            found[series] = Estimate(_BAR_BYTES * _DAY_S // series.period_seconds, Basis.PERIOD)
+        elif series in known and (measured := _measured(known[series], within)) is not None:
+            found[series] = Estimate(measured, Basis.STORED)
+        elif series.kind == TICK.name and series.ticker in trades_per_day:
+            found[series] = Estimate(_TRADE_BYTES * trades_per_day[series.ticker], Basis.TRADE_COUNT)
+    return found
+
+
+def _measured(stored: StoredSeries, within: Range) -> int | None:
+    """Only proved time counts, or a hole would pass for a quiet market."""
+    covered_ns = sum(part.end_ns - part.start_ns for part in intersect(within, stored.covered))
+    if covered_ns < _MEASURED_NS_MIN:
+        return None
+    return stored.size_bytes * _DAY_S * 10**9 // covered_ns

@@ -1,0 +1,51 @@
+"""A data folder remembers its exchanges, so that a start without the setting goes on with the same recordings."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from relay.config import load_settings
+from relay.errors import SettingsError
+from relay.supervisor.settings import UpSettings
+
+__all__ = ["remember_exchanges", "with_folders_exchanges"]
+
+_FILE = "exchanges"
+
+
+def with_folders_exchanges(settings: UpSettings, overrides: Mapping[str, Any], config: Path | None) -> UpSettings:
+    """Return the settings with the exchanges that the folder had last, unless they name their own.
+
+    Args:
+        overrides, config: from which the settings were read.
+
+    Raises:
+        SettingsError: the folder names an exchange that cannot be served.
+    """
+    path = settings.data_folder / _FILE
+    names = []
+    with suppress(OSError):
+        names = path.read_text(errors="replace").split()
+    if "exchanges" in settings.model_fields_set or not names:
+        return settings
+    try:
+        return load_settings(UpSettings, overrides={**overrides, "exchanges": names}, config_file=config)
+    except SettingsError as error:
+        raise SettingsError(f"{error}; the exchanges come from {path}, unless you set RELAY_UP_EXCHANGES") from error
+
+
+def remember_exchanges(settings: UpSettings) -> None:
+    """Note the exchanges that are served now, if the user has chosen them.
+
+    Raises:
+        OSError: the disk is full or broken.
+    """
+    if "exchanges" not in settings.model_fields_set:
+        return
+    path = settings.data_folder / _FILE
+    draft = path.with_suffix(".draft")
+    draft.write_text("\n".join(settings.exchanges) + "\n")
+    draft.replace(path)
