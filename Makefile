@@ -53,11 +53,8 @@ site: $(READY)   ## build the manual as a searchable site in build/site
 	@rm -rf build/manual && mkdir -p build/manual && git ls-files '*.md' 'docs/*.png' examples | tar -cT - | tar -xC build/manual
 	@cp docs/mkdocs.yml build && $(BIN)/uv tool run -q --python $(BIN)/python zensical@0.1.6 build --clean -f build/mkdocs.yml
 
-dist: $(READY)   ## build all wheels into dist/ (the accelerator's where Rust is installed)
-	@rm -f $(DIST)/market_relay*.whl $(DIST)/relay_accel-*.whl
-	@for package in . clients/python $$(command -v cargo >/dev/null && echo accelerator); do \
-		PATH="$(CURDIR)/$(BIN):$$PATH" MATURIN_NO_INSTALL_RUST=1 $(BIN)/uv build -q --wheel --no-build-isolation --python $(BIN)/python -o $(DIST) $$package || exit; done
-	@ls $(DIST)/*.whl
+dist:            ## build all wheels into dist/ (the accelerator's where Rust is installed); needs no set-up
+	@sh ./dist.sh "$(PYTHON)" "$(DIST)"
 
 install-test: $(READY) ## install from wheels and from git into empty environments, and start each
 	@$(BIN)/pytest --tiers=release tests/e2e/test_install.py $(ARGS)

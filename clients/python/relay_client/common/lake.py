@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from relay.errors import RelayError, SettingsError
 from relay.observability.hosts import is_loopback
+from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.v1 import request_pb2
 from relay.tables import TableSettings
@@ -137,8 +138,14 @@ class Lake:
             from relay_client.common.remote_tables import RemoteTables
 
             return RemoteTables(where, self._settings)
-        from relay.tables.reader import open_tables
-
+        try:
+            from relay.tables.reader import open_tables
+        except ImportError as error:
+            raise SettingsError(
+                f"expected the catalog's drivers, because this client opens the tables without a reader ({error}); "
+                "install market-relay-client[tables]",
+                code=ErrorCode.MISSING_EXTRA,
+            ) from error
         return open_tables(where)
 
     def _give_back(self, where: _Location, tables: Tables) -> None:

@@ -1,0 +1,26 @@
+#!/bin/sh
+# Builds the wheels into a folder, with no more than Python: the build tools get a small environment of their own.
+set -eu
+python="$1"
+dist="$2"
+tools=build/tools
+
+if [ ! -x "$tools/bin/uv" ]; then
+    "$python" -m venv "$tools" || {
+        echo "expected Python 3.11 or later with the module venv as '$python'; on Debian: apt-get install python3-venv" >&2
+        exit 2
+    }
+    "$tools/bin/python" -m pip install -q --disable-pip-version-check "uv==0.13.9"
+fi
+packages=". clients/python"
+if command -v "${CARGO:-cargo}" >/dev/null 2>&1; then
+    packages="$packages accelerator"
+else
+    echo "No cargo found, so the accelerator is left out. It needs Rust 1.88 or later."
+fi
+rm -f "$dist"/market_relay*.whl "$dist"/relay_accel-*.whl
+for package in $packages; do
+    MATURIN_NO_INSTALL_RUST=1 "$tools/bin/uv" build -q --wheel --python "$tools/bin/python" \
+        --build-constraints requirements.lock -o "$dist" "$package"
+done
+ls "$dist"/*.whl
