@@ -53,7 +53,8 @@ def command(fetch: bool, config: Path | None, as_json: bool, live: bool = False,
         _packages,
         lambda: _java_and_jars(fetch),
         _accelerator,
-        _machine,
+        _disk,
+        lambda: _memory(config),
         lambda: _settings(config),
     ]
     findings = [finding for check in checks for finding in _run(check)]
@@ -190,14 +191,24 @@ def _exposed(name: str, values: dict[str, object]) -> list[_Finding]:
     return [_Finding("keys", "absent", text) for one in endpoints if (text := exposure_warning(str(one)))]
 
 
-def _machine() -> list[_Finding]:
-    import psutil
-
+def _disk() -> list[_Finding]:
     free_bytes = shutil.disk_usage(Path.cwd()).free
-    memory_bytes = psutil.virtual_memory().available
-    return [
-        _Finding("disk", "ok" if free_bytes > 2 * 2**30 else "wrong", f"{free_bytes / 2**30:.1f} GiB free (2 needed)"),
-        _Finding(
-            "memory", "ok" if memory_bytes > 3 * 2**30 else "wrong", f"{memory_bytes / 2**30:.1f} GiB free (3 needed)"
-        ),
-    ]
+    state = "ok" if free_bytes > 2 * 2**30 else "wrong"
+    return [_Finding("disk", state, f"{free_bytes / 2**30:.1f} GiB free (2 needed)")]
+
+
+def _memory(config: Path | None) -> list[_Finding]:
+    """Judge as ``relay up --live`` does."""
+    from relay.supervisor.event_log import choose_event_log
+    from relay.supervisor.settings import UpSettings
+
+    try:
+        settings = load_settings(UpSettings, config_file=config)
+    except SettingsError:
+        # The check of the settings says what is wrong with them.
+        settings = UpSettings.model_construct()
+    sizing = settings.sizing()
+    event_log = choose_event_log(settings)
+    if lack := sizing.lack(event_log, is_simulated=False):
+        return [_Finding("memory", "wrong", lack)]
+    return [_Finding("memory", "ok", f"{sizing}; event log: {event_log}")]

@@ -29,6 +29,8 @@ _LOG_BYTES_MAX = 64 * 1024 * 1024
 _TAIL_BYTES = 256 * 1024
 _WRONG_SETTINGS = 2
 _START_ATTEMPTS = 2
+_OOM_SCORES = {"reader": 900, "web": 900, "archive": 900, "history": 500}
+"""Short of memory, the kernel kills what serves reads first, then the jobs, which catch up, and the recording last."""
 
 
 class Child:
@@ -70,6 +72,9 @@ class Child:
                 start_new_session=True,
                 env={**self.inherited, **self.part.environment},
             )
+        if self.part.name in _OOM_SCORES:
+            with contextlib.suppress(OSError):
+                Path(f"/proc/{self._process.pid}/oom_score_adj").write_text(str(_OOM_SCORES[self.part.name]))
         self.policy.started(now_s)
         self.start_at_s = None
         self.ready = False

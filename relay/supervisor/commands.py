@@ -68,7 +68,7 @@ _CONFIG = click.option("--config", type=click.Path(path_type=Path), help="Settin
 @click.option(
     "--event-log",
     type=click.Choice(["kafka", "embedded"]),
-    help="Kafka, or the built-in log without a JVM.  [default: the data folder's, else kafka]",
+    help="Kafka, or the built-in log without a JVM.  [default: the data folder's, else by the memory]",
 )
 @click.option("--seed", type=int, help="Seed of the simulated market.")
 @click.option("--spark-workers", type=int, metavar="N", help="Run the jobs on a Spark cluster of N one-core workers.")

@@ -30,7 +30,7 @@ def segment_bytes(folder: Path, budget_bytes: int | None) -> int:
 
 
 def choose_event_log(settings: UpSettings) -> str:
-    """Return the log that was asked for, else the one whose files are in the data folder, else Kafka.
+    """Return the log that was asked for, else the one whose files are in the data folder, else one for the memory.
 
     Raises:
         SettingsError: the folder holds the other log, or the embedded one is not installed.
@@ -38,7 +38,7 @@ def choose_event_log(settings: UpSettings) -> str:
     data = settings.data_folder.resolve()
     present = [name for name, folder in LOG_FOLDERS.items() if (data / folder).is_dir()]
     current = present[0] if present else None
-    chosen = settings.event_log or current or "kafka"
+    chosen = settings.event_log or current or _for_a_new_folder(settings)
     if chosen == "embedded":
         require_accelerator()
     if current is not None and current != chosen:
@@ -48,3 +48,13 @@ def choose_event_log(settings: UpSettings) -> str:
             "The tables stay; records that are only in the old log do not. Or choose another --data folder"
         )
     return chosen
+
+
+def _for_a_new_folder(settings: UpSettings) -> str:
+    if not settings.sizing().is_small:
+        return "kafka"
+    try:
+        require_accelerator()
+    except SettingsError:
+        return "kafka"
+    return "embedded"

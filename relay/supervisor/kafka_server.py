@@ -165,9 +165,9 @@ class KafkaServer:
         if answer.returncode != 0:
             raise StorageError(f"Kafka's storage at {self.folder} cannot be formatted: {answer.stderr[-500:]}")
 
-    def command(self) -> list[str]:
+    def command(self, heap: str = "512m") -> list[str]:
         """Return the command line of the broker; SIGTERM stops it cleanly."""
-        return [*self._java("512m"), "kafka.Kafka", str(self.folder / "server.properties")]
+        return [*self._java(heap), "kafka.Kafka", str(self.folder / "server.properties")]
 
     def _java(self, heap: str) -> list[str]:
         return [

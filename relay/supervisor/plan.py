@@ -23,7 +23,7 @@ __all__ = ["archive_part", "part_settings", "platform_parts"]
 RELAY = (sys.executable, "-c", "from relay.cli import main; main()")
 _BATCH_RECORDS_PER_CORE = 15_000
 _READER_BUFFER_BYTES = 64 * 1024 * 1024
-"""With smaller pages than a reader of its own, so that the whole platform stays within 2 GiB."""
+"""With smaller pages than a reader of its own, because it shares the machine."""
 
 
 def platform_parts(
@@ -39,7 +39,10 @@ def platform_parts(
     host = settings.host
     ports = settings.ports
     parent = ("--parent-pid", str(parent_pid or os.getpid()))
+    sizing = settings.sizing()
+    tuning = {name: value for name, value in sizing.environment.items() if name not in os.environ}
     shared = {
+        **tuning,
         "RELAY_CONFIG": str(config_file),
         "PYTHONUNBUFFERED": "1",
         "JAVA_HOME": str(java.home),
@@ -62,9 +65,9 @@ def platform_parts(
     parts = [
         Part(
             "kafka",
-            guarded(*kafka.command(), parent_pid=parent_pid, disk=log_folder(settings)),
+            guarded(*kafka.command(sizing.kafka_heap), parent_pid=parent_pid, disk=log_folder(settings)),
             ready_port=ports.kafka,
-            environment=JAVA_ENVIRONMENT,
+            environment={**tuning, **JAVA_ENVIRONMENT},
             stop_rank=2,
         )
         if kafka
@@ -202,6 +205,10 @@ def part_settings(settings: UpSettings, *, jars: Path, archive: Path) -> dict[st
             "status_address": host,
             "status_port": ports.eventlog_status,
         }
+    for name, sized in settings.sizing().part_settings().items():
+        tables.get(name, {}).update(sized)
+    if "spark_master" in settings.model_fields_set:
+        tables["job"]["master"] = settings.spark_master
     if settings.keep_days:
         tables["job"]["keep_days"] = settings.keep_days
     if settings.recordings:

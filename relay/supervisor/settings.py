@@ -16,7 +16,9 @@ from relay.config.known import nearest
 from relay.config.recordings import RecordingSetting
 from relay.config.retention import RetentionDays
 from relay.files.options import ReadOptions
+from relay.observability.memory import usable_memory_bytes
 from relay.protocol.tickers import BUILT_IN_EXCHANGES
+from relay.supervisor.sizing import Sizing
 from relay.tables.settings import TableSettings, folder_tables
 
 __all__ = ["Ports", "UpSettings", "unread_tables_notice"]
@@ -64,7 +66,7 @@ class UpSettings(ApplicationSettings):
     keys_folder: Path | None = Field(None, description="default: RELAY_KEYS, or keys in the data folder if it exists")
     ports: Ports = Ports()
     event_log: Literal["kafka", "embedded"] | None = Field(
-        None, description="by default the data folder's own, and Kafka for a new folder"
+        None, description="by default the data folder's own; for a new folder Kafka, or embedded on a small machine"
     )
     live: bool = Field(False, description="fetch from the real exchanges instead of the simulated one")
     exchanges: tuple[ExchangeName, ...] = Field(
@@ -98,11 +100,20 @@ class UpSettings(ApplicationSettings):
         description="size of the data folder, for which raw messages and stored log records give way; "
         "unset: what the disk has room for",
     )
+    memory_mebibytes: int | None = Field(
+        None,
+        ge=256,
+        le=2**24,
+        description="memory that the parts are sized for; unset: the machine's, or its control group's limit",
+    )
     managers: int = Field(
         1, ge=1, le=7, description="run a cluster of managers, on ports from ports.manager_cluster up"
     )
     ingestors: int = Field(1, ge=1, le=8, description="ingestors to run; those after the first take free status ports")
-    spark_master: str = Field("local[2]", description="Spark master of the jobs, unless spark_workers is set")
+    spark_master: str = Field(
+        "local[2]",
+        description="Spark master of the jobs, unless spark_workers is set; unset: local[1] on a small machine",
+    )
     spark_workers: int = Field(0, ge=0, le=100, description="start a Spark cluster with this many one-core workers")
     spark_worker_mebibytes: int = Field(640, ge=512, le=262_144, description="Java heap of each worker's executor")
     maintenance: bool = Field(default=True, description="maintain the tables: compaction, snapshots, orphans")
@@ -119,6 +130,10 @@ class UpSettings(ApplicationSettings):
     def disk_budget_bytes(self) -> int | None:
         """Return the disk budget that the user has set."""
         return None if self.disk_budget_gigabytes is None else round(self.disk_budget_gigabytes * 10**9)
+
+    def sizing(self) -> Sizing:
+        """Return the choices for the memory that the platform may use."""
+        return Sizing(usable_memory_bytes() if self.memory_mebibytes is None else self.memory_mebibytes * 2**20)
 
     def tables(self) -> TableSettings:
         """Return where the tables are."""

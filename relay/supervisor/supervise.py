@@ -24,7 +24,7 @@ from relay.supervisor.class_archive import remove_old_archives
 from relay.supervisor.data_folder import RESTART_LEVEL, DataFolder, check_data_folder
 from relay.supervisor.data_source import claim_source
 from relay.supervisor.environment_file import ENVIRONMENT_FILE, edited_environment, read_environment_file
-from relay.supervisor.event_log import LOG_PARTS, choose_event_log
+from relay.supervisor.event_log import LOG_PARTS, choose_event_log, log_folder
 from relay.supervisor.folder_exchanges import remember_exchanges
 from relay.supervisor.ingestors import adopt_spills
 from relay.supervisor.kafka_server import is_prepared
@@ -105,6 +105,7 @@ class Supervisor:
         ports = settings.ports
         uses_kafka = settings.event_log == "kafka"
         deadline_s = time.monotonic() + (0.0 if self._data.was_stopped_cleanly else _LEFTOVERS_S)
+        self._check_memory(settings)
         check_manager_count(settings)
         open_keys(settings)
         needed = ports.model_dump(exclude=None if settings.spark_workers else {"spark_master"})
@@ -135,6 +136,16 @@ class Supervisor:
         self._archive = layout.class_archive
         self.web_url = next((one.ready_url.removesuffix("health") for one in layout.parts if one.name == "web"), "")
         self._children = [Child(part, self._folder / "logs" / f"{part.name}.log") for part in layout.parts]
+
+    def _check_memory(self, settings: UpSettings) -> None:
+        """Refuse only a new folder: one that has been recording may get by, with few markets or with swap."""
+        sizing = settings.sizing()
+        lack = sizing.lack(settings.event_log or "kafka", is_simulated=not settings.live)
+        if lack and not log_folder(settings).is_dir():
+            raise SettingsError(f"{lack}; use a larger machine, or set up.memory_mebibytes to try it all the same")
+        self._report(f"memory: {sizing}; event log: {settings.event_log}")
+        if lack:
+            self._report(f"warning: {lack}")
 
     def start(self, *, needs_jobs: bool = True) -> None:
         """Start every part and wait until all are ready.

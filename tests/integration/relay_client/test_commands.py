@@ -15,6 +15,7 @@ import pytest
 
 from relay.errors import PeerError
 from relay.protocol.v1 import market_pb2, request_pb2
+from relay.protocol.v1.recording_pb2 import RecordingReply
 from tests.support.client_world import BTC, GatewayWorld, minutes
 from tests.support.commands import run_command
 
@@ -225,6 +226,7 @@ def test_the_sdk_and_status_work_without_unix_only_modules(world, tmp_path, monk
 def test_a_recording_that_times_out_during_the_start_says_what_to_do(world: GatewayWorld):
     reply = request_pb2.SymbolReply
     world.manager.symbols = lambda _: reply(status=reply.PENDING, error_message="symbols are being fetched")
+    world.manager.recordings = lambda _: RecordingReply()
     done = relay(world, "record", "add", BTC, "--timeout", "1")
     assert done.returncode == 4
     assert "if the platform is still starting" in " ".join(done.stderr.split())

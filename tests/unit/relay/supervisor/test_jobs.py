@@ -13,7 +13,7 @@ from relay.supervisor.settings import UpSettings
 
 
 def driver(settings: UpSettings) -> str:
-    java, kafka = SimpleNamespace(home="/java"), SimpleNamespace(command=lambda: ["kafka"])
+    java, kafka = SimpleNamespace(home="/java"), SimpleNamespace(command=lambda _: ["kafka"])
     parts = platform_parts(settings, java=cast("Any", java), kafka=cast("Any", kafka), config_file=Path("relay.toml"))
     return " ".join(next(part.command for part in parts if part.name == "history"))
 

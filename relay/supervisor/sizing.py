@@ -1,0 +1,87 @@
+"""What the parts get on a machine of some memory, and how much they need. No I/O."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+__all__ = ["Sizing"]
+
+_MIB = 2**20
+_SMALL_BELOW_MEBIBYTES = 3_584
+"""A machine that is sold with 4 GB reports a little more than this, and has room for the parts' own defaults."""
+_NEEDED_MEBIBYTES = {"embedded": 1_792, "kafka": 2_304}
+_SIMULATION_MEBIBYTES = 256
+_DRIVER_HEAP_MEBIBYTES = 480
+"""Spark refuses less than 450 MiB, of which the collector keeps a part to itself."""
+_BATCH_RECORDS = 4_000
+_BATCH_LIMITS = ("ticks_per_batch_max", "bars_records_per_batch_max", "triggers_records_per_batch_max")
+
+
+@dataclass(frozen=True, slots=True)
+class Sizing:
+    """The choices for an amount of memory. Unless it is small, every part keeps its defaults."""
+
+    memory_bytes: int
+
+    @property
+    def is_small(self) -> bool:
+        """Whether speed is given up for memory."""
+        return self.memory_bytes < _SMALL_BELOW_MEBIBYTES * _MIB
+
+    @property
+    def kafka_heap(self) -> str:
+        """As Java's ``-Xmx`` takes it."""
+        return "256m" if self.is_small else "512m"
+
+    @property
+    def environment(self) -> dict[str, str]:
+        """Variables for every part, by which the allocators return freed memory at once."""
+        if not self.is_small:
+            return {}
+        return {"MALLOC_ARENA_MAX": "2", "ARROW_DEFAULT_MEMORY_POOL": "system", "MALLOC_TRIM_THRESHOLD_": str(_MIB)}
+
+    def part_settings(self) -> dict[str, dict[str, Any]]:
+        """Return the settings that differ from the defaults, by TOML table."""
+        if not self.is_small:
+            return {}
+        return {
+            "job": {
+                "driver_memory_mebibytes": _DRIVER_HEAP_MEBIBYTES,
+                **dict.fromkeys(_BATCH_LIMITS, _BATCH_RECORDS),
+                "records_per_batch_max": 300,
+                "maintenance_target_file_mebibytes": 16,
+                # Each task at a time has a Python worker.
+                "master": "local[1]",
+            },
+            "reader": {"scans_max": 1, "page_rows": 50_000, "buffer_bytes_max": 32 * _MIB},
+            "eventlog": {"pool_bytes": 32 * _MIB},
+            "ingestor": {"socket_backlog_bytes_max": 128 * _MIB},
+        }
+
+    def lack(self, event_log: str, *, is_simulated: bool) -> str:
+        """Return how much memory is expected and how much there is; empty if it suffices."""
+        simulation_mebibytes = _SIMULATION_MEBIBYTES if is_simulated else 0
+        needed_bytes = (_NEEDED_MEBIBYTES[event_log] + simulation_mebibytes) * _MIB
+        if self.memory_bytes >= needed_bytes:
+            return ""
+        parts = "Kafka" if event_log == "kafka" else "the embedded log"
+        if is_simulated:
+            parts += " and the simulated exchange"
+        text = f"expected {_gibibytes(needed_bytes)} of memory with {parts}, found {_gibibytes(self.memory_bytes)}"
+        embedded_bytes = (_NEEDED_MEBIBYTES["embedded"] + simulation_mebibytes) * _MIB
+        if event_log == "kafka":
+            text += f"; the embedded log, which comes with the accelerator, needs {_gibibytes(embedded_bytes)}"
+        return text
+
+    def __str__(self) -> str:
+        if not self.is_small:
+            return f"{_gibibytes(self.memory_bytes)}, enough for the default sizes"
+        return (
+            f"{_gibibytes(self.memory_bytes)}, so unless you have set them: a Java heap of {_DRIVER_HEAP_MEBIBYTES} "
+            f"MiB, one Spark task and one scan at a time, batches of {_BATCH_RECORDS:,} records, and small buffers"
+        )
+
+
+def _gibibytes(size_bytes: int) -> str:
+    return f"{size_bytes / 2**30:.2f} GiB"
