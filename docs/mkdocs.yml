@@ -16,6 +16,7 @@ nav:
       - README.md
       - docs/tutorial.md
       - docs/install.md
+      - docs/server.md
       - docs/troubleshooting.md
   - Market data:
       - docs/history.md

@@ -198,7 +198,7 @@ def _disk() -> list[_Finding]:
 
 
 def _memory(config: Path | None) -> list[_Finding]:
-    """Judge as ``relay up --live`` does."""
+    """Judge as ``relay up`` does."""
     from relay.supervisor.event_log import choose_event_log
     from relay.supervisor.settings import UpSettings
 
@@ -209,6 +209,6 @@ def _memory(config: Path | None) -> list[_Finding]:
         settings = UpSettings.model_construct()
     sizing = settings.sizing()
     event_log = choose_event_log(settings)
-    if lack := sizing.lack(event_log, is_simulated=False):
+    if lack := sizing.lack(event_log):
         return [_Finding("memory", "wrong", lack)]
     return [_Finding("memory", "ok", f"{sizing}; event log: {event_log}")]

@@ -11,7 +11,7 @@ _MIB = 2**20
 _SMALL_BELOW_MEBIBYTES = 3_584
 """A machine that is sold with 4 GB reports a little more than this, and has room for the parts' own defaults."""
 _NEEDED_MEBIBYTES = {"embedded": 1_792, "kafka": 2_304}
-_SIMULATION_MEBIBYTES = 256
+"""The peak of a recording that catches up; docs/sizing.md has the measurement."""
 _DRIVER_HEAP_MEBIBYTES = 480
 """Spark refuses less than 450 MiB, of which the collector keeps a part to itself."""
 _BATCH_RECORDS = 4_000
@@ -59,20 +59,17 @@ class Sizing:
             "ingestor": {"socket_backlog_bytes_max": 128 * _MIB},
         }
 
-    def lack(self, event_log: str, *, is_simulated: bool) -> str:
+    def lack(self, event_log: str) -> str:
         """Return how much memory is expected and how much there is; empty if it suffices."""
-        simulation_mebibytes = _SIMULATION_MEBIBYTES if is_simulated else 0
-        needed_bytes = (_NEEDED_MEBIBYTES[event_log] + simulation_mebibytes) * _MIB
-        if self.memory_bytes >= needed_bytes:
+        needed = {name: mebibytes * _MIB for name, mebibytes in _NEEDED_MEBIBYTES.items()}
+        if self.memory_bytes >= needed[event_log]:
             return ""
-        parts = "Kafka" if event_log == "kafka" else "the embedded log"
-        if is_simulated:
-            parts += " and the simulated exchange"
-        text = f"expected {_gibibytes(needed_bytes)} of memory with {parts}, found {_gibibytes(self.memory_bytes)}"
-        embedded_bytes = (_NEEDED_MEBIBYTES["embedded"] + simulation_mebibytes) * _MIB
-        if event_log == "kafka":
-            text += f"; the embedded log, which comes with the accelerator, needs {_gibibytes(embedded_bytes)}"
-        return text
+        expected = f"expected {_gibibytes(needed[event_log])} of memory"
+        found = f"found {_gibibytes(self.memory_bytes)}"
+        if event_log != "kafka":
+            return f"{expected}, {found}"
+        other = f"the embedded log, which comes with the accelerator, needs {_gibibytes(needed['embedded'])}"
+        return f"{expected} with Kafka, {found}; {other}"
 
     def __str__(self) -> str:
         if not self.is_small:

@@ -140,7 +140,7 @@ class Supervisor:
     def _check_memory(self, settings: UpSettings) -> None:
         """Refuse only a new folder: one that has been recording may get by, with few markets or with swap."""
         sizing = settings.sizing()
-        lack = sizing.lack(settings.event_log or "kafka", is_simulated=not settings.live)
+        lack = sizing.lack(settings.event_log or "kafka")
         if lack and not log_folder(settings).is_dir():
             raise SettingsError(f"{lack}; use a larger machine, or set up.memory_mebibytes to try it all the same")
         self._report(f"memory: {sizing}; event log: {settings.event_log}")

@@ -15,7 +15,7 @@ from relay.supervisor.settings import Ports
 from tests.support.processes import free_port
 
 ROOT = Path(__file__).resolve().parents[2]
-WHEELS, GIT = re.findall(r"```sh\n(.*?)```", (ROOT / "docs" / "install.md").read_text(), re.DOTALL)
+WHEELS, GIT, PIP = re.findall(r"```sh\n(.*?)```", (ROOT / "docs" / "install.md").read_text(), re.DOTALL)
 VERSION = f"{relay.__version__}+local"
 
 
@@ -36,14 +36,17 @@ def test_our_packages_need_each_other_only_by_a_version_that_no_public_index_acc
 
 @pytest.mark.release
 @pytest.mark.timeout(3_600)
-@pytest.mark.parametrize("script", [WHEELS, GIT], ids=["wheels", "git"])
+@pytest.mark.parametrize("script", [WHEELS, GIT, PIP], ids=["wheels", "git", "pip"])
 def test_the_documented_installation_starts_the_platform(tmp_path, script):
     if script is WHEELS:
         subprocess.run(["make", "dist", f"DIST={tmp_path}/dist"], cwd=ROOT, check=True)
     subprocess.run([sys.executable, "-m", "venv", tmp_path / "venv"], check=True)
     environment = os.environ | {f"RELAY_UP_PORTS__{name.upper()}": str(free_port()) for name in Ports.model_fields}
     environment |= {
-        "PATH": f"{tmp_path}/venv/bin:{os.environ['PATH']}",
+        "PATH": f"{tmp_path}/venv/bin:{Path(sys.executable).parent}:{os.environ['PATH']}",
+        "UV_PYTHON": sys.executable,
+        "UV_TOOL_DIR": str(tmp_path / "tools"),
+        "UV_TOOL_BIN_DIR": str(tmp_path / "venv" / "bin"),
         "REPO": ROOT.as_uri().replace("://", "://localhost"),
     }
     done = subprocess.run(
@@ -51,5 +54,7 @@ def test_the_documented_installation_starts_the_platform(tmp_path, script):
     )
     assert done.returncode == 0, done.stdout[-3_000:] + done.stderr[-3_000:]
     assert "BTC/USDT.BINANCE" in done.stdout
-    installed = subprocess.check_output(["pip", "list", "--format=freeze"], env=environment, text=True).split()
+    python = tmp_path / ("venv" if script is PIP else "tools/market-relay") / "bin" / "python"
+    listing = ["uv", "pip", "list", "--format=freeze", "--python", python]
+    installed = subprocess.check_output(listing, env=environment, text=True).split()
     assert {line.partition("==")[2] for line in installed if "relay" in line} == {VERSION}
