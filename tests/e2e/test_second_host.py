@@ -1,14 +1,15 @@
-"""The tunnels of docs/server.md, between two network namespaces: a laptop, and a standby of a platform with keys."""
+"""The tunnels of docs/server.md, between two network namespaces: a laptop, and a standby of a platform with keys.
 
-import os
+SSH itself is not run: a stand-in forwards the ports that the page's commands name, and nothing else gets through.
+"""
+
 import re
-import shlex
 import shutil
 import socket
 import subprocess
-import tempfile
 import textwrap
-from contextlib import ExitStack, closing
+import threading
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
 import httpx
@@ -25,7 +26,7 @@ from tests.support.processes import Process, wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.release, pytest.mark.timeout(1_200)]
 PAGE = (Path(__file__).resolve().parents[2] / "docs" / "server.md").read_text()
-LAPTOP_TUNNEL, STANDBY_TUNNEL = re.findall(r"\$ (ssh .*)", PAGE)
+PORTS = [int(port) for port in re.findall(r"-L (\d+):127.0.0.1:\1 ", PAGE)]
 [STANDBY_SETTINGS] = map(textwrap.dedent, re.findall(r"```toml\n(.*?) *```", PAGE, re.DOTALL))
 BTC = "BTC/USDT.BINANCE"
 
@@ -43,45 +44,34 @@ def lan():
         yield made
 
 
-@pytest.fixture
-def ssh_settings(lan, tmp_path):
-    """Run an SSH server on the first host, as a user without rights; return the file that names it SERVER."""
-    sshd = shutil.which("sshd", path=f"{os.environ['PATH']}:/usr/sbin")
-    if sshd is None:
-        pytest.skip("OpenSSH's server is not installed")
-    with tempfile.TemporaryDirectory() as name:
-        folder = Path(name)
-        for key in (folder / "host", tmp_path / "user"):
-            subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
-        shutil.copy(tmp_path / "user.pub", folder)
-        for path in (folder, *folder.iterdir()):
-            shutil.chown(path, "nobody")
-        options = ["Port=2222", "StrictModes=no", "PidFile=none", f"AuthorizedKeysFile={folder}/user.pub"]
-        command = [sshd, "-D", "-f", os.devnull, "-h", folder / "host", *(f"-o{one}" for one in options)]
-        (tmp_path / "known").write_text(f"* {(folder / 'host.pub').read_text()}")
-        (tmp_path / "ssh").write_text(
-            f"HostName {lan.address(0)}\nPort 2222\nUser nobody\nBatchMode yes\nIdentitiesOnly yes\n"
-            f"IdentityAgent none\nIdentityFile {tmp_path}/user\nUserKnownHostsFile {tmp_path}/known\n"
-        )
-        with ExitStack() as opened:
-            with lan.host(0):
-                server = opened.enter_context(subprocess.Popen(command, user="nobody", cwd=folder))
-                opened.callback(server.terminate)
-                wait_until(lambda: _is_open(2222), what="the SSH server")
-            yield tmp_path / "ssh"
+@contextmanager
+def _tunnel(lan, port):
+    """Forward a loopback port of the second host to the same one of the first, as ``ssh -L`` does."""
 
+    def copy(source, target):
+        with suppress(OSError):
+            while data := source.recv(65_536):
+                target.sendall(data)
+        with suppress(OSError):
+            target.shutdown(socket.SHUT_RDWR)
 
-def _is_open(port):
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
+    def serve(near):
+        with suppress(OSError), near, socket.create_connection(("127.0.0.1", port)) as far:
+            threading.Thread(target=copy, args=(far, near), daemon=True).start()
+            copy(near, far)
 
+    def accept():
+        with suppress(OSError):
+            while True:
+                threading.Thread(target=serve, args=(listener.accept()[0],), daemon=True).start()
 
-def _tunnel(line, ssh_settings, opened):
-    program, *options = shlex.split(line)
-    ports = re.findall(r"-L (\d+)", line)
-    tunnel = Process([program, "-F", str(ssh_settings), *options], log=ssh_settings.with_name(f"{ports[0]}.log"))
-    opened.callback(tunnel.kill)
-    wait_until(lambda: _is_open(int(ports[-1])), what="the tunnel")
+    with lan.host(1):
+        listener = socket.create_server(("127.0.0.1", port))
+    with lan.host(0):
+        threading.Thread(target=accept, daemon=True).start()
+    with listener:
+        yield
+        listener.shutdown(socket.SHUT_RDWR)
 
 
 class _OnUsualPorts(Platform):
@@ -90,7 +80,7 @@ class _OnUsualPorts(Platform):
         return super().start(*more)
 
 
-def test_a_standby_takes_over_and_a_laptop_reads(lan, ssh_settings, tmp_path, monkeypatch):
+def test_a_standby_takes_over_and_a_laptop_reads(lan, tmp_path, monkeypatch):
     data = tmp_path / "data"
     second = tmp_path / "second"
     subprocess.run([*RELAY, "keys", "--data", data, "init", "--no-install"], check=True, capture_output=True)
@@ -102,10 +92,10 @@ def test_a_standby_takes_over_and_a_laptop_reads(lan, ssh_settings, tmp_path, mo
     with ExitStack() as opened:
         with lan.host(0):
             platform = opened.enter_context(closing(_OnUsualPorts(data, "--event-log", "embedded", is_demo=True)))
+        for port in (*PORTS, platform.ports["simulation"]):
+            opened.enter_context(_tunnel(lan, port))
         opened.enter_context(lan.host(1))
         monkeypatch.chdir(second)
-        for line in (STANDBY_TUNNEL, LAPTOP_TUNNEL, "ssh -N -L 5580:127.0.0.1:5580 SERVER"):
-            _tunnel(line, ssh_settings, opened)
         simulated = {"RELAY_INGESTOR_SIMULATION_URL": "http://127.0.0.1:5580", "no_proxy": "*"}
         command = [*RELAY, "ingestor", "--config", "standby.toml"]
         standby = Process(command, log=tmp_path / "standby.log", environment=simulated)

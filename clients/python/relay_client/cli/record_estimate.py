@@ -86,7 +86,7 @@ def _estimates(
 
 
 def _trades_per_day(client: Client, tickers: Collection[str]) -> dict[str, int]:
-    counts = {}
+    counts: dict[str, int] = {}
     for exchange in sorted({ticker.rpartition(".")[2] for ticker in tickers}):
         with suppress(RelayError):
             day = client.statistics(exchange, contracts=any(map(is_contract, tickers)), timeout=_WAIT_S)
