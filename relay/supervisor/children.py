@@ -29,6 +29,7 @@ _LOG_BYTES_MAX = 64 * 1024 * 1024
 _TAIL_BYTES = 256 * 1024
 _WRONG_SETTINGS = 2
 _START_ATTEMPTS = 2
+_OOM_SCORE_MAX = 1_000
 _OOM_SCORES = {"reader": 900, "web": 900, "archive": 900, "history": 500}
 """Short of memory, the kernel kills what serves reads first, then the jobs, which catch up, and the recording last."""
 
@@ -74,7 +75,9 @@ class Child:
             )
         if self.part.name in _OOM_SCORES:
             with contextlib.suppress(OSError):
-                Path(f"/proc/{self._process.pid}/oom_score_adj").write_text(str(_OOM_SCORES[self.part.name]))
+                score = Path(f"/proc/{self._process.pid}/oom_score_adj")
+                # It inherits the supervisor's, which a container engine may have raised.
+                score.write_text(str(min(int(score.read_text()) + _OOM_SCORES[self.part.name], _OOM_SCORE_MAX)))
         self.policy.started(now_s)
         self.start_at_s = None
         self.ready = False

@@ -109,4 +109,5 @@ def test_the_kernel_kills_a_reader_before_the_jobs_and_those_before_an_ingestor(
         scores.append(int(Path(f"/proc/{child.pid}/oom_score_adj").read_text()))
         child._process.kill()
         child._process.wait()
-    assert scores == [900, 500, int(Path("/proc/self/oom_score_adj").read_text())]
+    own = int(Path("/proc/self/oom_score_adj").read_text())
+    assert scores == [min(own + 900, 1_000), min(own + 500, 1_000), own]
