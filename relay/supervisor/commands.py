@@ -18,7 +18,6 @@ from urllib.parse import urlencode
 import click
 import psutil
 from rich.console import Console
-from rich.filesize import decimal
 from rich.markup import escape
 
 from relay.access.folder import KeysFolder
@@ -28,20 +27,21 @@ from relay.errors import RelayError, RetryableError, SettingsError
 from relay.files.captures import captured_tickers, is_capture
 from relay.files.options import ReadOptions, read_options
 from relay.observability.console import table_console
-from relay.observability.disk import disk_state, folder_sizes
+from relay.observability.disk import disk_state, folder_growth, folder_sizes
 from relay.protocol.periods import align_down_ns
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.times import format_ns, parse_iso_ns
 from relay.supervisor.children import get_json
 from relay.supervisor.data_folder import RESTART_LEVEL, killed_parts, read_state
+from relay.supervisor.folder_exchanges import with_folders_exchanges
 from relay.supervisor.keys import status_token
 from relay.supervisor.own_command import own_command
 from relay.supervisor.plan import RELAY
 from relay.supervisor.replan import NEEDS_A_STOP
 from relay.supervisor.restart_requests import ask_for_restart
-from relay.supervisor.service import unit_text, variables_notice
+from relay.supervisor.service import source_options, unit_text, variables_notice
 from relay.supervisor.settings import UpSettings, unread_tables_notice
-from relay.supervisor.status_page import describe_parts, is_working, tables_of, verdict
+from relay.supervisor.status_page import describe_parts, disk_lines, is_working, tables_of, verdict
 from relay.supervisor.supervise import Supervisor
 
 __all__ = ["down", "restart", "service", "status", "up"]
@@ -68,7 +68,7 @@ _CONFIG = click.option("--config", type=click.Path(path_type=Path), help="Settin
 @click.option(
     "--event-log",
     type=click.Choice(["kafka", "embedded"]),
-    help="Kafka, or the built-in log without a JVM.  [default: the data folder's, else kafka]",
+    help="Kafka, or the built-in log without a JVM.  [default: the data folder's, else by the memory]",
 )
 @click.option("--seed", type=int, help="Seed of the simulated market.")
 @click.option("--spark-workers", type=int, metavar="N", help="Run the jobs on a Spark cluster of N one-core workers.")
@@ -90,7 +90,7 @@ def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: 
     4 not ready in time.
     """
     overrides["replay_options"] = {name: text for name, text in asdict(ReadOptions.take(overrides)).items() if text}
-    settings = _settings(overrides, config, is_quiet=False)
+    settings = with_folders_exchanges(_settings(overrides, config, is_quiet=False), overrides, config)
     if config is not None and (notice := unread_tables_notice(config)):
         click.echo(notice, err=True)
     _check_replay(settings)
@@ -193,16 +193,21 @@ def restart(*, config: Path | None, **overrides: Any) -> None:
 @_DATA
 @_CONFIG
 @click.option("--user", "is_user", is_flag=True, help="Print a unit for systemctl --user.")
+@click.option("--simulated", "is_simulated", is_flag=True, help="Print a unit that records the simulated exchange.")
 @click.argument("options", metavar="[UP_OPTIONS]...", nargs=-1, type=click.UNPROCESSED)
-def service(*, config: Path | None, is_user: bool, options: tuple[str, ...], **overrides: Any) -> None:
+def service(
+    *, config: Path | None, is_user: bool, is_simulated: bool, options: tuple[str, ...], **overrides: Any
+) -> None:
     """Print a systemd unit that runs ``relay up`` on this data folder. Its reload is ``relay restart``.
 
-    UP_OPTIONS are passed on to ``relay up``, such as --live.
+    UP_OPTIONS are passed on to ``relay up``, such as --live. A folder of real prices gets --live by itself, and a
+    unit for invented prices needs --simulated.
     """
-    up.make_context("up", list(options))
+    given = up.make_context("up", list(options)).params
     if config is None and os.environ.get("RELAY_CONFIG"):
         config = Path(os.environ["RELAY_CONFIG"])
     settings = _settings(overrides, config, is_quiet=True)
+    options += source_options(settings, config, given, is_simulated=is_simulated)
     click.echo(unit_text(settings, config, options, is_user=is_user), nl=False)
     if notice := variables_notice(settings, os.environ):
         click.echo(notice, err=True)
@@ -233,8 +238,10 @@ def status(*, config: Path | None, shows_all: bool, as_json: bool, **overrides: 
     parts = [] if state is None else describe_parts(state.get("parts", []), status_token(settings))
     disk = None if state is None else disk_state(folder, time.time())
     sizes = {} if state is None else folder_sizes(folder)
+    growth = folder_growth(folder, sizes, time.time())
     if as_json:
-        usage = {} if disk is None else {"disk": asdict(disk) | {"folders": sizes, "warning": disk.warning}}
+        measured = {"folders": sizes, "folders_bytes_per_day": growth}
+        usage = {} if disk is None else {"disk": asdict(disk) | measured | {"warning": disk.warning}}
         click.echo(json.dumps({"running": state is not None, "data_folder": str(folder), "parts": parts, **usage}))
     elif disk is None:
         click.echo(f"not ok: {_not_running(folder, overrides['data_folder'], config)}")
@@ -245,8 +252,7 @@ def status(*, config: Path | None, shows_all: bool, as_json: bool, **overrides: 
             click.echo(f"warning: {warning}")
         for table in tables_of(parts, shows_all=shows_all):
             table_console().print(table)
-        largest = ", ".join(f"{name} {decimal(size)}" for name, size in list(sizes.items())[:3])
-        click.echo(f"data: {decimal(sum(sizes.values()))} in {folder} ({largest}); disk: {disk}")
+        click.echo("\n".join(disk_lines(folder, disk, sizes, growth)))
     is_storing = disk is not None and not disk.is_full
     raise SystemExit(0 if is_storing and parts and all(map(is_working, parts)) else 1)
 

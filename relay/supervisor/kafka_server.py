@@ -120,11 +120,12 @@ class KafkaServer:
         """Address for clients."""
         return f"{self.host}:{self.port}"
 
-    def prepare(self, logins: Mapping[str, str] | None = None) -> None:
+    def prepare(self, logins: Mapping[str, str] | None = None, *, budget_bytes: int | None = None) -> None:
         """Write the settings and format the storage; a formatted one is left as it is.
 
         Args:
             logins: hex passwords by user, the broker's own first; with them, both ports demand SASL.
+            budget_bytes: of the data folder, if the user has set one.
 
         Raises:
             StorageError: the storage cannot be formatted; includes Kafka's output.
@@ -136,7 +137,7 @@ class KafkaServer:
                 host=self.host,
                 port=self.port,
                 controller_port=self.controller_port,
-                segment_bytes=segment_bytes(self.folder),
+                segment_bytes=segment_bytes(self.folder, budget_bytes),
                 data=property_text(str(self.folder / "data")),
             )
             + (_sasl_properties(logins) if logins else ""),
@@ -164,9 +165,9 @@ class KafkaServer:
         if answer.returncode != 0:
             raise StorageError(f"Kafka's storage at {self.folder} cannot be formatted: {answer.stderr[-500:]}")
 
-    def command(self) -> list[str]:
+    def command(self, heap: str = "512m") -> list[str]:
         """Return the command line of the broker; SIGTERM stops it cleanly."""
-        return [*self._java("512m"), "kafka.Kafka", str(self.folder / "server.properties")]
+        return [*self._java(heap), "kafka.Kafka", str(self.folder / "server.properties")]
 
     def _java(self, heap: str) -> list[str]:
         return [

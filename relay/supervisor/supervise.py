@@ -14,16 +14,18 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from relay.errors import RelayError, RetryableError, SettingsError
-from relay.observability.disk import MAKE_ROOM, SAMPLE_EVERY_S, disk_state, note_free_space
+from relay.observability.disk import MAKE_ROOM
 from relay.observability.room import FREE_BY_HAND, Need, give_up_reserve, keep_reserve, lack_of_room
 from relay.protocol.codes import ErrorCode
 from relay.supervisor.backup import remove_pins
+from relay.supervisor.budget_keeper import BudgetKeeper
 from relay.supervisor.children import Child, check_can_start, how_ended, is_ready, stop_all
 from relay.supervisor.class_archive import remove_old_archives
 from relay.supervisor.data_folder import RESTART_LEVEL, DataFolder, check_data_folder
 from relay.supervisor.data_source import claim_source
 from relay.supervisor.environment_file import ENVIRONMENT_FILE, edited_environment, read_environment_file
-from relay.supervisor.event_log import LOG_PARTS, choose_event_log
+from relay.supervisor.event_log import LOG_PARTS, choose_event_log, log_folder
+from relay.supervisor.folder_exchanges import remember_exchanges
 from relay.supervisor.ingestors import adopt_spills
 from relay.supervisor.kafka_server import is_prepared
 from relay.supervisor.keys import open_keys, status_token
@@ -45,6 +47,7 @@ __all__ = ["Supervisor"]
 Reporter = Callable[[str], None]
 _LEFTOVERS_S = 15.0
 """Parts notice that their supervisor was killed, and end within this time."""
+_WARN_EVERY_S = 86_400
 _STEADY_ROOM_S = 2.0
 """Room that has just appeared may be taken again by whatever has filled the disk."""
 
@@ -92,6 +95,7 @@ class Supervisor:
         self._children: list[Child] = []
         self._archiving: Child | None = None
         self._archive = ""
+        self._budget = BudgetKeeper(self._folder, lambda: (self._settings, self._environment))
         self.config_file = config_file_of(settings)
         self.web_url = ""
 
@@ -101,6 +105,7 @@ class Supervisor:
         ports = settings.ports
         uses_kafka = settings.event_log == "kafka"
         deadline_s = time.monotonic() + (0.0 if self._data.was_stopped_cleanly else _LEFTOVERS_S)
+        self._check_memory(settings)
         check_manager_count(settings)
         open_keys(settings)
         needed = ports.model_dump(exclude=None if settings.spark_workers else {"spark_master"})
@@ -120,6 +125,7 @@ class Supervisor:
         settings = with_free_ports(settings, self._report)
         adopt_moved_tables(settings.tables(), report=self._report)
         claim_source(settings, self._report)
+        self._remember_exchanges(settings)
         remove_pins(self._folder)
         adopt_spills(settings)
         forget_requests(self._folder)
@@ -130,6 +136,16 @@ class Supervisor:
         self._archive = layout.class_archive
         self.web_url = next((one.ready_url.removesuffix("health") for one in layout.parts if one.name == "web"), "")
         self._children = [Child(part, self._folder / "logs" / f"{part.name}.log") for part in layout.parts]
+
+    def _check_memory(self, settings: UpSettings) -> None:
+        """Refuse only a new folder: one that has been recording may get by, with few markets or with swap."""
+        sizing = settings.sizing()
+        lack = sizing.lack(settings.event_log or "kafka")
+        if lack and not log_folder(settings).is_dir():
+            raise SettingsError(f"{lack}; use a larger machine, or set up.memory_mebibytes to try it all the same")
+        self._report(f"memory: {sizing}; event log: {settings.event_log}")
+        if lack:
+            self._report(f"warning: {lack}")
 
     def start(self, *, needs_jobs: bool = True) -> None:
         """Start every part and wait until all are ready.
@@ -145,6 +161,7 @@ class Supervisor:
         """
         self._is_state_due = True
         self._watch_disk()
+        self._budget.start()
         self.poll()
         watches = {child: StartWatch(self._settings.ready_seconds, time.monotonic()) for child in self._children}
         jobs_due_s = time.monotonic() + self._settings.ready_seconds
@@ -251,20 +268,16 @@ class Supervisor:
 
     def stay(self) -> None:
         """Supervise the parts until :meth:`request_stop`."""
-        sampled_s = warned_s = float("-inf")
+        warned_s = float("-inf")
         while not self._stopping.wait(0.25 if self._restart is None else 0.05):
             self._continue_restart()
             self.poll()
             self._watch_disk()
             for child in self._children:
                 child.rotate_log()
-            if (now_s := time.monotonic()) - sampled_s >= SAMPLE_EVERY_S:
-                sampled_s = now_s
-                note_free_space(self._folder, time.time())
-                with suppress(OSError):
-                    if now_s - warned_s >= 86_400 and (warning := disk_state(self._folder, time.time()).warning):
-                        warned_s = now_s
-                        self._report(f"warning: {warning}")
+            if (warning := self._budget.warning) and time.monotonic() - warned_s >= _WARN_EVERY_S:
+                warned_s = time.monotonic()
+                self._report(f"warning: {warning}")
 
     def _continue_restart(self) -> None:
         if self._restart is None and (request := next_request(self._folder)) is not None:
@@ -313,6 +326,13 @@ class Supervisor:
         yield from replacement.run(layout)
         self._environment = environment
         self._file_variables = edited
+        self._remember_exchanges(settings)
+
+    def _remember_exchanges(self, settings: UpSettings) -> None:
+        try:
+            remember_exchanges(settings)
+        except OSError as error:
+            self._report_disk_error(error, "the next start needs the setting up.exchanges again")
 
     def _report_variables(self, new: Mapping[str, str], given: Mapping[str, str], *, is_file_read: bool) -> None:
         """Name the variables that a restart changes, but not their values, which may be secrets."""
@@ -366,6 +386,7 @@ class Supervisor:
         killed = stop_all(self._children, within_s=self._settings.stop_seconds)
         if killed:
             self._report(f"had to kill {', '.join(killed)}")
+        self._budget.close()
         self._data.release(killed)
 
     def _port_holder(self, port: int, *, until_s: float) -> str:
