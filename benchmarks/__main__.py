@@ -28,6 +28,7 @@ NAMES = (
     "history_scale",
     "first_up",
     "memory",
+    "small",
     "live_parse",
     "live_latency",
     "capacity",

@@ -31,7 +31,6 @@ from benchmarks.trades import DAY_NS, START_NS, announced, invented, tick_rows
 from relay.protocol.scaled import plain_text
 from relay.tables import TableSettings
 from relay.tables.bulk import BulkWriter
-from relay.tables.compaction import ZSTD_LEVEL
 from relay.tables.data_files import write_file
 from relay.tables.decimal_columns import as_floats
 from relay.tables.files import SyncedFileIO, plain_path
@@ -132,7 +131,7 @@ def _sizes(report: Report, writer: BulkWriter, folder: Path) -> None:
     else:
         rows = invented(_ONE, 100_000, first=1, start_ns=START_NS, span_ns=DAY_NS // 17)
     metadata = writer.view(TICKS_TABLE, _ONE).metadata
-    path = write_file(metadata, rows, SyncedFileIO(), None, level=ZSTD_LEVEL).file_path
+    path = write_file(metadata, rows, SyncedFileIO(), None, is_compact=True).file_path
     footer = pq.read_metadata(plain_path(path))
     groups = [footer.row_group(index) for index in range(footer.num_row_groups)]
     columns = Counter[str]()

@@ -20,7 +20,7 @@ from relay.protocol.v1.read_pb2 import ReadMore, ReadPart, ReadRequest
 from relay.reader.policy import ReadPolicy
 from relay.reader.reads import Read, ReadQueue, check_read
 from relay.reader.settings import ReaderSettings
-from relay.tables.errors import reply_code
+from relay.tables.errors import reply_code, unreadable_file
 from relay.transport import Poller, SocketKind, SocketLimits, Waker, new_context
 from relay.transport.authenticator import Authenticator, PortRules, Received
 from relay.transport.bulk import send_bulk
@@ -118,6 +118,8 @@ class ReaderServer:
             _log.error("scan_failed", exc_info=error)
             return RelayError(text)
         _log.error("scan_failed", error_code=error.code, error=str(error))
+        if (location := unreadable_file(error)) is not None:
+            text = f"the data file {location.rpartition('/')[2]} is damaged or gone; the reader's log says more"
         return RelayError(text if self._authenticator.has_keys else redact(str(error)), code=reply_code(error))
 
     def _start(self, read: Read) -> None:

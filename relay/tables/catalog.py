@@ -32,7 +32,7 @@ from relay.errors import RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.tables.data_files import shared_spec
 from relay.tables.definitions import TICKER_BUCKETS, define_table
-from relay.tables.errors import DamagedTableError
+from relay.tables.errors import SET_ASIDE_ADVICE, DamagedTableError, unreadable_file
 from relay.tables.files import is_local
 from relay.tables.internals import LeanTransaction
 from relay.tables.recovery import DAMAGE, local_tables, roll_back
@@ -97,11 +97,12 @@ def open_catalog(settings: TableSettings) -> Catalog:
 
 
 def _file_access(warehouse: str) -> dict[str, str]:
-    if warehouse.startswith(("file:", "/")):
-        return {"py-io-impl": "relay.tables.files.SyncedFileIO"}
     if warehouse.startswith(("s3:", "s3a:", "s3n:")):
         return {"py-io-impl": "relay.tables.object_store.ObjectStoreIO"}
-    return {}
+    # For these, PyIceberg prefers fsspec to pyarrow.
+    if warehouse.startswith(("abfs", "wasb", "hf:")):
+        return {}
+    return {"py-io-impl": "relay.tables.files.SyncedFileIO"}
 
 
 @contextmanager
@@ -255,4 +256,10 @@ def storage_errors(what: str) -> Iterator[None]:
     try:
         yield
     except (RESTError, SQLAlchemyError, OSError, CommitStateUnknownException) as error:
+        if location := unreadable_file(error):
+            raise RetryableError(
+                f"{what}: the data file {location} is gone. If maintenance has just replaced it, try again; "
+                f"if it is lost, {SET_ASIDE_ADVICE}",
+                code=ErrorCode.STORAGE,
+            ) from error
         raise RetryableError(f"{what}: the tables cannot be reached: {error}", code=ErrorCode.STORAGE) from error

@@ -15,13 +15,12 @@ from __future__ import annotations
 import logging
 import threading
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple
 
-import pyarrow as pa
 from pyiceberg.catalog import Catalog
 from pyiceberg.conversions import from_bytes
 from pyiceberg.exceptions import CommitFailedException
@@ -32,7 +31,9 @@ from pyiceberg.types import PrimitiveType
 
 from relay.protocol.periods import NANOSECONDS
 from relay.tables.catalog import existing_table, open_table, storage_errors
+from relay.tables.damage import verdicts_of
 from relay.tables.data_files import shared_spec, write_files
+from relay.tables.errors import DamagedFileError
 from relay.tables.file_changes import FileChange, FilesGoneError
 from relay.tables.file_rewrites import scanned
 from relay.tables.manifests import Calendar
@@ -51,19 +52,19 @@ from relay.tables.transaction import TableBusyError, commit
 
 __all__ = [
     "COMPACTED_TABLES",
-    "ZSTD_LEVEL",
     "Compacted",
     "CompactionRules",
     "SmallFile",
     "Window",
     "compact",
     "groups_of",
+    "merge_groups",
     "small_files",
+    "windows_of",
 ]
 
 _LOG = logging.getLogger(__name__)
 _LOG.addHandler(logging.NullHandler())
-ZSTD_LEVEL = 9
 _DAY_NS = 86_400 * NANOSECONDS
 _HOUR_US = 3_600 * 10**6
 
@@ -107,6 +108,7 @@ class CompactionRules:
         small_files_min: fewer small files of a partition are left as they are.
         rows_max: of one new file; what is held in memory. A file of half as many rows is not small.
         files_per_commit_max: old files that one commit replaces.
+        old_bytes_max: of the files of old days that one run rewrites.
     """
 
     target_file_bytes: int = 32 * 2**20
@@ -114,6 +116,7 @@ class CompactionRules:
     small_files_min: int = 20
     rows_max: int = 1_000_000
     files_per_commit_max: int = 1_000
+    old_bytes_max: int = 128 * 2**20
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +134,7 @@ class SmallFile:
 
 @dataclass(slots=True)
 class Compacted:
-    """What a compaction did."""
+    """What a compaction did. ``damaged`` has the locations of the files that it found damaged or lost."""
 
     files_before: int = 0
     files_after: int = 0
@@ -139,6 +142,7 @@ class Compacted:
     commits: int = 0
     conflicts: int = 0
     files_given_up: int = 0
+    damaged: set[str] = field(default_factory=set)
 
 
 def groups_of(files: Iterable[SmallFile], rules: CompactionRules) -> list[list[SmallFile]]:
@@ -171,7 +175,13 @@ def groups_of(files: Iterable[SmallFile], rules: CompactionRules) -> list[list[S
 
 
 def small_files(
-    table: Table, name: str, *, closed_before_ns: int, now_ns: int = 0, manifests: Sequence[ManifestFile] | None = None
+    table: Table,
+    name: str,
+    *,
+    closed_before_ns: int,
+    now_ns: int = 0,
+    manifests: Sequence[ManifestFile] | None = None,
+    skipped: Collection[str] = (),
 ) -> tuple[list[SmallFile], dict[str, FileScanTask]]:
     """Return the files of a table's head that may be compacted, and how each is read.
 
@@ -183,6 +193,7 @@ def small_files(
         closed_before_ns: days that end before this time, nanoseconds since the epoch, do not grow any more.
         now_ns: of the other days, each hour counts as a partition of its own.
         manifests: look only at these.
+        skipped: the locations of files that are known to be damaged.
     """
     layout = _LAYOUTS[name]
     found: list[SmallFile] = []
@@ -193,7 +204,8 @@ def small_files(
     for task in files_in(table, manifests):
         file = task.file
         is_shared = shared is not None and file.spec_id == shared.spec_id
-        if task.delete_files or not (is_shared or file.spec_id == table.metadata.default_spec_id):
+        is_current = is_shared or file.spec_id == table.metadata.default_spec_id
+        if task.delete_files or not is_current or file.file_path in skipped:
             continue
         lowest = (file.lower_bounds or {}).get(column.field_id)
         place = int(from_bytes(kind, lowest)) if lowest is not None and isinstance(kind, PrimitiveType) else 0
@@ -221,11 +233,12 @@ def compact(
     stopping: threading.Event,
     now_ns: int = 0,
     settled: set[Window] | None = None,
+    skipped: Collection[str] = (),
 ) -> Compacted:
     """Compact a table as it is now; files that come meanwhile wait for the next time.
 
     Args:
-        closed_before_ns, now_ns: see :func:`small_files`.
+        closed_before_ns, now_ns, skipped: see :func:`small_files`.
         stopping: when it is set, what is not committed is given up.
         settled: the caller keeps this from run to run, so that past time without work is not looked at again.
 
@@ -239,16 +252,17 @@ def compact(
             table = open_table(catalog, name)
             if table is None or table.current_snapshot() is None:
                 break
-            windows = _windows(table, closed_before_ns)
+            windows = windows_of(table, closed_before_ns)
             known = set() if settled is None else settled
             known.intersection_update(windows)
             manifests = [one for window in windows if window not in known for one in window.manifests]
+            left_out = {*skipped, *done.damaged}
             files, tasks = small_files(
-                table, name, closed_before_ns=closed_before_ns, now_ns=now_ns, manifests=manifests
+                table, name, closed_before_ns=closed_before_ns, now_ns=now_ns, manifests=manifests, skipped=left_out
             )
             groups = [[tasks[file.path] for file in group] for group in groups_of(files, rules)]
             known.update(_idle(table, windows, groups))
-            _merge(catalog, table, groups, rules, done, stopping)
+            merge_groups(catalog, table, groups, rules, done, stopping)
             if all(group[0].file.spec_id == table.metadata.default_spec_id for group in groups):
                 break
     return done
@@ -262,7 +276,7 @@ class Window(NamedTuple):
     is_closed: bool
 
 
-def _windows(table: Table, closed_before_ns: int) -> list[Window]:
+def windows_of(table: Table, closed_before_ns: int) -> list[Window]:
     """Group the manifests by window. If one spans several, as other engines write them, the table is one window."""
     calendars = {spec_id: Calendar.of(spec) for spec_id, spec in table.specs().items()}
     found = defaultdict[int | None, list[ManifestFile]](list)
@@ -284,7 +298,7 @@ def _idle(table: Table, windows: Iterable[Window], groups: Sequence[Sequence[Fil
     return [window for window in windows if window.is_closed and window.number not in busy]
 
 
-def _merge(
+def merge_groups(
     catalog: Catalog,
     table: Table,
     groups: Iterable[Sequence[FileScanTask]],
@@ -292,15 +306,16 @@ def _merge(
     done: Compacted,
     stopping: threading.Event,
 ) -> None:
+    """Write each group as a new file, without its damaged ones, and commit them; count it in ``done``."""
     name = table.name()[-1]
     swaps: list[_Swap] = []
     for group in groups:
         if stopping.is_set():
             break
         try:
-            swaps.append(_rewritten(table, _LAYOUTS[name], group))
-        except (pa.ArrowInvalid, FileNotFoundError, _RowsDifferError) as error:
-            # One damaged file must not keep all others from being maintained.
+            swaps += _sound_part(table, _LAYOUTS[name], group, done)
+        except (DamagedFileError, FileNotFoundError, _RowsDifferError) as error:
+            # One group must not keep all others from being maintained.
             done.files_given_up += len(group)
             _LOG.error("compaction_group_unreadable table=%s error=%s", name, str(error)[:500])
             continue
@@ -355,6 +370,23 @@ class _NotingIO(FileIO):
                 self._io.delete(location)
 
 
+def _sound_part(table: Table, layout: _Layout, tasks: Sequence[FileScanTask], done: Compacted) -> list[_Swap]:
+    try:
+        return [_rewritten(table, layout, tasks)]
+    except (DamagedFileError, FileNotFoundError):
+        problems = {one.location: one.problem for one in verdicts_of(table, [task.file for task in tasks])}
+        sound = [task for task in tasks if not problems[task.file.file_path]]
+        if len(sound) == len(tasks):
+            raise
+    for location, problem in problems.items():
+        if problem:
+            done.damaged.add(location)
+            _LOG.error("file_damaged file=%s problem=%s", location, problem)
+    swaps = [_rewritten(table, layout, sound)] if len(sound) > 1 else []
+    done.files_given_up += len(tasks) - sum(len(swap.old) for swap in swaps)
+    return swaps
+
+
 def _rewritten(table: Table, layout: _Layout, tasks: Sequence[FileScanTask]) -> _Swap:
     rows = scanned(table, tasks, table.schema())
     expected = sum(task.file.record_count for task in tasks)
@@ -364,8 +396,8 @@ def _rewritten(table: Table, layout: _Layout, tasks: Sequence[FileScanTask]) -> 
     ordered = rows.sort_by([(column, "ascending") for column in layout.sorted_by])
     output = _NotingIO(table.io)
     try:
-        new = write_files(table.metadata, ordered, output, level=ZSTD_LEVEL)
-        swap = _Swap([task.file for task in tasks], new)
+        old = [task.file for task in tasks]
+        swap = _Swap(old, write_files(table.metadata, ordered, output, is_compact=True, sources=old))
         if swap.rows != expected:
             raise _RowsDifferError(f"{len(tasks)} files: {expected} rows were read, {swap.rows} written")
     except BaseException:

@@ -1,6 +1,7 @@
 """Copies tables into a folder as they are at one moment, while jobs and maintenance go on.
 
-A table's files never change, and their names are never used again. So a file that the target has is not copied twice.
+A table's files never change, and their names are never used again. So a file that the target has is not copied twice,
+and damage to the original cannot reach it. A new data file is checked before it gets its name.
 """
 
 from __future__ import annotations
@@ -15,13 +16,17 @@ from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
+from pyarrow.fs import FileSelector
 from pyiceberg.catalog.sql import IcebergTables as CatalogRow
 from pyiceberg.io import load_file_io
 from pyiceberg.table.metadata import TableMetadataUtil
 
 from relay.errors import RetryableError, SettingsError, StorageError
 from relay.tables.catalog import check_catalog_name, open_sql_catalog, storage_errors
-from relay.tables.files import is_local, plain_path, sync_path
+from relay.tables.checked_reads import check_file, unchecked
+from relay.tables.damage import set_aside_folder
+from relay.tables.errors import SET_ASIDE_ADVICE, DamagedFileError
+from relay.tables.files import SyncedFileIO, file_system, is_local, plain_path, sync_path
 from relay.tables.recovery import catalog_rows, files_of, set_tables
 from relay.tables.schema import NAMESPACE, OHLC_TABLE
 from relay.tables.settings import TableSettings, folder_tables
@@ -61,6 +66,7 @@ class TableCopy:
         self._draft = target / f"{_CATALOG}.part"
         self._added: list[Path] = []
         self._added_sizes: list[int] = []
+        self._originals: dict[Path, str] = {}
 
     def tables_id(self) -> str:
         """Return the id of the original tables, which copies and moves preserve.
@@ -86,6 +92,7 @@ class TableCopy:
         self._target.mkdir(parents=True, exist_ok=True)
         try:
             named = self._retried(self._copy_one_moment)
+            named |= self._keep_set_aside(named)
             folders = {folder for file in named for folder in file.parents if folder.is_relative_to(self._target)}
             for path in (self._draft, *folders):
                 sync_path(path)
@@ -105,9 +112,12 @@ class TableCopy:
                 return read()
             except FileNotFoundError as error:
                 missing = error.filename or error
+            except DamagedFileError as error:
+                raise StorageError(f"nothing was backed up: {error}") from error
             except ValueError as error:
                 raise StorageError(f"a table in {self._source.warehouse} is damaged: {error}") from error
-        raise RetryableError(f"the tables name a file that is not there: {missing}; try again, or see `relay status`")
+        advice = f"if it is lost, {SET_ASIDE_ADVICE}" if str(missing).endswith(".parquet") else "see `relay status`"
+        raise RetryableError(f"the tables name a file that is not there: {missing}; try again, or {advice}")
 
     def _heads(self) -> list[_Head]:
         """Read all tables' heads at one moment. Evidence is committed after its rows, so it is never ahead of them."""
@@ -139,6 +149,7 @@ class TableCopy:
         """Add the copied files to ``named``; return location, place in the target and size of each data file."""
         path = _in_warehouse(self._target / "warehouse", head.location)
         folder = path.parents[1]
+        self._originals[folder] = head.folder
         text = json.dumps(head.metadata).encode()
         named.add(self._add(path, len(text), partial(Path.write_bytes, data=text)))
         data_files = []
@@ -154,11 +165,39 @@ class TableCopy:
         if is_local(location):
             # Costs no request, so damage is noticed also where the target has the file already.
             _check_size(location, size, Path(location).stat().st_size)
-            return self._add(path, size, partial(shutil.copyfile, Path(location)))
-        return self._add(path, size, partial(self._download, location, size))
+        return self._add(path, size, partial(self._write_copy, location, size))
+
+    def _write_copy(self, location: str, size: int, path: Path) -> None:
+        if is_local(location):
+            shutil.copyfile(Path(location), path)
+        else:
+            self._download(location, size, path)
+        if location.endswith(".parquet"):
+            try:
+                check_file(SyncedFileIO().new_input(str(path)))
+            except DamagedFileError as error:
+                raise DamagedFileError(location, error.problem) from error
+
+    def _keep_set_aside(self, named: set[Path]) -> set[Path]:
+        """Keep the copies of the files that the original has set aside, which may be the only sound ones."""
+        kept = set()
+        for folder, original in self._originals.items():
+            aside = Path(set_aside_folder(str(folder)))
+            copies = [*aside.glob("*.parquet"), *(one for one in folder.glob("data/**/*.parquet") if one not in named)]
+            names = self._names_in(set_aside_folder(original)) if copies else set()
+            for copy in copies:
+                target = aside / copy.name
+                if copy.name in names:
+                    # The earlier catalog names the file until it is replaced.
+                    kept.add(self._add(target, copy.stat().st_size, partial(shutil.copyfile, copy)))
+        return kept
+
+    def _names_in(self, location: str) -> set[str]:
+        files, folder = file_system(location, self._source.properties)
+        return {one.base_name for one in files.get_file_info(FileSelector(folder, allow_not_found=True))}
 
     def _download(self, location: str, size: int, path: Path) -> None:
-        with self._io.new_input(location).open(seekable=False) as source, path.open("wb") as output:
+        with unchecked(self._io.new_input(location)).open(seekable=False) as source, path.open("wb") as output:
             while block := source.read(_BLOCK_BYTES):
                 output.write(block)
         _check_size(location, size, path.stat().st_size)
@@ -224,5 +263,7 @@ def _in_warehouse(warehouse: Path, location: str) -> Path:
 
 
 def _check_size(location: str, expected: int, found: int) -> None:
+    if found != expected and location.endswith(".parquet"):
+        raise DamagedFileError(location, f"expected {expected:,} bytes, found {found:,}")
     if found != expected:
         raise ValueError(f"expected {expected:,} bytes in {location}, found {found:,}")

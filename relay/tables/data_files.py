@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import threading
 import uuid
-from collections.abc import Hashable, Iterator
+from collections.abc import Hashable, Iterable, Iterator
+from functools import partial
 from itertools import pairwise
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -22,18 +23,23 @@ from pyiceberg.table.locations import load_location_provider
 from pyiceberg.table.metadata import TableMetadata
 from pyiceberg.transforms import DayTransform
 from pyiceberg.typedef import Record
-from pyiceberg.types import LongType, StringType, TimestamptzType
 
+from relay.tables.checked_reads import naming, read_tail, unchecked
+from relay.tables.checksums import with_checksums
+from relay.tables.encodings import Candidates, candidates_of, encoding_options, smallest_encodings, usual_encodings
 from relay.tables.internals import parquet_options, partitions_of
 from relay.tables.parallel import in_parallel
 from relay.tables.schema import SERIES_TABLES, STORED_TIME, fitted
 from relay.tables.summaries import SummarizedFile, file_doubts, source_columns, summarize
 
-__all__ = ["ORDERED_KEY", "shared_spec", "write_file", "write_files"]
+__all__ = ["ORDERED_KEY", "has_compact_name", "shared_spec", "write_file", "write_files"]
 
 ORDERED_KEY = b"market-relay.ordered"
 """A footer key. It says that each ticker's rows ascend by number, and that their times never go back."""
 
+_COMPACT_PREFIX = "compact-"
+"""Of a file's name, so that the manifests tell which files are as small as they get."""
+_COMPACT_LEVEL = 9
 _GROUP_ROWS = 32_768
 _GROUP_BYTES = 8 << 20
 """A replay holds one row group of each ticker in memory."""
@@ -54,18 +60,26 @@ def shared_spec(metadata: TableMetadata) -> PartitionSpec | None:
     return None
 
 
+def has_compact_name(location: str) -> bool:
+    """Return whether a file was written with ``is_compact``."""
+    return location.rpartition("/")[2].startswith(_COMPACT_PREFIX)
+
+
 def write_files(
     metadata: TableMetadata,
     rows: pa.Table,
     io: FileIO,
     *,
-    level: int | None = None,
+    is_compact: bool = False,
+    sources: Iterable[DataFile] = (),
     order: pa.ChunkedArray | None = None,
     may_share: bool = False,
 ) -> list[DataFile]:
     """Write a file for each partition.
 
     Args:
+        is_compact: see :func:`write_file`.
+        sources: the files from which rows were copied.
         order: the indices of the rows to write; by default all, in their order.
         may_share: whether few rows of many ticker buckets may go into one file, which compaction divides later.
     """
@@ -74,8 +88,10 @@ def write_files(
     indices = pa.arange(0, len(rows)) if order is None else order
     if not len(indices):
         return []
+    was_unchecked = any(in_parallel(partial(_was_unchecked, io), list(sources), location=metadata.location))
+    write_one = partial(write_file, is_compact=is_compact, was_unchecked=was_unchecked)
     if spec.is_unpartitioned():
-        return [write_file(metadata, rows if order is None else rows.take(order), io, None, level=level)]
+        return [write_one(metadata, rows if order is None else rows.take(order), io, None)]
     keys = rows.select(list({schema.find_column_name(field.source_id) for field in spec.fields}))
     keys = keys if order is None else _taken(keys, order)
     parts = _places_by_partition(spec, schema, keys)
@@ -85,9 +101,18 @@ def write_files(
 
     def write(part: tuple[PartitionKey, np.ndarray]) -> DataFile:
         partition, places = part
-        return write_file(metadata, _taken(rows, indices.take(places)), io, partition, level=level)
+        return write_one(metadata, _taken(rows, indices.take(places)), io, partition)
 
     return in_parallel(write, parts, location=metadata.location)
+
+
+def _was_unchecked(io: FileIO, file: DataFile) -> bool:
+    """Return whether a file's rows have ever been stored without checksums of every byte."""
+    if file.file_format is not FileFormat.PARQUET:
+        return True
+    with naming(file.file_path), unchecked(io.new_input(file.file_path)).open() as source:
+        checksums = read_tail(source, file.file_path).checksums
+    return checksums is None or checksums.was_unchecked
 
 
 def _taken(rows: pa.Table, indices: pa.Array | pa.ChunkedArray) -> pa.Table:
@@ -118,44 +143,40 @@ def _places_by_partition(spec: PartitionSpec, schema: Schema, keys: pa.Table) ->
 
 
 def write_file(
-    metadata: TableMetadata, rows: pa.Table, io: FileIO, partition: PartitionKey | None, *, level: int | None = None
+    metadata: TableMetadata,
+    rows: pa.Table,
+    io: FileIO,
+    partition: PartitionKey | None,
+    *,
+    is_compact: bool = False,
+    was_unchecked: bool = False,
 ) -> DataFile:
-    """Write the rows of one partition, at a compression level that is by default the table's."""
+    """Write the rows of one partition.
+
+    Args:
+        is_compact: spend several times as long, to try the encodings and to compress better.
+        was_unchecked: see :class:`~relay.tables.checksums.Checksums`.
+    """
     locations = load_location_provider(metadata.location, metadata.properties)
-    output = io.new_output(locations.new_data_location(f"{uuid.uuid4()}.parquet", partition))
+    name = f"{_COMPACT_PREFIX if is_compact else ''}{uuid.uuid4()}.parquet"
+    output = io.new_output(locations.new_data_location(name, partition))
     plan = _plan_of(metadata)
     rows = fitted(rows, plan.columns)
-    options = parquet_options(metadata.properties)
-    footers: list[pq.FileMetaData] = []
-    if options["compression"] == "zstd" and options["compression_level"] is None:
-        options["compression_level"] = level
-    cuts, is_ordered = _layout(rows)
-    with (
-        output.create() as stream,
-        pq.ParquetWriter(
-            stream,
-            rows.schema,
-            use_dictionary=plan.texts,
-            column_encoding=dict.fromkeys(plan.integers, "DELTA_BINARY_PACKED"),
-            store_schema=False,
-            max_rows_per_page=2 * _GROUP_ROWS,
-            metadata_collector=footers,
-            **options,
-        ) as writer,
-    ):
-        for start, end in pairwise(cuts):
-            writer.write_table(rows.slice(start, end - start))
-        if is_ordered:
-            writer.add_key_value_metadata({ORDERED_KEY: b"1"})
+    options = parquet_options(metadata.properties) | {"store_schema": False, "max_rows_per_page": 2 * _GROUP_ROWS}
+    if is_compact and options["compression"] == "zstd" and options["compression_level"] is None:
+        options["compression_level"] = _COMPACT_LEVEL
+    encodings = smallest_encodings(rows, plan.candidates, options) if is_compact else usual_encodings(plan.candidates)
+    encoded, footer = _encoded(rows, options | encoding_options(encodings))
+    with output.create() as stream:
+        for part in with_checksums(memoryview(encoded).cast("B"), footer, was_unchecked=was_unchecked):
+            stream.write(part)  # type: ignore[arg-type]
     file = SummarizedFile.from_args(
         content=DataFileContent.DATA,
         file_path=output.location,
         file_format=FileFormat.PARQUET,
         partition=partition.partition if partition else Record(),
         file_size_in_bytes=len(output),
-        **iceberg.data_file_statistics_from_parquet_metadata(
-            footers[0], plan.statistics, plan.paths
-        ).to_serialized_dict(),
+        **iceberg.data_file_statistics_from_parquet_metadata(footer, plan.statistics, plan.paths).to_serialized_dict(),
     )
     file.spec_id = partition.partition_spec.spec_id if partition else metadata.default_spec_id
     if isinstance(file, SummarizedFile) and source_columns(rows.column_names):
@@ -164,13 +185,24 @@ def write_file(
     return file
 
 
+def _encoded(rows: pa.Table, options: dict[str, Any]) -> tuple[pa.Buffer, pq.FileMetaData]:
+    cuts, is_ordered = _layout(rows)
+    sink = pa.BufferOutputStream()
+    footers: list[pq.FileMetaData] = []
+    with pq.ParquetWriter(sink, rows.schema, write_page_checksum=True, metadata_collector=footers, **options) as writer:
+        for start, end in pairwise(cuts):
+            writer.write_table(rows.slice(start, end - start))
+        if is_ordered:
+            writer.add_key_value_metadata({ORDERED_KEY: b"1"})
+    return sink.getvalue(), footers[0]
+
+
 class _Plan(NamedTuple):
     """What all files of a schema have in common. Deriving it takes longer than writing a small file."""
 
     columns: pa.Schema
     paths: dict[str, int]
-    texts: list[str]
-    integers: list[str]
+    candidates: Candidates
     statistics: dict[int, iceberg.StatisticsCollector]
 
 
@@ -184,12 +216,10 @@ def _plan_of(metadata: TableMetadata) -> _Plan:
     schema = metadata.schema()
     fields = iceberg.schema_to_pyarrow(schema)
     paths = iceberg.parquet_path_to_id_mapping(schema)
-    types = {path: schema.find_type(field_id) for path, field_id in paths.items()}
     return _Plan(
         pa.schema(field.with_type(pa.string()) if field.type == pa.large_string() else field for field in fields),
         paths,
-        [path for path, kind in types.items() if isinstance(kind, StringType)],
-        [path for path, kind in types.items() if isinstance(kind, LongType | TimestamptzType)],
+        {path: candidates_of(schema.find_type(field_id)) for path, field_id in paths.items()},
         iceberg.compute_statistics_plan(schema, metadata.properties),
     )
 

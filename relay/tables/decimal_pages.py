@@ -6,6 +6,9 @@ decompressed by pyarrow and its bytes are reversed by NumPy. Any other chunk is 
 
 from __future__ import annotations
 
+import zlib
+from typing import NamedTuple
+
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
@@ -14,7 +17,7 @@ from pyiceberg.io import InputStream
 
 from relay.protocol.kinds.storage import STORED_NUMBER
 
-__all__ = ["may_be_one_page", "read_decimal_page"]
+__all__ = ["PAGE_HEAD_BYTES", "PageHead", "may_be_one_page", "page_head", "read_decimal_page"]
 
 _VALUE = np.dtype("V16")
 _LENGTH_BYTES = 4
@@ -22,24 +25,46 @@ _PLAIN = frozenset({"PLAIN", "RLE"})
 _NEXT_INT32 = 0x15
 """Thrift's compact protocol: the field after the previous one, of the type i32."""
 _DATA_PAGE_V1 = 0
-_HEAD_BYTES = 18
-"""The page's type and its two sizes, each a field header and up to five bytes."""
+PAGE_HEAD_BYTES = 24
+"""The fields of :class:`PageHead`, each a field header and up to five bytes."""
+
+
+class PageHead(NamedTuple):
+    """The fields with which every page header begins."""
+
+    page_type: int
+    plain_size: int
+    compressed_size: int
+    crc: int | None = None
 
 
 def read_decimal_page(
-    source: InputStream, chunk: pq.ColumnChunkMetaData, rows: npt.NDArray[np.int64] | None = None
+    source: InputStream,
+    chunk: pq.ColumnChunkMetaData,
+    rows: npt.NDArray[np.int64] | None = None,
+    *,
+    is_checked: bool = False,
 ) -> pa.Array | None:
-    """Return the numbers of all rows, or of these, of a chunk that :func:`may_be_one_page`; None if it is not."""
+    """Return the numbers of all rows, or of these, of a chunk that :func:`may_be_one_page`; None if it is not.
+
+    Args:
+        is_checked: the source checks what it returns, so the page's checksum need not be computed.
+
+    Raises:
+        OSError: the page is damaged.
+    """
     source.seek(chunk.data_page_offset)
     stored = memoryview(source.read(chunk.total_compressed_size))
-    head = _first_fields(bytes(stored[:_HEAD_BYTES]))
-    if head is None or head[0] != _DATA_PAGE_V1:
+    head = page_head(bytes(stored[:PAGE_HEAD_BYTES]))
+    if head is None or head.page_type != _DATA_PAGE_V1:
         return None
-    _, plain_size, compressed_size = head
-    header_size = len(stored) - compressed_size
+    plain_size = head.plain_size
+    header_size = len(stored) - head.compressed_size
     values_size = chunk.num_values * _VALUE.itemsize
     if header_size + plain_size != chunk.total_uncompressed_size or plain_size < values_size:
         return None
+    if not is_checked and head.crc is not None and zlib.crc32(stored[header_size:]) != head.crc:
+        raise OSError(f"the page at byte {chunk.data_page_offset:,} differs from its checksum")
     page = pa.decompress(stored[header_size:], plain_size, codec="zstd")
     # An optional column has its definition levels first. A second page would leave too few values after them.
     levels_size = plain_size - values_size
@@ -68,17 +93,16 @@ def may_be_one_page(chunk: pq.ColumnChunkMetaData) -> bool:
     return statistics is not None and statistics.has_null_count and not statistics.null_count
 
 
-def _first_fields(head: bytes) -> tuple[int, int, int] | None:
-    """Return the type, the plain size and the compressed size with which every page header begins."""
-    fields = []
+def page_head(head: bytes) -> PageHead | None:
+    """Return what the first :data:`PAGE_HEAD_BYTES` of a page say; None if they are not a page's."""
+    fields: list[int] = []
     remaining = iter(head)
-    for _ in range(3):
-        if next(remaining, None) != _NEXT_INT32:
-            return None
+    while len(fields) < len(PageHead._fields) and next(remaining, None) == _NEXT_INT32:
         zigzag = 0
         for place, byte in enumerate(remaining):
             zigzag |= (byte & 0x7F) << (7 * place)
             if byte < 0x80:
                 break
-        fields.append(zigzag >> 1)
-    return fields[0], fields[1], fields[2]
+        # Thrift has only signed integers, and the CRC is unsigned.
+        fields.append(((zigzag >> 1) ^ -(zigzag & 1)) & 0xFFFF_FFFF)
+    return PageHead(*fields) if len(fields) >= len(PageHead._fields) - 1 else None

@@ -20,7 +20,7 @@ from pyiceberg.manifest import DataFile
 from pyiceberg.table import Table
 from pyiceberg.types import LongType
 
-from relay.protocol.evidence import SpanSource, source_of
+from relay.protocol.evidence import source_of
 from relay.protocol.kinds.matching import matching_of
 from relay.protocol.kinds.registry import KINDS, TICK
 from relay.protocol.kinds.storage import PROVENANCE
@@ -29,7 +29,8 @@ from relay.protocol.ranges import Range, intersect, subtract, union
 from relay.protocol.recordings import BARS
 from relay.tables.bulk import REPLACED_PREFIX
 from relay.tables.catalog import storage_errors
-from relay.tables.deleted import DELETED_PREFIX, KIND_OF_TABLE, Deletion, deletions, series_name, uncovered
+from relay.tables.deleted import DELETED_PREFIX, KIND_OF_TABLE, Deletion, deletions, series_name
+from relay.tables.evidence_cuts import cut_coverage, cut_spans
 from relay.tables.filters import before_filter, equal_filter, since_filter, tickers_filter
 from relay.tables.imported import MARKED_TABLES
 from relay.tables.internals import all_rows_match
@@ -37,7 +38,6 @@ from relay.tables.rewrites import Removal, TableRewriter
 from relay.tables.schema import COVERAGE_TABLE, OHLC_TABLE, SERIES_TABLES, SPANS_TABLE, TABLE_COLUMNS, fitted
 from relay.tables.series_snapshot import SeriesSnapshot
 from relay.tables.source_rows import source_filter, source_rows
-from relay.tables.spans import spans_table
 
 __all__ = ["DeletedRows", "TableDeleter"]
 
@@ -310,33 +310,13 @@ def _coverage_left(cuts: Callable[[_Series], Sequence[Range]], deletion: Deletio
             return ()
         return cuts((row["ticker"], BARS if period else TICK.name, period))
 
-    def has_ranges(rows: pa.Table) -> pa.ChunkedArray:
-        return pc.greater(
-            pc.add(*(pc.list_value_length(rows[name]).fill_null(0) for name in ("covered", "provisional"))), 0
-        )
-
-    left = uncovered(coverage, cut_of)
-    # A job's last row tells the manager that it has ended.
-    return left.filter(pc.or_(pc.or_(has_ranges(left), pc.invert(has_ranges(coverage))), left["is_last"]))
+    return cut_coverage(cut_of, coverage)
 
 
 def _spans_left(cuts: Callable[[_Series], Sequence[Range]], deletion: Deletion, spans: pa.Table) -> pa.Table:
-    """Return the spans that remain. A span without ids is cut; one with an id has no effect without its trade."""
-    rows = []
-    for row in spans.to_pylist():
-        cut = cuts((row["ticker"], row["kind"], 0))
+    def cut_of(row: Mapping[str, Any]) -> Sequence[Range]:
         if source_of(row) == deletion.of_source and deletion.concerns(row["ticker"], row["kind"]):
-            cut = [deletion.range_of(0)]
-        left = subtract(Range(row["start_ns"], row["end_ns"]), cut)
-        if cut and not left:
-            continue
-        if not cut or (row["first_number"], row["last_number"]) != (None, None):
-            rows.append(row)
-            continue
-        for index, part in enumerate(left):
-            # Of one origin and day only the latest span is kept.
-            is_renamed = index > 0 and row["source"] != SpanSource.IMPORT
-            origin = f"{row['origin']}/{part.start_ns}" if is_renamed else row["origin"]
-            bounds = {"start_ns": part.start_ns, "end_ns": part.end_ns, "end": part.end_ns // 1_000}
-            rows.append(row | bounds | {"origin": origin})
-    return spans_table(rows)
+            return [deletion.range_of(0)]
+        return cuts((row["ticker"], row["kind"], 0))
+
+    return cut_spans(cut_of, spans)

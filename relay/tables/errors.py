@@ -5,13 +5,38 @@ from __future__ import annotations
 from relay.errors import RelayError, RetryableError
 from relay.protocol.codes import ErrorCode
 
-__all__ = ["DamagedTableError", "reply_code"]
+__all__ = ["SET_ASIDE_ADVICE", "DamagedFileError", "DamagedTableError", "reply_code", "unreadable_file"]
+
+SET_ASIDE_ADVICE = "copy it back from a backup, or run `relay data set-aside` on it, which makes its time missing"
 
 
 class DamagedTableError(RetryableError):
     """A table's metadata cannot be read. Other tables are not affected, and it works again once it is restored."""
 
     default_code = "STORAGE"
+
+
+class DamagedFileError(DamagedTableError):
+    """A data file cannot be read. Reads that do not need it are not affected."""
+
+    def __init__(self, location: str, problem: str) -> None:
+        self.location = location
+        self.problem = " ".join(problem.split())[:200]
+        super().__init__(f"the data file {location} is damaged ({self.problem}); {SET_ASIDE_ADVICE}")
+
+    def __reduce__(self) -> tuple[type[DamagedFileError], tuple[str, str]]:
+        """Let it travel from another process."""
+        return type(self), (self.location, self.problem)
+
+
+def unreadable_file(error: BaseException) -> str | None:
+    """Return the location of the data file that an error, or its cause, says is damaged or gone."""
+    for one in (error, error.__cause__):
+        if isinstance(one, DamagedFileError):
+            return one.location
+        if isinstance(one, FileNotFoundError) and str(one.filename).endswith(".parquet"):
+            return str(one.filename)
+    return None
 
 
 def reply_code(error: RelayError) -> str:

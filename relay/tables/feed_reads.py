@@ -10,8 +10,10 @@ from relay.protocol.evidence import Run, Span, spans_of
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import KINDS, TICK
 from relay.protocol.ranges import Range
+from relay.protocol.recordings import BARS
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.catalog_file import FollowedCatalog
+from relay.tables.damage import FileVerdict, check_range
 from relay.tables.deleted import deletions
 from relay.tables.files import is_local
 from relay.tables.filters import spans_of_filter, tickers_filter
@@ -62,6 +64,16 @@ class FeedReads:
     ) -> list[StoredSeries]:
         """See :func:`relay.tables.inventory.inventory`."""
         return inventory(self._catalog.current(), pattern, kind=kind, since_ns=since_ns, allowed=allowed)
+
+    def check_files(self, kind: str, ticker: str | None, *, within: Range) -> list[FileVerdict]:
+        """Check each file of a data kind or of bars that may hold rows of a range, and of a ticker or any.
+
+        The verdicts ascend by time. A file that maintenance removes meanwhile does not count as lost.
+        """
+        name = OHLC_TABLE if kind == BARS else KINDS[kind].storage.table
+        with storage_errors(f"checking the files of market.{name}"):
+            table = open_table(self._catalog.current(), name)
+            return [] if table is None else check_range(table, ticker, within)
 
     def having_rows(self, wanted: Sequence[FeedRange]) -> list[FeedRange]:
         """Return the ranges that hold a row, or whose first one was deleted on purpose."""

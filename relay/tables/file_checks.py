@@ -7,13 +7,13 @@ import threading
 from collections import defaultdict
 from collections.abc import Sequence
 
-import pyarrow as pa
 from pyiceberg.table import FileScanTask, Table
 
 from relay.errors import RelayError
 from relay.protocol.evidence import Run
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.ranges import Range, intersect
+from relay.tables.errors import DamagedFileError
 from relay.tables.manifests import file_name
 from relay.tables.missing import Evidence, missing
 from relay.tables.series_snapshot import SeriesSnapshot
@@ -39,7 +39,7 @@ def checked_files(
         name = file_name(task.file)
         try:
             [summary] = read_summaries(table, [task])
-        except (pa.ArrowInvalid, FileNotFoundError) as error:
+        except (DamagedFileError, FileNotFoundError) as error:
             _LOG.error("file_not_checked file=%s error=%s", task.file.file_path, str(error)[:500])
             continue
         found[name] = {}

@@ -12,7 +12,9 @@ from pyiceberg.manifest import DataFile
 from pyiceberg.schema import Schema
 from pyiceberg.table import FileScanTask, Table
 
+from relay.tables.checked_reads import forget_checks
 from relay.tables.data_files import write_files
+from relay.tables.files import plain_path
 from relay.tables.internals import all_rows_match
 from relay.tables.parallel import in_parallel, prefetch
 from relay.tables.scan_cache import plan_files
@@ -35,7 +37,8 @@ def file_rows(table: Table, tasks: Sequence[FileScanTask], names: Sequence[str] 
 
 
 def scanned(table: Table, tasks: Sequence[FileScanTask], schema: Schema) -> pa.Table:
-    """Return all rows of some files."""
+    """Return all rows of some files, each of which is checked now."""
+    forget_checks(plain_path(task.file.file_path) for task in tasks)
     prefetch(table.io, [task.file.file_path for task in tasks])
     return ArrowScan(table.metadata, table.io, schema, AlwaysTrue()).to_table(tasks)
 
@@ -53,7 +56,9 @@ def rewritten(
             return []
         rows = file_rows(table, [task])
         kept = keep(rows)
-        return None if kept.equals(rows) else write_files(table.metadata, kept, table.io, may_share=True)
+        if kept.equals(rows):
+            return None
+        return write_files(table.metadata, kept, table.io, sources=[task.file], may_share=True)
 
     if sum(task.file.record_count for task in tasks) <= _ROWS_AT_ONCE:
         results = in_parallel(rewrite, tasks, location=table.location())

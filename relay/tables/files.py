@@ -9,8 +9,10 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from pyarrow.fs import FileSystem, LocalFileSystem
-from pyiceberg.io import OutputStream
+from pyiceberg.io import InputFile, OutputStream
 from pyiceberg.io.pyarrow import PyArrowFile, PyArrowFileIO
+
+from relay.tables.checked_reads import CheckedFile
 
 __all__ = ["SyncedFileIO", "file_system", "is_local", "plain_path", "sync_path"]
 
@@ -51,7 +53,16 @@ def sync_path(path: Path) -> None:
 
 
 class SyncedFileIO(PyArrowFileIO):
-    """PyIceberg's file access, with local files synced on close."""
+    """PyIceberg's file access, with local files synced on close, and data files checked when they are read."""
+
+    def new_input(self, location: str) -> InputFile:  # type: ignore[override]
+        file = self._unchecked_input(location)
+        if not location.endswith(".parquet"):
+            return file
+        return CheckedFile(file, plain_path(location) if is_local(location) else None)
+
+    def _unchecked_input(self, location: str) -> PyArrowFile:
+        return super().new_input(location)
 
     def new_output(self, location: str) -> PyArrowFile:
         if not is_local(location):

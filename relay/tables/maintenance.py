@@ -20,8 +20,10 @@ from relay.tables.compaction import (
     groups_of,
     small_files,
 )
+from relay.tables.damage import FileVerdict, still_damaged
 from relay.tables.dead_files import DeadFiles
 from relay.tables.expiry import expirable_snapshots, expire_snapshots
+from relay.tables.old_days import rewrite_old_days
 from relay.tables.orphans import find_orphans, remove_orphans
 from relay.tables.reclaim import reclaim
 from relay.tables.schema import COVERAGE_TABLE, SPANS_TABLE, TABLE_COLUMNS
@@ -83,6 +85,8 @@ class TableMaintenance:
         self._catalog = open_catalog(settings)
         self._seen: dict[str, str] = {}
         self._settled = defaultdict[str, set[Window]](set)
+        self._rewritten = defaultdict[str, set[Window]](set)
+        self._damaged = defaultdict[str, set[str]](set)
         self._spans_merged_on: int | None = None
         self._dead = defaultdict[str, DeadFiles](DeadFiles)
 
@@ -107,10 +111,40 @@ class TableMaintenance:
             stopping=stopping,
             now_ns=now_ns,
             settled=self._settled[name],
+            skipped=self._damaged[name],
         )
+        self._damaged[name] |= done.damaged
         if not done.commits and not stopping.is_set():
             self._seen[name] = seen
         return done
+
+    def rewrite_old_days(
+        self, name: str, rules: CompactionRules, *, closed_before_ns: int, stopping: threading.Event
+    ) -> Compacted:
+        """See :func:`relay.tables.old_days.rewrite_old_days`."""
+        if name not in COMPACTED_TABLES:
+            return Compacted()
+        done = rewrite_old_days(
+            self._catalog,
+            name,
+            rules,
+            closed_before_ns=closed_before_ns,
+            stopping=stopping,
+            settled=self._rewritten[name],
+            skipped=self._damaged[name],
+        )
+        self._damaged[name] |= done.damaged
+        return done
+
+    def damaged_files(self, name: str) -> list[FileVerdict]:
+        """Return the files that were found damaged or lost, and have been neither restored nor set aside since."""
+        if not self._damaged[name]:
+            return []
+        with storage_errors(f"checking files of market.{name}"):
+            table = open_table(self._catalog, name)
+            found = [] if table is None else still_damaged(table, self._damaged[name])
+        self._damaged[name] = {one.location for one in found}
+        return found
 
     def merge_evidence(self, name: str, *, now_ns: int, stopping: threading.Event) -> int:
         """Merge rows of coverage, or once a day of spans; return by how many rows the table has shrunk."""

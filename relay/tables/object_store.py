@@ -75,8 +75,8 @@ class ObjectStoreIO(SyncedFileIO):
         own = ((name, str(value)) for name, value in properties.items() if not name.startswith(_TABLE_PREFIXES))
         self._access = tuple(sorted(own))
 
-    def new_input(self, location: str) -> PyArrowFile:
-        return super().new_input(location) if is_local(location) else _Object(location, *self._place(location))
+    def _unchecked_input(self, location: str) -> PyArrowFile:
+        return super()._unchecked_input(location) if is_local(location) else _Object(location, *self._place(location))
 
     def new_output(self, location: str) -> PyArrowFile:
         return super().new_output(location) if is_local(location) else _Object(location, *self._place(location))

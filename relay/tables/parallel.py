@@ -12,6 +12,7 @@ from typing import TypeVar
 import pyarrow as pa
 from pyiceberg.io import FileIO
 
+from relay.tables.checked_reads import naming, unchecked
 from relay.tables.files import is_local
 from relay.tables.object_store import ObjectStoreIO
 
@@ -49,7 +50,12 @@ def read_each(function: Callable[[T], R], items: Sequence[T], *, location: str) 
 def prefetch(io: FileIO, locations: Sequence[str]) -> None:
     """Open files of an object store at once, for a reader that opens few at a time. The store keeps small ones."""
     if len(locations) > 1 and isinstance(io, ObjectStoreIO):
-        in_parallel(lambda one: io.new_input(one).open().close(), locations[:_PREFETCHED_MAX], location=locations[0])
+        in_parallel(lambda one: _open(io, one), locations[:_PREFETCHED_MAX], location=locations[0])
+
+
+def _open(io: FileIO, location: str) -> None:
+    with naming(location):
+        unchecked(io.new_input(location)).open().close()
 
 
 @cache

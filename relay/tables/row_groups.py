@@ -17,6 +17,8 @@ from pyiceberg.io.pyarrow import PyArrowFileIO
 
 from relay.protocol.evidence import Run
 from relay.protocol.kinds.storage import STORED_NUMBER
+from relay.tables.checked_reads import CheckedStream, naming, read_tail, unchecked
+from relay.tables.checksums import Checksums
 from relay.tables.data_files import ORDERED_KEY
 from relay.tables.decimal_pages import may_be_one_page, read_decimal_page
 from relay.tables.files import is_local
@@ -56,6 +58,7 @@ class RowGroup:
     index: int = 0
     places: Mapping[str, int | None] | None = None
     numbers: Mapping[str, int] | None = None
+    checksums: Checksums | None = None
 
     @property
     def ticker(self) -> str | None:
@@ -66,18 +69,25 @@ class RowGroup:
         """Return all rows, or those that are chosen by their ``time_ns``. Columns of one value are not decoded."""
         found, pages = self._plan(columns)
         is_here = is_local(self.path)
-        with pa.OSFile(_local_path(self.path)) if is_here else io.new_input(self.path).open() as source:
-            file = pq.ParquetFile(source, metadata=self.footer, pre_buffer=not is_here)
+        is_checked = self.checksums is not None
+        with naming(self.path), self._open(io) as stored:
+            source = stored if self.checksums is None else CheckedStream(stored, self.path, self.checksums)
+            file = pq.ParquetFile(
+                source, metadata=self.footer, pre_buffer=not is_here, page_checksum_verification=not is_checked
+            )
             names = [name for name in columns.names if name not in found and name not in pages]
             found |= zip(names, file.read_row_group(self.index, names, use_threads=False).columns, strict=True)
             rows = None if choose is None else choose(found["time_ns"].to_numpy())
             found = {name: _taken(values, rows) for name, values in found.items()}
             for name, chunk in pages.items():
-                found[name] = read_decimal_page(source, chunk, rows)
+                found[name] = read_decimal_page(source, chunk, rows, is_checked=is_checked)
                 if found[name] is None:
                     found[name] = _taken(file.read_row_group(self.index, [name], use_threads=False)[0], rows)
         # This casts the arrays of other types.
         return pa.Table.from_arrays([found[name] for name in columns.names], schema=columns)
+
+    def _open(self, io: FileIO) -> pa.NativeFile:
+        return pa.OSFile(_local_path(self.path)) if is_local(self.path) else unchecked(io.new_input(self.path)).open()
 
     def _plan(self, columns: pa.Schema) -> tuple[dict[str, pa.Array], dict[str, pq.ColumnChunkMetaData]]:
         """Return the columns of one value, and the chunks of numbers that may be single pages."""
@@ -144,9 +154,9 @@ def _shared(value: object, kind: pa.DataType) -> pa.Array:
 )
 def row_groups(io: FileIO, path: str, number: str, ids: tuple[tuple[str, int], ...]) -> list[RowGroup]:
     """Return a file's row groups, or none if it lacks statistics or its columns differ from the table's ``ids``."""
-    with io.new_input(path).open() as source:
-        file = pq.ParquetFile(source)
-        size_bytes = source.size()  # type: ignore[attr-defined]
+    with naming(path), unchecked(io.new_input(path)).open() as source:
+        tail = read_tail(source, path)
+        file = pq.ParquetFile(pa.BufferReader(tail.data))
         footer = file.metadata
         fields = file.schema_arrow
     wanted = {name: b"%d" % field_id for name, field_id in ids}
@@ -167,6 +177,7 @@ def row_groups(io: FileIO, path: str, number: str, ids: tuple[tuple[str, int], .
         rows = group.num_rows
         is_run = is_ordered and tickers[0] == tickers[1] and first >= 0 and last - first + 1 == rows
         run = Run(first, last, *times) if is_run else None
-        share = size_bytes * rows / footer.num_rows
-        groups.append(RowGroup(path, rows, share, *times, tickers, run, is_ordered, footer, index, places, numbers))
+        share = tail.file_size * rows / footer.num_rows
+        layout = footer, index, places, numbers, tail.checksums
+        groups.append(RowGroup(path, rows, share, *times, tickers, run, is_ordered, *layout))
     return groups

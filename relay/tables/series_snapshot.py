@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import cached_property, partial
 from itertools import accumulate, islice
 from typing import TypeVar
@@ -21,6 +22,7 @@ from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.storage import Storage
 from relay.protocol.ranges import Range, union
 from relay.tables.catalog import storage_errors
+from relay.tables.checked_reads import check_local_file
 from relay.tables.doubts import Doubts, doubts_near
 from relay.tables.files import is_local, plain_path
 from relay.tables.parallel import REQUESTS_MAX, in_parallel, read_each
@@ -62,7 +64,8 @@ class SeriesSnapshot:
     def plain_files(self, wanted: Sequence[tuple[str | None, Range]]) -> list[str]:
         """Return the paths of the files that may hold rows of some ranges, each of a ticker or of any.
 
-        There are none unless a reader of plain Parquet on this machine gets the table's rows from them.
+        There are none unless a reader of plain Parquet on this machine gets the table's rows from them. They have
+        passed their checksums, which such a reader may ignore.
         """
         table = self._table
         with storage_errors(self._what):
@@ -70,7 +73,10 @@ class SeriesSnapshot:
                 return []
             found = {file.path: None for ticker, span in wanted for file in indexed_files(table, ticker, span)}
         is_plain = all(is_local(location) and location.endswith(".parquet") for location in found)
-        return [plain_path(location) for location in found] if is_plain else []
+        paths = [plain_path(location) for location in found] if is_plain else []
+        with storage_errors(self._what):
+            read_each(_check_if_present, paths, location=table.location())
+        return paths
 
     def read(self, ticker: str, within: Range, columns: pa.Schema | None = None) -> pa.Table:
         """Return a ticker's rows by time and number."""
@@ -321,6 +327,12 @@ class SeriesSnapshot:
                 rows = rows[:_NEIGHBORS] if sign > 0 else rows[-_NEIGHBORS:]
             best = pa.concat_tables([best, rows]).sort_by(order).slice(0, _NEIGHBORS)
         return best
+
+
+def _check_if_present(path: str) -> None:
+    # The reader must expect anyway that maintenance removes a file.
+    with suppress(FileNotFoundError):
+        check_local_file(path)
 
 
 def _at_once(files: Sequence[IndexedFile]) -> int:

@@ -25,6 +25,7 @@ from relay.tables.catalog import DamagedTableError, open_table, storage_errors
 from relay.tables.coverage import MERGED_JOB
 from relay.tables.data_files import write_files
 from relay.tables.doubts import unchecked_files
+from relay.tables.errors import DamagedFileError
 from relay.tables.evidence_merges import merged_coverage, merged_spans
 from relay.tables.file_changes import FULL_ENTRIES, FileChange, FilesGoneError
 from relay.tables.file_checks import checked_files
@@ -76,7 +77,8 @@ def merge_coverage(catalog: Catalog, *, now_ns: int, stopping: threading.Event) 
                 # Keep recent jobs in separate files, so that the manager's lookup of running jobs can skip the others.
                 is_recent = pc.is_in(rows["job_id"], running)
                 parts = (rows.filter(mask).sort_by("ticker") for mask in (is_recent, pc.invert(is_recent)))
-                new = [file for part in parts for file in write_files(table.metadata, part, table.io)]
+                old = [task.file for task in tasks]
+                new = [file for part in parts for file in write_files(table.metadata, part, table.io, sources=old)]
                 if _swap(catalog, table, tasks, new):
                     saved += count - len(rows)
     return saved
@@ -97,7 +99,7 @@ def merge_spans(catalog: Catalog, *, now_ns: int) -> int:
         places = np.repeat(np.arange(len(tasks)), [len(part) for part in parts])
         changed = np.unique(places[is_gone])
         left = pa.concat_tables([rows.filter(np.isin(places, changed) & ~is_gone), joined])
-        new = write_files(table.metadata, left.sort_by("ticker"), table.io)
+        new = write_files(table.metadata, left.sort_by("ticker"), table.io, sources=(tasks[at].file for at in changed))
         is_committed = _swap(catalog, table, [tasks[place] for place in changed], new)
     return int(is_gone.sum()) - len(joined) if is_committed else 0
 
@@ -202,7 +204,7 @@ def _missing_summaries(table: Table, manifest: ManifestFile) -> list[pa.Table]:
     for task in tasks:
         try:
             found += [named(summary, task.file) for summary in read_summaries(table, [task]) if len(summary)]
-        except (pa.ArrowInvalid, FileNotFoundError) as error:
+        except (DamagedFileError, FileNotFoundError) as error:
             # One damaged file must not keep all others without a summary.
             _LOG.error("file_not_summarized file=%s error=%s", task.file.file_path, str(error)[:500])
     return found

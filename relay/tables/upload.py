@@ -11,8 +11,10 @@ from pyiceberg.table.metadata import TableMetadataUtil
 
 from relay.errors import SettingsError, StorageError
 from relay.tables.catalog import check_catalog_name, open_sql_catalog, storage_errors
+from relay.tables.checked_reads import check_file
 from relay.tables.copies import FILES_AT_ONCE, current_only, folder_heads
-from relay.tables.files import plain_path
+from relay.tables.errors import DamagedFileError
+from relay.tables.files import SyncedFileIO, plain_path
 from relay.tables.recovery import DAMAGE, files_of, set_tables
 from relay.tables.relocation import MetadataRewriter
 from relay.tables.schema import NAMESPACE
@@ -70,7 +72,11 @@ def _data_files(head: Path) -> dict[Path, int]:
                 continue
             if file.stat().st_size != size:
                 raise ValueError(f"expected {size:,} bytes in {file}, found {file.stat().st_size:,}")
+            if file.suffix == ".parquet":
+                check_file(SyncedFileIO().new_input(str(file)))
             sizes[file] = size
+    except DamagedFileError as error:
+        raise StorageError(f"{error.location} is damaged ({error.problem}); use another backup") from error
     except (*DAMAGE, PermissionError) as error:
         raise StorageError(
             f"the table in {head.parents[1]} cannot be read whole: {error}; use another backup"

@@ -18,9 +18,11 @@ from pyiceberg.table import Table
 from relay.errors import RetryableError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.evidence import SpanSource
+from relay.protocol.ranges import Range
 from relay.tables import transaction
 from relay.tables.bulk import BULK_WRITE_PROPERTY, warehouse_properties
 from relay.tables.catalog import TableSettings, ensure_tables, existing_table, open_catalog, storage_errors
+from relay.tables.damage import require_sound
 from relay.tables.data_files import write_files
 from relay.tables.deleted import DELETED_PREFIX, admitted
 from relay.tables.file_changes import FileChange
@@ -119,6 +121,11 @@ class IcebergTables:
         if on_contradicted is not None and contradicted and len(contradicted[0]):
             on_contradicted(contradicted[0])
         return snapshot_id
+
+    def check_bars(self, within: Range) -> None:
+        """Raise if a file with bars that start in a range is damaged or lost."""
+        with storage_errors("checking the files of market.ohlc"):
+            require_sound(self._table(OHLC_TABLE), (), within)
 
     def import_marks(self) -> dict[str, str]:
         """Return the properties of ``market.ohlc`` that mark tickers as imported, or rows as deleted."""
@@ -288,7 +295,8 @@ class IcebergTables:
             if not changed:
                 return
             old, rest = without(table, matching) if len(existing) else ([], [])
-            FileChange([*rest, *write_files(table.metadata, merged, table.io)], old).commit(table, kept)
+            new = write_files(table.metadata, merged, table.io, sources=old)
+            FileChange([*rest, *new], old).commit(table, kept)
 
         snapshot_id = self._commit(name, commit)
         return snapshot_id if changed else None

@@ -42,7 +42,7 @@ from spark_jobs.batch.audit import audit
 from spark_jobs.batch.books import BookJob
 from spark_jobs.batch.rebuild import SolePublisher, rebuild_bars, sole_publisher
 from spark_jobs.batch.research import JoinJob, TradeBarsJob, bar_shards, join_shards, traded_times
-from spark_jobs.batch.selection import BarSelection
+from spark_jobs.batch.selection import BarSelection, check_selected
 from spark_jobs.batch.shards import Counts, Output, totals_of
 from spark_jobs.runtime.session import open_session
 from spark_jobs.runtime.settings import JobSettings
@@ -89,9 +89,10 @@ def run_batch_job(name: str, settings: JobSettings, options: BatchOptions) -> in
         return _run_trade_job(name, settings, options)
     selected = _selected(options)
     output = _new_folder(options.output)
-    with closing(FollowedCatalog(settings.tables())) as catalog, storage_errors("opening market.ticks"):
+    with closing(FollowedCatalog(settings.tables())) as catalog, storage_errors("opening the tables"):
         if open_table(catalog.current(), TICKS_TABLE) is None:
             raise SettingsError("the catalog has no table market.ticks; name the platform's folder with --data")
+        check_selected(catalog, selected[0], selected[2])
     with _spark_errors(name), ExitStack() as opened:
         store = None
         if options.store:

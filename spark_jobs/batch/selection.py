@@ -2,15 +2,37 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as f
 
+from relay.protocol.evidence import REACH_NS
 from relay.protocol.ranges import Range
-from relay.tables.schema import NAMESPACE
+from relay.tables.catalog import open_table
+from relay.tables.catalog_file import FollowedCatalog
+from relay.tables.damage import require_sound
+from relay.tables.schema import (
+    COVERAGE_TABLE,
+    GAPS_TABLE,
+    NAMESPACE,
+    OHLC_TABLE,
+    SPANS_TABLE,
+    TICK_BARS_TABLE,
+    TICKS_TABLE,
+)
 
-__all__ = ["BarSelection"]
+__all__ = ["BarSelection", "check_selected"]
+
+
+def check_selected(catalog: FollowedCatalog, tickers: Sequence[str], within: Range) -> None:
+    """Raise if a file that Spark will read for a selection is damaged or lost."""
+    # The trades next to the range prove its edges.
+    wider = Range(max(0, within.start_ns - REACH_NS), within.end_ns + REACH_NS)
+    for name in (TICKS_TABLE, TICK_BARS_TABLE, OHLC_TABLE, COVERAGE_TABLE, SPANS_TABLE, GAPS_TABLE):
+        if (table := open_table(catalog.current(), name)) is not None:
+            require_sound(table, tickers, within if name == OHLC_TABLE else wider)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""``relay data delete``, ``deletions`` and ``expire``, and what ``relay import --undo`` does."""
+"""``relay data delete``, ``deletions``, ``expire`` and ``set-aside``, and what ``relay import --undo`` does."""
 
 from __future__ import annotations
 
@@ -33,10 +33,11 @@ from relay.protocol.times import TIME_NS_MAX, format_ns
 if TYPE_CHECKING:
     from relay.tables.deleted import Deletion
     from relay.tables.deletion import DeletedRows
+    from relay.tables.set_aside import DamagedFile, LostRows
     from relay.tables.settings import TableSettings
     from spark_jobs.runtime.settings import JobSettings
 
-__all__ = ["command", "expire", "finish_deletions", "list_deletions", "undo_import"]
+__all__ = ["command", "expire", "finish_deletions", "list_deletions", "set_aside", "undo_import"]
 
 _data_option = click.option(
     "--data", type=click.Path(path_type=Path), help="Data folder of `relay up`.  [default: .data]"
@@ -164,6 +165,47 @@ def expire(data: Path | None, config: Path | None, *, dry_run: bool, yes: bool) 
     click.echo(f"deleted them; {_about_space(room_bytes)}")
 
 
+@click.command("set-aside")
+@click.argument("files", nargs=-1)
+@click.option("--dry-run", is_flag=True, help="Show which files are damaged or lost, and change nothing.")
+@click.option("--yes", is_flag=True, help="Do not ask.")
+@_data_option
+@_config_option
+def set_aside(files: tuple[str, ...], data: Path | None, config: Path | None, *, dry_run: bool, yes: bool) -> None:
+    """Take damaged or lost data files out of the tables, and keep them. Run it on the server.
+
+    FILES are named as in the error; without any, all stored files are checked. Sound files stay.
+
+    Their time becomes missing, so recordings, `relay import --raw` and `relay import --fill` can fill it. If a backup
+    has such a file, copy it back instead.
+    """
+    from relay.tables.set_aside import DamagedFiles
+
+    settings = _settings(data, config)
+    audit, who = _administrator(settings)
+    with closing(DamagedFiles(settings.tables())) as tables:
+        damaged = tables.find(files)
+        if not damaged:
+            click.echo("found no damaged or lost file, so nothing was set aside")
+            return
+        for one in damaged:
+            click.echo(_damage_lines(one))
+        if dry_run:
+            click.echo("dry run: nothing was set aside")
+            return
+        if not yes and not _confirmed("Set these files aside?"):
+            raise SettingsError("nothing was set aside; answer y, or pass --yes")
+        _audit(audit, "files_set_aside", who, "; ".join(redact(one.verdict.location) for one in damaged))
+        for location in tables.set_aside(damaged):
+            click.echo(f"kept as {redact(location)}")
+    click.echo("their time is missing now; recordings fetch what they can within an hour")
+
+
+def _damage_lines(one: DamagedFile) -> str:
+    series = [_line(rows) for rows in one.series] or [f"{one.verdict.rows:,} rows of market.{one.table}"]
+    return "\n  ".join([f"{redact(one.verdict.location)}: {one.verdict.problem}", *series])
+
+
 def finish_deletions(settings: TableSettings) -> None:
     """Finish the deletions that were interrupted, and say so."""
     from relay.tables.deletion import TableDeleter
@@ -285,7 +327,7 @@ def _is_wanted(*, dry_run: bool, yes: bool) -> bool:
     if dry_run:
         click.echo("dry run: nothing was deleted")
         return False
-    if not yes and not _confirmed():
+    if not yes and not _confirmed("Delete these rows?"):
         raise SettingsError("nothing was deleted; answer y, or pass --yes")
     return True
 
@@ -324,14 +366,14 @@ def _described(one: Deletion) -> str:
     return f"{one.ticker} {series}: from {format_ns(start_ns)} to {format_ns(end_ns)}"
 
 
-def _confirmed() -> bool:
+def _confirmed(question: str) -> bool:
     try:
-        return click.confirm("Delete these rows?", err=True)
+        return click.confirm(question, err=True)
     except click.Abort:
         return False
 
 
-def _line(one: DeletedRows) -> str:
+def _line(one: DeletedRows | LostRows) -> str:
     from relay.tables.deleted import series_name
 
     what = series_name(one.kind, one.period_seconds)

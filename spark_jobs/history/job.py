@@ -46,7 +46,9 @@ class HistoryJob(StreamJob[HistoryParameters, Decoded]):
         self._tables = tables
         contradictions = ContradictionLog(context.counters)
         self._driver_writer = DriverBarsWriter(tables, contradictions)
-        self._spark_writer = SparkBarsWriter(settings.catalog_name, contradictions, tables.import_marks)
+        self._spark_writer = SparkBarsWriter(
+            settings.catalog_name, contradictions, tables.import_marks, tables.check_bars
+        )
         self._buffer = TickBarBuffer(wait_s=settings.tick_bars_wait_seconds, rows_max=settings.tick_bars_rows_max)
 
     def restore(self, identities: Mapping[str, LogIdentity]) -> dict[str, Mapping[int, int]]:

@@ -20,6 +20,8 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as f
 from pyspark.sql.pandas.types import from_arrow_schema
 
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range
 from relay.tables.deleted import admitted
 from relay.tables.merge import BAR_NUMBERS
 from relay.tables.offsets import SourceOffsets
@@ -77,11 +79,20 @@ class DriverBarsWriter:
 
 
 class SparkBarsWriter:
-    """Decodes on the executors and commits by ``MERGE INTO``: for backfills of millions of rows."""
+    """Decodes on the executors and commits by ``MERGE INTO``: for backfills of millions of rows.
+
+    Args:
+        check_bars: raises if a file of a range is damaged. Spark would copy the damage into its new files.
+    """
 
     def __init__(
-        self, catalog_name: str, contradictions: ContradictionLog, import_marks: Callable[[], dict[str, str]] = dict
+        self,
+        catalog_name: str,
+        contradictions: ContradictionLog,
+        import_marks: Callable[[], dict[str, str]] = dict,
+        check_bars: Callable[[Range], None] = lambda _: None,
     ) -> None:
+        self._check_bars = check_bars
         self._import_marks = import_marks
         self._table = f"{catalog_name}.{NAMESPACE}.{OHLC_TABLE}"
         self._contradictions = contradictions
@@ -105,6 +116,7 @@ class SparkBarsWriter:
             first, last, fetched_count, made_count = bounds
             if first is None:
                 return False
+            self._check_bars(Range(int(first.timestamp()) * NANOSECONDS, int(last.timestamp()) * NANOSECONDS + 1))
             # What a merge replaces can be seen only before it, what it refuses only after it.
             if fetched_count:
                 settled = by_key.where("NOT fetched.is_provisional")

@@ -21,7 +21,8 @@ from relay.observability import Counters
 from relay.observability.room import Need, has_room
 from relay.protocol.periods import NANOSECONDS
 from relay.tables.deletion import TableDeleter
-from relay.tables.maintenance import CompactionRules, MaintenancePlan, TableMaintenance, checked_names
+from relay.tables.errors import DamagedFileError
+from relay.tables.maintenance import Compacted, CompactionRules, MaintenancePlan, TableMaintenance, checked_names
 from spark_jobs.deletion.promises import ask_recordings
 from spark_jobs.deletion.retention import expire_rows
 from spark_jobs.deletion.room import home_of, scarce_room_bytes
@@ -32,6 +33,7 @@ __all__ = ["MaintenanceRunner", "MaintenanceWork"]
 
 _LOG = structlog.get_logger(__name__)
 _MEBIBYTE = 2**20
+_DAMAGED_SHOWN = 3
 _WORTH_A_COMMIT = 20
 """Fewer old snapshots are not worth a commit, except in the run that removes orphans."""
 
@@ -42,6 +44,7 @@ class MaintenanceWork:
 
     is_compacting: bool = True
     is_removing_orphans: bool = True
+    is_rewriting_old_days: bool = False
 
 
 class MaintenanceRunner:
@@ -50,9 +53,6 @@ class MaintenanceRunner:
     Args:
         counters: receive ``maintenance.…``.
         now: the present time in UTC.
-
-    Attributes:
-        warnings: what the operator must decide, as of the last run.
     """
 
     def __init__(
@@ -68,7 +68,8 @@ class MaintenanceRunner:
         self._now = now
         self._open_lake = open_lake or (lambda: TableMaintenance(settings.tables()))
         self._lake: TableMaintenance | None = None
-        self.warnings: list[str] = []
+        self._held: list[str] = []
+        self._damaged: dict[str, list[str]] = {}
         counters.add("maintenance.failures", 0)
         counters.add("maintenance.retention.held", 0)
         self._names = checked_names(settings.maintenance_tables)
@@ -77,6 +78,11 @@ class MaintenanceRunner:
             small_file_bytes=settings.maintenance_small_file_mebibytes * _MEBIBYTE,
             small_files_min=settings.maintenance_small_files_min,
         )
+
+    @property
+    def warnings(self) -> list[str]:
+        """What the operator must decide, as of the last run."""
+        return [*self._held, *(line for name in self._names for line in self._damaged.get(name, ()))]
 
     def run(self, work: MaintenanceWork, *, stopping: threading.Event) -> bool:
         """Run once; return whether every step succeeded.
@@ -88,6 +94,8 @@ class MaintenanceRunner:
         steps: dict[str, Callable[[str, MaintenanceWork], None]] = {
             "evidence": partial(self._merge_evidence, stopping=stopping),
             "compaction": partial(self._compact, stopping=stopping),
+            "old days": partial(self._rewrite_old_days, stopping=stopping),
+            "damage": self._note_damage,
             "manifests": partial(self._tidy_manifests, stopping=stopping),
             "expiry": self._expire,
             "orphans": self._remove_orphans,
@@ -150,8 +158,8 @@ class MaintenanceRunner:
         try:
             with closing(TableDeleter(self._settings.tables(), room_bytes=room_bytes)) as tables:
                 tend_deletions(tables, partial(ask_recordings, self._settings), now_ns=now_ns)
-                self.warnings = expire_rows(tables, self._settings.keep_days, now_ns=now_ns)
-                self._counters.set("maintenance.retention.held", len(self.warnings))
+                self._held = expire_rows(tables, self._settings.keep_days, now_ns=now_ns)
+                self._counters.set("maintenance.retention.held", len(self._held))
         except RelayError as error:
             self._counters.add("maintenance.failures")
             _LOG.warning("maintenance_failed", step="retention", error_code=error.code, error=str(error)[:500])
@@ -179,6 +187,20 @@ class MaintenanceRunner:
         done = self._opened().compact(
             name, self._rules, closed_before_ns=closed_before_ns, stopping=stopping, now_ns=now_ns
         )
+        self._count(name, done)
+
+    def _rewrite_old_days(self, name: str, work: MaintenanceWork, *, stopping: threading.Event) -> None:
+        if not work.is_rewriting_old_days:
+            return
+        closed_before_ns = self._closed_before_ns(self._now())
+        done = self._opened().rewrite_old_days(name, self._rules, closed_before_ns=closed_before_ns, stopping=stopping)
+        self._count(name, done)
+
+    def _note_damage(self, name: str, _work: MaintenanceWork) -> None:
+        found = self._opened().damaged_files(name)
+        self._damaged[name] = [str(DamagedFileError(one.location, one.problem)) for one in found[:_DAMAGED_SHOWN]]
+
+    def _count(self, name: str, done: Compacted) -> None:
         self._counters.add("maintenance.files.compacted", done.files_before)
         self._counters.add("maintenance.files.written", done.files_after)
         self._counters.add("maintenance.rows.rewritten", done.rows)

@@ -20,20 +20,26 @@ MAINTENANCE = "maintenance"
 _LOG = structlog.get_logger(__name__)
 _LOOK_EVERY_S = 5.0
 _FULL_DISK_EVERY_S = 60.0
+_OLD_DAYS_AFTER_S = 3_600.0
+"""After a start, catching up with the log comes first."""
 
 
 class WorkSchedule:
-    """Decides which work is due; the first run does everything."""
+    """Decides which work is due; the first run does everything but the old days."""
 
     def __init__(self, settings: JobSettings) -> None:
         self._compaction_s = settings.maintenance_compaction_seconds
         self._orphans_s = settings.maintenance_orphans_seconds
         self._compacted_at = self._cleaned_at = float("-inf")
+        self._started_at = float("inf")
 
     def due(self, now: float) -> MaintenanceWork:
         """Return the work that is due at a monotonic time, and mark it as done."""
+        self._started_at = min(self._started_at, now)
+        is_compacting = bool(self._compaction_s) and now - self._compacted_at >= self._compaction_s
         work = MaintenanceWork(
-            is_compacting=bool(self._compaction_s) and now - self._compacted_at >= self._compaction_s,
+            is_compacting=is_compacting,
+            is_rewriting_old_days=is_compacting and now - self._started_at >= _OLD_DAYS_AFTER_S,
             is_removing_orphans=bool(self._orphans_s) and now - self._cleaned_at >= self._orphans_s,
         )
         if work.is_compacting:
@@ -127,7 +133,7 @@ def maintain_once(settings: JobSettings, *, stopping: threading.Event) -> int:
     lock = lock_checkpoints(settings.checkpoint_folder, job=MAINTENANCE)
     turns = MaintenanceRunner(settings, counters)
     try:
-        is_whole = turns.run(MaintenanceWork(), stopping=stopping)
+        is_whole = turns.run(MaintenanceWork(is_rewriting_old_days=True), stopping=stopping)
     finally:
         turns.close()
         lock.close()

@@ -56,6 +56,11 @@ def bar_rows(tickers: Sequence[str], starts_ns: Sequence[int], *, is_fetched: bo
     return _filled(OHLC_COLUMNS, given)
 
 
+def gap_rows(ticker: str) -> pa.Table:
+    """Return a gap message of a ticker."""
+    return _filled(KINDS["gap"].storage.columns, {"ticker": np.asarray([ticker], object)})
+
+
 def feed_spans(kind: str, tickers: Sequence[str], last: int, last_ns: int, origin: str = "feed") -> pa.Table:
     """Return what the feeds' heartbeats say half a second after their last row."""
     span = Span(last_ns, last_ns + SECOND_NS // 2, last=last)

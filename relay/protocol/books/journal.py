@@ -239,6 +239,9 @@ class BookJournal:
         is_due = age_ns >= QUIET_NS if self._undated else time_ns - self._row_ns >= QUIET_NS
         if not is_due or time_ns < self._row_ns:
             return
+        if not self._undated:
+            # Equal steps compress to almost nothing. The jitter of exact times would be a third of a quiet market.
+            time_ns -= (time_ns - self._row_ns) % NANOSECONDS
         self.advance(time_ns)
         self._row_ns = self._quiet_ns = time_ns
         [body] = self._numbered(self._head(BookUpdate.DELTA, time_ns), PriceLevels(*self._decimals).encode(0))

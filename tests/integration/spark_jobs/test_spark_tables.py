@@ -11,8 +11,14 @@ import pytest
 
 from benchmarks.trades import invented
 from relay.observability import Counters
+from relay.protocol.ranges import Range
 from relay.supervisor.moved_tables import adopt_moved_tables
+from relay.tables import data_files
+from relay.tables.bulk import BulkWriter
+from relay.tables.checked_reads import Protection
+from relay.tables.errors import DamagedFileError
 from relay.tables.offsets import SourceOffsets
+from relay.tables.reader import open_tables
 from relay.tables.schema import OHLC_COLUMNS, OHLC_TABLE, TABLE_COLUMNS
 from relay.tables.writer import open_writable_tables
 from spark_jobs.history.contradictions import ContradictionLog
@@ -20,8 +26,10 @@ from spark_jobs.history.writers import SparkBarsWriter
 from tests.support.batches import BASE_NS, BTC, MINUTE_NS, batch, record
 from tests.support.lake import bars, contents, lake_in
 from tests.support.postgres import running_postgres
+from tests.support.research import made_up_book
 from tests.support.spark import session_on
 from tests.support.spark_lake import SparkLake
+from tests.support.stored_files import compact_all, flip, stored_paths
 from tests.support.stream_jobs import history_batch
 
 pytestmark = [pytest.mark.spark, pytest.mark.timeout(600)]
@@ -100,3 +108,36 @@ def test_spark_duckdb_and_pyiceberg_read_the_encodings_of_tick_files(lake):
     files = f"{lake.settings.warehouse.removeprefix('file://')}/market/ticks/data/**/*.parquet"
     by_duckdb = pa.table(duckdb.read_parquet(files, hive_partitioning=False).order("trade_number"))
     assert by_duckdb.cast(rows.schema) == rows
+
+
+@pytest.mark.parametrize("turn", [1, 2])
+def test_spark_and_duckdb_read_the_other_encodings_that_compaction_may_choose(lake, monkeypatch, turn):
+    def forced(_rows, candidates, _options):
+        return {path: list(own)[turn % len(own)] for path, own in candidates.items()}
+
+    monkeypatch.setattr(data_files, "smallest_encodings", forced)
+    stored = {"ticks": invented(BTC, 9_000, first=1, start_ns=BASE_NS, span_ns=MINUTE_NS)}
+    stored["books"] = made_up_book(BTC, 1).rows
+    writer = BulkWriter(lake.settings)
+    for name, rows in stored.items():
+        view = writer.view(name, BTC)
+        writer.commit(view, view.write(rows))
+    compact_all(lake.settings)
+    for name, rows in stored.items():
+        by_spark = lake.session.table(f"{lake.name}.market.{name}").toArrow()
+        files = list(map(str, stored_paths(lake.settings, name)))
+        for found in (by_spark, pa.table(duckdb.read_parquet(files, hive_partitioning=False))):
+            assert found.sort_by(rows.column_names[1]).cast(rows.schema) == rows
+
+
+def test_a_merge_writes_page_checksums_and_copies_no_damage(lake):
+    frame = lake.session.createDataFrame([(TOPIC, 0, 0, BTC.encode(), bytearray(record(batch(range(3)))))], COLUMNS)
+    micro = history_batch(frame.toArrow(), batch_id=0, frame=frame)
+    writer = SparkBarsWriter(lake.name, ContradictionLog(Counters()), check_bars=lake.tables.check_bars)
+    assert writer.merge(micro, TOPIC, KNOWN, KNOWN.advanced({0: 1}))
+    [verdict] = open_tables(lake.settings).check_files("ohlc", BTC, within=Range(BASE_NS, BASE_NS + 1))
+    assert verdict.protection is Protection.PAGES
+    [path] = stored_paths(lake.settings, OHLC_TABLE)
+    flip(path)
+    with pytest.raises(DamagedFileError, match=path.name):
+        writer.merge(micro, TOPIC, KNOWN, KNOWN.advanced({0: 1}))

@@ -26,6 +26,12 @@ def test_the_first_turn_does_everything_and_later_ones_what_is_due() -> None:
     ]
 
 
+def test_old_days_are_rewritten_with_each_compaction_from_an_hour_after_the_start() -> None:
+    schedule = WorkSchedule(JobSettings(maintenance_compaction_seconds=900))
+    found = [schedule.due(now).is_rewriting_old_days for now in (5_000.0, 7_700.0, 8_600.0, 8_900.0, 9_500.0)]
+    assert found == [False, False, True, False, True]
+
+
 def test_what_is_switched_off_is_never_due() -> None:
     schedule = WorkSchedule(JobSettings(maintenance_compaction_seconds=0, maintenance_orphans_seconds=0))
     assert {schedule.due(now) for now in (0.0, 1e9)} == {MaintenanceWork(False, False)}

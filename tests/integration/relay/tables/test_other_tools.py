@@ -13,8 +13,10 @@ from relay.supervisor.java import find_java
 from relay.tables import TableSettings
 from relay.tables.bulk import BulkWriter
 from relay.tables.schema import TICKS_TABLE
+from tests.support.lake import lake_in
 from tests.support.other_programs import installed
 from tests.support.research import made_up_book, store_books
+from tests.support.stored_files import compact_all, stored_paths
 
 PAGE = Path(__file__).resolve().parents[4] / "docs/tables.md"
 SUMS = (
@@ -63,6 +65,7 @@ def expected(tmp_path):
     writer.commit(view, view.write(trades))
     book = made_up_book(view.ticker, 1)
     store_books(tables, [book], files=1)
+    compact_all(tables)
     bids = pc.list_flatten(book.rows["bid_prices"])
     rows = (
         (len(book.rows), pc.sum(book.rows["sequence"]), pc.max(book.rows["time_ns"]), pc.max(bids)),
@@ -84,7 +87,8 @@ def oldest(reader):
 @pytest.mark.release
 @pytest.mark.timeout(600)
 def test_the_oldest_duckdb_of_the_manual_reads_the_files(tmp_path, expected):
-    files = {name: f"'{tmp_path}/lake/warehouse/market/{name}/data/**/*.parquet'" for name in ("ticks", "books")}
+    paths = {name: list(map(str, stored_paths(lake_in(tmp_path / "lake"), name))) for name in ("ticks", "books")}
+    files = {name: f"read_parquet({own})" for name, own in paths.items()}
     query = SUMS.format(**files, best_bid="list_max(bid_prices)")
     assert printed(f"duckdb=={oldest('DuckDB')}", DUCKDB, query) == expected
 

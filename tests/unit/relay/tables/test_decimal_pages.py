@@ -69,6 +69,16 @@ def test_a_null_is_left_to_pyarrow(place):
     assert decoded(*written(values)) is None
 
 
+def test_a_page_that_differs_from_its_checksum_is_refused():
+    file, chunk = written(numbers(50), write_page_checksum=True)
+    end = chunk.data_page_offset + chunk.total_compressed_size
+    for place in range(end - 200, end):
+        damaged = bytearray(file.getvalue())
+        damaged[place] ^= 1
+        with pytest.raises(OSError, match="differs from its checksum"):
+            read_decimal_page(io.BytesIO(damaged), chunk)
+
+
 def test_a_damaged_page_is_an_error_of_the_file_or_has_its_length():
     file, chunk = written(numbers(50))
     draw = random.Random(2)
