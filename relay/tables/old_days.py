@@ -19,9 +19,6 @@ from relay.tables.manifests import Calendar
 
 __all__ = ["rewrite_old_days"]
 
-_LARGEST = 4
-"""A file is read whole, so one that is more times larger than a group of compaction stays as it is."""
-
 
 def rewrite_old_days(
     catalog: Catalog,
@@ -71,7 +68,8 @@ def _groups(
     for file in files:
         stored = tasks[file.path].file
         is_closed = calendar.end_ns(calendar.unit_of(stored)) <= closed_before_ns
-        fits = file.rows <= _LARGEST * rules.rows_max and file.size_bytes <= _LARGEST * rules.target_file_bytes
+        # A file is read whole, which must take no more memory than compaction.
+        fits = file.rows <= rules.rows_max and file.size_bytes <= rules.target_file_bytes
         if is_closed and fits and stored.spec_id == table.metadata.default_spec_id:
             due.append(replace(file, files_min=2 if has_compact_name(file.path) else 1))
     groups = sorted(groups_of(due, rules), key=lambda group: -group[0].place)

@@ -104,10 +104,19 @@ def _highest(versions: list[Version]) -> int:
     return versions[0].number if versions else 0
 
 
+def _is_sound(io: FileIO, location: str) -> bool:
+    try:
+        if location.endswith(".parquet"):
+            check_file(io.new_input(location))
+    except DamagedFileError:
+        return False
+    return True
+
+
 def _upload(io: FileIO, folder: Path, files: dict[Path, int], location: str, stored: dict[str, int]) -> int:
     def upload(file: Path) -> int:
         target = f"{location}/{file.relative_to(folder)}"
-        if stored.get(plain_path(target)) == files[file]:
+        if stored.get(plain_path(target)) == files[file] and _is_sound(io, target):
             return 0
         with file.open("rb") as source, io.new_output(target).create(overwrite=True) as output:
             while block := source.read(_BLOCK_BYTES):

@@ -35,6 +35,7 @@ COMMANDS = (
     "data delete A/B.BINANCE --yes",
     "data deletions",
     "data expire --yes",
+    "data set-aside --yes",
     "data rebuild-catalog",
 )
 

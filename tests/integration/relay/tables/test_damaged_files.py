@@ -17,7 +17,7 @@ from relay.errors import RelayError, RetryableError, SettingsError, StorageError
 from relay.observability import Counters
 from relay.protocol.evidence import Span, SpanSource
 from relay.protocol.kinds.registry import QUOTE, TICK
-from relay.protocol.ranges import Range
+from relay.protocol.ranges import Range, subtract
 from relay.supervisor.backup import back_up
 from relay.tables import set_aside as setting_aside
 from relay.tables.bulk import BulkWriter
@@ -26,6 +26,7 @@ from relay.tables.checked_reads import Protection, check_file
 from relay.tables.errors import DamagedFileError
 from relay.tables.files import SyncedFileIO
 from relay.tables.manifests import FILE_SUMMARIES
+from relay.tables.port import FeedRange
 from relay.tables.reader import open_tables
 from relay.tables.row_groups import row_groups
 from relay.tables.set_aside import DamagedFiles
@@ -38,6 +39,7 @@ from spark_jobs.maintenance.runner import MaintenanceRunner, MaintenanceWork
 from spark_jobs.runtime.settings import JobSettings
 from tests.integration.spark_jobs.test_deletion import Server
 from tests.integration.spark_jobs.test_import import BTC, EVERYTHING, bar_file, span
+from tests.integration.spark_jobs.test_import_kinds import capture
 from tests.support.client_world import ready_world
 from tests.support.feed_rows import feed_rows, feed_spans, gap_rows
 from tests.support.lake import DAY_NS, FIRST_DAY_NS, TICKS, add_ticks, lake_in
@@ -282,6 +284,14 @@ def test_a_backup_takes_no_damaged_file_and_a_restore_gives_none(lake, tmp_path)
         upload_tables(tmp_path / "copy" / "lake", lake_in(tmp_path), replace=False)
 
 
+def test_a_restore_replaces_a_damaged_file_of_the_same_size(lake, tmp_path):
+    path = three_files(lake)
+    back_up(tmp_path / "data", tmp_path / "copy")
+    flip(path)
+    assert upload_tables(tmp_path / "copy" / "lake", lake.settings, replace=True) == path.stat().st_size
+    assert lake.ticks("trade_number") == list(range(30))
+
+
 def test_a_backup_keeps_its_sound_copy_while_the_original_is_set_aside(lake, tmp_path):
     path = three_files(lake)
     sound = path.read_bytes()
@@ -314,6 +324,8 @@ def test_a_file_is_set_aside_and_kept_and_a_backup_fills_its_time(lake, tmp_path
     lake.run(set_aside, path.name, answer="y\n")
     assert lake.ticks("trade_number") == [*range(10), *range(20, 30)]
     assert lake.reader.missing(TICK, BTC, within=Range(at(1), at(29))) == [Range(at(9), at(20) + 1)]
+    [proved] = lake.reader.proved_of([FeedRange(BTC, "tick", DAY)])
+    assert subtract(Range(at(1), at(29)), proved) == [Range(at(9), at(20) + 1)], "which is what recordings ask"
     assert lake.reader.offsets("ticks", job="ticks", cluster_id="cluster", topic_id="topic").end_offsets == {0: 30}
     assert (lake.folder / "warehouse/market/ticks/set-aside" / path.name).read_bytes() == damaged
     assert path.name in "".join(one.read_text() for one in (lake.folder / "audit").rglob("*") if one.is_file())
@@ -322,6 +334,22 @@ def test_a_file_is_set_aside_and_kept_and_a_backup_fills_its_time(lake, tmp_path
     assert report["ticker"] == BTC
     assert lake.ticks("trade_number") == list(range(30))
     assert lake.reader.missing(TICK, BTC, within=Range(at(1), at(29))) == []
+
+
+def test_the_messages_of_a_capture_fill_every_kind_again(lake):
+    def stored():
+        return [(one.ticker, one.kind, one.rows, one.covered) for one in lake.reader.inventory("*")]
+
+    messages = lake.folder / "HYPERLIQUID.ws.1.0"
+    messages.write_text(capture())
+    lake.run(importing, str(messages))
+    before = stored()
+    for name in ("ticks", "books"):
+        flip(stored_paths(lake.settings, name)[0])
+    lake.run(set_aside, "--yes")
+    assert len(stored()) == len(before) - 2
+    lake.run(importing, str(messages))
+    assert stored() == before
 
 
 def test_a_running_sink_stores_the_trades_of_such_a_file_again(lake):

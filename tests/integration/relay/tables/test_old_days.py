@@ -67,7 +67,7 @@ def test_each_column_gets_the_encoding_that_suits_its_values(lake):
     few = [chance.getrandbits(60) for _ in range(4)]
     for name, values in {
         "sequence": [chance.choice(few) for _ in range(len(rows))],
-        "exchange_trade_id": [f"{chance.getrandbits(32):x}" for _ in range(len(rows))],
+        "log_offset": [chance.getrandbits(8) << 40 for _ in range(len(rows))],
     }.items():
         rows = rows.set_column(rows.column_names.index(name), rows.schema.field(name), pa.array(values))
     writer = BulkWriter(lake)
@@ -79,6 +79,7 @@ def test_each_column_gets_the_encoding_that_suits_its_values(lake):
     group = pq.read_metadata(after).row_group(0)
     encodings = {chunk.path_in_schema: set(chunk.encodings) for chunk in map(group.column, range(group.num_columns))}
     assert "RLE_DICTIONARY" in encodings["sequence"]
+    assert "DELTA_BINARY_PACKED" not in encodings["log_offset"]
     assert "DELTA_BINARY_PACKED" in encodings["trade_number"]
     assert after.stat().st_size < 0.8 * before.stat().st_size
     assert pq.ParquetFile(after, page_checksum_verification=True).read().cast(rows.schema) == rows
