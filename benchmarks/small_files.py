@@ -13,7 +13,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Mapping
-from contextlib import ExitStack, nullcontext
+from contextlib import AbstractContextManager, ExitStack, nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -37,7 +37,11 @@ _DATA = Path(os.environ.get("MARKET_RELAY_RECORDED_DATA", ROOT.parent / "shared/
 _RECORDING = _DATA / "books/binance-spot-btcusdt-2024.gz"
 _TICKER = "BTC/USDT.BINANCE"
 _STREAMS = (b"@bookTicker", b"@trade", b"@depth")
-_WRITERS = {"0.4.0": as_release_0_4_0, "unchecked": without_checksums, "now": nullcontext}
+_WRITERS: dict[str, Callable[[], AbstractContextManager[None]]] = {
+    "0.4.0": as_release_0_4_0,
+    "unchecked": without_checksums,
+    "now": nullcontext,
+}
 _GOALS = {"trades": 1.15, "quotes": 1.15, "a book at a moment": 1.3, "book samples": 1.3, "raw book rows": 2.2}
 
 
@@ -78,8 +82,8 @@ def _imported(folder: Path) -> dict[str, pa.Table]:
     lake = lake_in(folder)
     config = folder / "import.toml"
     config.write_text(f'[job]\ncatalog_uri = "{lake.catalog_uri}"\nwarehouse = "{lake.warehouse}"\n')
-    command = [sys.executable, "-c", "from relay.cli import main; main()", "import", _RECORDING, f"--config={config}"]
-    subprocess.run(command, check=True, capture_output=True)
+    relay = [sys.executable, "-c", "from relay.cli import main; main()"]
+    subprocess.run([*relay, "import", str(_RECORDING), f"--config={config}"], check=True, capture_output=True)
     series = {}
     for storage in (TICK.storage, QUOTE.storage, BOOK.storage):
         series[storage.table] = contents(lake, storage.table, key=(storage.number,)).cast(storage.columns)

@@ -167,6 +167,7 @@ def row_groups(io: FileIO, path: str, number: str, ids: tuple[tuple[str, int], .
     places = {name: leaves.get(name) for name in stored}
     numbers = {field.name: leaves[field.name] for field in fields if field.type == STORED_NUMBER}
     is_ordered = ORDERED_KEY in (footer.metadata or {})
+    checksums = tail.checksums
     groups = []
     for index in range(footer.num_row_groups):
         group = footer.row_group(index)
@@ -178,6 +179,7 @@ def row_groups(io: FileIO, path: str, number: str, ids: tuple[tuple[str, int], .
         is_run = is_ordered and tickers[0] == tickers[1] and first >= 0 and last - first + 1 == rows
         run = Run(first, last, *times) if is_run else None
         share = tail.file_size * rows / footer.num_rows
-        layout = footer, index, places, numbers, tail.checksums
-        groups.append(RowGroup(path, rows, share, *times, tickers, run, is_ordered, *layout))
+        groups.append(
+            RowGroup(path, rows, share, *times, tickers, run, is_ordered, footer, index, places, numbers, checksums)
+        )
     return groups

@@ -121,7 +121,7 @@ class DamagedFiles(TableRewriter):
 
     def _still_listed(self, found: Sequence[DamagedFile]) -> list[DamagedFile]:
         """Leave out the files that seem lost because maintenance has replaced them during a long check."""
-        listed = set()
+        listed = set[str]()
         for name in {one.table for one in found}:
             with storage_errors(f"reading market.{name}"):
                 table = self._table(name)

@@ -130,6 +130,7 @@ def test_spark_and_duckdb_read_the_other_encodings_that_compaction_may_choose(la
             assert found.sort_by(rows.column_names[1]).cast(rows.schema) == rows
 
 
+@pytest.mark.release
 def test_a_merge_writes_page_checksums_and_copies_no_damage(lake):
     frame = lake.session.createDataFrame([(TOPIC, 0, 0, BTC.encode(), bytearray(record(batch(range(3)))))], COLUMNS)
     micro = history_batch(frame.toArrow(), batch_id=0, frame=frame)
