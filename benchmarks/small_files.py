@@ -71,7 +71,7 @@ def measure(report: Report, folder: Path, *, quick: bool) -> None:
             settings = running.enter_context(announced(lake, folder / name))
             reads[name] = _reads(running.enter_context(Client(settings=settings)), times["min"], times["max"], days)
         for what, goal in _GOALS.items():
-            seconds = _least_cpu({name: own[what] for name, own in reads.items()}, rounds=2 if quick else 9)
+            seconds = _least_cpu({name: own[what] for name, own in reads.items()}, rounds=2 if quick else 15)
             report.add(f"{what}, CPU ms", **{name: one * 1e3 for name, one in seconds.items()})
             report.ratio(f"{what} to 0.4.0", seconds["now"] / seconds["0.4.0"], goal_max=goal)
             report.ratio(f"{what} to unchecked", seconds["now"] / seconds["unchecked"], goal_max=1.1)

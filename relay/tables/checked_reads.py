@@ -32,6 +32,7 @@ __all__ = [
     "check_local_file",
     "forget_checks",
     "naming",
+    "read_extents",
     "read_tail",
     "unchecked",
 ]
@@ -105,6 +106,18 @@ def read_tail(source: pa.NativeFile, location: str) -> Tail:
         return Tail(data, file_size, checksums_in(_bytes(data)[-size:], file_size))
     except ValueError as error:
         raise DamagedFileError(location, str(error)) from error
+
+
+def read_extents(
+    source: pa.NativeFile, location: str, checksums: Checksums, start: int, end: int
+) -> tuple[int, pa.Buffer]:
+    """Return the start and the bytes of the extents that hold a range, after checking them."""
+    bounds = checksums.bounds
+    first = bisect_right(bounds, start) - 1
+    last = min(bisect_left(bounds, end), len(bounds) - 1)
+    data = _read(source, bounds[first], bounds[last])
+    _compare(data, checksums, range(first, last), location)
+    return bounds[first], data
 
 
 def check_file(file: InputFile, *, is_thorough: bool = False) -> Protection:
@@ -185,12 +198,7 @@ class CheckedStream(io.RawIOBase):
     def _extents(self, start: int, end: int) -> tuple[int, pa.Buffer]:
         held_at, held = self._held
         if not held_at <= start <= end <= held_at + len(held):
-            bounds = self._checksums.bounds
-            first = bisect_right(bounds, start) - 1
-            last = min(bisect_left(bounds, end), len(bounds) - 1)
-            data = _read(self._source, bounds[first], bounds[last])
-            _compare(data, self._checksums, range(first, last), self._location)
-            self._held = bounds[first], data
+            self._held = read_extents(self._source, self._location, self._checksums, start, end)
         return self._held
 
 

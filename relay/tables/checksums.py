@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 import pyarrow.parquet as pq
 
-__all__ = ["TAIL_BYTES", "Checksums", "checksums_in", "tail_size", "with_checksums"]
+__all__ = ["TAIL_BYTES", "Checksums", "checksums_in", "chunk_start", "tail_size", "with_checksums"]
 
 TAIL_BYTES = 64 << 10
 """How much of a file's end is read at first, as pyarrow does. A file that is no larger is one extent."""
@@ -92,6 +92,11 @@ def checksums_in(tail: memoryview, file_size: int) -> Checksums | None:
     return Checksums((0, *ends), crcs, bool(flags & _WAS_UNCHECKED))
 
 
+def chunk_start(chunk: pq.ColumnChunkMetaData) -> int:
+    """Return where the first page of a column chunk lies."""
+    return int(chunk.dictionary_page_offset or chunk.data_page_offset)
+
+
 def _footer_size(tail: memoryview) -> int:
     if len(tail) < _END.size or bytes(tail[-len(_PARQUET_MARK) :]) != _PARQUET_MARK:
         raise ValueError("it is cut short, or its end is overwritten")
@@ -104,7 +109,7 @@ def _cuts(footer: pq.FileMetaData) -> Iterator[int]:
     for group in map(footer.row_group, range(footer.num_row_groups)):
         for place in range(group.num_columns):
             chunk = group.column(place)
-            start = chunk.dictionary_page_offset or chunk.data_page_offset
+            start = chunk_start(chunk)
             if chunk.total_compressed_size >= _OWN_EXTENT_BYTES:
                 yield start
                 yield start + chunk.total_compressed_size

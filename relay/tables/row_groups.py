@@ -17,8 +17,8 @@ from pyiceberg.io.pyarrow import PyArrowFileIO
 
 from relay.protocol.evidence import Run
 from relay.protocol.kinds.storage import STORED_NUMBER
-from relay.tables.checked_reads import CheckedStream, naming, read_tail, unchecked
-from relay.tables.checksums import Checksums
+from relay.tables.checked_reads import CheckedStream, naming, read_extents, read_tail, unchecked
+from relay.tables.checksums import Checksums, chunk_start
 from relay.tables.data_files import ORDERED_KEY
 from relay.tables.decimal_pages import may_be_one_page, read_decimal_page
 from relay.tables.files import is_local
@@ -71,7 +71,7 @@ class RowGroup:
         is_here = is_local(self.path)
         is_checked = self.checksums is not None
         with naming(self.path), self._open(io) as stored:
-            source = stored if self.checksums is None else CheckedStream(stored, self.path, self.checksums)
+            source = self._checked(stored, columns)
             file = pq.ParquetFile(
                 source, metadata=self.footer, pre_buffer=not is_here, page_checksum_verification=not is_checked
             )
@@ -88,6 +88,18 @@ class RowGroup:
 
     def _open(self, io: FileIO) -> pa.NativeFile:
         return pa.OSFile(_local_path(self.path)) if is_local(self.path) else unchecked(io.new_input(self.path)).open()
+
+    def _checked(self, stored: pa.NativeFile, columns: pa.Schema) -> pa.NativeFile | CheckedStream:
+        if self.checksums is None or self.footer is None:
+            return stored
+        if not is_local(self.path) or 2 * len(columns) < len(self.places or ()):
+            return CheckedStream(stored, self.path, self.checksums)
+        # To check all of the group first costs less than pyarrow's calls into Python for each of its columns.
+        group = self.footer.row_group(self.index)
+        last = group.column(group.num_columns - 1)
+        end = chunk_start(last) + last.total_compressed_size
+        read_extents(stored, self.path, self.checksums, chunk_start(group.column(0)), end)
+        return stored
 
     def _plan(self, columns: pa.Schema) -> tuple[dict[str, pa.Array], dict[str, pq.ColumnChunkMetaData]]:
         """Return the columns of one value, and the chunks of numbers that may be single pages."""
