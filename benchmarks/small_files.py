@@ -8,7 +8,9 @@ few minutes would measure little but a call's fixed cost.
 from __future__ import annotations
 
 import gzip
+import operator
 import os
+import statistics
 import subprocess
 import sys
 import time
@@ -71,10 +73,12 @@ def measure(report: Report, folder: Path, *, quick: bool) -> None:
             settings = running.enter_context(announced(lake, folder / name))
             reads[name] = _reads(running.enter_context(Client(settings=settings)), times["min"], times["max"], days)
         for what, goal in _GOALS.items():
-            seconds = _least_cpu({name: own[what] for name, own in reads.items()}, rounds=2 if quick else 15)
-            report.add(f"{what}, CPU ms", **{name: one * 1e3 for name, one in seconds.items()})
-            report.ratio(f"{what} to 0.4.0", seconds["now"] / seconds["0.4.0"], goal_max=goal)
-            report.ratio(f"{what} to unchecked", seconds["now"] / seconds["unchecked"], goal_max=1.1)
+            seconds = _cpu({name: own[what] for name, own in reads.items()}, rounds=2 if quick else 25)
+            report.add(f"{what}, CPU ms", **{name: statistics.median(own) * 1e3 for name, own in seconds.items()})
+            for other, goal_max in (("0.4.0", goal), ("unchecked", 1.1)):
+                # Neighboring calls share the machine's speed, which varies by more than these goals allow.
+                ratios = map(operator.truediv, seconds["now"], seconds[other])
+                report.ratio(f"{what} to {other}", statistics.median(ratios), goal_max=goal_max)
 
 
 def _imported(folder: Path) -> dict[str, pa.Table]:
@@ -126,12 +130,12 @@ def _reads(client: Client, first_ns: int, last_ns: int, days: int) -> dict[str, 
     }
 
 
-def _least_cpu(ways: Mapping[str, Callable[[], object]], *, rounds: int) -> dict[str, float]:
-    """Return the least CPU time of each way. They take turns, so that a change of load hits all."""
-    least = dict.fromkeys(ways, float("inf"))
-    for _ in range(rounds):
-        for name, read in ways.items():
+def _cpu(ways: Mapping[str, Callable[[], object]], *, rounds: int) -> dict[str, list[float]]:
+    """Return the CPU seconds of each way in each round. Their order alternates."""
+    seconds = {name: list[float]() for name in ways}
+    for turn in range(rounds):
+        for name in sorted(ways, reverse=turn % 2 == 1):
             began = time.process_time()
-            read()
-            least[name] = min(least[name], time.process_time() - began)
-    return least
+            ways[name]()
+            seconds[name].append(time.process_time() - began)
+    return seconds
