@@ -21,12 +21,12 @@ from benchmarks.aged_folder import DAY_NS, HOUR_NS, NOW_NS, AgedFolder
 from benchmarks.report import Report
 from relay.protocol.kinds.registry import KINDS, TICK
 from relay.protocol.ranges import Range
-from relay.tables.deleted import Deletion
-from relay.tables.deletion import TableDeleter
-from relay.tables.files import SyncedFileIO
 from relay.tables.offsets import SourceOffsets
 from relay.tables.port import FeedRange, SeriesRange
 from relay.tables.reader import open_tables
+from relay.tables.rows.deleted import Deletion
+from relay.tables.storage.files import SyncedFileIO
+from relay.tables.upkeep.deletion import TableDeleter
 from relay.tables.writer import open_writable_tables
 from relay_client.history.tick_flows import read_measured
 from spark_jobs.maintenance.runner import MaintenanceWork

@@ -19,11 +19,11 @@ from pyiceberg.io.pyarrow import PyArrowFileIO
 from relay.observability import Counters
 from relay.protocol.kinds.registry import KINDS
 from relay.protocol.ranges import Range
-from relay.tables.appends import append_files
 from relay.tables.catalog import ensure_tables, existing_table, open_catalog
-from relay.tables.data_files import write_files
+from relay.tables.commits.appends import append_files
+from relay.tables.commits.transaction import LeanTransaction
 from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, OHLC_TABLE, SPANS_TABLE
-from relay.tables.transaction import LeanTransaction
+from relay.tables.storage.data_files import write_files
 from spark_jobs.maintenance.runner import MaintenanceRunner, MaintenanceWork
 from spark_jobs.runtime.settings import JobSettings
 from tests.support.coverage_rows import MINUTE_NS, coverage_of_fetch

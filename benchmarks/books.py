@@ -28,8 +28,8 @@ from benchmarks.trade_peers import measure_trades
 from benchmarks.trades import START_NS, announced, invented
 from relay.protocol.kinds.registry import BOOK
 from relay.tables import TableSettings
-from relay.tables.bulk import BulkWriter
 from relay.tables.schema import TICKS_TABLE
+from relay.tables.write.bulk import BulkWriter
 from relay_client import Client
 from spark_jobs.imports.intake import Intake
 from spark_jobs.imports.job import ImportRequest, store_staged

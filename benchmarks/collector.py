@@ -20,11 +20,11 @@ import pyarrow as pa
 from benchmarks.report import Report
 from benchmarks.trades import DAY_NS, START_NS, announced, invented
 from relay.observability import Counters
-from relay.tables.bulk import BulkWriter
 from relay.tables.catalog import open_catalog
-from relay.tables.files import plain_path
 from relay.tables.offsets import SourceOffsets
 from relay.tables.schema import NAMESPACE, TICKS_TABLE
+from relay.tables.storage.files import plain_path
+from relay.tables.write.bulk import BulkWriter
 from relay.tables.writer import open_writable_tables
 from relay_client import Client
 from spark_jobs.maintenance.runner import MaintenanceRunner

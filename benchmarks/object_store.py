@@ -29,9 +29,9 @@ from benchmarks.store_recording import MIDNIGHT_NS, Recording
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range
 from relay.tables.catalog import existing_table, open_catalog
+from relay.tables.commits.scan_cache import files_in
 from relay.tables.port import FeedRange
 from relay.tables.reader import LakeTables, open_tables
-from relay.tables.scan_cache import files_in
 from relay.tables.schema import SPANS_TABLE, TICKS_TABLE
 from relay.tables.settings import TableSettings
 from relay_client.history.tick_flows import read_measured

@@ -27,11 +27,11 @@ from relay.protocol.kinds.quote.value import QUOTE_NUMBERS
 from relay.protocol.kinds.registry import QUOTE, TICK
 from relay.protocol.kinds.storage import STORED_NUMBER, STORED_TIME, stored_numbers
 from relay.tables import TableSettings
-from relay.tables.bulk import BulkWriter
-from relay.tables.files import plain_path
 from relay.tables.filters import stored_time
+from relay.tables.rows.trade_sums import trade_values
 from relay.tables.schema import fitted
-from relay.tables.trade_sums import trade_values
+from relay.tables.storage.files import plain_path
+from relay.tables.write.bulk import BulkWriter
 from relay_client import Client, ClientSettings
 
 __all__ = ["run"]

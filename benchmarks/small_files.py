@@ -28,7 +28,7 @@ from benchmarks.trades import announced
 from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
 from relay.protocol.kinds.storage import STORED_NUMBER
 from relay.tables import TableSettings
-from relay.tables.bulk import BulkWriter
+from relay.tables.write.bulk import BulkWriter
 from relay_client import Client
 from tests.support.lake import DAY_NS, contents, lake_in
 from tests.support.stored_files import as_release_0_4_0, compact_all, stored_paths, without_checksums

@@ -30,12 +30,12 @@ from benchmarks.report import Report
 from benchmarks.trades import DAY_NS, START_NS, announced, invented, tick_rows
 from relay.protocol.scaled import plain_text
 from relay.tables import TableSettings
-from relay.tables.bulk import BulkWriter
-from relay.tables.data_files import write_file
-from relay.tables.decimal_columns import as_floats
-from relay.tables.files import SyncedFileIO, plain_path
 from relay.tables.filters import stored_time
+from relay.tables.rows.decimal_columns import as_floats
 from relay.tables.schema import TICKS_TABLE
+from relay.tables.storage.data_files import write_file
+from relay.tables.storage.files import SyncedFileIO, plain_path
+from relay.tables.write.bulk import BulkWriter
 from relay_client import Client, ClientSettings
 
 __all__ = ["run"]

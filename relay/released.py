@@ -14,8 +14,27 @@ _FILE_MODULES = (
     "bad_rows captures clock_changes columns containers content contracts conversion day_numbers delimited documents "
     "layouts numbers options parquet reader rows sides source times units workbooks"
 )
+_TABLE_MODULES = {
+    "rows": (
+        "coverage decimal_columns deleted evidence_merges imported listings markets merge range_columns "
+        "receipts sized_bars source_rows spans summaries trade_sums"
+    ),
+    "storage": (
+        "data_files decimal_pages definitions files object_store parallel recovery rest_catalog row_groups "
+        "sql_catalog versions"
+    ),
+    "commits": "appends file_changes file_rewrites manifests scan_cache transaction turns",
+    "read": (
+        "catalog_file feed_reads inventory matching newest_ticks quote_joins rows_before scans series_index "
+        "series_reads series_snapshot summary_reads"
+    ),
+    "write": "bulk hole_fills imported_markets late_rows series_files",
+    "upkeep": "compaction dead_files deletion expiry orphans rewrites simulated_rows tidying",
+    "backup": "copies mirror rebuild relocation upload",
+}
 MOVED = {"recordings": "files", "recordings.tardis_books": "files.books"}
 MOVED |= {f"recordings.{name}": f"files.{name}" for name in _FILE_MODULES.split()}
+MOVED |= {f"tables.{name}": f"tables.{to}.{name}" for to, names in _TABLE_MODULES.items() for name in names.split()}
 """The released paths below ``relay``."""
 
 

@@ -82,7 +82,7 @@ def restore(folder: Path, data: Path | None, config: Path | None, *, replace: bo
 @_config_option
 def rebuild(data: Path | None, config: Path | None, *, dry_run: bool) -> None:
     """Rebuild a lost or outdated catalog from the files of the tables. The platform may be running."""
-    from relay.tables.rebuild import rebuild_catalog
+    from relay.tables.backup.rebuild import rebuild_catalog
 
     server = _server(config) if config is not None or data is None else None
     repairs = rebuild_catalog(server.tables if server else _folder_tables(data), dry_run=dry_run)

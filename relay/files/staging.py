@@ -14,7 +14,7 @@ from pyarrow.fs import FileSystem
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, union
 
-__all__ = ["CHUNK_BYTES", "CHUNK_ROWS", "Chunk", "Run", "Staging"]
+__all__ = ["CHUNK_BYTES", "CHUNK_ROWS", "Chunk", "SortedFile", "Staging"]
 
 CHUNK_ROWS = 200_000
 """Rows in a run and, about, in a chunk. This bounds the memory of an import."""
@@ -24,7 +24,7 @@ _SAMPLES_PER_CHUNK = 50
 
 
 @dataclass(frozen=True, slots=True)
-class Run:
+class SortedFile:
     """A staged file, sorted by time, with rows of the input file at position ``source``."""
 
     path: str
@@ -37,7 +37,7 @@ class Chunk:
     """All staged rows in a range of time. Can be sent to an executor."""
 
     files: FileSystem
-    runs: tuple[Run, ...]
+    runs: tuple[SortedFile, ...]
     span: Range
     key: str = "time"
 
@@ -62,7 +62,7 @@ class Staging:
         self._files = files
         self._folder = folder
         self._key = key
-        self._runs: list[Run] = []
+        self._runs: list[SortedFile] = []
         self._samples: list[int] = []
         self._pending: list[pa.Table] = []
         self._pending_rows = 0
@@ -116,7 +116,7 @@ class Staging:
         step = max(1, chunk_rows // _SAMPLES_PER_CHUNK)
         times = rows[self._key].to_numpy()
         pq.write_table(rows, path, 4 * step, filesystem=self._files, use_dictionary=False, write_statistics=[self._key])
-        self._runs.append(Run(path, len(self.spans), Range(int(times[0]), int(times[-1]) + 1)))
+        self._runs.append(SortedFile(path, len(self.spans), Range(int(times[0]), int(times[-1]) + 1)))
         self._samples += times[::step].tolist()
         self.rows += len(rows)
 

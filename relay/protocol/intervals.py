@@ -5,9 +5,9 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable
 
-__all__ = ["IntervalSet", "Span"]
+__all__ = ["Interval", "IntervalSet"]
 
-Span = tuple[int, int]
+Interval = tuple[int, int]
 """First and last number, inclusive."""
 
 
@@ -21,7 +21,7 @@ class IntervalSet:
 
     __slots__ = ("_firsts", "_floor", "_lasts", "_spans_max")
 
-    def __init__(self, spans: Iterable[Span] = (), *, spans_max: int | None = None) -> None:
+    def __init__(self, spans: Iterable[Interval] = (), *, spans_max: int | None = None) -> None:
         self._firsts: list[int] = []
         self._lasts: list[int] = []
         self._spans_max = spans_max
@@ -37,7 +37,7 @@ class IntervalSet:
         return number <= self._floor or (index >= 0 and number <= self._lasts[index])
 
     @property
-    def spans(self) -> list[Span]:
+    def spans(self) -> list[Interval]:
         """All spans, ascending."""
         return list(zip(self._firsts, self._lasts, strict=True))
 
@@ -80,15 +80,15 @@ class IntervalSet:
             self._cut(low, high)
         return sum(high - low + 1 for low, high in gone)
 
-    def present(self, first: int, last: int) -> list[Span]:
+    def present(self, first: int, last: int) -> list[Interval]:
         """Return which numbers from first to last are there."""
         low = bisect_left(self._lasts, first)
         high = bisect_right(self._firsts, last)
         return [(max(first, self._firsts[i]), min(last, self._lasts[i])) for i in range(low, high)]
 
-    def absent(self, first: int, last: int) -> list[Span]:
+    def absent(self, first: int, last: int) -> list[Interval]:
         """Return which numbers from first to last are not there."""
-        found: list[Span] = []
+        found: list[Interval] = []
         next_number = max(first, self._floor + 1)
         for low, high in self.present(first, last):
             if low > next_number:

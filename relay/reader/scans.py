@@ -17,8 +17,8 @@ from relay.protocol.v1.market_pb2 import Market
 from relay.protocol.v1.read_pb2 import ReadPart, ReadRequest
 from relay.reader.released import as_released
 from relay.tables import TableSettings
-from relay.tables.catalog_file import FollowedCatalog
 from relay.tables.pages import PagedTables
+from relay.tables.read.catalog_file import FollowedCatalog
 
 __all__ = ["scan"]
 

@@ -26,7 +26,7 @@ from relay.tables.folder_source import SOURCE_FILE
 from relay.tables.settings import TableSettings, folder_tables
 
 if TYPE_CHECKING:
-    from relay.tables.copies import TableCopy
+    from relay.tables.backup.copies import TableCopy
 
 __all__ = ["Server", "back_up", "job_tables", "remove_pins"]
 
@@ -62,7 +62,7 @@ def back_up(source: Path, target: Path, *, server: Server | None = None) -> int:
         RetryableError: another backup is writing the target.
         StorageError: it cannot be written. An earlier copy is still whole then.
     """
-    from relay.tables.files import sync_path
+    from relay.tables.storage.files import sync_path
 
     if server is None and not (source / "lake" / "catalog.db").is_file():
         raise SettingsError(f"expected a data folder at {source}, but it has no tables; choose another with --data")
@@ -110,7 +110,7 @@ def _held(folder: Path) -> Iterator[None]:
 
 
 def _table_copy(source: Path, server: Server | None, target: Path) -> TableCopy:
-    from relay.tables.copies import TableCopy
+    from relay.tables.backup.copies import TableCopy
 
     return TableCopy(server.tables if server else folder_tables(source / "lake"), target / "lake")
 
@@ -130,7 +130,7 @@ def _check_earlier(source: Path, server: Server | None, target: Path) -> None:
 
 
 def _update(source: Path, server: Server | None, target: Path) -> int:
-    from relay.tables.files import sync_path
+    from relay.tables.storage.files import sync_path
 
     tables = _table_copy(source, server, target)
     stage = target / _STAGE
@@ -197,7 +197,7 @@ def _stage_server_files(source: Path, server: Server, stage: Path) -> None:
 
 def _put_in_place(stage: Path, staged: list[Path], target: Path) -> None:
     """Rename the staged files over the earlier ones, and remove those that the source no longer has."""
-    from relay.tables.files import sync_path
+    from relay.tables.storage.files import sync_path
 
     folders = [name for name in staged if (stage / name).is_dir()]
     for name in folders:

@@ -67,7 +67,7 @@ def _pass_on_public_data(settings: UpSettings, *, is_used: bool, report: Callabl
 def _mark_imports(tables: TableSettings, source: FolderSource, report: Callable[[str], None]) -> None:
     """Update the import marks. Released versions set none, and a mark must go when a ticker's data become real."""
     # Imported late: PyIceberg would add a second to every start.
-    from relay.tables.simulated_rows import SimulatedRows
+    from relay.tables.upkeep.simulated_rows import SimulatedRows
 
     rows = SimulatedRows(tables)
     marks = rows.marks()

@@ -24,7 +24,7 @@ def adopt_moved_tables(tables: TableSettings, *, report: Callable[[str], None]) 
     if all(location.startswith(inside) for location in _locations(tables)):
         return
     # Imported late: PyIceberg would add a second to every start.
-    from relay.tables.relocation import relocate_tables
+    from relay.tables.backup.relocation import relocate_tables
 
     report("the data folder was moved or copied; updating the paths in its tables")
     relocate_tables(tables)

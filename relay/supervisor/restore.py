@@ -35,7 +35,7 @@ def restore_server(
         SettingsError: something is running, the prices are of another source, or the server has rows.
         StorageError, RetryableError: the backup is damaged, or the storage cannot be written.
     """
-    from relay.tables.upload import upload_tables
+    from relay.tables.backup.upload import upload_tables
 
     _check_backup(backup, server)
     _check_stopped(folder)

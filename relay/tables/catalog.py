@@ -30,12 +30,8 @@ from sqlalchemy.orm import Session
 
 from relay.errors import RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
-from relay.tables.data_files import shared_spec
-from relay.tables.definitions import TICKER_BUCKETS, define_table
 from relay.tables.errors import SET_ASIDE_ADVICE, DamagedTableError, unreadable_file
-from relay.tables.files import is_local
 from relay.tables.internals import LeanTransaction
-from relay.tables.recovery import DAMAGE, local_tables, roll_back
 from relay.tables.schema import (
     NAMESPACE,
     OHLC_TABLE,
@@ -43,7 +39,11 @@ from relay.tables.schema import (
     TABLE_COLUMNS,
 )
 from relay.tables.settings import TableSettings, check_address
-from relay.tables.versions import stored_versions, table_location
+from relay.tables.storage.data_files import shared_spec
+from relay.tables.storage.definitions import TICKER_BUCKETS, define_table
+from relay.tables.storage.files import is_local
+from relay.tables.storage.recovery import DAMAGE, local_tables, roll_back
+from relay.tables.storage.versions import stored_versions, table_location
 
 __all__ = [
     "TICKER_BUCKETS",
@@ -72,7 +72,10 @@ _TABLE_PROPERTIES = {
     "format-version": "2",
 }
 
-_CATALOGS = {"sql": "relay.tables.sql_catalog.TimedSqlCatalog", "rest": "relay.tables.rest_catalog.TimedRestCatalog"}
+_CATALOGS = {
+    "sql": "relay.tables.storage.sql_catalog.TimedSqlCatalog",
+    "rest": "relay.tables.storage.rest_catalog.TimedRestCatalog",
+}
 
 
 def open_catalog(settings: TableSettings) -> Catalog:
@@ -98,11 +101,11 @@ def open_catalog(settings: TableSettings) -> Catalog:
 
 def _file_access(warehouse: str) -> dict[str, str]:
     if warehouse.startswith(("s3:", "s3a:", "s3n:")):
-        return {"py-io-impl": "relay.tables.object_store.ObjectStoreIO"}
+        return {"py-io-impl": "relay.tables.storage.object_store.ObjectStoreIO"}
     # For these, PyIceberg prefers fsspec to pyarrow.
     if warehouse.startswith(("abfs", "wasb", "hf:")):
         return {}
-    return {"py-io-impl": "relay.tables.files.SyncedFileIO"}
+    return {"py-io-impl": "relay.tables.storage.files.SyncedFileIO"}
 
 
 @contextmanager

@@ -1,7 +1,7 @@
 """All that we use of PyIceberg's private classes and functions. Its version is pinned for the sake of this module.
 
 To upgrade it, compare each name below with the new source, and run ``tests/integration/relay/tables``. The other
-place to look at is :mod:`relay.tables.sql_catalog`, which overrides two hooks of the public ``SqlCatalog``.
+place to look at is :mod:`relay.tables.storage.sql_catalog`, which overrides two hooks of the public ``SqlCatalog``.
 """
 
 from __future__ import annotations

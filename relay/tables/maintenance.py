@@ -12,7 +12,9 @@ from pathlib import Path
 
 from relay.errors import SettingsError
 from relay.tables.catalog import TableSettings, open_catalog, open_table, storage_errors
-from relay.tables.compaction import (
+from relay.tables.read.damage import FileVerdict, still_damaged
+from relay.tables.schema import COVERAGE_TABLE, SPANS_TABLE, TABLE_COLUMNS
+from relay.tables.upkeep.compaction import (
     COMPACTED_TABLES,
     Compacted,
     CompactionRules,
@@ -21,14 +23,12 @@ from relay.tables.compaction import (
     groups_of,
     small_files,
 )
-from relay.tables.damage import FileVerdict, still_damaged
-from relay.tables.dead_files import DeadFiles
-from relay.tables.expiry import expirable_snapshots, expire_snapshots
-from relay.tables.old_days import rewrite_old_days
-from relay.tables.orphans import find_orphans, remove_orphans
-from relay.tables.reclaim import reclaim, release_pinned
-from relay.tables.schema import COVERAGE_TABLE, SPANS_TABLE, TABLE_COLUMNS
-from relay.tables.tidying import merge_coverage, merge_spans, tidy_manifests
+from relay.tables.upkeep.dead_files import DeadFiles
+from relay.tables.upkeep.expiry import expirable_snapshots, expire_snapshots
+from relay.tables.upkeep.old_days import rewrite_old_days
+from relay.tables.upkeep.orphans import find_orphans, remove_orphans
+from relay.tables.upkeep.reclaim import reclaim, release_pinned
+from relay.tables.upkeep.tidying import merge_coverage, merge_spans, tidy_manifests
 
 __all__ = [
     "MAINTAINED_TABLES",
@@ -100,7 +100,7 @@ class TableMaintenance:
     ) -> Compacted:
         """Compact small files; a table without a commit since the last run is skipped.
 
-        Arguments and errors as for :func:`relay.tables.compaction.compact`.
+        Arguments and errors as for :func:`relay.tables.upkeep.compaction.compact`.
         """
         if name not in COMPACTED_TABLES:
             return Compacted()
@@ -126,7 +126,7 @@ class TableMaintenance:
     def rewrite_old_days(
         self, name: str, rules: CompactionRules, *, closed_before_ns: int, stopping: threading.Event
     ) -> Compacted:
-        """See :func:`relay.tables.old_days.rewrite_old_days`."""
+        """See :func:`relay.tables.upkeep.old_days.rewrite_old_days`."""
         if name not in COMPACTED_TABLES:
             return Compacted()
         done = rewrite_old_days(
@@ -163,7 +163,7 @@ class TableMaintenance:
         return saved
 
     def tidy_manifests(self, name: str, *, closed_before_ns: int, stopping: threading.Event) -> int:
-        """See :func:`relay.tables.tidying.tidy_manifests`."""
+        """See :func:`relay.tables.upkeep.tidying.tidy_manifests`."""
         return tidy_manifests(self._catalog, name, closed_before_ns=closed_before_ns, stopping=stopping)
 
     def expire(
@@ -182,15 +182,15 @@ class TableMaintenance:
             return 0 if table is None else self._dead_of(name).remove(table, now)
 
     def release_pinned(self, name: str, *, older_than: datetime) -> None:
-        """See :func:`relay.tables.reclaim.release_pinned`."""
+        """See :func:`relay.tables.upkeep.reclaim.release_pinned`."""
         release_pinned(self._catalog, name, older_than=older_than)
 
     def reclaim(self, name: str) -> int:
-        """See :func:`relay.tables.reclaim.reclaim`."""
+        """See :func:`relay.tables.upkeep.reclaim.reclaim`."""
         return reclaim(self._catalog, name, self._dead_of(name))
 
     def remove_orphans(self, name: str, *, older_than: datetime) -> RemovedFiles:
-        """Remove what no snapshot names; see :func:`relay.tables.orphans.find_orphans`."""
+        """Remove what no snapshot names; see :func:`relay.tables.upkeep.orphans.find_orphans`."""
         found = find_orphans(self._catalog, name, older_than=older_than)
         files = remove_orphans(self._catalog, name, found)
         return RemovedFiles(files, sum(orphan.size_bytes for orphan in found) if files else 0)

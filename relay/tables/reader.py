@@ -16,19 +16,7 @@ from relay.protocol.ranges import Range, intersect
 from relay.protocol.recordings import BARS
 from relay.protocol.v1 import market_pb2
 from relay.tables.catalog import TableSettings, open_table, storage_errors
-from relay.tables.catalog_file import FollowedCatalog
-from relay.tables.coverage import (
-    PREMATURE_FIELDS,
-    SERIES_FIELDS,
-    UNPROVEN_FIELDS,
-    SeriesCoverage,
-    coverage_row,
-    premature_ranges,
-    series_coverage,
-    unproven_ranges,
-)
-from relay.tables.deleted import deletions
-from relay.tables.feed_reads import FeedReads
+from relay.tables.commits.scan_cache import read_cached
 from relay.tables.filters import (
     bars_coverage_filter,
     bars_filter,
@@ -40,14 +28,26 @@ from relay.tables.filters import (
     tickers_filter,
     union,
 )
-from relay.tables.imported import import_marks
-from relay.tables.imported_markets import ImportedMarkets
-from relay.tables.markets import market_of_row
-from relay.tables.merge import BAR_NUMBERS, differing_bars, fetched_mask, latest_tick_bars, series_spans
 from relay.tables.offsets import HISTORY_JOB, SourceOffsets, covered_offsets, stored_offsets
 from relay.tables.port import CoverageRow, FeedRange, PrematureRange, SeriesRange
-from relay.tables.scan_cache import read_cached
-from relay.tables.scans import read_scan
+from relay.tables.read.catalog_file import FollowedCatalog
+from relay.tables.read.feed_reads import FeedReads
+from relay.tables.read.scans import read_scan
+from relay.tables.read.series_reads import count_bars_of, coverage_of
+from relay.tables.rows.coverage import (
+    PREMATURE_FIELDS,
+    SERIES_FIELDS,
+    UNPROVEN_FIELDS,
+    SeriesCoverage,
+    coverage_row,
+    premature_ranges,
+    series_coverage,
+    unproven_ranges,
+)
+from relay.tables.rows.deleted import deletions
+from relay.tables.rows.imported import import_marks
+from relay.tables.rows.markets import market_of_row
+from relay.tables.rows.merge import BAR_NUMBERS, differing_bars, fetched_mask, latest_tick_bars, series_spans
 from relay.tables.schema import (
     COVERAGE_COLUMNS,
     COVERAGE_TABLE,
@@ -63,7 +63,7 @@ from relay.tables.schema import (
     TICK_BARS_TABLE,
     fitted,
 )
-from relay.tables.series_reads import count_bars_of, coverage_of
+from relay.tables.write.imported_markets import ImportedMarkets
 
 __all__ = ["LakeTables", "open_tables"]
 

@@ -19,22 +19,21 @@ from relay.errors import RetryableError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.evidence import SpanSource
 from relay.protocol.ranges import Range
-from relay.tables import transaction
-from relay.tables.bulk import BULK_WRITE_PROPERTY, warehouse_properties
 from relay.tables.catalog import TableSettings, ensure_tables, existing_table, open_catalog, storage_errors
-from relay.tables.damage import require_sound
-from relay.tables.data_files import write_files
-from relay.tables.deleted import DELETED_PREFIX, admitted
-from relay.tables.file_changes import FileChange
-from relay.tables.file_rewrites import without
+from relay.tables.commits import transaction
+from relay.tables.commits.file_changes import FileChange
+from relay.tables.commits.file_rewrites import without
+from relay.tables.commits.turns import one_thread_at_a_time
 from relay.tables.filters import bars_of_filter, exchanges_filter, spans_of_days_filter, union
-from relay.tables.imported import MARK_PREFIX, without_simulated
-from relay.tables.listings import merge_listings
-from relay.tables.merge import contradictions, latest_bars, series_spans
-from relay.tables.newest_ticks import newest_live_ns, newest_ticks
 from relay.tables.offsets import SourceOffsets, covered_offsets, stored_offsets
-from relay.tables.recovery import sync_newest_commit
-from relay.tables.scans import read_scan
+from relay.tables.read.damage import require_sound
+from relay.tables.read.newest_ticks import newest_live_ns, newest_ticks
+from relay.tables.read.scans import read_scan
+from relay.tables.rows.deleted import DELETED_PREFIX, admitted
+from relay.tables.rows.imported import MARK_PREFIX, without_simulated
+from relay.tables.rows.listings import merge_listings
+from relay.tables.rows.merge import contradictions, latest_bars, series_spans
+from relay.tables.rows.spans import SPAN_KEY, days_of, latest_spans
 from relay.tables.schema import (
     OHLC_KEY,
     OHLC_TABLE,
@@ -45,9 +44,10 @@ from relay.tables.schema import (
     TICKS_TABLE,
     fitted,
 )
-from relay.tables.series_files import SeriesFiles, SeriesFileWriter
-from relay.tables.spans import SPAN_KEY, days_of, latest_spans
-from relay.tables.turns import one_thread_at_a_time
+from relay.tables.storage.data_files import write_files
+from relay.tables.storage.recovery import sync_newest_commit
+from relay.tables.write.bulk import BULK_WRITE_PROPERTY, warehouse_properties
+from relay.tables.write.series_files import SeriesFiles, SeriesFileWriter
 
 __all__ = ["IcebergTables", "open_writable_tables"]
 
@@ -86,15 +86,15 @@ class IcebergTables:
         known: SourceOffsets | None = None,
         on_contradicted: Callable[[pa.Table], None] | None = None,
     ) -> int | None:
-        """Merge bars into ``market.ohlc``; :mod:`relay.tables.merge` decides which row of a key stays.
+        """Merge bars into ``market.ohlc``; :mod:`relay.tables.rows.merge` decides which row of a key stays.
 
         Args:
             rows: bars, in the table's columns; of one key there may be several.
             reached: offsets to keep in the commit.
             batch_id: information only.
             known: offsets that the table must still have; None to commit whatever it has.
-            on_contradicted: is given what :func:`~relay.tables.merge.contradictions` finds, after the commit, if that
-                is anything.
+            on_contradicted: is given what :func:`~relay.tables.rows.merge.contradictions` finds, after the commit,
+                if that is anything.
 
         Returns:
             The snapshot id of the commit; None when nothing changed.
@@ -141,7 +141,7 @@ class IcebergTables:
     def merge_markets(
         self, rows: pa.Table, *, reached: SourceOffsets, batch_id: int, known: SourceOffsets | None = None
     ) -> int | None:
-        """Merge markets into ``market.symbol_metadata`` by the rules of :mod:`relay.tables.listings`."""
+        """Merge markets into ``market.symbol_metadata`` by the rules of :mod:`relay.tables.rows.listings`."""
         rows = fitted(rows, TABLE_COLUMNS[SYMBOL_TABLE])
         return self._replace(
             SYMBOL_TABLE,

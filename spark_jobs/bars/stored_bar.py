@@ -10,7 +10,7 @@ import pyarrow.compute as pc
 
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.scaled import STORED_DECIMALS
-from relay.tables.trade_sums import QUOTE_DECIMALS, trade_sums
+from relay.tables.rows.trade_sums import QUOTE_DECIMALS, trade_sums
 from spark_jobs.bars.engine.gaps import GapTimeline
 from spark_jobs.bars.engine.values import GapNotice, GapStatus, MadeBar
 

@@ -14,7 +14,7 @@ from relay.protocol.books.samples import grid_of, sample_table
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
 from relay.protocol.ranges import Range
-from relay.tables.bulk import SeriesView
+from relay.tables.write.bulk import SeriesView
 from spark_jobs.batch.shards import Counts, Output
 
 __all__ = ["BookJob", "BookShard"]

@@ -30,14 +30,14 @@ from relay.protocol.research_arguments import checked_markouts, checked_size
 from relay.protocol.tickers import check_ticker_pattern, parse_ticker
 from relay.protocol.time_arguments import checked_every
 from relay.protocol.times import TIME_NS_MAX
-from relay.tables.bulk import SeriesView, warehouse_properties
 from relay.tables.catalog import open_table, storage_errors
-from relay.tables.catalog_file import FollowedCatalog
 from relay.tables.filters import stored_time
-from relay.tables.quote_joins import QuoteJoin
+from relay.tables.read.catalog_file import FollowedCatalog
+from relay.tables.read.quote_joins import QuoteJoin
 from relay.tables.reader import open_tables
+from relay.tables.rows.sized_bars import BarMeasure
 from relay.tables.schema import TICKS_TABLE
-from relay.tables.sized_bars import BarMeasure
+from relay.tables.write.bulk import SeriesView, warehouse_properties
 from spark_jobs.batch.audit import audit
 from spark_jobs.batch.books import BookJob
 from spark_jobs.batch.rebuild import SolePublisher, rebuild_bars, sole_publisher

@@ -16,7 +16,7 @@ from relay.protocol.intervals import IntervalSet
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range
 from relay.protocol.times import TIME_NS_MAX
-from relay.tables.missing import Evidence, proved_time
+from relay.tables.read.missing import Evidence, proved_time
 from relay.tables.schema import SPANS_TABLE
 from spark_jobs.batch.selection import BarSelection
 

@@ -15,15 +15,15 @@ from relay.protocol.evidence import Span
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
 from relay.protocol.ranges import Range, intersect, subtract
-from relay.tables.bulk import SeriesView
-from relay.tables.exchange_clock import ExchangeClock
-from relay.tables.feed_reads import FeedReads
-from relay.tables.missing import evidence_in, missing
-from relay.tables.quote_joins import QuoteJoin, QuoteLookup, QuoteSources
-from relay.tables.rows_before import Times
-from relay.tables.series_snapshot import SeriesSnapshot
-from relay.tables.sized_bars import BarMeasure, sized_bars
-from relay.tables.trade_sums import TRADE_COLUMNS
+from relay.tables.read.exchange_clock import ExchangeClock
+from relay.tables.read.feed_reads import FeedReads
+from relay.tables.read.missing import evidence_in, missing
+from relay.tables.read.quote_joins import QuoteJoin, QuoteLookup, QuoteSources
+from relay.tables.read.rows_before import Times
+from relay.tables.read.series_snapshot import SeriesSnapshot
+from relay.tables.rows.sized_bars import BarMeasure, sized_bars
+from relay.tables.rows.trade_sums import TRADE_COLUMNS
+from relay.tables.write.bulk import SeriesView
 from spark_jobs.batch.shards import Counts, Output
 
 __all__ = ["JoinJob", "TradeBarsJob", "TradeShard", "bar_shards", "join_shards", "traded_times"]

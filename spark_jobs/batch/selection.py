@@ -11,8 +11,8 @@ from pyspark.sql import functions as f
 from relay.protocol.evidence import REACH_NS
 from relay.protocol.ranges import Range
 from relay.tables.catalog import open_table
-from relay.tables.catalog_file import FollowedCatalog
-from relay.tables.damage import require_sound
+from relay.tables.read.catalog_file import FollowedCatalog
+from relay.tables.read.damage import require_sound
 from relay.tables.schema import (
     COVERAGE_TABLE,
     GAPS_TABLE,

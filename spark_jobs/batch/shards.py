@@ -11,7 +11,7 @@ from urllib.parse import quote
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from relay.tables.files import file_system
+from relay.tables.storage.files import file_system
 
 __all__ = ["Counts", "Output", "totals_of"]
 

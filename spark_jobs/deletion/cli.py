@@ -31,10 +31,10 @@ from relay.protocol.time_arguments import parse_time_ns
 from relay.protocol.times import TIME_NS_MAX, format_ns
 
 if TYPE_CHECKING:
-    from relay.tables.deleted import Deletion
-    from relay.tables.deletion import DeletedRows
-    from relay.tables.set_aside import DamagedFile, LostRows
+    from relay.tables.rows.deleted import Deletion
     from relay.tables.settings import TableSettings
+    from relay.tables.upkeep.deletion import DeletedRows
+    from relay.tables.upkeep.set_aside import DamagedFile, LostRows
     from spark_jobs.runtime.settings import JobSettings
 
 __all__ = ["command", "expire", "finish_deletions", "list_deletions", "set_aside", "undo_import"]
@@ -74,7 +74,7 @@ def command(
     Recordings do not fetch the deleted time again; history, ticks with fetch, and an import do store them again.
     With --source, recordings may fill that time again.
     """
-    from relay.tables.deleted import KIND_OF_TABLE, Deletion
+    from relay.tables.rows.deleted import KIND_OF_TABLE, Deletion
 
     kinds = sorted(set(KIND_OF_TABLE.values()))
     kind = (kind or (BARS if period else "")).lower()
@@ -106,7 +106,7 @@ def command(
 @_config_option
 def list_deletions(drop: str | None, data: Path | None, config: Path | None, *, as_json: bool) -> None:
     """List the deletions whose time recordings do not fetch again. Run it on the server."""
-    from relay.tables.deletion import TableDeleter
+    from relay.tables.upkeep.deletion import TableDeleter
 
     settings = _settings(data, config)
     with closing(TableDeleter(settings.tables())) as tables:
@@ -139,7 +139,7 @@ def expire(data: Path | None, config: Path | None, *, dry_run: bool, yes: bool) 
 
     Maintenance does so every day, but waits for this command when more than three days would go at once.
     """
-    from relay.tables.deletion import TableDeleter
+    from relay.tables.upkeep.deletion import TableDeleter
     from spark_jobs.deletion.retention import due_cuts
 
     settings = _settings(data, config)
@@ -179,7 +179,7 @@ def set_aside(files: tuple[str, ...], data: Path | None, config: Path | None, *,
     Their time becomes missing, so recordings, `relay import --raw` and `relay import --fill` can fill it. If a backup
     has such a file, copy it back instead.
     """
-    from relay.tables.set_aside import DamagedFiles
+    from relay.tables.upkeep.set_aside import DamagedFiles
 
     settings = _settings(data, config)
     audit, who = _administrator(settings)
@@ -208,7 +208,7 @@ def _damage_lines(one: DamagedFile) -> str:
 
 def finish_deletions(settings: TableSettings) -> None:
     """Finish the deletions that were interrupted, and say so."""
-    from relay.tables.deletion import TableDeleter
+    from relay.tables.upkeep.deletion import TableDeleter
 
     with closing(TableDeleter(settings)) as tables:
         for one in tables.finish():
@@ -223,8 +223,8 @@ def undo_import(
     The file itself is needed only for a whole capture or backup.
     """
     from relay.files.captures import is_capture
-    from relay.tables.deleted import Deletion
-    from relay.tables.deletion import TableDeleter
+    from relay.tables.rows.deleted import Deletion
+    from relay.tables.upkeep.deletion import TableDeleter
 
     name = (file.resolve() if file.is_dir() else file).name.encode(errors="replace").decode()
     settings = _settings(data, config)
@@ -248,7 +248,7 @@ def _settings(data: Path | None, config: Path | None) -> JobSettings:
 
 
 def _run(settings: JobSettings, deletion: Deletion, *, dry_run: bool, yes: bool) -> None:
-    from relay.tables.deletion import TableDeleter
+    from relay.tables.upkeep.deletion import TableDeleter
 
     audit, who = _administrator(settings)
     room_bytes = _make_room(settings)
@@ -353,7 +353,7 @@ def _droppable(records: Mapping[str, Deletion], name: str) -> Deletion:
 
 
 def _described(one: Deletion) -> str:
-    from relay.tables.deleted import series_name
+    from relay.tables.rows.deleted import series_name
 
     if one.of_source:
         return f"{one.ticker}: the rows of {one.imported_from or one.source}"
@@ -374,7 +374,7 @@ def _confirmed(question: str) -> bool:
 
 
 def _line(one: DeletedRows | LostRows) -> str:
-    from relay.tables.deleted import series_name
+    from relay.tables.rows.deleted import series_name
 
     what = series_name(one.kind, one.period_seconds)
     return f"{one.ticker} {what}: {one.rows:,} rows from {format_ns(one.span.start_ns)} to {format_ns(one.span.end_ns)}"

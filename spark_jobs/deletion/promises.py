@@ -13,7 +13,7 @@ from relay.protocol.envelope import EnvelopeError, decode, encode
 from relay.protocol.recordings import BARS
 from relay.protocol.registry import Channel
 from relay.protocol.v1.recording_pb2 import Recording, RecordingReply, RecordingRequest
-from relay.tables.deleted import Deletion
+from relay.tables.rows.deleted import Deletion
 from relay.transport import Poller, SocketKind, new_context, open_socket, receive, send
 from spark_jobs.runtime.settings import JobSettings
 

@@ -13,8 +13,8 @@ import structlog
 
 from relay.protocol.periods import NANOSECONDS, align_down_ns
 from relay.protocol.times import format_ns
-from relay.tables.deleted import Deletion
-from relay.tables.deletion import TableDeleter
+from relay.tables.rows.deleted import Deletion
+from relay.tables.upkeep.deletion import TableDeleter
 
 __all__ = ["Cut", "due_cuts", "expire_rows"]
 

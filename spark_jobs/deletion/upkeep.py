@@ -8,7 +8,7 @@ import structlog
 
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.v1.recording_pb2 import Recording
-from relay.tables.deletion import TableDeleter
+from relay.tables.upkeep.deletion import TableDeleter
 from spark_jobs.deletion.promises import is_promised
 
 __all__ = ["tend_deletions"]

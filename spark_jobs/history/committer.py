@@ -23,8 +23,8 @@ import pyarrow.compute as pc
 
 from relay.eventlog import EventLog, LogIdentity
 from relay.observability import Counters
-from relay.tables.listings import merge_listings
 from relay.tables.offsets import HISTORY_JOB, SourceOffsets
+from relay.tables.rows.listings import merge_listings
 from relay.tables.schema import (
     COVERAGE_TABLE,
     OHLC_TABLE,

@@ -10,7 +10,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.observability import Counters
-from relay.tables.merge import BAR_NUMBERS
+from relay.tables.rows.merge import BAR_NUMBERS
 
 __all__ = ["EXAMPLES_MAX", "ContradictionLog"]
 
@@ -33,7 +33,7 @@ class ContradictionLog:
         self._counters = counters
 
     def note_all(self, pairs: pa.Table) -> None:
-        """Note what :func:`relay.tables.merge.contradictions` found."""
+        """Note what :func:`relay.tables.rows.merge.contradictions` found."""
         replaced = pc.sum(pairs["is_replaced"]).as_py() or 0
         self.note(replaced=replaced, refused=len(pairs) - replaced, examples=pairs.slice(0, EXAMPLES_MAX))
 

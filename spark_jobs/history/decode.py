@@ -17,7 +17,7 @@ from relay.protocol.envelope import EnvelopeError, decode_record
 from relay.protocol.ranges import from_wire, union
 from relay.protocol.sources import is_fetched_source
 from relay.protocol.v1 import market_pb2
-from relay.tables.markets import row_of_market
+from relay.tables.rows.markets import row_of_market
 from relay.tables.schema import (
     COVERAGE_COLUMNS,
     OHLC_COLUMNS,

@@ -1,6 +1,6 @@
 """Two writers of bars behind one port: PyIceberg from the driver for small batches, Spark's MERGE for big ones.
 
-Both leave the same table, by the order that :mod:`relay.tables.merge` states, and note the same contradictions.
+Both leave the same table, by the order that :mod:`relay.tables.rows.merge` states, and note the same contradictions.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ from pyspark.sql.pandas.types import from_arrow_schema
 
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
-from relay.tables.deleted import admitted
-from relay.tables.merge import BAR_NUMBERS
 from relay.tables.offsets import SourceOffsets
+from relay.tables.rows.deleted import admitted
+from relay.tables.rows.merge import BAR_NUMBERS
 from relay.tables.schema import NAMESPACE, OHLC_COLUMNS, OHLC_KEY, OHLC_TABLE
 from relay.tables.writer import IcebergTables
 from spark_jobs.history.batch import MicroBatch
@@ -192,7 +192,7 @@ class SparkBarsWriter:
 
 
 def _beats(left: str, right: str) -> str:
-    """Return the rule of :mod:`relay.tables.merge` as an SQL condition on two bars."""
+    """Return the rule of :mod:`relay.tables.rows.merge` as an SQL condition on two bars."""
     (kind, within, between) = _ranks(left)
     (other_kind, other_within, other_between) = _ranks(right)
     return f"if({kind} = {other_kind}, {within} > {other_within}, {between} > {other_between})"

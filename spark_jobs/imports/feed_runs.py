@@ -19,7 +19,7 @@ from relay.protocol.kinds.registry import BOOK
 from relay.protocol.kinds.storage import LOG_POSITION, SOURCE_COLUMNS
 from relay.protocol.ranges import Range, describe
 from relay.protocol.times import format_ns
-from relay.tables.matching import is_well_inside, match_rows, places_in
+from relay.tables.read.matching import is_well_inside, match_rows, places_in
 from spark_jobs.imports.contradictions import unexpected_error
 from spark_jobs.imports.resolve import ADDED, REPLACED, UNCHANGED, Resolution
 

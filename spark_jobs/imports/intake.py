@@ -34,9 +34,9 @@ from relay.protocol.ranges import Range, union
 from relay.protocol.settling import default_settling
 from relay.protocol.tickers import Ticker, parse_ticker
 from relay.protocol.venues import usual_unit
-from relay.tables.bulk import BulkWriter
-from relay.tables.files import file_system
 from relay.tables.schema import TICKS_TABLE
+from relay.tables.storage.files import file_system
+from relay.tables.write.bulk import BulkWriter
 from spark_jobs.imports.report import CAPTURE, FileReport
 from spark_jobs.imports.request import ImportRequest, check_options, file_name, options_of
 

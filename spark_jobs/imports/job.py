@@ -26,11 +26,11 @@ from relay.protocol.kinds.registry import BOOK, KINDS, TICK
 from relay.protocol.periods import align_down_ns, align_up_ns, check_period
 from relay.protocol.ranges import Range, union
 from relay.tables import TableSettings
-from relay.tables.bulk import BulkWriter, DataFile, SeriesView
 from relay.tables.folder_source import FolderSource
 from relay.tables.port import FeedRange
 from relay.tables.reader import open_tables
 from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, OHLC_TABLE
+from relay.tables.write.bulk import BulkWriter, DataFile, SeriesView
 from spark_jobs.imports.feed_runs import EQUAL, NEW, REPLACING, Extent, check_continuation, joined_extents
 from spark_jobs.imports.intake import Intake, StagedSeries
 from spark_jobs.imports.report import FileReport, ImportOutcome, ImportReport

@@ -21,13 +21,13 @@ from relay.protocol.kinds.registry import BOOK, KINDS, TICK
 from relay.protocol.ranges import Range, describe, intersect, subtract, union
 from relay.protocol.times import format_ns
 from relay.tables import TableSettings
-from relay.tables.bulk import BulkWriter
 from relay.tables.folder_source import FolderSource
-from relay.tables.hole_fills import book_holes
-from relay.tables.matching import count_differences
 from relay.tables.port import FeedRange
+from relay.tables.read.matching import count_differences
+from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.reader import LakeTables, open_tables
-from relay.tables.series_snapshot import SeriesSnapshot
+from relay.tables.write.bulk import BulkWriter
+from relay.tables.write.hole_fills import book_holes
 from spark_jobs.imports.fill.job import fill_from_files
 from spark_jobs.imports.fill.report import FillOutcome
 from spark_jobs.imports.fill.task import without

@@ -21,8 +21,8 @@ from relay.protocol.kinds.tick.matching import has_exchange_ids
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
-from relay.tables.matching import Matches, contradicting, doubled_trades, match_rows, parted_at_edges, places_in
-from relay.tables.merge import BAR_NUMBERS, differing_bars, fetched_mask
+from relay.tables.read.matching import Matches, contradicting, doubled_trades, match_rows, parted_at_edges, places_in
+from relay.tables.rows.merge import BAR_NUMBERS, differing_bars, fetched_mask
 from relay.tables.schema import OHLC_COLUMNS, STORED_TIME, TICKS_COLUMNS, fitted
 from spark_jobs.imports.contradictions import check_zone, unexpected_error
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from relay.tables import TableSettings
 from relay.tables.folder_source import FolderSource
-from relay.tables.imported import ImportMark
+from relay.tables.rows.imported import ImportMark
 from relay.tables.schema import OHLC_TABLE, SERIES_TABLES, TICKS_TABLE
-from relay.tables.simulated_rows import SimulatedRows
+from relay.tables.upkeep.simulated_rows import SimulatedRows
 from spark_jobs.imports.report import ImportReport, SimulatedCounts
 
 __all__ = ["SimulatedTicker"]

@@ -8,9 +8,9 @@ from pathlib import Path
 from relay.protocol.evidence import Span, SpanSource
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range, subtract, union
-from relay.tables.bulk import BulkWriter
+from relay.tables.rows.spans import span_row, spans_table
 from relay.tables.schema import SPANS_TABLE
-from relay.tables.spans import span_row, spans_table
+from relay.tables.write.bulk import BulkWriter
 from spark_jobs.imports.report import FileReport
 from spark_jobs.imports.request import file_name
 from spark_jobs.imports.step import ChunkResult

@@ -29,9 +29,9 @@ from relay.protocol.kinds.registry import KINDS
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
-from relay.tables.bulk import DataFile, SeriesView
-from relay.tables.matching import differing
+from relay.tables.read.matching import differing
 from relay.tables.schema import OHLC_COLUMNS, TICKS_COLUMNS
+from relay.tables.write.bulk import DataFile, SeriesView
 from spark_jobs.imports.feed_runs import Extent, resolve_runs
 from spark_jobs.imports.resolve import (
     Resolution,

@@ -21,9 +21,9 @@ from relay.errors import RelayError
 from relay.observability import Counters
 from relay.observability.room import Need, has_room
 from relay.protocol.periods import NANOSECONDS
-from relay.tables.deletion import TableDeleter
 from relay.tables.errors import DamagedFileError
 from relay.tables.maintenance import Compacted, CompactionRules, MaintenancePlan, TableMaintenance, checked_names
+from relay.tables.upkeep.deletion import TableDeleter
 from spark_jobs.deletion.promises import ask_recordings
 from spark_jobs.deletion.retention import expire_rows
 from spark_jobs.deletion.room import home_of, scarce_room_bytes

@@ -21,7 +21,7 @@ from relay.protocol.released import current_record
 from relay.protocol.sources import is_fetched_source
 from relay.protocol.times import TIME_NS_MAX
 from relay.protocol.v1.market_pb2 import PastRows
-from relay.tables.spans import span_row
+from relay.tables.rows.spans import span_row
 from spark_jobs.past.trades import check_trades, trade_rows
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.ticks.checks import AHEAD_NS_MAX, TICK_TIME_NS_MIN, check_ticker

@@ -10,7 +10,7 @@ import pyarrow as pa
 from relay.protocol.id_series import SERIES_STEP, series_base_between
 from relay.protocol.ranges import Range
 from relay.protocol.v1.market_pb2 import PastRows
-from relay.tables.series_snapshot import SeriesSnapshot
+from relay.tables.read.series_snapshot import SeriesSnapshot
 
 __all__ = ["fit_to_stored"]
 

@@ -19,12 +19,12 @@ from relay.protocol.kinds.registry import BOOK, KINDS, TICK
 from relay.protocol.ranges import Range, subtract, union
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.v1.market_pb2 import PastRows
-from relay.tables.deleted import deletions, is_being_deleted
-from relay.tables.hole_fills import FreeNumbers
-from relay.tables.matching import doubled_trades, match_rows, stored_near
-from relay.tables.series_files import SeriesFiles, SeriesFileWriter
+from relay.tables.read.matching import doubled_trades, match_rows, stored_near
+from relay.tables.rows.deleted import deletions, is_being_deleted
+from relay.tables.write.hole_fills import FreeNumbers
+from relay.tables.write.series_files import SeriesFiles, SeriesFileWriter
 from spark_jobs.past.decode import Fetched, read_fetched, receipt_of, span_rows
-from spark_jobs.past.holes import lacking_books, lacking_trades
+from spark_jobs.past.hole_fills import lacking_books, lacking_trades
 from spark_jobs.past.series import fit_to_stored
 from spark_jobs.runtime.records import in_log_order, quarantine_row, records_of
 

@@ -12,7 +12,7 @@ from pyarrow import fs
 
 from relay.errors import RetryableError, SettingsError, StorageError
 from relay.protocol.codes import ErrorCode
-from relay.tables.files import file_system, sync_path
+from relay.tables.storage.files import file_system, sync_path
 from spark_jobs.runtime.snapshot import JobSnapshot, decode_snapshot, encode_snapshot
 
 __all__ = ["StateStore"]

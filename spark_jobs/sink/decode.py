@@ -16,8 +16,8 @@ from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.times import TIME_NS_MAX
 from relay.protocol.v1 import market_pb2
+from relay.tables.rows.spans import latest_spans, span_row, spans_table
 from relay.tables.schema import QUARANTINE_COLUMNS
-from relay.tables.spans import latest_spans, span_row, spans_table
 from spark_jobs.runtime.records import RawRecord, quarantine_row, records_of
 from spark_jobs.sink.record_batches import take_record_batches
 from spark_jobs.ticks.batch_columns import slices

@@ -16,7 +16,7 @@ from relay.tables.writer import IcebergTables
 from spark_jobs.runtime.refetch import RefetchRequests
 from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, StreamSpec
 from spark_jobs.runtime.table_sink import TableSink
-from spark_jobs.sink.holes import SinkHoles
+from spark_jobs.sink.lost_trades import SinkHoles
 from spark_jobs.sink.step import SinkParameters, SinkResult, sink_step
 from spark_jobs.sink.turns import TICK_WRITERS
 

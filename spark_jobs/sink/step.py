@@ -12,10 +12,10 @@ from relay.protocol.kinds.kind import Kind
 from relay.tables.catalog import ticker_bucket
 from relay.tables.offsets import SourceOffsets
 from relay.tables.schema import TICKS_TABLE
-from relay.tables.series_files import SeriesFiles, SeriesFileWriter
+from relay.tables.write.series_files import SeriesFiles, SeriesFileWriter
 from spark_jobs.runtime.records import with_keys
 from spark_jobs.sink.decode import decode_records
-from spark_jobs.sink.holes import IdRun, id_runs
+from spark_jobs.sink.lost_trades import IdRun, id_runs
 
 __all__ = ["SinkParameters", "SinkResult", "sink_step"]
 

@@ -14,7 +14,7 @@ from ingestors.engine.history.values import ReadCounts
 from ingestors.engine.values import Trade
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import decimals_needed, from_scaled, is_storable
-from relay.tables.trade_sums import joined_sums, run_starts, stored_bars, trade_sums
+from relay.tables.rows.trade_sums import joined_sums, run_starts, stored_bars, trade_sums
 from spark_jobs.bars.engine.accumulator import Accumulator
 from spark_jobs.bars.engine.gaps import GapTimeline
 from spark_jobs.bars.engine.values import BarTrade

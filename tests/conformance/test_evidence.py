@@ -14,8 +14,8 @@ from relay.protocol.tickers import parse_ticker
 from relay.tables import TableSettings
 from relay.tables.offsets import SourceOffsets
 from relay.tables.reader import open_tables
+from relay.tables.rows.spans import latest_spans, span_row, spans_table
 from relay.tables.schema import GAPS_COLUMNS, GAPS_TABLE, SPANS_COLUMNS
-from relay.tables.spans import latest_spans, span_row, spans_table
 from relay.tables.writer import open_writable_tables
 from relay_client.history.tick_flows import read_measured
 from spark_jobs.imports.job import ImportRequest, run_import

@@ -19,15 +19,15 @@ from relay.protocol.ranges import Range, describe, intersect, subtract
 from relay.protocol.times import format_ns
 from relay.protocol.v1 import recording_pb2
 from relay.tables import TableSettings, inventory, manifests
-from relay.tables.bulk import BulkWriter
 from relay.tables.catalog import open_catalog
-from relay.tables.deleted import Deletion
-from relay.tables.deletion import TableDeleter
-from relay.tables.hole_fills import book_holes
 from relay.tables.port import FeedRange
-from relay.tables.quote_joins import QuoteJoin
+from relay.tables.read.quote_joins import QuoteJoin
 from relay.tables.reader import open_tables
-from relay.tables.tidying import tidy_manifests
+from relay.tables.rows.deleted import Deletion
+from relay.tables.upkeep.deletion import TableDeleter
+from relay.tables.upkeep.tidying import tidy_manifests
+from relay.tables.write.bulk import BulkWriter
+from relay.tables.write.hole_fills import book_holes
 from relay_client import Gap
 from relay_client.common.times import parse_time_ns
 from spark_jobs.batch.books import BookJob

@@ -18,7 +18,7 @@ from relay.protocol.kinds.registry import KINDS
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.scaled import from_scaled
 from relay.protocol.tickers import parse_ticker
-from relay.tables.merge import BAR_NUMBERS
+from relay.tables.rows.merge import BAR_NUMBERS
 from spark_jobs.imports.job import ImportRequest, run_import
 from spark_jobs.run import STREAMING_JOBS
 from tests.conformance.test_adapters import OTHER_APIS

@@ -11,8 +11,8 @@ from relay.errors import PeerError
 from relay.manager.store_sqlite import SqliteJobStore
 from relay.protocol.ranges import Range
 from relay.protocol.times import parse_iso_ns
+from relay.tables.backup.relocation import relocate_tables
 from relay.tables.reader import open_tables
-from relay.tables.relocation import relocate_tables
 from relay_client import Bar, HistoryJoined
 from relay_client.common.times import from_ns
 from tests.support.lake import lake_in

@@ -9,13 +9,13 @@ import pyarrow.compute as pc
 import pytest
 
 from relay.protocol.ranges import Range
-from relay.tables import summary_reads
+from relay.tables.backup.relocation import relocate_tables
 from relay.tables.catalog import existing_table, open_catalog
-from relay.tables.data_files import write_files
 from relay.tables.port import FeedRange
+from relay.tables.read import summary_reads
 from relay.tables.reader import open_tables
-from relay.tables.relocation import relocate_tables
-from relay.tables.tidying import tidy_manifests
+from relay.tables.storage.data_files import write_files
+from relay.tables.upkeep.tidying import tidy_manifests
 from tests.released.folders import unpack
 from tests.support.lake import lake_in
 

@@ -5,7 +5,7 @@ from contextlib import closing
 import pytest
 
 from relay.manager.store_sqlite import SqliteJobStore
-from relay.tables.relocation import relocate_tables
+from relay.tables.backup.relocation import relocate_tables
 from tests.released.folders import FOLDERS, TABLE_CHECKS, unpack
 from tests.support.client_world import ready_world
 from tests.support.lake import lake_in

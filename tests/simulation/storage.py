@@ -15,10 +15,10 @@ from relay.protocol.kinds.registry import KINDS
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1 import market_pb2
-from relay.tables.coverage import coverage_row
-from relay.tables.missing import Evidence, proved_time
-from relay.tables.rival_runs import without_rivals
-from relay.tables.spans import span_row
+from relay.tables.read.missing import Evidence, proved_time
+from relay.tables.rows.coverage import coverage_row
+from relay.tables.rows.spans import span_row
+from relay.tables.write.rival_runs import without_rivals
 from spark_jobs.past.decode import read_fetched, receipt_of, span_rows
 from spark_jobs.past.series import fit_to_stored
 from spark_jobs.runtime.records import RawRecord

@@ -11,8 +11,8 @@ import pyarrow as pa
 
 from relay.protocol.evidence import Span, SpanSource
 from relay.protocol.kinds.registry import KINDS
+from relay.tables.rows.spans import span_row, spans_table
 from relay.tables.schema import OHLC_COLUMNS
-from relay.tables.spans import span_row, spans_table
 
 SECOND_NS = 10**9
 FEEDS = ("tick", "quote", "book")

@@ -28,7 +28,7 @@ _PRELOAD_TABLES = [
     "pandas",
     "relay.supervisor.commands",
     "relay.tables.reader",
-    "relay.tables.sql_catalog",
+    "relay.tables.storage.sql_catalog",
     "relay_client.cli",
     "spark_jobs.imports.job",
 ]

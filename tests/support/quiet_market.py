@@ -20,9 +20,9 @@ from relay.protocol.books.levels import PriceLevels
 from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
 from relay.tables import TableSettings
 from relay.tables.catalog import existing_table, open_catalog
-from relay.tables.files import plain_path
-from relay.tables.scan_cache import head_manifests
+from relay.tables.commits.scan_cache import head_manifests
 from relay.tables.schema import SPANS_TABLE
+from relay.tables.storage.files import plain_path
 from relay.tables.writer import open_writable_tables
 from tests.support.books import table_of
 from tests.support.feed_rows import SECOND_NS, feed_spans

@@ -19,11 +19,11 @@ from relay.protocol.books.journal import BookJournal
 from relay.protocol.books.levels import PriceLevels
 from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
 from relay.protocol.v1.market_pb2 import Market as Listing
-from relay.tables.bulk import BulkWriter
-from relay.tables.listings import merge_listings
-from relay.tables.markets import row_of_market
 from relay.tables.offsets import SourceOffsets
+from relay.tables.rows.listings import merge_listings
+from relay.tables.rows.markets import row_of_market
 from relay.tables.schema import SYMBOL_CHANGES_TABLE, SYMBOL_COLUMNS
+from relay.tables.write.bulk import BulkWriter
 from relay.tables.writer import open_writable_tables
 from tests.support.books import table_of
 from tests.support.lake import FIRST_DAY_NS

@@ -6,7 +6,7 @@ import threading
 from pathlib import Path
 
 from relay.tables.catalog import open_catalog
-from relay.tables.compaction import Compacted, CompactionRules, compact
+from relay.tables.upkeep.compaction import Compacted, CompactionRules, compact
 from relay.tables.writer import open_writable_tables
 from spark_jobs.runtime.catalog import spark_catalog_properties
 from tests.support.lake import DAY_NS, FIRST_DAY_NS

@@ -13,9 +13,9 @@ import pyarrow.parquet as pq
 
 from relay.tables import TableSettings, data_files
 from relay.tables.catalog import existing_table, open_catalog
-from relay.tables.encodings import usual_encodings
-from relay.tables.files import plain_path
 from relay.tables.maintenance import MAINTAINED_TABLES, CompactionRules, TableMaintenance
+from relay.tables.storage.encodings import usual_encodings
+from relay.tables.storage.files import plain_path
 
 _ALL_CLOSED_NS = 2**62
 

@@ -1,4 +1,4 @@
-"""What makes the rows of two sources the same row. :mod:`relay.tables.matching` applies it.
+"""What makes the rows of two sources the same row. :mod:`relay.tables.read.matching` applies it.
 
 A kind's module ``matching`` has its ``MATCHING``. Without one, a feed's rows are known by time and values, and other
 rows by their number.

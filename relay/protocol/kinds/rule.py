@@ -1,4 +1,4 @@
-"""How a data kind's stored rows prove time. :mod:`relay.tables.missing` applies it."""
+"""How a data kind's stored rows prove time. :mod:`relay.tables.read.missing` applies it."""
 
 from __future__ import annotations
 

@@ -27,7 +27,7 @@ from spark_jobs.bars.engine.values import (
     MadeBar,
     Recompute,
 )
-from spark_jobs.holes import HoleFinder
+from spark_jobs.lost_trades import HoleFinder
 
 __all__ = ["TickerBars"]
 

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from spark_jobs.holes import GapNotice, GapStatus, IdGap
+from spark_jobs.lost_trades import GapNotice, GapStatus, IdGap
 
 __all__ = [
     "FILL_WAIT_NS",

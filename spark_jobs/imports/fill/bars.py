@@ -11,8 +11,8 @@ import pyarrow.compute as pc
 
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
-from relay.tables.matching import places_in
-from relay.tables.merge import differing_bars
+from relay.tables.read.matching import places_in
+from relay.tables.rows.merge import differing_bars
 from spark_jobs.imports.fill.task import FillTask, without
 from spark_jobs.imports.resolve import bar_spans
 

@@ -12,8 +12,8 @@ from relay.protocol.kinds.registry import BOOK
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, subtract, union
 from relay.protocol.scaled import from_scaled
-from relay.tables.hole_fills import FreeNumbers, book_holes, filled_books
-from relay.tables.series_snapshot import SeriesSnapshot
+from relay.tables.read.series_snapshot import SeriesSnapshot
+from relay.tables.write.hole_fills import FreeNumbers, book_holes, filled_books
 from spark_jobs.imports.fill.task import FillTask, common
 
 __all__ = ["BookFill"]

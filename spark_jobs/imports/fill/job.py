@@ -23,14 +23,14 @@ from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, intersect, subtract, union
 from relay.protocol.sources import file_source
 from relay.tables import TableSettings
-from relay.tables.bulk import BulkWriter, DataFile, SeriesView
+from relay.tables.backup.mirror import mirror_tables
 from relay.tables.folder_source import FolderSource
-from relay.tables.mirror import mirror_tables
 from relay.tables.port import FeedRange, SeriesRange, StoredSeries
 from relay.tables.reader import LakeTables, open_tables
+from relay.tables.rows.spans import span_row, spans_table
 from relay.tables.schema import OHLC_TABLE, SPANS_TABLE
 from relay.tables.settings import folder_tables
-from relay.tables.spans import span_row, spans_table
+from relay.tables.write.bulk import BulkWriter, DataFile, SeriesView
 from spark_jobs.imports.fill.bars import BarFill
 from spark_jobs.imports.fill.books import BookFill
 from spark_jobs.imports.fill.report import FillOutcome, FillReport

@@ -7,7 +7,7 @@ from typing import Any
 
 from relay.protocol.ranges import Range, describe
 from relay.protocol.times import format_ns
-from relay.tables.deleted import series_name
+from relay.tables.rows.deleted import series_name
 
 __all__ = ["FillOutcome", "FillReport"]
 

@@ -15,8 +15,8 @@ from relay.protocol.kinds.registry import TICK
 from relay.protocol.kinds.tick.matching import has_exchange_ids, is_local
 from relay.protocol.ranges import Range, union
 from relay.protocol.times import format_ns
-from relay.tables.hole_fills import FreeNumbers
-from relay.tables.matching import Matches, match_rows, places_in
+from relay.tables.read.matching import Matches, match_rows, places_in
+from relay.tables.write.hole_fills import FreeNumbers
 from spark_jobs.imports.fill.task import FillTask, UnfitError
 
 __all__ = ["RowFill"]

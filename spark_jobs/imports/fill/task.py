@@ -6,9 +6,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from relay.protocol.ranges import Range, subtract
-from relay.tables.bulk import SeriesView
 from relay.tables.port import StoredSeries
 from relay.tables.reader import LakeTables
+from relay.tables.write.bulk import SeriesView
 from spark_jobs.imports.fill.report import FillReport
 
 __all__ = ["FillTask", "UnfitError", "common", "without"]

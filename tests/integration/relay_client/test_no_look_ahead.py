@@ -9,9 +9,9 @@ import pytest
 
 from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
 from relay.protocol.ranges import Range
-from relay.tables.bulk import BulkWriter
-from relay.tables.quote_joins import QuoteJoin
+from relay.tables.read.quote_joins import QuoteJoin
 from relay.tables.reader import open_tables
+from relay.tables.write.bulk import BulkWriter
 from relay_client import Gap, Quote
 from spark_jobs.batch.research import JoinJob, join_shards, traded_times
 from spark_jobs.batch.shards import Output

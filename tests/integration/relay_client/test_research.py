@@ -9,9 +9,9 @@ import pyarrow as pa
 import pytest
 
 from relay.errors import AccessError, SettingsError
-from relay.tables import quote_joins
 from relay.tables.catalog import open_catalog, open_table
-from relay.tables.files import plain_path
+from relay.tables.read import quote_joins
+from relay.tables.storage.files import plain_path
 from relay_client import AsyncClient
 from relay_client.history import record_pages, stored_batches
 from relay_client.sql import views
@@ -204,7 +204,7 @@ def test_a_query_whose_files_are_replaced_goes_on_with_the_new_ones(world, monke
     def expired(snapshot, wanted):
         return [f"{plain_path(world.tables.warehouse)}/compacted-away.parquet"]
 
-    monkeypatch.setattr("relay.tables.series_snapshot.SeriesSnapshot.plain_files", expired)
+    monkeypatch.setattr("relay.tables.read.series_snapshot.SeriesSnapshot.plain_files", expired)
     with world.client() as client:
         assert client.sql("SELECT count(price) FROM ticks")[0][0].as_py() == sum(len(m.stored_trades) for m in MARKETS)
 

@@ -8,8 +8,8 @@ import pytest
 
 from relay.errors import RetryableError, SettingsError
 from relay.protocol.tickers import parse_ticker
-from relay.tables.deleted import Deletion
-from relay.tables.deletion import TableDeleter
+from relay.tables.rows.deleted import Deletion
+from relay.tables.upkeep.deletion import TableDeleter
 from relay_client.history import record_pages
 from spark_jobs.imports.job import ImportRequest, run_import
 from tests.support.client_world import ready_world

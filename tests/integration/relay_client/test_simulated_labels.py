@@ -2,8 +2,8 @@
 
 import pytest
 
-from relay.tables.imported import ImportMark
-from relay.tables.simulated_rows import SimulatedRows
+from relay.tables.rows.imported import ImportMark
+from relay.tables.upkeep.simulated_rows import SimulatedRows
 from tests.integration.relay_client.test_commands import relay
 from tests.support.client_world import ready_world
 from tests.support.research import SPAN, made_up_market, store

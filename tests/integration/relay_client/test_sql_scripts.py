@@ -10,7 +10,7 @@ import pytest
 from relay.errors import RetryableError, SettingsError
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range
-from relay.tables.bulk import BulkWriter
+from relay.tables.write.bulk import BulkWriter
 from relay_client.sql.views import Views
 from tests.support.client_world import ready_world
 from tests.support.reader import running_reader
@@ -104,7 +104,7 @@ def losing_files(world, monkeypatch, tmp_path):
     link = tmp_path / "replaced.parquet"
     [path] = {*BulkWriter(world.tables).view("ticks", "").snapshot().plain_files([(MARKET.ticker, ALWAYS)])}
     link.symlink_to(path)
-    monkeypatch.setattr("relay.tables.series_snapshot.SeriesSnapshot.plain_files", lambda *_: [str(link)])
+    monkeypatch.setattr("relay.tables.read.series_snapshot.SeriesSnapshot.plain_files", lambda *_: [str(link)])
     monkeypatch.setattr(Views, "give_up", lambda _, name: link.unlink(missing_ok=True) if name == "later" else None)
     with world.client(reader_endpoint="off") as client:
         yield client

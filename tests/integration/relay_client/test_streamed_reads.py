@@ -15,14 +15,14 @@ from relay.errors import PeerError, SettingsError
 from relay.protocol.evidence import runs_of
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range
-from relay.tables import data_files
 from relay.tables.catalog import open_catalog, open_table
-from relay.tables.compaction import CompactionRules, compact
-from relay.tables.files import plain_path
 from relay.tables.offsets import SourceOffsets
 from relay.tables.reader import open_tables
-from relay.tables.row_groups import RowGroup
 from relay.tables.schema import TICKS_COLUMNS
+from relay.tables.storage import data_files
+from relay.tables.storage.files import plain_path
+from relay.tables.storage.row_groups import RowGroup
+from relay.tables.upkeep.compaction import CompactionRules, compact
 from relay.tables.writer import open_writable_tables
 from relay_client import AsyncClient, AsyncSubscription, AsyncTickPlayer, Gap, Subscription, Tick, TickPlayer
 from relay_client.history import stored_batches
@@ -40,7 +40,7 @@ RANGE = {"start": START, "end": END}
 def small_pages(monkeypatch):
     monkeypatch.setattr(data_files, "_GROUP_ROWS", 40)
     monkeypatch.setattr(data_files, "_OWN_GROUP_ROWS", 30)
-    monkeypatch.setattr("relay.tables.row_groups._LARGE_ROWS_MIN", 30)
+    monkeypatch.setattr("relay.tables.storage.row_groups._LARGE_ROWS_MIN", 30)
     monkeypatch.setattr(stored_batches, "PAGE_ROWS", 90)
     monkeypatch.setattr(stored_pages, "_PAGE_ROWS", 40)
     monkeypatch.setattr(tracks, "_WINDOW_ROWS", 100)

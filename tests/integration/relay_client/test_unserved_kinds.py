@@ -9,8 +9,8 @@ from relay.errors import PeerError
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay.protocol.v1.recording_pb2 import RecordingState
-from relay.tables.markets import row_of_market
 from relay.tables.offsets import SourceOffsets
+from relay.tables.rows.markets import row_of_market
 from relay.tables.schema import SYMBOL_COLUMNS
 from relay.tables.writer import open_writable_tables
 from relay_client import Recording, when

@@ -15,7 +15,7 @@ from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range
 from relay.protocol.v1.market_pb2 import Tick
 from relay.protocol.v1.work_pb2 import DataRequest
-from relay.tables.bulk import BulkWriter
+from relay.tables.write.bulk import BulkWriter
 from spark_jobs.run import STREAMING_JOBS
 from tests.support.archives import DAY, MIDNIGHT, ArchiveLake, S, unzipped
 from tests.support.stream_jobs import DrivenJob

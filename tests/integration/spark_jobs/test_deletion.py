@@ -18,10 +18,10 @@ from relay.manager.recorder import RecorderReads
 from relay.observability import Counters
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
-from relay.tables.deleted import Deletion
-from relay.tables.deletion import TableDeleter
 from relay.tables.port import FeedRange
-from relay.tables.rewrites import TableRewriter
+from relay.tables.rows.deleted import Deletion
+from relay.tables.upkeep.deletion import TableDeleter
+from relay.tables.upkeep.rewrites import TableRewriter
 from relay_client.cli.data import command as data
 from spark_jobs.deletion.upkeep import tend_deletions
 from spark_jobs.imports.cli import command as importing

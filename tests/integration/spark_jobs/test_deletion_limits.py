@@ -13,10 +13,10 @@ from relay.manager.store_sqlite import SqliteJobStore
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
 from relay.protocol.v1.recording_pb2 import Recording
-from relay.tables.deleted import Deletion
-from relay.tables.deletion import TableDeleter
 from relay.tables.port import FeedRange, SeriesRange
-from relay.tables.rewrites import TableRewriter
+from relay.tables.rows.deleted import Deletion
+from relay.tables.upkeep.deletion import TableDeleter
+from relay.tables.upkeep.rewrites import TableRewriter
 from relay_client.cli.data import command as data
 from spark_jobs.deletion.promises import ask_recordings, is_promised
 from spark_jobs.deletion.retention import expire_rows

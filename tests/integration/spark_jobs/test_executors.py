@@ -11,8 +11,8 @@ import pytest
 
 from relay.errors import RetryableError
 from relay.tables.catalog import open_catalog, open_table
-from relay.tables.compaction import CompactionRules, compact
-from relay.tables.transaction import LeanTransaction
+from relay.tables.commits.transaction import LeanTransaction
+from relay.tables.upkeep.compaction import CompactionRules, compact
 from spark_jobs.bars.engine.values import BarTrade, GapNotice
 from spark_jobs.run import STREAMING_JOBS
 from spark_jobs.runtime.executors import SparkBatch

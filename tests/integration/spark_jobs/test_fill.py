@@ -22,8 +22,9 @@ from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
 from relay.supervisor.backup import back_up
-from relay.tables import inventory, manifests
-from relay.tables.bulk import BulkWriter
+from relay.tables.commits import manifests
+from relay.tables.read import inventory
+from relay.tables.write.bulk import BulkWriter
 from relay_client.cli.data import command as data
 from relay_client.history.tick_flows import read_measured
 from spark_jobs.imports.cli import command

@@ -10,8 +10,8 @@ from relay.files.options import ReadOptions
 from relay.files.reader import MarketFile
 from relay.protocol.kinds.registry import DERIVATIVE, LIQUIDATION, TICK
 from relay.protocol.tickers import parse_ticker
-from relay.tables.bulk import BulkWriter
 from relay.tables.schema import TICKS_TABLE
+from relay.tables.write.bulk import BulkWriter
 from relay_client.common.files import write_batches
 from relay_client.export.tardis import tardis_batches
 from spark_jobs.imports.resolve import as_ticks

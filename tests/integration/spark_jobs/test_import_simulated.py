@@ -8,7 +8,7 @@ from relay.protocol.evidence import Span, SpanSource
 from relay.supervisor.data_source import claim_source
 from relay.supervisor.settings import UpSettings
 from relay.tables.reader import open_tables
-from relay.tables.spans import span_row, spans_table
+from relay.tables.rows.spans import span_row, spans_table
 from relay.tables.writer import open_writable_tables
 from tests.integration.spark_jobs.test_import import BTC, EVERYTHING, Lake, bar_file, span, trade_file
 from tests.support.lake import TICKS, add_ticks, bars, contents, ticks

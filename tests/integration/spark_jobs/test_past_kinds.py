@@ -27,10 +27,10 @@ from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1.contract_pb2 import Funding, PastFunding
 from relay.protocol.v1.market_pb2 import PastRows
 from relay.protocol.v1.work_pb2 import DataRequest
-from relay.tables.deleted import Deletion
-from relay.tables.deletion import TableDeleter
 from relay.tables.port import FeedRange
 from relay.tables.reader import open_tables
+from relay.tables.rows.deleted import Deletion
+from relay.tables.upkeep.deletion import TableDeleter
 from spark_jobs.imports.job import ImportRequest, run_import
 from tests.integration.spark_jobs.test_past_trades import ALWAYS, DAY, Lake, S
 from tests.support.ingestors import bench

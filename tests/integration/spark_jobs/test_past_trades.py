@@ -21,10 +21,10 @@ from relay.protocol.ranges import Range, intersect, subtract, to_wire, union
 from relay.protocol.times import parse_iso_ns
 from relay.protocol.v1 import market_pb2
 from relay.protocol.v1.work_pb2 import DataRequest
-from relay.tables.deleted import Deletion
-from relay.tables.deletion import TableDeleter
 from relay.tables.port import FeedRange
 from relay.tables.reader import open_tables
+from relay.tables.rows.deleted import Deletion
+from relay.tables.upkeep.deletion import TableDeleter
 from spark_jobs.history.decode import _bars
 from spark_jobs.past.decode import read_fetched
 from spark_jobs.run import STREAMING_JOBS

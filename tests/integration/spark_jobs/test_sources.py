@@ -9,7 +9,7 @@ from relay.protocol.kinds.kind import time_number
 from relay.protocol.kinds.matching import SAME_RECORD_NS
 from relay.protocol.kinds.registry import FUNDING
 from relay.protocol.ranges import Range
-from relay.tables.spans import span_row, spans_table
+from relay.tables.rows.spans import span_row, spans_table
 from tests.integration.spark_jobs.test_deletion import between, lake, traded
 from tests.integration.spark_jobs.test_import import BTC, EVERYTHING, bar_file, span
 from tests.support.lake import FIRST_DAY_NS, ticks

@@ -13,13 +13,13 @@ from benchmarks.trades import invented
 from relay.observability import Counters
 from relay.protocol.ranges import Range
 from relay.supervisor.moved_tables import adopt_moved_tables
-from relay.tables import data_files
-from relay.tables.bulk import BulkWriter
-from relay.tables.checked_reads import Protection
 from relay.tables.errors import DamagedFileError
 from relay.tables.offsets import SourceOffsets
 from relay.tables.reader import open_tables
 from relay.tables.schema import OHLC_COLUMNS, OHLC_TABLE, TABLE_COLUMNS
+from relay.tables.storage import data_files
+from relay.tables.storage.checked_reads import Protection
+from relay.tables.write.bulk import BulkWriter
 from relay.tables.writer import open_writable_tables
 from spark_jobs.history.contradictions import ContradictionLog
 from spark_jobs.history.writers import SparkBarsWriter

@@ -7,7 +7,7 @@ import pyarrow as pa
 import pytest
 
 from relay.protocol.scaled import decimals_needed
-from relay.tables.decimal_columns import as_floats, as_scaled
+from relay.tables.rows.decimal_columns import as_floats, as_scaled
 
 EXACT = Context(prec=60)
 

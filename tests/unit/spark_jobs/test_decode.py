@@ -318,7 +318,7 @@ def test_a_decimal_text_is_stored_exactly_or_refused(text):
 
 
 def test_a_market_becomes_a_row_and_back():
-    from relay.tables.markets import market_of_row
+    from relay.tables.rows.markets import market_of_row
 
     market = market_pb2.Market(
         market_id=BTC, exchange_id="BINANCE", native_symbol="BTCUSDT", tick_denom=100, supported_periods=[60, 300]

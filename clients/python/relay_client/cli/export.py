@@ -246,7 +246,7 @@ def _with_exchange_times(
 
 
 def _note_clocks(topic: MarketTopic, clocks: Counter[str | None]) -> None:
-    from relay.tables.exchange_clock import ESTIMATED
+    from relay.tables.read.exchange_clock import ESTIMATED
 
     if clocks[ESTIMATED]:
         click.echo(f"{topic}: the exchange time of {clocks[ESTIMATED]} rows is estimated", err=True)

@@ -118,7 +118,7 @@ def _with_decimals(table: pa.Table, convert: Callable[[pa.ChunkedArray], pa.Chun
 
 
 def _as_float(column: pa.ChunkedArray) -> pa.ChunkedArray:
-    from relay.tables.decimal_columns import as_floats
+    from relay.tables.rows.decimal_columns import as_floats
 
     return as_floats(column)
 

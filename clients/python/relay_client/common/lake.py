@@ -18,8 +18,8 @@ from relay.tables import TableSettings
 from relay_client.common.settings import ClientSettings
 
 if TYPE_CHECKING:
+    from relay.tables.read.series_snapshot import SeriesSnapshot
     from relay.tables.reader import LakeTables
-    from relay.tables.series_snapshot import SeriesSnapshot
     from relay_client.common.remote_tables import RemoteTables
 
     Tables = LakeTables | RemoteTables

@@ -12,8 +12,8 @@ from relay.protocol.kinds.kind import Kind
 from relay.protocol.ranges import Range, from_wire, subtract
 from relay.protocol.v1.market_pb2 import Market
 from relay.protocol.v1.read_pb2 import ReadPart, ReadRequest
-from relay.tables.coverage import ProvisionalFetch, SeriesCoverage, coverage_row
 from relay.tables.port import CoverageRow, PrematureRange, StoredSeries, StoredSource, TableReader
+from relay.tables.rows.coverage import ProvisionalFetch, SeriesCoverage, coverage_row
 from relay.tables.schema import OHLC_KEY, TICKS_COLUMNS, fitted
 from relay_client.common.reader_link import ReaderLink
 from relay_client.common.settings import ClientSettings

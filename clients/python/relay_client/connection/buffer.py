@@ -17,7 +17,7 @@ from relay_client.values.bar import Bar
 from relay_client.values.book import Book
 from relay_client.values.feed_events import BookUnavailable, CallbackFailed, Overrun
 from relay_client.values.tick import Tick
-from relay_client.values.tick_runs import Run
+from relay_client.values.tick_runs import PackedRows
 
 __all__ = ["BufferPolicy", "ItemBuffer"]
 
@@ -37,7 +37,7 @@ class BufferPolicy(StrEnum):
 
 
 class ItemBuffer:
-    """Items in order, at most ``items_max`` of them; a :class:`Run` counts as its messages.
+    """Items in order, at most ``items_max`` of them; a :class:`PackedRows` counts as its messages.
 
     Args:
         policy: what happens beyond it.
@@ -247,11 +247,11 @@ class ItemBuffer:
 
 
 def _size(item: object) -> int:
-    return len(item) if isinstance(item, Run) else 1
+    return len(item) if isinstance(item, PackedRows) else 1
 
 
 def _expanded(items: Iterable[Any]) -> list[Any]:
     expanded: list[Any] = []
     for item in items:
-        expanded += item.values() if isinstance(item, Run) else (item,)
+        expanded += item.values() if isinstance(item, PackedRows) else (item,)
     return expanded

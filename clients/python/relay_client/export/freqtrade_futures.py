@@ -9,7 +9,7 @@ from relay.protocol.kinds.registry import FUNDING, MARK
 from relay.protocol.periods import align_down_ns
 from relay.protocol.ranges import Range
 from relay.protocol.topics import MarketTopic
-from relay.tables.decimal_columns import as_floats
+from relay.tables.rows.decimal_columns import as_floats
 from relay_client.client import Client
 
 __all__ = ["FUTURES_KINDS", "companions", "futures_rows"]

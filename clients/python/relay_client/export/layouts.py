@@ -13,7 +13,7 @@ from relay.errors import SettingsError
 from relay.protocol.contracts import BASE_UNIT, AmountUnit
 from relay.protocol.kinds.registry import KINDS
 from relay.protocol.topics import MarketTopic
-from relay.tables.decimal_columns import as_floats
+from relay.tables.rows.decimal_columns import as_floats
 
 __all__ = ["check_kind", "check_names", "freqtrade_path", "freqtrade_rows", "with_kind", "with_unit"]
 

@@ -18,7 +18,7 @@ from relay.protocol.kinds.registry import BOOK
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.times import format_ns
-from relay.tables.receipts import has_receipt
+from relay.tables.rows.receipts import has_receipt
 
 __all__ = ["ArrivalBuffer", "ArrivalClock", "Arrivals"]
 

@@ -11,8 +11,8 @@ import pyarrow as pa
 from relay.protocol.kinds.storage import STORED_TIME
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.scaled import INT64_MAX
-from relay.tables.exchange_clock import OFFSET_MAX_NS, UNKNOWN, ExchangeClock, is_undated
-from relay.tables.rows_before import Times
+from relay.tables.read.exchange_clock import OFFSET_MAX_NS, UNKNOWN, ExchangeClock, is_undated
+from relay.tables.read.rows_before import Times
 from relay_client.history.record_pages import RecordPages
 
 __all__ = ["IS_ESTIMATED", "DatedRows"]

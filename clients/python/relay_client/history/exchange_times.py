@@ -8,8 +8,8 @@ import pyarrow as pa
 
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.v1 import request_pb2
-from relay.tables.exchange_clock import ESTIMATED, EXCHANGE, UNKNOWN, ExchangeClock, is_undated
-from relay.tables.rows_before import Times
+from relay.tables.read.exchange_clock import ESTIMATED, EXCHANGE, UNKNOWN, ExchangeClock, is_undated
+from relay.tables.read.rows_before import Times
 from relay_client.history.book_flows import UpdatePages
 from relay_client.history.record_pages import PAGE_ROWS, RecordPages
 

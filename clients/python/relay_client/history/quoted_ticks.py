@@ -27,7 +27,7 @@ from relay_client.ticker_lists import ByTicker
 if TYPE_CHECKING:
     import pyarrow as pa
 
-    from relay.tables.quote_joins import QuoteJoin, QuoteSources
+    from relay.tables.read.quote_joins import QuoteJoin, QuoteSources
     from relay_client.connection.context import ClientContext
 
 __all__ = ["Markouts", "checked_join", "quoted_batches", "quoted_ticks"]
@@ -42,7 +42,7 @@ def checked_join(*, with_quote: bool, markouts: Markouts) -> QuoteJoin | None:
     given = [markouts] if isinstance(markouts, str | timedelta) else items("markouts", markouts)
     if not (flag("with_quote", with_quote) or given):
         return None
-    from relay.tables.quote_joins import QuoteJoin
+    from relay.tables.read.quote_joins import QuoteJoin
 
     return QuoteJoin(with_quote, checked_markouts(given))
 
@@ -99,7 +99,7 @@ def _quoted(context: ClientContext, ticks: StoredTicks, join: QuoteJoin, timeout
 def _stored_quotes(
     context: ClientContext, ticker: str, span: Range, timeout_s: float | None
 ) -> Flow[tuple[_Sources, Proof]]:
-    from relay.tables.quote_joins import QuoteLookup, QuoteSources
+    from relay.tables.read.quote_joins import QuoteLookup, QuoteSources
     from relay_client.history.exchange_times import exchange_clock
 
     report = (yield from read_reports(context, QUOTE, [ticker], span, timeout_s=timeout_s))[ticker]

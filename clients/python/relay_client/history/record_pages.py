@@ -16,8 +16,8 @@ from relay_client.connection.context import ClientContext
 if TYPE_CHECKING:
     import pyarrow as pa
 
-    from relay.tables.rows_before import Times
-    from relay.tables.series_snapshot import SeriesSnapshot
+    from relay.tables.read.rows_before import Times
+    from relay.tables.read.series_snapshot import SeriesSnapshot
 
 __all__ = ["PAGE_ROWS", "RecordPages"]
 
@@ -49,7 +49,7 @@ class RecordPages:
         """Return what :meth:`SeriesSnapshot.before` does, also through the reader."""
         import pyarrow as pa
 
-        from relay.tables.rows_before import page_before
+        from relay.tables.read.rows_before import page_before
 
         columns = pa.schema(map(self.kind.storage.columns.field, names))
         with suppress(RetryableError):

@@ -176,7 +176,7 @@ class ReplayReads:
 
     def _arrivals(self, ticker: str, kind: Kind, missing: Sequence[Range]) -> Flow[Arrivals]:
         """Read all times first, so that a backtest is refused at its start and not after hours."""
-        from relay.tables.receipts import RECEIPT_COLUMNS
+        from relay.tables.rows.receipts import RECEIPT_COLUMNS
         from relay_client.history.arrivals import ArrivalClock
 
         pages = RecordPages(self._context, (yield from self._context.located(timeout_s=self._timeout_s)), kind)

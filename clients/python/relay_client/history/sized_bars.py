@@ -20,7 +20,7 @@ from relay_client.history.tick_flows import check_reported, read_reports
 if TYPE_CHECKING:
     import pyarrow as pa
 
-    from relay.tables.sized_bars import BarMeasure
+    from relay.tables.rows.sized_bars import BarMeasure
     from relay_client.connection.context import ClientContext
 
 __all__ = ["TradeBars", "read_trade_bars"]
@@ -64,7 +64,7 @@ class TradeBars(Tabular):
         """Return all bars."""
         import pyarrow as pa
 
-        from relay.tables.sized_bars import SIZED_BAR_COLUMNS
+        from relay.tables.rows.sized_bars import SIZED_BAR_COLUMNS
 
         if not self._kept:
             self._kept.append(pa.Table.from_batches(self, SIZED_BAR_COLUMNS))
@@ -78,8 +78,8 @@ def read_trade_bars(
     context: ClientContext, ticker: str, span: Range, *, by: BarMeasure, size: object, timeout_s: float | None
 ) -> Flow[TradeBars]:
     """Read what is missing of a range. Its trades are read when the bars are asked for."""
-    from relay.tables.sized_bars import sized_bars
-    from relay.tables.trade_sums import TRADE_COLUMNS
+    from relay.tables.rows.sized_bars import sized_bars
+    from relay.tables.rows.trade_sums import TRADE_COLUMNS
 
     check_choice("by", by, ("count", "amount", "value"))
     exact = checked_size("size", size, is_whole=by == "count")

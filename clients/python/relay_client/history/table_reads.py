@@ -64,7 +64,7 @@ def count_changes(before: History, after: History) -> int:
     """Return how many bars are new or have different values."""
     import pyarrow.compute as pc
 
-    from relay.tables.merge import differing_bars
+    from relay.tables.rows.merge import differing_bars
 
     old = before.to_arrow()
     new = after.to_arrow()

@@ -14,7 +14,7 @@ from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import GAP, QUOTE, TICK
 from relay.protocol.ranges import Range
 from relay.protocol.times import TimeUnit
-from relay.tables.missing import Evidence, proved_time
+from relay.tables.read.missing import Evidence, proved_time
 from relay_client.common.arguments import checked_kind, checked_ticker, whole
 from relay_client.common.flow import Flow
 from relay_client.common.times import SpanLike, TimeLike, parse_range
@@ -28,7 +28,7 @@ from relay_client.ticker_lists import takes_lists
 if TYPE_CHECKING:
     import pyarrow as pa
 
-    from relay.tables.series_snapshot import SeriesSnapshot
+    from relay.tables.read.series_snapshot import SeriesSnapshot
     from relay_client.common.lake import Tables
     from relay_client.connection.context import ClientContext
 

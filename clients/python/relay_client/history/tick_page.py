@@ -14,7 +14,7 @@ import pyarrow as pa
 
 from relay.protocol.scaled import INT64_MAX, decimals_needed, plain_text, to_scaled
 from relay.protocol.v1 import market_pb2
-from relay.tables.decimal_columns import as_scaled
+from relay.tables.rows.decimal_columns import as_scaled
 from relay_client.common.times import from_ns
 from relay_client.values.tick import Origin, Tick
 

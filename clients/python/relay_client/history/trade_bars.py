@@ -35,7 +35,7 @@ def bars_of_trades(
     """
     import pyarrow as pa
 
-    from relay.tables.trade_sums import TRADE_COLUMNS
+    from relay.tables.rows.trade_sums import TRADE_COLUMNS
 
     ticker = query.ticker
     period = query.period_seconds
@@ -73,7 +73,7 @@ def _starts_ns(times: npt.NDArray[np.int64], period_seconds: int) -> npt.NDArray
 
 
 def _of_page(trades: pa.Table, period_seconds: int) -> pa.Table:
-    from relay.tables.trade_sums import run_starts, trade_sums
+    from relay.tables.rows.trade_sums import run_starts, trade_sums
 
     trades = trades.combine_chunks()
     return trade_sums(trades, run_starts(_starts_ns(trades["time_ns"].to_numpy(), period_seconds)))
@@ -83,7 +83,7 @@ def _bars(parts: pa.Table, query: HistoryQuery, covered: Sequence[Range], schema
     import pyarrow as pa
     import pyarrow.compute as pc
 
-    from relay.tables.trade_sums import joined_sums, run_starts, stored_bars
+    from relay.tables.rows.trade_sums import joined_sums, run_starts, stored_bars
 
     starts_ns = _starts_ns(parts["first_ns"].to_numpy(), query.period_seconds)
     firsts = run_starts(starts_ns)

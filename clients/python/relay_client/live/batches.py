@@ -20,7 +20,7 @@ from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS, from_scaled
 from relay.protocol.tick_batch import ROW, TAKER_BUY, TickRow
 from relay.protocol.v1 import market_pb2
 from relay_client.values.tick import Origin, Tick
-from relay_client.values.tick_runs import LiveRun, QuoteRun, RepairedRun, Run, TickRun
+from relay_client.values.tick_runs import LiveRun, PackedRows, QuoteRun, RepairedRun, TickRun
 
 __all__ = ["DECIMAL_COLUMNS", "SCALED_COLUMNS", "Batcher", "batches", "check_limits", "record_batch"]
 
@@ -85,7 +85,7 @@ class Batcher:
         if fresh and not self._items:
             self._due = time.monotonic() + self._max_seconds
         self._items += fresh
-        self._rows += sum(len(item) if isinstance(item, Run) else 1 for item in fresh)
+        self._rows += sum(len(item) if isinstance(item, PackedRows) else 1 for item in fresh)
         return self.room <= 0 or self.left_s == 0
 
     def flush(self) -> pa.RecordBatch | None:

@@ -27,7 +27,7 @@ from relay_client.values.feed_events import FeedEvent, FeedState, Gap, StateChan
 from relay_client.values.statistics import ExchangeStatistics
 from relay_client.values.symbols import Symbol
 from relay_client.values.tick import Tick
-from relay_client.values.tick_runs import Run
+from relay_client.values.tick_runs import PackedRows
 
 if TYPE_CHECKING:
     from relay_client.common.times import TimeLike
@@ -39,7 +39,7 @@ FeedItem = Tick | Bar | Book | Record | Gap | Symbol | ExchangeStatistics
 """Data of a subscription: what its topics carry. A :class:`Gap` is data on a topic ``|gap`` and an event elsewhere."""
 Item = TypeVar("Item", default=FeedItem)
 
-_DATA = (Tick, Run, Bar, Book, Record, Symbol, ExchangeStatistics)
+_DATA = (Tick, PackedRows, Bar, Book, Record, Symbol, ExchangeStatistics)
 
 
 class SubscriptionCore:

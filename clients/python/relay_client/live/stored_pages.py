@@ -14,7 +14,7 @@ from relay.protocol.kinds.registry import TICK
 from relay.protocol.kinds.storage import PROVENANCE
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import INT64_MAX
-from relay.tables.receipts import RECEIPT_COLUMNS
+from relay.tables.rows.receipts import RECEIPT_COLUMNS
 from relay_client.history.arrivals import ArrivalBuffer
 from relay_client.history.dated_rows import IS_ESTIMATED
 from relay_client.history.replay_reads import StoredTrack

@@ -15,9 +15,9 @@ from relay.protocol.kinds.storage import STORED_TIME
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.recordings import BARS
 from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN, format_ns
-from relay.tables.exchange_clock import ExchangeClock
 from relay.tables.port import StoredSeries
-from relay.tables.quote_joins import ProvedTime
+from relay.tables.read.exchange_clock import ExchangeClock
+from relay.tables.read.quote_joins import ProvedTime
 from relay_client.common.flow import run
 from relay_client.history.exchange_times import CLOCK_COLUMNS, exchange_clock, known_times, with_exchange_times
 from relay_client.history.inventory import read_inventory

@@ -14,10 +14,10 @@ from relay_client.values.tick import Origin, Tick
 if TYPE_CHECKING:
     from relay_accel import Batch
 
-__all__ = ["LiveRun", "QuoteRun", "RepairedRun", "Run", "TickRun"]
+__all__ = ["LiveRun", "PackedRows", "QuoteRun", "RepairedRun", "TickRun"]
 
 
-class Run:
+class PackedRows:
     """Messages that were checked and counted together."""
 
     __slots__ = ()
@@ -29,13 +29,13 @@ class Run:
         """Return them as objects."""
         raise NotImplementedError
 
-    def part(self, start: int, end: int) -> Run:
+    def part(self, start: int, end: int) -> PackedRows:
         """Return the messages from ``start`` up to ``end``."""
         raise NotImplementedError
 
 
 @dataclass(slots=True)
-class QuoteRun(Run):
+class QuoteRun(PackedRows):
     """Serialized quotes that a lane has accepted."""
 
     bodies: Batch
@@ -50,7 +50,7 @@ class QuoteRun(Run):
         return QuoteRun(self.bodies.part(start, end))
 
 
-class TickRun(Run):
+class TickRun(PackedRows):
     """A run of ticks."""
 
     __slots__ = ()

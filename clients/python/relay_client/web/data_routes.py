@@ -19,7 +19,7 @@ from relay_client.values.recording import RecordingHole, RecordingProblem
 from relay_client.web.problems import ApiError, parameter
 from relay_client.web.queries import KindSpan, SpanQuery
 from relay_client.web.rights import require
-from relay_client.web.stored_time import Cell, Span, State, cells_of, columns_of, day_ns, fitting, spans_of
+from relay_client.web.stored_time import Cell, State, StateRange, cells_of, columns_of, day_ns, fitting, spans_of
 
 __all__ = ["data_routes"]
 
@@ -279,7 +279,7 @@ async def _reported_holes(client: AsyncClient, caller: Caller) -> list[Recording
     return [hole for recording in recordings for hole in recording.holes]
 
 
-def _span_summary(span: Span) -> SpanSummary:
+def _span_summary(span: StateRange) -> SpanSummary:
     return SpanSummary(
         start=from_ns(span.within.start_ns),
         end=from_ns(span.within.end_ns),

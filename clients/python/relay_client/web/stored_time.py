@@ -15,7 +15,7 @@ from relay.tables.port import StoredSeries
 from relay_client.common.times import from_ns, parse_time_ns
 from relay_client.values.recording import RecordingHole
 
-__all__ = ["ALL", "Cell", "Span", "State", "cells_of", "columns_of", "day_ns", "fitting", "spans_of"]
+__all__ = ["ALL", "Cell", "State", "StateRange", "cells_of", "columns_of", "day_ns", "fitting", "spans_of"]
 
 State = Literal["stored", "provisional", "lost", "missing", "waiting", "fetching", "absent"]
 """``missing`` is a hole of which no recording reports; ``absent`` is time before the first or after the last row."""
@@ -29,7 +29,7 @@ _SLICES = 24
 
 
 @dataclass(frozen=True, slots=True)
-class Span:
+class StateRange:
     """Time in one state. ``hole`` is what a recording says about it."""
 
     within: Range
@@ -95,7 +95,7 @@ def columns_of(within: str, found: Sequence[StoredSeries], today: date) -> dict[
     return {start.isoformat()[:length]: Range(day_ns(start), day_ns(end)) for start, end in pairwise(starts)}
 
 
-def spans_of(series: StoredSeries, within: Range, holes: Iterable[RecordingHole]) -> list[Span]:
+def spans_of(series: StoredSeries, within: Range, holes: Iterable[RecordingHole]) -> list[StateRange]:
     """Return spans that fill a range. ``holes`` are those that recordings report, of any series."""
     name = (series.ticker, series.period_seconds or series.kind)
     own = [hole for hole in holes if (hole.ticker, hole.period_seconds or hole.kind) == name]
@@ -109,11 +109,11 @@ def spans_of(series: StoredSeries, within: Range, holes: Iterable[RecordingHole]
     ]
     sources = {source.name: _Layer(within, source.ranges) for source in series.sources}
     layers = [layer for layer, _, _ in states] + list(sources.values())
-    spans: list[Span] = []
+    spans: list[StateRange] = []
     for start_ns, end_ns in pairwise(sorted({edge for layer in layers for edge in layer.edges})):
         state, hole = next((state, hole) for layer, state, hole in states if start_ns in layer)
         names = tuple(name for name, layer in sources.items() if state in _PRESENT and start_ns in layer)
-        span = Span(Range(start_ns, end_ns), state, names, hole)
+        span = StateRange(Range(start_ns, end_ns), state, names, hole)
         if spans and _continues(spans[-1], span):
             last = spans.pop()
             span = replace(last, within=Range(last.within.start_ns, end_ns), sources=last.sources or names)
@@ -128,7 +128,7 @@ def cells_of(series: StoredSeries, columns: Sequence[Range], holes: Iterable[Rec
     return [_cell(spans, column, now_ns) for column in columns]
 
 
-def _cell(spans: Sequence[Span], column: Range, now_ns: int) -> Cell:
+def _cell(spans: Sequence[StateRange], column: Range, now_ns: int) -> Cell:
     length_ns = column.end_ns - column.start_ns
     stored_ns = 0
     slices: list[State] = ["absent"] * _SLICES
@@ -147,7 +147,7 @@ def _cell(spans: Sequence[Span], column: Range, now_ns: int) -> Cell:
     return Cell(stored_ns / max(1, min(length_ns, now_ns - column.start_ns)), worst, parts)
 
 
-def _continues(last: Span, span: Span) -> bool:
+def _continues(last: StateRange, span: StateRange) -> bool:
     if span.within.end_ns - span.within.start_ns < _MICROSECOND_NS:
         # Nothing proves the instant of an outer row, and a recording's holes are rounded to microseconds.
         is_rounding = span.state == "missing" and last.hole is not None

@@ -31,7 +31,7 @@ from relay.files.trade_values import cut_to_milliseconds
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.scaled import INT64_MAX, plain_text
 from relay.protocol.times import format_ns
-from relay.tables.decimal_columns import as_scaled
+from relay.tables.rows.decimal_columns import as_scaled
 
 __all__ = ["NumberedTradeFiles", "UnnumberedTradeFiles", "runs_in_file_order"]
 

@@ -18,8 +18,8 @@ from relay.eventlog import TICK_TOPIC
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1.market_pb2 import Tick
 from relay.supervisor.backup import back_up
+from relay.tables.backup.relocation import relocate_tables
 from relay.tables.reader import open_tables
-from relay.tables.relocation import relocate_tables
 from relay.tables.writer import open_writable_tables
 from spark_jobs.run import STREAMING_JOBS
 from tests.integration.spark_jobs.test_deletion import Server

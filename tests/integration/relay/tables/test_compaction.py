@@ -17,11 +17,11 @@ from relay.errors import RetryableError, SettingsError
 from relay.observability import Counters
 from relay.protocol.ranges import Range
 from relay.tables.catalog import open_catalog, open_table
-from relay.tables.compaction import CompactionRules, SmallFile, compact, groups_of
 from relay.tables.offsets import SourceOffsets
 from relay.tables.reader import open_tables
 from relay.tables.schema import OHLC_KEY, OHLC_TABLE, TICKS_TABLE
 from relay.tables.settings import TableSettings
+from relay.tables.upkeep.compaction import CompactionRules, SmallFile, compact, groups_of
 from relay.tables.writer import open_writable_tables
 from spark_jobs.maintenance.runner import MaintenanceRunner, MaintenanceWork
 from spark_jobs.maintenance.service import maintain_once

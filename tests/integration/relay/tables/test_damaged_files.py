@@ -20,18 +20,18 @@ from relay.protocol.kinds.registry import QUOTE, TICK
 from relay.protocol.ranges import Range, subtract
 from relay.supervisor.backup import back_up
 from relay.tables import set_aside as setting_aside
-from relay.tables.bulk import BulkWriter
+from relay.tables.backup.upload import upload_tables
 from relay.tables.catalog import existing_table, open_catalog
-from relay.tables.checked_reads import Protection, check_file
+from relay.tables.commits.manifests import FILE_SUMMARIES
 from relay.tables.errors import DamagedFileError
-from relay.tables.files import SyncedFileIO
-from relay.tables.manifests import FILE_SUMMARIES
 from relay.tables.port import FeedRange
 from relay.tables.reader import open_tables
-from relay.tables.row_groups import row_groups
-from relay.tables.set_aside import DamagedFiles
-from relay.tables.spans import span_row, spans_table
-from relay.tables.upload import upload_tables
+from relay.tables.rows.spans import span_row, spans_table
+from relay.tables.storage.checked_reads import Protection, check_file
+from relay.tables.storage.files import SyncedFileIO
+from relay.tables.storage.row_groups import row_groups
+from relay.tables.upkeep.set_aside import DamagedFiles
+from relay.tables.write.bulk import BulkWriter
 from relay.tables.writer import open_writable_tables
 from spark_jobs.deletion.cli import set_aside
 from spark_jobs.imports.cli import command as importing

@@ -10,10 +10,10 @@ import pytest
 
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.ranges import Range
-from relay.tables.bulk import BulkWriter
-from relay.tables.data_files import has_compact_name
 from relay.tables.maintenance import CompactionRules, TableMaintenance
 from relay.tables.reader import open_tables
+from relay.tables.storage.data_files import has_compact_name
+from relay.tables.write.bulk import BulkWriter
 from relay.tables.writer import open_writable_tables
 from tests.support.lake import DAY_NS, FIRST_DAY_NS, TICKS, add_ticks, bars, contents, lake_in, ticks
 from tests.support.quiet_market import TICKER, day_bytes, store_quiet_day

@@ -16,11 +16,11 @@ from pyiceberg.table import Table
 
 from relay.observability import Counters
 from relay.tables.catalog import open_catalog, open_table
-from relay.tables.files import plain_path
-from relay.tables.orphans import find_orphans
+from relay.tables.commits.transaction import LeanTransaction
 from relay.tables.schema import NAMESPACE, OHLC_KEY, OHLC_TABLE, TICKS_TABLE
 from relay.tables.settings import TableSettings
-from relay.tables.transaction import LeanTransaction
+from relay.tables.storage.files import plain_path
+from relay.tables.upkeep.orphans import find_orphans
 from relay.tables.writer import open_writable_tables
 from spark_jobs.maintenance.runner import MaintenanceRunner, MaintenanceWork
 from spark_jobs.maintenance.service import print_plan

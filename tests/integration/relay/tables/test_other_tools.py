@@ -11,8 +11,8 @@ import pytest
 from benchmarks.trades import START_NS, invented
 from relay.supervisor.java import find_java
 from relay.tables import TableSettings
-from relay.tables.bulk import BulkWriter
 from relay.tables.schema import TICKS_TABLE
+from relay.tables.write.bulk import BulkWriter
 from tests.support.lake import lake_in
 from tests.support.other_programs import installed
 from tests.support.research import made_up_book, store_books

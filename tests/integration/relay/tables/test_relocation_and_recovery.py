@@ -14,9 +14,9 @@ from sqlalchemy import event
 
 from relay.errors import StorageError
 from relay.supervisor.moved_tables import adopt_moved_tables
-from relay.tables import relocation
+from relay.tables.backup import relocation
 from relay.tables.catalog import DamagedTableError, open_catalog, open_table
-from relay.tables.orphans import find_orphans, remove_orphans
+from relay.tables.upkeep.orphans import find_orphans, remove_orphans
 from relay.tables.writer import IcebergTables, open_writable_tables
 from tests.support.lake import TICKS, add_ticks, bars, contents, files_on_disk, lake_in
 

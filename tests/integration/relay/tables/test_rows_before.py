@@ -10,9 +10,9 @@ from relay.protocol.kinds.registry import QUOTE
 from relay.protocol.kinds.storage import STORED_TIME, stored_numbers
 from relay.protocol.ranges import Range
 from relay.tables import TableSettings, data_files, rows_before
-from relay.tables.bulk import BulkWriter
-from relay.tables.quote_joins import QuoteLookup
+from relay.tables.read.quote_joins import QuoteLookup
 from relay.tables.schema import fitted
+from relay.tables.write.bulk import BulkWriter
 
 TICKER = "BTC/USDT.BINANCE"
 START_NS = 1_700_000_000 * 10**9

@@ -14,14 +14,14 @@ from pyiceberg.manifest import DataFile, DataFileContent, ManifestContent, Manif
 from pyiceberg.types import StringType
 
 from relay.errors import RetryableError
-from relay.tables import scan_cache
+from relay.tables.backup.relocation import relocate_tables
 from relay.tables.catalog import open_catalog
-from relay.tables.expiry import expire_snapshots
-from relay.tables.files import plain_path
-from relay.tables.recovery import local_tables, roll_back
-from relay.tables.relocation import relocate_tables
-from relay.tables.scan_cache import read_cached
-from relay.tables.scans import read_scan
+from relay.tables.commits import scan_cache
+from relay.tables.commits.scan_cache import read_cached
+from relay.tables.read.scans import read_scan
+from relay.tables.storage.files import plain_path
+from relay.tables.storage.recovery import local_tables, roll_back
+from relay.tables.upkeep.expiry import expire_snapshots
 from tests.support.lake import lake_in
 
 NAME = "market.numbers"

@@ -10,9 +10,9 @@ from relay.protocol.kinds.registry import QUOTE
 from relay.protocol.kinds.storage import STORED_TIME
 from relay.protocol.ranges import Range
 from relay.tables import TableSettings
-from relay.tables.bulk import BulkWriter
-from relay.tables.row_groups import RowGroup
 from relay.tables.schema import fitted
+from relay.tables.storage.row_groups import RowGroup
+from relay.tables.write.bulk import BulkWriter
 
 TICKERS = [f"C{number:03}/USDT.BINANCE" for number in range(120)]
 START_NS = 1_700_000_000 * 10**9

@@ -11,10 +11,10 @@ import pytest
 from relay.protocol.ranges import Range
 from relay.tables import TableSettings, internals
 from relay.tables.catalog import open_catalog, open_table
-from relay.tables.expiry import expire_snapshots
 from relay.tables.offsets import SourceOffsets
 from relay.tables.reader import open_tables
 from relay.tables.schema import OHLC_TABLE, QUARANTINE_COLUMNS, QUARANTINE_TABLE
+from relay.tables.upkeep.expiry import expire_snapshots
 from relay.tables.writer import IcebergTables, open_writable_tables
 from spark_jobs.history.decode import decode_records
 from spark_jobs.runtime.records import RECORD_COLUMNS

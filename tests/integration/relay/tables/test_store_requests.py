@@ -14,13 +14,13 @@ import pytest
 from relay.protocol.kinds.registry import QUOTE
 from relay.protocol.ranges import Range
 from relay.tables.catalog import existing_table, open_catalog
-from relay.tables.compaction import CompactionRules, compact
-from relay.tables.deleted import Deletion
-from relay.tables.deletion import TableDeleter
-from relay.tables.file_changes import FileChange
+from relay.tables.commits.file_changes import FileChange
+from relay.tables.commits.scan_cache import files_in
+from relay.tables.commits.transaction import commit
 from relay.tables.reader import open_tables
-from relay.tables.scan_cache import files_in
-from relay.tables.transaction import commit
+from relay.tables.rows.deleted import Deletion
+from relay.tables.upkeep.compaction import CompactionRules, compact
+from relay.tables.upkeep.deletion import TableDeleter
 from relay.tables.writer import open_writable_tables
 from spark_jobs.runtime.settings import JobSettings
 from tests.support.feed_rows import FEEDS, SECOND_NS, feed_rows, feed_spans, some_tickers

@@ -13,15 +13,15 @@ from relay.protocol.books.levels import PriceLevels
 from relay.protocol.evidence import joined, proved, runs_of, spans_of
 from relay.protocol.kinds.registry import GAP, TICK
 from relay.protocol.ranges import Range, intersect
-from relay.tables.bulk import BulkWriter
 from relay.tables.catalog import existing_table, open_catalog
-from relay.tables.deleted import Deletion
-from relay.tables.deletion import TableDeleter
-from relay.tables.files import SyncedFileIO
+from relay.tables.commits.scan_cache import head_manifests
 from relay.tables.port import FeedRange, SeriesRange
 from relay.tables.reader import open_tables
-from relay.tables.scan_cache import head_manifests
+from relay.tables.rows.deleted import Deletion
 from relay.tables.schema import COVERAGE_COLUMNS, TICKS_COLUMNS
+from relay.tables.storage.files import SyncedFileIO
+from relay.tables.upkeep.deletion import TableDeleter
+from relay.tables.write.bulk import BulkWriter
 from relay.tables.writer import open_writable_tables
 from spark_jobs.maintenance.runner import MaintenanceRunner, MaintenanceWork
 from spark_jobs.runtime.settings import JobSettings

@@ -17,10 +17,10 @@ from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2
 from relay.tables import TableSettings
 from relay.tables.catalog import open_catalog
-from relay.tables.files import plain_path
 from relay.tables.reader import LakeTables, open_tables
 from relay.tables.schema import NAMESPACE, SYMBOL_CHANGES_TABLE, SYMBOL_TABLE
-from relay.tables.versions import table_location
+from relay.tables.storage.files import plain_path
+from relay.tables.storage.versions import table_location
 from relay.tables.writer import IcebergTables, open_writable_tables
 from relay_client.values.symbols import states_of
 from spark_jobs.history.committer import Committed, HistoryCommitter

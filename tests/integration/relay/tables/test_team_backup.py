@@ -13,14 +13,14 @@ from relay.manager.engine.commands import SaveRealtime
 from relay.manager.engine.model import RealtimeJob
 from relay.manager.store_sqlite import SqliteJobStore
 from relay.supervisor.moved_tables import adopt_moved_tables
+from relay.tables.backup.rebuild import rebuild_catalog
+from relay.tables.backup.relocation import relocate_tables
 from relay.tables.catalog import open_catalog, open_table
 from relay.tables.errors import DamagedTableError
-from relay.tables.files import plain_path
 from relay.tables.reader import open_tables
-from relay.tables.rebuild import rebuild_catalog
-from relay.tables.recovery import catalog_rows, set_tables
-from relay.tables.relocation import relocate_tables
-from relay.tables.versions import stored_versions, table_location
+from relay.tables.storage.files import plain_path
+from relay.tables.storage.recovery import catalog_rows, set_tables
+from relay.tables.storage.versions import stored_versions, table_location
 from relay.tables.writer import open_writable_tables
 from spark_jobs.storage_commands import backup, rebuild, restore
 from tests.support.keys import Keys

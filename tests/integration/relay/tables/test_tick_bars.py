@@ -16,11 +16,11 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.ranges import Range
 from relay.tables import TableSettings
 from relay.tables.catalog import open_catalog
-from relay.tables.files import plain_path
 from relay.tables.offsets import HISTORY_JOB
 from relay.tables.reader import LakeTables, open_tables
 from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, OHLC_TABLE, TICK_BARS_TABLE
-from relay.tables.versions import table_location
+from relay.tables.storage.files import plain_path
+from relay.tables.storage.versions import table_location
 from relay.tables.writer import IcebergTables, open_writable_tables
 from spark_jobs.history.committer import HistoryCommitter
 from spark_jobs.history.contradictions import ContradictionLog

@@ -3,8 +3,8 @@
 import pytest
 
 from relay.protocol.times import format_ns
-from relay.tables.imported import ImportMark
-from relay.tables.simulated_rows import SimulatedRows
+from relay.tables.rows.imported import ImportMark
+from relay.tables.upkeep.simulated_rows import SimulatedRows
 from relay_client import when
 from tests.integration.relay_client.test_triggers import Desk
 from tests.support.client_world import BTC, minutes, ready_world

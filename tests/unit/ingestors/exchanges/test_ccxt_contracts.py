@@ -20,7 +20,7 @@ from relay.protocol.contracts import AmountUnit, matches_market
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import from_scaled
 from relay.protocol.v1 import market_pb2
-from relay.tables.markets import market_of_row, row_of_market
+from relay.tables.rows.markets import market_of_row, row_of_market
 from relay_client import Symbol
 
 pytest.importorskip("ccxt")

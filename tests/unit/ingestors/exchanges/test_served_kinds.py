@@ -17,7 +17,7 @@ from ingestors.exchanges.past.port import PastTask
 from relay.errors import PeerError
 from relay.protocol.ranges import Range
 from relay.protocol.tickers import parse_ticker
-from relay.tables.markets import market_of_row, row_of_market
+from relay.tables.rows.markets import market_of_row, row_of_market
 from relay_client import Symbol
 from tests.support.own_lists import answering, listed
 from tests.support.stand_in import in_loop

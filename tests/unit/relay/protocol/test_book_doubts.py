@@ -14,8 +14,8 @@ from relay.protocol.books.stored import missing_of
 from relay.protocol.evidence import runs_of
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.ranges import Range
-from relay.tables.doubts import Doubts
-from relay.tables.missing import Evidence, missing
+from relay.tables.read.doubts import Doubts
+from relay.tables.read.missing import Evidence, missing
 from tests.support.books import pager, table_of
 
 MS = 10**6

@@ -3,7 +3,7 @@
 import pytest
 
 from benchmarks.trades import START_NS, invented
-from relay.tables.deleted import DELETED_PREFIX, Deletion, admitted
+from relay.tables.rows.deleted import DELETED_PREFIX, Deletion, admitted
 from relay.tables.schema import TICKS_TABLE
 
 TICKER = "BTC/USDT.BINANCE"

@@ -7,15 +7,15 @@ import pytest
 
 from relay.protocol.evidence import Span, SpanSource
 from relay.protocol.ranges import Range, subtract, union
-from relay.tables.coverage import (
+from relay.tables.rows.coverage import (
     PREMATURE_FIELDS,
     coverage_by_series,
     premature_ranges,
     series_coverage,
 )
-from relay.tables.evidence_merges import merged_coverage, merged_spans
+from relay.tables.rows.evidence_merges import merged_coverage, merged_spans
+from relay.tables.rows.spans import span_row, spans_table
 from relay.tables.schema import COVERAGE_COLUMNS
-from relay.tables.spans import span_row, spans_table
 from tests.support.coverage_rows import MINUTE_NS, coverage_of_fetch
 
 BTC = "BTC/USDT.BINANCE"

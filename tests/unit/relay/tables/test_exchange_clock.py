@@ -5,7 +5,7 @@ import pyarrow as pa
 import pytest
 
 from relay.protocol.kinds.registry import BOOK, TICK
-from relay.tables.exchange_clock import UNKNOWN, ExchangeClock
+from relay.tables.read.exchange_clock import UNKNOWN, ExchangeClock
 
 MS = 10**6
 SECOND = 10**9

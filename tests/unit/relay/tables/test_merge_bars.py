@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from relay.protocol.ranges import Range
 from relay.tables.filters import bars_of_filter, union
-from relay.tables.merge import contradictions, latest_bars, series_spans
+from relay.tables.rows.merge import contradictions, latest_bars, series_spans
 from relay.tables.schema import OHLC_COLUMNS, OHLC_KEY
 
 BTC = "BTC/USDT.BINANCE"

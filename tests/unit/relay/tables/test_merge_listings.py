@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.protocol.v1 import market_pb2
-from relay.tables.listings import MergedListings, merge_listings
-from relay.tables.markets import row_of_market
+from relay.tables.rows.listings import MergedListings, merge_listings
+from relay.tables.rows.markets import row_of_market
 from relay.tables.schema import SYMBOL_COLUMNS
 
 EMPTY = SYMBOL_COLUMNS.empty_table()

@@ -9,7 +9,7 @@ import pytest
 from relay.protocol.evidence import Run, Span, joined, proved, runs_of
 from relay.protocol.kinds.registry import KINDS
 from relay.protocol.ranges import Range, subtract
-from relay.tables.rival_runs import without_rivals
+from relay.tables.write.rival_runs import without_rivals
 from relay.tables.writer import open_writable_tables
 from tests.support.feed_rows import feed_rows
 from tests.support.lake import lake_in

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from relay.protocol.evidence import Run, Span, runs_of, spans_of
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range
-from relay.tables.missing import Evidence, proved_time
+from relay.tables.read.missing import Evidence, proved_time
 from relay_client.engine.stored.completeness import KnownGap, MissingIds, fold_gaps, measure, past_of
 
 SPAN = Range(0, 1_000)

@@ -18,8 +18,8 @@ from relay.observability import Counters
 from relay.protocol.envelope import decode_record, encode_record
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2
-from relay.tables.merge import latest_tick_bars
 from relay.tables.offsets import SourceOffsets
+from relay.tables.rows.merge import latest_tick_bars
 from relay.tables.schema import GAPS_COLUMNS, TICK_BARS_COLUMNS
 from spark_jobs.bars.job import BarsJob
 from spark_jobs.history.tick_bars import tick_bars_of, tick_bars_table

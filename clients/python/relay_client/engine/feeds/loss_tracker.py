@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from relay.protocol.backoff import backoff_ns
-from relay.protocol.intervals import Span
+from relay.protocol.intervals import Interval
 from relay_client.engine.feeds.rules import FeedRules, RepairQuestion
 from relay_client.engine.feeds.sequences import SequenceLedger
 from relay_client.engine.feeds.trade_ids import TradeIds
@@ -54,7 +54,7 @@ class _Gap:
     last: int
     renewed_ns: int
     due_ns: int
-    ids: Span | None = None
+    ids: Interval | None = None
     is_probe: bool = False
     is_quiet: bool = False
     size: int = 0
@@ -117,7 +117,7 @@ class LossTracker:
         self._heartbeats_ns: deque[int] = deque([0], maxlen=_HEARTBEATS_KEPT)
         self._is_unanswered = False
         self.is_away = False
-        self.lost_ids: list[Span] = []
+        self.lost_ids: list[Interval] = []
 
     def __bool__(self) -> bool:
         return bool(self._gaps)
@@ -125,7 +125,7 @@ class LossTracker:
     def open_sequences(
         self,
         epoch: int,
-        span: Span,
+        span: Interval,
         *,
         between: tuple[int | None, int | None],
         now_ns: int,
@@ -355,7 +355,7 @@ class LossTracker:
             for span in spans:
                 self._ids.lost.add_span(*span)
 
-    def _report(self, gap: _Gap, count: int, sequences: Sequence[Span], reason: str) -> None:
+    def _report(self, gap: _Gap, count: int, sequences: Sequence[Interval], reason: str) -> None:
         if count <= 0 or gap.is_quiet:
             return
         self._counters.lost += count
@@ -364,7 +364,7 @@ class LossTracker:
         span = (sequences[0][0], sequences[-1][1]) if sequences else (0, 0)
         self._out.append(Loss(self._topic, count, gap.epoch, *span, *ids, reason))
 
-    def _named(self, gap: _Gap, count: int) -> list[Span]:
+    def _named(self, gap: _Gap, count: int) -> list[Interval]:
         """Return spans that hold every trade for which lost messages may stand."""
         named = [] if gap.ids is None else [gap.ids]
         if self._ids is None or not gap.epoch:
@@ -378,5 +378,5 @@ class LossTracker:
         return named
 
 
-def _size(spans: Sequence[Span]) -> int:
+def _size(spans: Sequence[Interval]) -> int:
     return sum(last - first + 1 for first, last in spans)

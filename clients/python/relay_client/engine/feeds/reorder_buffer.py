@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from relay.protocol.intervals import IntervalSet, Span
+from relay.protocol.intervals import Interval, IntervalSet
 from relay_client.engine.feeds.loss_tracker import FeedCounters
 from relay_client.engine.feeds.rules import FeedRules
 from relay_client.values.feed_events import Skipped
@@ -55,7 +55,7 @@ class StrictOrder:
             if len(self._buffered) > self._rules.order_max:
                 self._skip(now_ns, f"{self._rules.order_max} ticks were held")
 
-    def skip(self, spans: Sequence[Span], now_ns: int) -> None:
+    def skip(self, spans: Sequence[Interval], now_ns: int) -> None:
         """Skip ids that are already reported as lost."""
         for first, last in spans:
             self._never.add_span(first, last)

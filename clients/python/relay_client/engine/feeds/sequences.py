@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from enum import Enum
 
-from relay.protocol.intervals import IntervalSet, Span
+from relay.protocol.intervals import Interval, IntervalSet
 
 __all__ = ["Arrival", "SequenceLedger", "Stream"]
 
@@ -83,7 +83,7 @@ class SequenceLedger:
         stream = self._streams.get(epoch)
         return stream.missing.count(first, last) if stream is not None else 0
 
-    def give_up(self, epoch: int, first: int, last: int, *, is_reported: bool) -> list[Span]:
+    def give_up(self, epoch: int, first: int, last: int, *, is_reported: bool) -> list[Interval]:
         """Take what is missing of a span for lost, and return it."""
         stream = self._streams.get(epoch)
         if stream is None:

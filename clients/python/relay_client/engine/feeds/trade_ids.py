@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from relay.protocol.intervals import IntervalSet, Span
+from relay.protocol.intervals import Interval, IntervalSet
 
 __all__ = ["TradeIds", "number_of"]
 
@@ -84,11 +84,11 @@ class TradeIds:
         seen = self._seen.present(0, until)
         return seen[-1][1] if seen else None
 
-    def wanted(self, first: int, last: int) -> list[Span]:
+    def wanted(self, first: int, last: int) -> list[Interval]:
         """Return the numbers from first to last that are neither seen nor declared missing."""
         return [span for low, high in self._seen.absent(first, last) for span in self.declared.absent(low, high)]
 
-    def unseen_backfill(self) -> list[Span]:
+    def unseen_backfill(self) -> list[Interval]:
         """Return the awaited numbers that have not come."""
         return [span for low, high in self.awaited.spans for span in self._seen.absent(low, high)]
 

@@ -1,0 +1,1 @@
+"""Copies of the tables, and tables that have moved or lost their catalog."""

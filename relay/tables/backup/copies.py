@@ -1,0 +1,269 @@
+"""Copies tables into a folder as they are at one moment, while jobs and maintenance go on.
+
+A table's files never change, and their names are never used again. So a file that the target has is not copied twice,
+and damage to the original cannot reach it. A new data file is checked before it gets its name.
+"""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any, TypeVar
+
+from pyarrow.fs import FileSelector
+from pyiceberg.catalog.sql import IcebergTables as CatalogRow
+from pyiceberg.io import load_file_io
+from pyiceberg.table.metadata import TableMetadataUtil
+
+from relay.errors import RetryableError, SettingsError, StorageError
+from relay.tables.catalog import check_catalog_name, open_sql_catalog, storage_errors
+from relay.tables.errors import SET_ASIDE_ADVICE, DamagedFileError
+from relay.tables.read.damage import set_aside_folder
+from relay.tables.schema import NAMESPACE, OHLC_TABLE
+from relay.tables.settings import TableSettings, folder_tables
+from relay.tables.storage.checked_reads import check_file, unchecked
+from relay.tables.storage.files import SyncedFileIO, file_system, is_local, plain_path, sync_path
+from relay.tables.storage.recovery import catalog_rows, files_of, set_tables
+
+__all__ = ["FILES_AT_ONCE", "TableCopy", "current_only", "folder_heads"]
+
+FILES_AT_ONCE = 8
+_TRIES = 10
+_CATALOG = "catalog.db"
+_BLOCK_BYTES = 8 * 2**20
+_T = TypeVar("_T")
+
+
+@dataclass(frozen=True, slots=True)
+class _Head:
+    """A table's current version: its row in the catalog, and its metadata file."""
+
+    row: CatalogRow
+    location: str
+    metadata: dict[str, Any]
+
+    @property
+    def folder(self) -> str:
+        return self.location.rsplit("/", 2)[0]
+
+
+class TableCopy:
+    """Copies an SQL catalog and its warehouse to ``catalog.db`` and ``warehouse``: of each table the current snapshot.
+
+    The copy names the original's paths until :func:`~relay.tables.backup.relocation.relocate_tables` has run on it.
+    """
+
+    def __init__(self, source: TableSettings, target: Path) -> None:
+        self._source = source
+        self._io = load_file_io(dict(source.properties), source.warehouse)
+        self._target = target
+        self._draft = target / f"{_CATALOG}.part"
+        self._added: list[Path] = []
+        self._added_sizes: list[int] = []
+        self._originals: dict[Path, str] = {}
+
+    def tables_id(self) -> str:
+        """Return the id of the original tables, which copies and moves preserve.
+
+        Raises:
+            SettingsError: the catalog has no tables.
+        """
+        for head in self._retried(self._heads):
+            if (head.row.table_namespace, head.row.table_name) == (NAMESPACE, OHLC_TABLE):
+                return str(head.metadata["table-uuid"])
+        raise SettingsError(
+            f"expected tables in the catalog of {self._source.warehouse}, but it has no tables; check catalog_uri"
+        )
+
+    def make(self) -> int:
+        """Copy what the target lacks, then replace its catalog; return the bytes that were copied.
+
+        Raises:
+            RetryableError: files kept disappearing, or the catalog does not answer.
+            StorageError: a file of the original is damaged.
+            OSError: the disk or the object store. After any failure the target is as it was.
+        """
+        self._target.mkdir(parents=True, exist_ok=True)
+        try:
+            named = self._retried(self._copy_one_moment)
+            named |= self._keep_set_aside(named)
+            folders = {folder for file in named for folder in file.parents if folder.is_relative_to(self._target)}
+            for path in (self._draft, *folders):
+                sync_path(path)
+        except BaseException:
+            for path in (self._draft, *self._added):
+                path.unlink(missing_ok=True)
+            raise
+        self._draft.replace(self._target / _CATALOG)
+        sync_path(self._target)
+        self._remove_others({*named, *folders, self._target / _CATALOG})
+        return sum(self._added_sizes) + (self._target / _CATALOG).stat().st_size
+
+    def _retried(self, read: Callable[[], _T]) -> _T:
+        """Retry a read if a file disappears. Each try has less to copy, so it soon outruns maintenance."""
+        for _ in range(_TRIES):
+            try:
+                return read()
+            except FileNotFoundError as error:
+                missing = error.filename or error
+            except DamagedFileError as error:
+                raise StorageError(f"nothing was backed up: {error}") from error
+            except ValueError as error:
+                raise StorageError(f"a table in {self._source.warehouse} is damaged: {error}") from error
+        advice = f"if it is lost, {SET_ASIDE_ADVICE}" if str(missing).endswith(".parquet") else "see `relay status`"
+        raise RetryableError(f"the tables name a file that is not there: {missing}; try again, or {advice}")
+
+    def _heads(self) -> list[_Head]:
+        """Read all tables' heads at one moment. Evidence is committed after its rows, so it is never ahead of them."""
+        with open_sql_catalog(self._source, what="back up") as catalog, storage_errors("reading the catalog"):
+            check_catalog_name(catalog)
+            rows = catalog_rows(catalog)
+        # All are read at once, because a busy table keeps its metadata files for half a minute only.
+        with ThreadPoolExecutor(FILES_AT_ONCE) as pool:
+            return list(pool.map(self._head, rows))
+
+    def _head(self, row: CatalogRow) -> _Head:
+        location = str(row.metadata_location)
+        if is_local(self._source.warehouse):
+            location = str(_in_warehouse(Path(plain_path(self._source.warehouse)), location))
+        with self._io.new_input(location).open() as file:
+            return _Head(row, location, current_only(file.read()))
+
+    def _copy_one_moment(self) -> set[Path]:
+        heads = self._heads()
+        # Manifests come first: they expire sooner than data files.
+        named: set[Path] = set()
+        data_files = [file for head in heads for file in self._copy_metadata(head, named)]
+        with ThreadPoolExecutor(FILES_AT_ONCE) as pool:
+            named.update(pool.map(lambda file: self._copy(*file), data_files))
+        self._write_catalog(heads)
+        return named
+
+    def _copy_metadata(self, head: _Head, named: set[Path]) -> list[tuple[str, Path, int]]:
+        """Add the copied files to ``named``; return location, place in the target and size of each data file."""
+        path = _in_warehouse(self._target / "warehouse", head.location)
+        folder = path.parents[1]
+        self._originals[folder] = head.folder
+        text = json.dumps(head.metadata).encode()
+        named.add(self._add(path, len(text), partial(Path.write_bytes, data=text)))
+        data_files = []
+        for file, size in files_of(TableMetadataUtil.parse_obj(head.metadata), newest_only=False, folder=folder):
+            location = f"{head.folder}/{file.relative_to(folder)}"
+            if size is None:
+                named.add(self._copy(location, file, len(self._io.new_input(location))))
+            else:
+                data_files.append((location, file, size))
+        return data_files
+
+    def _copy(self, location: str, path: Path, size: int) -> Path:
+        if is_local(location):
+            # Costs no request, so damage is noticed also where the target has the file already.
+            _check_size(location, size, Path(location).stat().st_size)
+        return self._add(path, size, partial(self._write_copy, location, size))
+
+    def _write_copy(self, location: str, size: int, path: Path) -> None:
+        if is_local(location):
+            shutil.copyfile(Path(location), path)
+        else:
+            self._download(location, size, path)
+        if location.endswith(".parquet"):
+            try:
+                check_file(SyncedFileIO().new_input(str(path)))
+            except DamagedFileError as error:
+                raise DamagedFileError(location, error.problem) from error
+
+    def _keep_set_aside(self, named: set[Path]) -> set[Path]:
+        """Keep the copies of the files that the original has set aside, which may be the only sound ones."""
+        kept = set()
+        for folder, original in self._originals.items():
+            aside = Path(set_aside_folder(str(folder)))
+            copies = [*aside.glob("*.parquet"), *(one for one in folder.glob("data/**/*.parquet") if one not in named)]
+            names = self._names_in(set_aside_folder(original)) if copies else set()
+            for copy in copies:
+                target = aside / copy.name
+                if copy.name in names:
+                    # The earlier catalog names the file until it is replaced.
+                    kept.add(self._add(target, copy.stat().st_size, partial(shutil.copyfile, copy)))
+        return kept
+
+    def _names_in(self, location: str) -> set[str]:
+        files, folder = file_system(location, self._source.properties)
+        return {one.base_name for one in files.get_file_info(FileSelector(folder, allow_not_found=True))}
+
+    def _download(self, location: str, size: int, path: Path) -> None:
+        with unchecked(self._io.new_input(location)).open(seekable=False) as source, path.open("wb") as output:
+            while block := source.read(_BLOCK_BYTES):
+                output.write(block)
+        _check_size(location, size, path.stat().st_size)
+
+    def _add(self, path: Path, size: int, write: Callable[[Path], object]) -> Path:
+        """Copy a file unless the target has it complete, sync it, and return its path."""
+        with suppress(FileNotFoundError):
+            if path.stat().st_size == size:
+                return path
+        part = path.with_name(f"{path.name}.part")
+        self._added.append(part)
+        path.parent.mkdir(parents=True, exist_ok=True)
+        write(part)
+        sync_path(part)
+        if not path.exists():
+            self._added.append(path)
+        part.replace(path)
+        self._added_sizes.append(size)
+        return path
+
+    def _write_catalog(self, heads: list[_Head]) -> None:
+        for path in self._target.glob(f"{self._draft.name}*"):
+            path.unlink()
+        draft = TableSettings(f"sqlite:///{self._draft}", folder_tables(self._target).warehouse)
+        with open_sql_catalog(draft, what="back up to") as catalog:
+            for namespace in {head.row.table_namespace for head in heads}:
+                rows = [head.row for head in heads if head.row.table_namespace == namespace]
+                set_tables(catalog, namespace, {row.table_name: str(row.metadata_location) for row in rows})
+
+    def _remove_others(self, kept: set[Path]) -> None:
+        for path in sorted(self._target.rglob("*"), reverse=True):
+            if path in kept:
+                continue
+            if path.is_dir():
+                path.rmdir()
+            else:
+                path.unlink()
+
+
+def folder_heads(lake: Path) -> list[Path]:
+    """Return the metadata file of each of our tables in a folder with ``catalog.db``."""
+    with open_sql_catalog(folder_tables(lake), what="read") as catalog:
+        rows = [row for row in catalog_rows(catalog) if row.table_namespace == NAMESPACE]
+    return [_in_warehouse(lake / "warehouse", str(row.metadata_location)) for row in rows]
+
+
+def current_only(text: bytes) -> dict[str, Any]:
+    """Return a table's metadata without its earlier snapshots and versions."""
+    metadata: dict[str, Any] = json.loads(text)
+    current = metadata.get("current-snapshot-id")
+    return metadata | {
+        "snapshots": [one for one in metadata.get("snapshots", ()) if one["snapshot-id"] == current],
+        "refs": {name: one for name, one in metadata.get("refs", {}).items() if name == "main"},
+        "snapshot-log": [],
+        "metadata-log": [],
+    }
+
+
+def _in_warehouse(warehouse: Path, location: str) -> Path:
+    """Return a metadata file's place in a folder. In one that is a copy, the catalog names the original's."""
+    path = Path(plain_path(location))
+    return path if path.is_relative_to(warehouse) else warehouse.joinpath(*path.parts[-4:])  # namespace/table/…
+
+
+def _check_size(location: str, expected: int, found: int) -> None:
+    if found != expected and location.endswith(".parquet"):
+        raise DamagedFileError(location, f"expected {expected:,} bytes, found {found:,}")
+    if found != expected:
+        raise ValueError(f"expected {expected:,} bytes in {location}, found {found:,}")

@@ -1,0 +1,137 @@
+"""Rebuilds a lost or outdated SQL catalog from the warehouse, which has every table's newest metadata."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from pyiceberg.catalog.sql import IcebergTables as CatalogRow
+from pyiceberg.catalog.sql import SqlCatalog
+from pyiceberg.exceptions import NamespaceAlreadyExistsError
+from pyiceberg.io import FileIO, load_file_io
+from pyiceberg.serializers import FromInputFile
+from pyiceberg.table.snapshots import Snapshot
+
+from relay.errors import SettingsError, StorageError
+from relay.tables.catalog import check_catalog_name, open_sql_catalog, storage_errors
+from relay.tables.schema import NAMESPACE
+from relay.tables.settings import TableSettings, catalog_timeout_s
+from relay.tables.storage.files import is_local, plain_path
+from relay.tables.storage.recovery import DAMAGE, add_table, catalog_rows, files_of, is_whole_avro, point_to
+from relay.tables.storage.versions import Version, stored_files, stored_tables, stored_versions, table_location
+
+__all__ = ["Repair", "rebuild_catalog"]
+
+
+@dataclass(frozen=True, slots=True)
+class Repair:
+    """A table whose entry in the catalog was missing or outdated."""
+
+    table: str
+    was: str | None
+    """The metadata file that the catalog named."""
+    version: Version
+    rival: Version | None
+    """Another complete version with that number. Only the lost catalog knew which of the two commits had won."""
+
+
+def rebuild_catalog(
+    settings: TableSettings, *, dry_run: bool = False, wait: Callable[[float], None] = time.sleep
+) -> list[Repair]:
+    """Point the catalog at the newest whole version of each table. Writers may be running.
+
+    Raises:
+        SettingsError: the catalog is no SQL catalog, or the warehouse holds no table.
+        StorageError: no version of a table is whole. Nothing is changed then.
+        RetryableError: the catalog or the warehouse does not answer.
+    """
+    with open_sql_catalog(settings, what="rebuild") as catalog, storage_errors("rebuilding the catalog"):
+        check_catalog_name(catalog)
+        names = stored_tables(settings.warehouse, settings.properties)
+        if not names:
+            raise SettingsError(f"expected tables in {settings.warehouse}, found none; check the setting warehouse")
+        rows = {row.table_name: row for row in catalog_rows(catalog) if row.table_namespace == NAMESPACE}
+        repairs = [repair for name in names if (repair := _needed(settings, name, rows.get(name)))]
+        if dry_run:
+            return repairs
+        if any(repair.was for repair in repairs):
+            # A commit writes its file before it moves the catalog's entry. One that is under way must get there
+            # first: it would take our move for a lost race, and store its rows again.
+            wait(catalog_timeout_s(settings.properties))
+        with suppress(NamespaceAlreadyExistsError):
+            catalog.create_namespace(NAMESPACE)
+        return [repair for repair in repairs if _apply(catalog, repair, rows.get(repair.table))]
+
+
+def _needed(settings: TableSettings, name: str, row: CatalogRow | None) -> Repair | None:
+    location = table_location(settings.warehouse, name)
+    named = row.metadata_location if row else None
+    versions = stored_versions(location, settings.properties)
+    if not versions:
+        return None
+    # The catalog knows which of two commits with one number has won.
+    versions.sort(key=lambda one: (-one.number, not _is_same(one.location, named)))
+    if _is_same(versions[0].location, named):
+        return None
+    io = load_file_io(dict(settings.properties), location)
+    sizes = stored_files(location, settings.properties)
+    for index, version in enumerate(versions):
+        if _is_same(version.location, named):
+            return None
+        if _is_whole(io, version, sizes):
+            rivals = [one for one in versions[index + 1 :] if one.number == version.number]
+            return Repair(name, named, version, next((one for one in rivals if _is_whole(io, one, sizes)), None))
+    raise StorageError(
+        f"expected a version of table {name} with all its files in {location}, but each of the {len(versions)} there "
+        "lacks some; if the platform is running, try again, and otherwise restore a backup"
+    )
+
+
+def _is_same(location: str, named: str | None) -> bool:
+    """Compare two locations by their random file names, because in a moved folder the catalog has the old path."""
+    return named is not None and _file_name(location) == _file_name(named)
+
+
+def _file_name(location: str) -> str:
+    return location.rpartition("/")[2]
+
+
+def _is_whole(io: FileIO, version: Version, sizes: dict[str, int]) -> bool:
+    try:
+        metadata = FromInputFile.table_metadata(io.new_input(version.location))
+        if is_local(version.location):
+            folder = Path(plain_path(version.location)).parents[1]
+            files = files_of(metadata, newest_only=False, folder=folder)
+            return all(size in (None, sizes.get(str(file))) for file, size in files)
+        return _has_its_objects(io, metadata.current_snapshot(), sizes)
+    except DAMAGE:
+        return False
+
+
+def _has_its_objects(io: FileIO, snapshot: Snapshot | None, sizes: dict[str, int]) -> bool:
+    if snapshot is None:
+        return True
+    with io.new_input(snapshot.manifest_list).open() as manifest_list:
+        if not is_whole_avro(manifest_list.read()):
+            return False
+    for manifest in snapshot.manifests(io):
+        if sizes.get(plain_path(manifest.manifest_path)) != manifest.manifest_length:
+            return False
+        files = [entry.data_file for entry in manifest.fetch_manifest_entry(io)]
+        if any(sizes.get(plain_path(file.file_path)) != file.file_size_in_bytes for file in files):
+            return False
+    return True
+
+
+def _apply(catalog: SqlCatalog, repair: Repair, row: CatalogRow | None) -> bool:
+    """Point the catalog at a repair's version. Return False if a writer has moved the table's entry meanwhile."""
+    found = repair.version.location
+    metadata = FromInputFile.table_metadata(load_file_io(catalog.properties, found).new_input(found))
+    # Where the table says that it is. If its folder was moved, `relay up` notices that, and relocates it.
+    location = f"{metadata.location}/metadata/{_file_name(found)}"
+    if row is not None:
+        return point_to(catalog, row, location)
+    return add_table(catalog, NAMESPACE, repair.table, location)

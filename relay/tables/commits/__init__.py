@@ -1,0 +1,1 @@
+"""Iceberg's manifests and snapshots: how a change becomes a commit."""

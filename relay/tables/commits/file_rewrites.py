@@ -1,0 +1,77 @@
+"""Writes data files again without some of their rows. The commit is the caller's."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+import pyarrow as pa
+from pyiceberg.expressions import AlwaysTrue, BooleanExpression
+from pyiceberg.expressions.visitors import bind
+from pyiceberg.io.pyarrow import ArrowScan, expression_to_pyarrow
+from pyiceberg.manifest import DataFile
+from pyiceberg.schema import Schema
+from pyiceberg.table import FileScanTask, Table
+
+from relay.tables.commits.scan_cache import plan_files
+from relay.tables.internals import all_rows_match
+from relay.tables.schema import TABLE_COLUMNS, fitted
+from relay.tables.storage.checked_reads import forget_checks
+from relay.tables.storage.data_files import write_files
+from relay.tables.storage.files import plain_path
+from relay.tables.storage.parallel import in_parallel, prefetch
+
+__all__ = ["file_rows", "rewritten", "scanned", "without"]
+
+_ROWS_AT_ONCE = 1_000_000
+
+
+def file_rows(table: Table, tasks: Sequence[FileScanTask], names: Sequence[str] = ()) -> pa.Table:
+    """Return all rows of some files, in our columns of the table or in those named."""
+    columns = TABLE_COLUMNS[table.name()[-1]]
+    if names:
+        columns = pa.schema(map(columns.field, names))
+    schema = table.schema()
+    present = schema.select(*(field.name for field in schema.fields if field.name in columns.names))
+
+    return fitted(scanned(table, tasks, present), columns)
+
+
+def scanned(table: Table, tasks: Sequence[FileScanTask], schema: Schema) -> pa.Table:
+    """Return all rows of some files, each of which is checked now."""
+    forget_checks(plain_path(task.file.file_path) for task in tasks)
+    prefetch(table.io, [task.file.file_path for task in tasks])
+    return ArrowScan(table.metadata, table.io, schema, AlwaysTrue()).to_table(tasks)
+
+
+def rewritten(
+    table: Table,
+    tasks: Sequence[FileScanTask],
+    keep: Callable[[pa.Table], pa.Table],
+    is_gone: Callable[[DataFile], bool],
+) -> tuple[list[DataFile], list[DataFile]]:
+    """Return the files that ``keep`` changes, and those that replace them. One that ``is_gone`` is dropped unread."""
+
+    def rewrite(task: FileScanTask) -> list[DataFile] | None:
+        if is_gone(task.file):
+            return []
+        rows = file_rows(table, [task])
+        kept = keep(rows)
+        if kept.equals(rows):
+            return None
+        return write_files(table.metadata, kept, table.io, sources=[task.file], may_share=True)
+
+    if sum(task.file.record_count for task in tasks) <= _ROWS_AT_ONCE:
+        results = in_parallel(rewrite, tasks, location=table.location())
+    else:
+        results = [rewrite(task) for task in tasks]
+    old = [task.file for task, files in zip(tasks, results, strict=True) if files is not None]
+    return old, [file for files in results for file in files or ()]
+
+
+def without(table: Table, matching: BooleanExpression) -> tuple[list[DataFile], list[DataFile]]:
+    """Return what :func:`rewritten` does, for the rows that match a filter."""
+    schema = table.schema()
+    found = expression_to_pyarrow(bind(schema, matching, case_sensitive=True), schema)
+    stays = ~found | found.is_null()
+    tasks = plan_files(table.scan(matching))
+    return rewritten(table, tasks, lambda rows: rows.filter(stays), all_rows_match(schema, matching))

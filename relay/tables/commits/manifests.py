@@ -1,0 +1,214 @@
+"""Writes manifests, each for a window of days and with the summaries of its files, and reads those summaries.
+
+Iceberg leaves the Avro header of a manifest open to further keys, which other engines ignore. A manifest that another
+engine or an older version wrote has none; its files are then read, until maintenance has written it again.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import threading
+import uuid
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from cachetools import LRUCache, cached
+from pyiceberg.avro.decoder import new_decoder
+from pyiceberg.avro.file import META_SCHEMA, AvroFileHeader
+from pyiceberg.avro.resolver import construct_reader
+from pyiceberg.io import FileIO
+from pyiceberg.manifest import DataFile, ManifestEntry, ManifestEntryStatus, ManifestFile
+from pyiceberg.partitioning import PartitionSpec
+from pyiceberg.table import Table
+from pyiceberg.transforms import DayTransform, MonthTransform
+
+from relay.protocol.ranges import Range
+from relay.tables.commits.scan_cache import whole_avro
+from relay.tables.internals import HeaderManifestWriter
+from relay.tables.rows.summaries import (
+    SUMMARY_COLUMNS,
+    FileDoubts,
+    is_too_scattered,
+    rebuilt_kind,
+    source_columns,
+    totals_of,
+)
+
+__all__ = [
+    "FILE_SUMMARIES",
+    "Calendar",
+    "doubts_in",
+    "file_name",
+    "live_count",
+    "name_of_path",
+    "named",
+    "summaries_in",
+    "totals_in",
+    "write_manifest",
+]
+
+FILE_SUMMARIES = SUMMARY_COLUMNS.append(pa.field("file", pa.string()))
+"""The summaries of several files. A file that is too scattered for one has a single row, with a null ticker."""
+_FILES_KEY = "market-relay.summaries"
+_TOTALS_KEY = "market-relay.totals"
+"""Only in a manifest whose files all have a summary."""
+_DOUBTS_KEY = "market-relay.doubts"
+"""JSON by file and ticker, with null for an unchecked file. One that is not named is checked, and has no doubt."""
+_DOUBTS_MAX = 100_000
+_WINDOW_DAYS = 16
+_TOTALS_BYTES_MAX = 16 << 20
+_COMPRESSED = pa.ipc.IpcWriteOptions(compression="zstd", use_threads=False)
+
+
+class Calendar(NamedTuple):
+    """How a partitioning divides time. The files of a manifest lie in one window, so old manifests stay untouched.
+
+    Attributes:
+        place: of the day or month among the partition's values; None if it has neither.
+        width: of a window, in those days or months.
+    """
+
+    place: int | None = None
+    width: int = 1
+    transform: DayTransform[int] | MonthTransform[int] | None = None
+
+    @classmethod
+    def of(cls, spec: PartitionSpec) -> Calendar:
+        for place, field in enumerate(spec.fields):
+            if isinstance(field.transform, DayTransform):
+                return cls(place, _WINDOW_DAYS, field.transform)
+            if isinstance(field.transform, MonthTransform):
+                return cls(place, 1, field.transform)
+        return cls()
+
+    def unit_of(self, file: DataFile) -> int:
+        """Return a file's day or month since the epoch."""
+        return 0 if self.place is None else file.partition[self.place] or 0
+
+    def units_of(self, manifest: ManifestFile) -> range:
+        """Return the days or months from a manifest's first to its last."""
+        if self.place is None:
+            return range(1)
+        bounds = manifest.partitions[self.place] if manifest.partitions else None
+        if bounds is None or bounds.lower_bound is None or bounds.upper_bound is None:
+            return range(-(2**31), 2**31)
+        first = int.from_bytes(bounds.lower_bound, "little", signed=True)
+        return range(first, int.from_bytes(bounds.upper_bound, "little", signed=True) + 1)
+
+    def window_of(self, manifest: ManifestFile) -> int | None:
+        """Return a manifest's window; None if it reaches across several."""
+        units = self.units_of(manifest)
+        window = units[0] // self.width
+        return window if window == units[-1] // self.width else None
+
+    def end_ns(self, window: int) -> int:
+        """Return when a window ends."""
+        units = (window + 1) * self.width
+        if isinstance(self.transform, MonthTransform):
+            units = int(np.datetime64(units, "M").astype("datetime64[D]").astype(np.int64))
+        return units * 86_400 * 10**9
+
+
+def live_count(manifest: ManifestFile) -> int:
+    """Return how many files of the table a manifest lists."""
+    return (manifest.added_files_count or 0) + (manifest.existing_files_count or 0)
+
+
+def file_name(file: DataFile) -> str:
+    """Return what identifies a file within its table, wherever the table lies."""
+    return name_of_path(file.file_path)
+
+
+def name_of_path(path: str) -> str:
+    """Return the :func:`file_name` of a location."""
+    return "/".join(path.rsplit("/", 3)[1:])
+
+
+def named(summary: pa.Table, file: DataFile) -> pa.Table:
+    """Return a file's summary in the columns of :data:`FILE_SUMMARIES`."""
+    if is_too_scattered(summary):
+        return pa.Table.from_pylist([{"file": file_name(file)}], FILE_SUMMARIES)
+    return summary.append_column("file", pa.repeat(file_name(file), len(summary)))
+
+
+def write_manifest(
+    table: Table,
+    snapshot_id: int,
+    entries: Sequence[ManifestEntry],
+    summaries: pa.Table,
+    doubts: Mapping[str, FileDoubts | None],
+) -> ManifestFile:
+    """Write entries of one partitioning, with the :data:`FILE_SUMMARIES` and the doubts of their live files."""
+    location = table.location_provider().new_metadata_location(f"{uuid.uuid4()}-m0.avro")
+    spec_id = entries[0].data_file.spec_id
+    writer = HeaderManifestWriter(table.metadata, spec_id, table.io.new_output(location), snapshot_id)
+    if source_columns(table.schema().column_names):
+        names = {file_name(entry.data_file) for entry in entries if entry.status != ManifestEntryStatus.DELETED}
+        own = summaries.filter(pc.is_in(summaries["file"], pa.array(names, pa.string())))
+        header = {_FILES_KEY: _text_of(own)}
+        if not own["ticker"].null_count and len(pc.unique(own["file"])) == len(names):
+            header[_TOTALS_KEY] = _text_of(totals_of(own))
+        if rebuilt_kind(table.schema().column_names):
+            noted = {name: doubts.get(name) for name in sorted(names) if doubts.get(name) != {}}
+            header[_DOUBTS_KEY] = json.dumps(noted, default=lambda one: (one.start_ns, one.end_ns))
+        writer.header = header
+    with writer:
+        for entry in entries:
+            writer.add_entry(entry)
+    return writer.to_manifest_file()
+
+
+def summaries_in(manifest: ManifestFile, io: FileIO) -> pa.Table:
+    """Return the :data:`FILE_SUMMARIES` of a manifest. They may lack some of its files, or all."""
+    text = _header(manifest, io).get(_FILES_KEY)
+    return FILE_SUMMARIES.empty_table() if text is None else _table_of(text)
+
+
+@cached(
+    LRUCache(_TOTALS_BYTES_MAX, lambda totals: 4_096 + (0 if totals is None else totals.nbytes)),
+    key=lambda manifest, _: manifest.manifest_path,
+    lock=threading.Lock(),
+)
+def totals_in(manifest: ManifestFile, io: FileIO) -> pa.Table | None:
+    """Return the totals of all files of a manifest; None if one of them has no summary."""
+    text = _header(manifest, io).get(_TOTALS_KEY)
+    return None if text is None else _table_of(text)
+
+
+def _size_of(note: Mapping[str, FileDoubts | None] | None) -> int:
+    files = (note or {}).values()
+    return 10 + len(files) + sum(len(doubts) for of_file in files if of_file for doubts in of_file.values())
+
+
+@cached(LRUCache(_DOUBTS_MAX, _size_of), key=lambda manifest, _: manifest.manifest_path, lock=threading.Lock())
+def doubts_in(manifest: ManifestFile, io: FileIO) -> Mapping[str, FileDoubts | None] | None:
+    """Return by file name the doubts of those that have any, and None for the unchecked; None if all are unchecked."""
+    text = _header(manifest, io).get(_DOUBTS_KEY)
+    if text is None:
+        return None
+    return {
+        name: of_file and {ticker: [Range(*one) for one in doubts] for ticker, doubts in of_file.items()}
+        for name, of_file in json.loads(text).items()
+    }
+
+
+def _header(manifest: ManifestFile, io: FileIO) -> dict[str, str]:
+    data = whole_avro(io, manifest.manifest_path, size_min=manifest.manifest_length)
+    header: AvroFileHeader = construct_reader(META_SCHEMA, {-1: AvroFileHeader}).read(new_decoder(data))
+    return header.meta
+
+
+def _text_of(rows: pa.Table) -> str:
+    """Encode a table as base64, because PyIceberg decodes header values as text."""
+    sink = pa.BufferOutputStream()
+    with pa.ipc.new_stream(sink, rows.schema, options=_COMPRESSED) as stream:
+        stream.write_table(rows.combine_chunks())
+    return base64.b64encode(sink.getvalue()).decode()
+
+
+def _table_of(text: str) -> pa.Table:
+    return pa.ipc.open_stream(base64.b64decode(text), options=pa.ipc.IpcReadOptions(use_threads=False)).read_all()

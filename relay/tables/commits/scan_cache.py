@@ -1,0 +1,171 @@
+"""Keeps decoded manifests and small data files. Iceberg never changes a file, so a path identifies its content.
+
+Every history request scans the same files several times.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Sequence
+
+import pyarrow as pa
+from cachetools import LRUCache, cached
+from pyiceberg.expressions import AlwaysTrue, BooleanExpression
+from pyiceberg.expressions.visitors import bind, inclusive_projection, manifest_evaluator
+from pyiceberg.io import FileIO
+from pyiceberg.io.pyarrow import ArrowScan, expression_to_pyarrow
+from pyiceberg.manifest import ManifestContent, ManifestEntry, ManifestFile
+from pyiceberg.table import DataScan, FileScanTask, ManifestGroupPlanner, Table
+from pyiceberg.table.metadata import TableMetadata
+from pyiceberg.table.snapshots import Snapshot
+
+from relay.tables.catalog import DamagedTableError
+from relay.tables.internals import fields_of
+from relay.tables.schema import fitted
+from relay.tables.storage.files import is_local
+from relay.tables.storage.parallel import in_parallel, prefetch
+from relay.tables.storage.recovery import is_whole_avro
+
+__all__ = [
+    "checked_entries",
+    "checked_manifests",
+    "files_in",
+    "head_manifests",
+    "manifests_of",
+    "matching_manifests",
+    "plan_files",
+    "read_cached",
+    "whole_avro",
+]
+
+_SNAPSHOTS_MAX = 16
+_ENTRIES_MAX = 2_000
+_ROWS_BYTES_MAX = 32 << 20
+_FILE_OVERHEAD_BYTES = 16 << 10
+_SMALL_FILE_ROWS = 10_000
+
+
+class _CachedManifest(ManifestFile):
+    def fetch_manifest_entry(self, io: FileIO, discard_deleted: bool = True) -> list[ManifestEntry]:
+        return _live_entries(self, io) if discard_deleted else super().fetch_manifest_entry(io, discard_deleted)
+
+
+@cached(
+    LRUCache(_ENTRIES_MAX, lambda entries: len(entries) + 1),
+    key=lambda manifest, _: manifest.manifest_path,
+    lock=threading.Lock(),
+)
+def _live_entries(manifest: ManifestFile, io: FileIO) -> list[ManifestEntry]:
+    return checked_entries(manifest, io)
+
+
+def checked_entries(manifest: ManifestFile, io: FileIO) -> list[ManifestEntry]:
+    """Return the live entries of a manifest that is not truncated."""
+    whole_avro(io, manifest.manifest_path, size_min=manifest.manifest_length)
+    return ManifestFile.fetch_manifest_entry(manifest, io)
+
+
+@cached(LRUCache(_SNAPSHOTS_MAX), key=lambda snapshot, _: snapshot.manifest_list, lock=threading.Lock())
+def manifests_of(snapshot: Snapshot, io: FileIO) -> list[_CachedManifest]:
+    """Return the manifests of a snapshot."""
+    return [_CachedManifest(*fields_of(manifest)) for manifest in checked_manifests(snapshot, io)]
+
+
+def checked_manifests(snapshot: Snapshot, io: FileIO) -> list[ManifestFile]:
+    """Return a snapshot's manifests without caching, after checking that the manifest list is not truncated."""
+    whole_avro(io, snapshot.manifest_list)
+    manifests = snapshot.manifests(io)
+    if not manifests and snapshot.summary and int(snapshot.summary["added-data-files"] or 0):
+        raise _truncated(snapshot.manifest_list)
+    return manifests
+
+
+def head_manifests(table: Table) -> Sequence[ManifestFile]:
+    """Return the manifests of a table's current snapshot."""
+    snapshot = table.current_snapshot()
+    return [] if snapshot is None else manifests_of(snapshot, table.io)
+
+
+def whole_avro(io: FileIO, path: str, *, size_min: int = 0) -> bytes:
+    """Return an Avro file's content, refusing a truncated one, which PyIceberg would read as having fewer entries."""
+    with io.new_input(path).open() as source:
+        data = source.read()
+    if len(data) < size_min or not is_whole_avro(data):
+        raise _truncated(path)
+    return data
+
+
+def _truncated(path: str) -> DamagedTableError:
+    return DamagedTableError(f"a table is damaged: {path} is truncated; restore the table's folder from a backup")
+
+
+def matching_manifests(
+    metadata: TableMetadata, manifests: Sequence[ManifestFile], matching: BooleanExpression
+) -> list[ManifestFile]:
+    """Return the manifests whose partitions may hold matching rows."""
+    schema = metadata.schema()
+    tests = {
+        spec_id: manifest_evaluator(spec, schema, inclusive_projection(schema, spec)(matching))
+        for spec_id, spec in metadata.specs().items()
+    }
+    return [one for one in manifests if tests[one.partition_spec_id](one)]
+
+
+def plan_files(scan: DataScan, among: Sequence[ManifestFile] | None = None) -> list[FileScanTask]:
+    """Return the files that may hold rows of a scan, from all its manifests or from some."""
+    snapshot = scan.snapshot()
+    manifests: Sequence[ManifestFile] = manifests_of(snapshot, scan.io) if snapshot else []
+    if any(manifest.content != ManifestContent.DATA for manifest in manifests):
+        return list(scan.plan_files())
+    manifests = manifests if among is None else among
+    planner = ManifestGroupPlanner(scan.table_metadata, scan.io, scan.row_filter)
+    if not is_local(scan.table_metadata.location):
+        # PyIceberg's own threads are too few to hide the latency of a store.
+        manifests = matching_manifests(scan.table_metadata, manifests, scan.row_filter)
+        in_parallel(lambda one: one.fetch_manifest_entry(scan.io), manifests, location=scan.table_metadata.location)
+    groups = planner.plan_manifest_entries(manifests)
+    return [FileScanTask(entry.data_file) for entries in groups for entry in entries]
+
+
+def files_in(table: Table, manifests: Sequence[ManifestFile] | None = None) -> list[FileScanTask]:
+    """Return the files of some manifests of a table's head, or of all. They are not cached."""
+    head = head_manifests(table)
+    chosen = head if manifests is None else manifests
+    data = [one for one in chosen if one.content == ManifestContent.DATA]
+    groups = in_parallel(lambda one: checked_entries(one, table.io), data, location=table.location())
+    tasks = [FileScanTask(entry.data_file) for entries in groups for entry in entries]
+    if all(one.content == ManifestContent.DATA for one in head):
+        return tasks
+    paths = {task.file.file_path for task in tasks}
+    return [task for task in table.scan().plan_files() if task.file.file_path in paths]
+
+
+def read_cached(table: Table, matching: BooleanExpression, columns: pa.Schema) -> pa.Table:
+    """Return the matching rows, in any order, of a table that many small commits write."""
+    small = list[FileScanTask]()
+    others = list[FileScanTask]()
+    for task in plan_files(table.scan(row_filter=matching)):
+        (others if task.delete_files or task.file.record_count > _SMALL_FILE_ROWS else small).append(task)
+    parts = []
+    schema = table.schema()
+    if small:
+        unread = (task for task in small if _file_rows.cache_key(table, task) not in _file_rows.cache)
+        prefetch(table.io, [task.file.file_path for task in unread])
+        rows = pa.concat_tables([_file_rows(table, task) for task in small]).combine_chunks()
+        parts.append(rows.filter(expression_to_pyarrow(bind(schema, matching, case_sensitive=True), schema)))
+    if others:
+        # Readers may start before the history job has added the columns of a newer format.
+        present = schema.select(*(field.name for field in schema.fields if field.name in columns.names))
+        parts.append(ArrowScan(table.metadata, table.io, present, matching).to_table(others))
+    return pa.concat_tables([fitted(part, columns) for part in parts]) if parts else columns.empty_table()
+
+
+@cached(
+    LRUCache(_ROWS_BYTES_MAX, lambda rows: rows.nbytes + _FILE_OVERHEAD_BYTES),
+    key=lambda table, task: (task.file.file_path, table.metadata.current_schema_id),
+    lock=threading.Lock(),
+)
+def _file_rows(table: Table, task: FileScanTask) -> pa.Table:
+    rows = ArrowScan(table.metadata, table.io, table.schema(), AlwaysTrue()).to_table([task])
+    # Writers differ in whether they store large strings and lists.
+    return rows.cast(table.schema().as_arrow())

@@ -1,0 +1,50 @@
+"""The one commit loop: decide on the table's head, commit, and after a lost race decide again."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from contextlib import ExitStack
+from typing import TypeVar
+
+from pyiceberg.catalog import Catalog
+from pyiceberg.exceptions import CommitFailedException, ValidationException
+from pyiceberg.table import Table
+
+from relay.errors import RetryableError
+from relay.protocol.codes import ErrorCode
+from relay.tables.catalog import existing_table, storage_errors
+from relay.tables.commits.turns import give_way, take_turn
+from relay.tables.internals import LeanTransaction
+
+__all__ = ["LeanTransaction", "TableBusyError", "commit"]
+
+T = TypeVar("T")
+_LOG = logging.getLogger(__name__)
+_LOG.addHandler(logging.NullHandler())
+_TRIES_MAX = 10
+
+
+class TableBusyError(RetryableError):
+    """Every try of a commit is known to have failed."""
+
+
+def commit(catalog: Catalog, name: str, attempt: Callable[[Table], T]) -> T:
+    """Call ``attempt`` with the table at its head until it does not lose a race; return its result.
+
+    Raises:
+        RetryableError: the table is unavailable, or a committer that takes no turns kept winning.
+    """
+    with storage_errors(f"committing to market.{name}"), ExitStack() as turn:
+        give_way(catalog, name)
+        for tries in range(_TRIES_MAX):
+            try:
+                return attempt(existing_table(catalog, name))
+            except (CommitFailedException, ValidationException) as error:
+                _LOG.info("commit_lost_a_race table=%s error=%s", name, error)
+            if not tries:
+                turn.enter_context(take_turn(catalog, name))
+    raise TableBusyError(
+        f"market.{name}: {_TRIES_MAX} commits in a row lost against another committer; is a second writer running?",
+        code=ErrorCode.STORAGE,
+    )

@@ -1,0 +1,131 @@
+"""Checks stored files against their checksums, and against what their table says of them. It changes nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+
+from pyiceberg.expressions import AlwaysTrue, And
+from pyiceberg.io import FileIO
+from pyiceberg.manifest import DataFile, FileFormat
+from pyiceberg.table import Table
+
+from relay.protocol.ranges import Range
+from relay.protocol.times import TIME_NS_MAX
+from relay.tables.commits.scan_cache import files_in, plan_files
+from relay.tables.errors import DamagedFileError
+from relay.tables.filters import before_filter, since_filter, tickers_filter
+from relay.tables.storage.checked_reads import Protection, check_file
+from relay.tables.storage.parallel import read_each
+
+__all__ = [
+    "FileVerdict",
+    "check_range",
+    "require_sound",
+    "set_aside_folder",
+    "still_damaged",
+    "time_of",
+    "verdict_of",
+    "verdicts_of",
+]
+
+_UNITS_NS = {"time_ns": 1, "start": 1_000}
+
+
+@dataclass(frozen=True, slots=True)
+class FileVerdict:
+    """What the check of a data file has found.
+
+    Attributes:
+        span: from its first row to its last, of whatever ticker.
+        problem: why it is damaged or lost; empty if nothing was found.
+        protection: how much it proves that nothing was found; None if something was.
+    """
+
+    location: str
+    rows: int
+    span: Range
+    problem: str = ""
+    protection: Protection | None = None
+
+
+def check_range(table: Table, ticker: str | None, within: Range) -> list[FileVerdict]:
+    """Check each file that may hold rows of a range, and of a ticker or any; return the verdicts by time."""
+    verdicts = verdicts_of(table, _files_of(table, [ticker] if ticker else [], within))
+    if any(one.problem for one in verdicts):
+        listed = {task.file.file_path for task in files_in(table.refresh())}
+        if any(one.problem and one.location not in listed for one in verdicts):
+            # Maintenance has replaced it meanwhile.
+            return check_range(table, ticker, within)
+    return sorted(verdicts, key=lambda one: (one.span.start_ns, one.location))
+
+
+def require_sound(table: Table, tickers: Sequence[str], within: Range) -> None:
+    """Check the files of a range, and of some tickers or all, before Spark reads them, which checks none.
+
+    Raises:
+        DamagedFileError, FileNotFoundError: of the first that fails.
+    """
+    locations = [file.file_path for file in _files_of(table, tickers, within) if file.file_format is FileFormat.PARQUET]
+    read_each(lambda location: check_file(table.io.new_input(location)), locations, location=table.location())
+
+
+def set_aside_folder(table_location: str) -> str:
+    """Return where a table's damaged files are kept. Maintenance removes nothing there."""
+    return f"{table_location.rstrip('/')}/set-aside"
+
+
+def still_damaged(table: Table, locations: Collection[str]) -> list[FileVerdict]:
+    """Return the verdicts on those of some files that are in the table, and damaged or lost."""
+    files = [task.file for task in files_in(table) if task.file.file_path in locations] if locations else []
+    return [one for one in verdicts_of(table, files) if one.problem]
+
+
+def verdicts_of(table: Table, files: Sequence[DataFile]) -> list[FileVerdict]:
+    """Check some files side by side."""
+    return read_each(lambda file: verdict_of(table, file), files, location=table.location())
+
+
+def verdict_of(table: Table, file: DataFile) -> FileVerdict:
+    """Check a file.
+
+    Raises:
+        OSError: the store does not answer, or refuses access.
+    """
+    facts = file.file_path, file.record_count, time_of(table, file)
+    try:
+        return FileVerdict(*facts, protection=_check(table.io, file))
+    except DamagedFileError as error:
+        return FileVerdict(*facts, problem=error.problem)
+    except FileNotFoundError:
+        return FileVerdict(*facts, problem="it is lost")
+
+
+def time_of(table: Table, file: DataFile) -> Range:
+    """Return the time of a file's rows by its manifest, of bars their starts; all time if that does not tell."""
+    schema = table.schema()
+    for column, unit_ns in _UNITS_NS.items():
+        if column not in schema.column_names:
+            continue
+        field_id = schema.find_field(column).field_id
+        lower = (file.lower_bounds or {}).get(field_id)
+        upper = (file.upper_bounds or {}).get(field_id)
+        if lower is not None and upper is not None:
+            first, last = (int.from_bytes(bound, "little", signed=True) * unit_ns for bound in (lower, upper))
+            return Range(first, last + 1)
+    return Range(0, TIME_NS_MAX)
+
+
+def _files_of(table: Table, tickers: Sequence[str], within: Range) -> list[DataFile]:
+    matching = tickers_filter(tickers) if tickers else AlwaysTrue()
+    for column in {"time", "start"}.intersection(table.schema().column_names):
+        end_ns = min(within.end_ns + 999, TIME_NS_MAX)
+        matching = And(matching, since_filter(column, within.start_ns), before_filter(column, end_ns))
+    return [task.file for task in plan_files(table.scan(matching))] if within else []
+
+
+def _check(io: FileIO, file: DataFile) -> Protection:
+    stored = io.new_input(file.file_path)
+    if (size := len(stored)) != file.file_size_in_bytes:
+        raise DamagedFileError(file.file_path, f"expected {file.file_size_in_bytes:,} bytes, found {size:,}")
+    return check_file(stored, is_thorough=True) if file.file_format is FileFormat.PARQUET else Protection.NONE

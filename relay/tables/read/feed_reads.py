@@ -1,0 +1,185 @@
+"""Reads of what live feeds and imports of trades have stored."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+import pyarrow as pa
+
+from relay.protocol.evidence import Run, Span, spans_of
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.registry import KINDS, TICK
+from relay.protocol.ranges import Range
+from relay.protocol.recordings import BARS
+from relay.tables.catalog import open_table, storage_errors
+from relay.tables.commits.scan_cache import read_cached
+from relay.tables.filters import spans_of_filter, tickers_filter
+from relay.tables.port import FeedRange, StoredSeries
+from relay.tables.read.catalog_file import FollowedCatalog
+from relay.tables.read.damage import FileVerdict, check_range
+from relay.tables.read.inventory import inventory, proved_of
+from relay.tables.read.missing import evidence_in, missing
+from relay.tables.read.series_snapshot import SeriesSnapshot
+from relay.tables.rows.deleted import deletions
+from relay.tables.rows.imported import ImportMark, import_marks
+from relay.tables.schema import (
+    GAPS_COLUMNS,
+    GAPS_TABLE,
+    OHLC_TABLE,
+    SERIES_TABLES,
+    SPANS_COLUMNS,
+    SPANS_TABLE,
+    SYMBOL_TABLE,
+)
+from relay.tables.storage.files import is_local
+from relay.tables.storage.parallel import in_parallel
+
+__all__ = ["FeedReads"]
+
+
+class FeedReads:
+    """The part of ``LakeTables`` that reads the series of feeds, and the evidence about them."""
+
+    def __init__(self, catalog: FollowedCatalog) -> None:
+        self._catalog = catalog
+
+    def has_rows(self, name: str, ticker: str) -> bool:
+        """Return whether a table holds any row of a ticker."""
+        with storage_errors(f"reading market.{name}"):
+            table = open_table(self._catalog.current(), name)
+            return table is not None and len(table.scan(tickers_filter([ticker]), ("ticker",), limit=1).to_arrow()) > 0
+
+    def is_stored(self, ticker: str) -> bool:
+        """Return whether any table holds a row of a ticker."""
+        return any(self.has_rows(name, ticker) for name in (SYMBOL_TABLE, OHLC_TABLE, *SERIES_TABLES))
+
+    def is_imported(self, ticker: str) -> bool:
+        """Return whether an import has removed all simulated rows of a ticker."""
+        with storage_errors("reading market.ohlc"):
+            table = open_table(self._catalog.current(), OHLC_TABLE)
+        return table is not None and import_marks(table.properties).get(ticker, ImportMark()).is_clean
+
+    def inventory(
+        self, pattern: str, *, kind: str = "", since_ns: int = 0, allowed: Sequence[str] = ("*",)
+    ) -> list[StoredSeries]:
+        """See :func:`relay.tables.read.inventory.inventory`."""
+        return inventory(self._catalog.current(), pattern, kind=kind, since_ns=since_ns, allowed=allowed)
+
+    def check_files(self, kind: str, ticker: str | None, *, within: Range) -> list[FileVerdict]:
+        """Check each file of a data kind or of bars that may hold rows of a range, and of a ticker or any.
+
+        The verdicts ascend by time. A file that maintenance removes meanwhile does not count as lost.
+        """
+        name = OHLC_TABLE if kind == BARS else KINDS[kind].storage.table
+        with storage_errors(f"checking the files of market.{name}"):
+            table = open_table(self._catalog.current(), name)
+            return [] if table is None else check_range(table, ticker, within)
+
+    def having_rows(self, wanted: Sequence[FeedRange]) -> list[FeedRange]:
+        """Return the ranges that hold a row, or whose first one was deleted on purpose."""
+        found = []
+        for kind in sorted({one.kind for one in wanted}):
+            asked = [(one.ticker, one.within) for one in wanted if one.kind == kind]
+            snapshot = self.snapshot(KINDS[kind])
+            held = snapshot.having_rows(asked)
+            for deletion in deletions(snapshot.properties).values():
+                held.update(one for one in asked if deletion.has_taken(one[0], kind, one[1].start_ns))
+            found += [FeedRange(ticker, kind, within) for ticker, within in held]
+        return found
+
+    def proved_of(self, wanted: Sequence[FeedRange]) -> list[Sequence[Range]]:
+        """See :func:`relay.tables.read.inventory.proved_of`."""
+        return proved_of(self._catalog.current(), wanted)
+
+    def missing(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]:
+        """See :func:`relay.tables.read.missing.missing`."""
+        spans = self.claims(kind, ticker, within=within)
+        return missing(kind, evidence_in(self.snapshot(kind), kind, ticker, within, spans), within)
+
+    def claims(self, kind: Kind, ticker: str, *, within: Range) -> list[Span]:
+        """Return the spans that touch a range and that no gap refutes."""
+        spans = self.read_spans(kind, ticker, within=within)
+        return spans_of(spans, self.read_gaps_of([ticker] if kind.rule.has_gaps else []))
+
+    def snapshot(self, kind: Kind) -> SeriesSnapshot:
+        """Return the newest version of a kind's table."""
+        with storage_errors(f"reading market.{kind.storage.table}"):
+            return SeriesSnapshot(open_table(self._catalog.current(), kind.storage.table), kind.storage)
+
+    def prepare(self, kind: Kind, ticker: str, *, within: Range) -> None:
+        """Fetch side by side what a report on a range needs from an object store.
+
+        Its spans, gaps and rows must be read in this order, and each of them takes several round trips.
+        """
+        catalog = self._catalog.current()
+        if catalog is None:
+            return
+        warehouse = catalog.properties.get("warehouse", "")
+        if is_local(warehouse):
+            return
+        reads: list[Callable[[], object]] = [
+            lambda: self.snapshot(kind).prepare(ticker, within),
+            lambda: self.read_spans(kind, ticker, within=within),
+        ]
+        if kind.rule.has_gaps:
+            reads.append(lambda: self.read_gaps(ticker))
+        in_parallel(lambda read: read(), reads, location=warehouse)
+
+    def read_records(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> pa.Table:
+        """Return the rows of a series with an exchange time in a range, ascending by ticker, time and number."""
+        return self.snapshot(kind).read_many(tickers, within)
+
+    def read_page(
+        self, kind: Kind, ticker: str, *, within: Range, rows: int, columns: pa.Schema | None = None
+    ) -> tuple[pa.Table, int]:
+        """See :meth:`SeriesSnapshot.page`."""
+        return self.snapshot(kind).page(ticker, within, rows, columns)
+
+    def read_numbers(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
+        """Return only the number and ``time_ns`` of a ticker's rows."""
+        return self.snapshot(kind).read(ticker, within, kind.storage.number_columns)
+
+    def read_runs(self, kind: Kind, ticker: str, *, within: Range) -> tuple[list[Run], int]:
+        """See :meth:`SeriesSnapshot.runs`."""
+        return self.snapshot(kind).runs(ticker, within)
+
+    def read_neighbors(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
+        """Return the number and ``time_ns`` of the rows next to a range."""
+        return self.snapshot(kind).neighbors(ticker, within)
+
+    def read_doubts(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]:
+        """Return where a range must be rebuilt to tell what it lacks."""
+        return self.snapshot(kind).doubts(kind, within).of(ticker)
+
+    def read_spans(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
+        """Return the spans that touch a range."""
+        return self.read_spans_of(kind, [ticker], within=within)
+
+    def read_spans_of(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> pa.Table:
+        """Return the spans of several tickers that touch a range."""
+        with storage_errors("reading market.spans"):
+            table = open_table(self._catalog.current(), SPANS_TABLE)
+            if table is None or not within:
+                return SPANS_COLUMNS.empty_table()
+            return read_cached(table, spans_of_filter(tickers, kind.name, within), SPANS_COLUMNS)
+
+    def read_ticks(self, ticker: str, *, within: Range, limit: int | None = None) -> pa.Table:
+        """Return :meth:`read_records` of a ticker's ticks."""
+        return self.read_records(TICK, [ticker], within=within).slice(0, limit)
+
+    def read_ticks_of(self, tickers: Sequence[str], *, within: Range) -> pa.Table:
+        """Return :meth:`read_records` of the ticks of some tickers."""
+        return self.read_records(TICK, tickers, within=within)
+
+    def read_gaps(self, ticker: str) -> pa.Table:
+        """Return a ticker's gap messages in log order."""
+        return self.read_gaps_of([ticker])
+
+    def read_gaps_of(self, tickers: Sequence[str]) -> pa.Table:
+        """Return the gap messages of some tickers, each ticker's in log order."""
+        with storage_errors("reading market.gaps"):
+            table = open_table(self._catalog.current(), GAPS_TABLE)
+            if table is None or not tickers:
+                return GAPS_COLUMNS.empty_table()
+            gaps = read_cached(table, tickers_filter(tickers), GAPS_COLUMNS)
+        return gaps.sort_by([("log_partition", "ascending"), ("log_offset", "ascending")])

@@ -1,0 +1,256 @@
+"""What the tables hold, for each ticker, data kind and period. The cost grows with the holes, not with the rows."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+from functools import cache, partial
+from itertools import chain
+from typing import Any, NamedTuple
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyiceberg.catalog import Catalog
+from pyiceberg.expressions import AlwaysTrue, And, BooleanExpression
+from pyiceberg.expressions.parser import parse
+
+from relay.protocol.evidence import REACH_NS, Run, SpanSource, spans_of_rows
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.registry import KINDS
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range, intersect, subtract, union
+from relay.protocol.recordings import BARS
+from relay.protocol.sources import API, FEED
+from relay.protocol.times import TIME_NS_MAX
+from relay.tables.catalog import open_table, storage_errors
+from relay.tables.commits.scan_cache import head_manifests, read_cached
+from relay.tables.filters import equal_filter, since_filter, tickers_filter
+from relay.tables.port import FeedRange, StoredSeries, StoredSource
+from relay.tables.read.doubts import Doubts
+from relay.tables.read.missing import Evidence, proved_time
+from relay.tables.read.series_snapshot import SeriesSnapshot
+from relay.tables.read.summary_reads import Question, summary_of
+from relay.tables.rows.coverage import SERIES_FIELDS, SeriesCoverage, coverage_by_series
+from relay.tables.rows.source_rows import ONLY_FETCHED
+from relay.tables.rows.summaries import NO_RUN
+from relay.tables.schema import (
+    COVERAGE_TABLE,
+    GAPS_TABLE,
+    OHLC_TABLE,
+    SPANS_COLUMNS,
+    SPANS_TABLE,
+    TABLE_COLUMNS,
+)
+from relay.tables.storage.files import is_local
+from relay.tables.storage.parallel import in_parallel
+
+__all__ = ["inventory", "proved_of"]
+
+_UNCHECKED_ROWS_MAX = 100_000
+"""More rows of books are not rebuilt until maintenance has checked their files. The inventory calls their time
+unknown. Recordings go by their numbers and losses meanwhile, or an upgrade would fetch all stored books again."""
+_ALL_TIME = Range(0, 2**63 - 1)
+_DAY_NS = 86_400 * NANOSECONDS
+_LEAD_NS = _DAY_NS
+"""Rows from this long before ``since`` are read too, because the last of them proves the time up to the next."""
+
+
+@dataclass(slots=True)
+class _Tally:
+    rows: int = 0
+    size_bytes: int = 0
+    first_ns: int = 2**63
+    last_ns: int = 0
+    runs: list[Run] = field(default_factory=list)
+    losses_ns: set[int] = field(default_factory=set)
+    by_source: defaultdict[str, list[dict[str, Any]]] = field(default_factory=lambda: defaultdict(list))
+
+    def sources(self, row_ns: int) -> tuple[StoredSource, ...]:
+        """Return the sources, sorted by name. ``row_ns`` is the time that a row spans."""
+        return tuple(
+            StoredSource(
+                name,
+                sum(part["rows"] for part in parts),
+                tuple(union(Range(part["min_ns"], part["max_ns"] + row_ns) for part in parts)),
+            )
+            for name, parts in sorted(self.by_source.items())
+        )
+
+
+class _Proof(NamedTuple):
+    """A ticker's rows and proved time.
+
+    Attributes:
+        unchecked: what of that time only the numbers of a kind that is rebuilt vouch for.
+        end_ns: of its imported files, if a book is lost before it.
+    """
+
+    ticker: str
+    tally: _Tally
+    proved: list[Range]
+    unchecked: Sequence[Range]
+    end_ns: int
+
+
+def inventory(
+    catalog: Catalog | None, pattern: str, *, kind: str = "", since_ns: int = 0, allowed: Sequence[str] = ("*",)
+) -> list[StoredSeries]:
+    """Return what is stored, ascending by ticker, kind and period.
+
+    Args:
+        pattern: a ticker, or a pattern with ``*``.
+        kind: only this data kind, or "ohlc" for bars.
+        since_ns: only what lies at or after this time. Unless it is a midnight in UTC, the files that reach across it
+            are read, to count their rows. Otherwise only books are read, where they are in doubt.
+        allowed: a user's ticker list.
+    """
+    is_wanted = cache(lambda ticker: fnmatchcase(ticker, pattern) and any(fnmatchcase(ticker, p) for p in allowed))
+    tables = _Tables(catalog, None if "*" in pattern else pattern, is_wanted)
+    kinds = [one for one in KINDS.values() if one.storage.number and kind in ("", one.name)]
+    names = [SPANS_TABLE, GAPS_TABLE, *(one.storage.table for one in kinds)] if kinds else []
+    reads = [partial(_series, tables, one, since_ns) for one in kinds]
+    if kind in ("", BARS):
+        names += [COVERAGE_TABLE, OHLC_TABLE]
+        reads.append(partial(_bars, tables, since_ns))
+    warehouse = catalog.properties.get("warehouse", "") if catalog else ""
+    if not is_local(warehouse):
+        in_parallel(tables.open, names, location=warehouse)
+    found = chain.from_iterable(in_parallel(lambda read: list(read()), reads, location=warehouse))
+    return sorted(found, key=lambda one: (one.ticker, one.kind, one.period_seconds))
+
+
+def proved_of(catalog: Catalog | None, wanted: Sequence[FeedRange]) -> list[Sequence[Range]]:
+    """Return what of each range the evidence rule proves to be stored in full, from summaries and spans."""
+    known: dict[tuple[str, str], list[Range]] = {}
+    for name in {one.kind for one in wanted}:
+        own = [one for one in wanted if one.kind == name]
+        tickers = {one.ticker for one in own}
+        tables = _Tables(catalog, own[0].ticker if len(tickers) == 1 else None, tickers.__contains__)
+        since_ns = max(0, min(one.within.start_ns for one in own) // _DAY_NS * _DAY_NS)
+        until_ns = max(one.within.end_ns for one in own) + REACH_NS
+        checked_ns = min(one.within.start_ns for one in own)
+        for proof in _proofs(tables, KINDS[name], Range(since_ns, until_ns), REACH_NS, checked_ns=checked_ns):
+            known[proof.ticker, name] = proof.proved
+    return [intersect(one.within, known.get((one.ticker, one.kind), ())) for one in wanted]
+
+
+@dataclass(frozen=True, slots=True)
+class _Tables:
+    catalog: Catalog | None
+    ticker: str | None
+    is_wanted: Callable[[str], bool]
+
+    def open(self, name: str) -> None:
+        """Fetch the newest version of a table ahead of its turn."""
+        with storage_errors(f"reading market.{name}"):
+            if (table := open_table(self.catalog, name)) is not None:
+                head_manifests(table)
+
+    def snapshot(self, kind: Kind) -> SeriesSnapshot:
+        with storage_errors(f"reading market.{kind.storage.table}"):
+            return SeriesSnapshot(open_table(self.catalog, kind.storage.table), kind.storage)
+
+    def rows(self, name: str, matching: BooleanExpression, names: Sequence[str]) -> pa.Table:
+        """Return the rows of the wanted tickers in a table of evidence."""
+        columns = pa.schema(TABLE_COLUMNS[name].field(one) for one in dict.fromkeys(("ticker", *names)))
+        with storage_errors(f"reading market.{name}"):
+            if (table := open_table(self.catalog, name)) is None:
+                return columns.empty_table()
+            own = tickers_filter([self.ticker]) if self.ticker else AlwaysTrue()
+            return self.wanted(read_cached(table, And(own, matching), columns))
+
+    def by_ticker(self, name: str, matching: BooleanExpression, names: Sequence[str]) -> dict[str, list[Any]]:
+        found: defaultdict[str, list[Any]] = defaultdict(list)
+        for row in self.rows(name, matching, names).to_pylist():
+            found[row["ticker"]].append(row)
+        return found
+
+    def wanted(self, rows: pa.Table) -> pa.Table:
+        tickers = pa.array(filter(self.is_wanted, pc.unique(rows["ticker"]).drop_null().to_pylist()), pa.string())
+        return rows.filter(pc.is_in(rows["ticker"], tickers))
+
+    def tallies(
+        self, name: str, since_ns: int, lead_ns: int = 0, until_ns: int = TIME_NS_MAX
+    ) -> dict[tuple[str, int], _Tally]:
+        """Return what a table holds of each ticker and period. The runs may begin before ``since_ns``."""
+        with storage_errors(f"reading market.{name}"):
+            table = open_table(self.catalog, name)
+            if table is None:
+                return {}
+            question = Question(self.ticker, self.wanted, since_ns, max(0, since_ns - lead_ns), until_ns)
+            counted, earlier = summary_of(table, question)
+        found: defaultdict[tuple[str, int], _Tally] = defaultdict(_Tally)
+        for row in counted.to_pylist():
+            tally = found[row["ticker"], row["period_seconds"]]
+            # Before 0.4.0, the rows of a kind without a feed did not say that they were fetched.
+            is_fetched = row["source"] == FEED and name in ONLY_FETCHED
+            tally.by_source[API if is_fetched else row["source"]].append(row)
+            tally.rows += row["rows"]
+            tally.size_bytes += row["size_bytes"]
+            tally.first_ns = min(tally.first_ns, row["min_ns"])
+            tally.last_ns = max(tally.last_ns, row["max_ns"])
+            if row["loss_ns"]:
+                tally.losses_ns.add(row["loss_ns"])
+        runs = pa.concat_tables([earlier, counted] if lead_ns else [counted]).filter(pc.field("first") != NO_RUN)
+        columns = (runs[column].to_pylist() for column in ("ticker", "period_seconds", *Run._fields))
+        for ticker, period, *run in zip(*columns, strict=True):
+            found[ticker, period].runs.append(Run(*run))
+        return found
+
+
+def _bars(tables: _Tables, since_ns: int) -> Iterator[StoredSeries]:
+    # Coverage is read first, because covered implies visible.
+    rows = tables.rows(COVERAGE_TABLE, since_filter("covered_to", since_ns), ("period_seconds", *SERIES_FIELDS))
+    coverage = coverage_by_series(rows, Range(since_ns, 2**63 - 1))
+    for (ticker, period), tally in tables.tallies(OHLC_TABLE, since_ns).items():
+        found = coverage.get((ticker, period), SeriesCoverage())
+        period_ns = period * NANOSECONDS
+        span = Range(tally.first_ns, tally.last_ns + period_ns)
+        provisional = tuple(union(fetch.span for fetch in found.provisional))
+        built = tuple(union(Range(run.first_ns, run.last_ns + period_ns) for run in tally.runs))
+        known = found.covered, provisional, built
+        yield StoredSeries(ticker, BARS, period, span, tally.rows, tally.size_bytes, *known, tally.sources(period_ns))
+
+
+def _proofs(tables: _Tables, kind: Kind, within: Range, lead_ns: int, *, checked_ns: int = 0) -> Iterator[_Proof]:
+    """Yield each ticker's rows and proved time. Both may reach beyond the range's end.
+
+    Args:
+        checked_ns: nothing before it is rebuilt, so the caller must leave that time out.
+    """
+    checked = Range(max(within.start_ns, checked_ns), within.end_ns)
+    matching = And(equal_filter("kind", kind.name), since_filter("end", within.start_ns))
+    spans = tables.by_ticker(SPANS_TABLE, matching, SPANS_COLUMNS.names)
+    refuting = parse("cause IN ('SILENCE', 'SEQUENCE')")
+    gaps = tables.by_ticker(GAPS_TABLE, refuting, ("first_number", "cause")) if kind.rule.has_gaps else {}
+    tallies = tables.tallies(kind.storage.table, within.start_ns, lead_ns, within.end_ns)
+    snapshot = tables.snapshot(kind) if kind.rule.rebuilding and tallies else None
+    doubts = snapshot.doubts(kind, within) if snapshot else Doubts(within, within)
+    unchecked_rows = min(sum(file.rows for file in doubts.unchecked), sum(tally.rows for tally in tallies.values()))
+    for ticker in {*spans, *(ticker for ticker, _ in tallies)}:
+        tally = tallies.get((ticker, 0), _Tally())
+        claims = spans_of_rows(spans[ticker], gaps.get(ticker, ()))
+        read = snapshot.pages_of(ticker) if snapshot else None
+        own = doubts.of(ticker)
+        unchecked: list[Range] = []
+        if kind.rule.rebuilding and unchecked_rows > _UNCHECKED_ROWS_MAX:
+            own = doubts.beside(ticker, (Range(loss_ns - 1, loss_ns + 1) for loss_ns in tally.losses_ns))
+            unchecked = doubts.unchecked_time(ticker, kind.rule.rebuilding.lasting_ns)
+        proved = proved_time(kind, Evidence(tally.runs, claims, read, own), checked)
+        imported = (row["end_ns"] for row in spans[ticker] if row["source"] == SpanSource.IMPORT)
+        end_ns = max(imported, default=0) if kind.rule.rebuilding else 0
+        yield _Proof(ticker, tally, intersect(Range(within.start_ns, 2**63 - 1), proved), unchecked, end_ns)
+
+
+def _series(tables: _Tables, kind: Kind, since_ns: int) -> Iterator[StoredSeries]:
+    for ticker, tally, proved, unchecked, end_ns in _proofs(tables, kind, Range(since_ns, TIME_NS_MAX), _LEAD_NS):
+        if not (tally.rows or tally.runs):
+            continue
+        known = tuple(subtract(_ALL_TIME, [*subtract(_ALL_TIME, proved), *unchecked]) if unchecked else proved)
+        span = Range(tally.first_ns, max(tally.last_ns + 1, end_ns)) if tally.rows else Range(since_ns, since_ns)
+        if tally.rows or known:
+            yield StoredSeries(
+                ticker, kind.name, 0, span, tally.rows, tally.size_bytes, known, sources=tally.sources(1)
+            )

@@ -1,0 +1,234 @@
+"""Whether a row is stored already. The sink, fetches, imports and fills all ask here, and each kind has its rule."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.protocol.books.withdrawals import is_update
+from relay.protocol.kinds.form import own_columns
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.matching import DISORDER_NS, TIME_STEP_NS, Key, matching_of
+from relay.protocol.kinds.registry import BOOK, TICK
+from relay.protocol.kinds.tick.matching import has_exchange_ids
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range
+
+if TYPE_CHECKING:
+    from relay.tables.read.series_snapshot import SeriesSnapshot
+
+__all__ = [
+    "Matches",
+    "contents_of",
+    "contradicting",
+    "count_differences",
+    "differing",
+    "doubled_trades",
+    "is_well_inside",
+    "match_rows",
+    "parted_at_edges",
+    "places_in",
+    "stored_near",
+]
+
+
+class Matches(NamedTuple):
+    """How offered rows pair with stored ones.
+
+    Attributes:
+        twins: for each offered row the index of the stored one, or -1.
+        differs: which offered rows are stored with other values.
+        is_offered: which stored rows have a twin.
+        is_by_id: the rows without a twin have other ids, and so are certain to be other rows.
+    """
+
+    twins: Any
+    differs: Any
+    is_offered: Any
+    is_by_id: bool = False
+
+    @property
+    def is_stored(self) -> Any:
+        """Which offered rows have a twin."""
+        return self.twins >= 0
+
+
+def match_rows(kind: Kind, offered: pa.Table, stored: pa.Table, *, among: Any = None) -> Matches:
+    """Pair rows of one ticker by their kind's keys.
+
+    Args:
+        among: a mask of the only stored rows that may be twins.
+    """
+    twins = np.full(len(offered), -1)
+    is_offered = np.zeros(len(stored), bool)
+    theirs = np.arange(len(offered))
+    ours = np.arange(len(stored)) if among is None else np.flatnonzero(among)
+    is_by_id = False
+    for key in matching_of(kind).keys:
+        if is_by_id or not len(theirs) or not len(ours):
+            break
+        their_keys = _keys(key, offered, theirs)
+        our_keys = None if their_keys is None else _keys(key, stored, ours)
+        if our_keys is None:
+            continue
+        places = pc.index_in(their_keys, our_keys).fill_null(-1).to_numpy()
+        twins[theirs[places >= 0]] = ours[places[places >= 0]]
+        is_offered[ours] = pc.is_in(our_keys, their_keys)
+        is_by_id = key.is_id
+        theirs = theirs[places < 0]
+        ours = ours[~is_offered[ours]]
+    differs = np.zeros(len(offered), bool)
+    paired = np.flatnonzero(twins >= 0)
+    if len(paired):
+        values = list(matching_of(kind).values)
+        differs[paired] = differing(
+            kind, offered.select(values).take(paired), stored.select(values).take(twins[paired])
+        )
+    return Matches(twins, differs, is_offered, is_by_id)
+
+
+def differing(kind: Kind, rows: pa.Table, others: pa.Table) -> Any:
+    """Return which rows of two aligned tables have other values. A null is no difference."""
+    found = np.zeros(len(rows), bool)
+    for name in matching_of(kind).values:
+        found |= pc.not_equal(rows[name], others[name]).fill_null(False).to_numpy()
+    return found
+
+
+def stored_near(snapshot: SeriesSnapshot, kind: Kind, rows: pa.Table, columns: pa.Schema | None = None) -> pa.Table:
+    """Read the stored rows among which some rows of one ticker may have twins."""
+    times = pc.min_max(rows["time_ns"]).as_py()
+    near_ns = matching_of(kind).near_ns
+    near = Range(max(0, times["min"] - near_ns), times["max"] + near_ns + 1)
+    return snapshot.read(rows["ticker"][0].as_py(), near, columns)
+
+
+def contradicting(kind: Kind, offered: pa.Table, matches: Matches, proved: Sequence[Range]) -> Any:
+    """Return which offered rows are not stored, although the tables prove that they lack no such row of that time."""
+    is_exhaustive = matching_of(kind).is_exhaustive
+    if is_exhaustive is None or not proved:
+        return np.zeros(len(offered), bool)
+    return is_exhaustive(offered) & is_well_inside(proved, offered["time_ns"]) & ~matches.is_stored
+
+
+def doubled_trades(offered: pa.Table, stored: pa.Table, matches: Matches | None, *, disorder_ns: int) -> Any:
+    """Return which stored trades have no twin, and yet may be among the offered ones, with other ids or none.
+
+    Args:
+        matches: None if only numbers and times were read.
+        disorder_ns: how far the times may be out of the order of the ids.
+    """
+    times, ids = (pc.min_max(offered[name]).as_py() for name in ("time_ns", "trade_number"))
+    at = stored["time_ns"].to_numpy()
+    numbers = stored["trade_number"].to_numpy()
+    # One side may have rounded its times.
+    step_ns = max(_time_step_ns(offered), _time_step_ns(stored))
+    first = times["min"] // step_ns
+    last = times["max"] // step_ns
+    steps = at // step_ns
+    is_amid = (steps >= first) & (steps <= last)
+    is_unmatched = is_amid if matches is None else is_amid & ~matches.is_offered
+    is_numbered = has_exchange_ids(numbers)
+    if not has_exchange_ids(ids["min"]):
+        # Two files may each have a part of one moment's trades.
+        is_at_edge = ((steps == first) | (steps == last)) & (matches is not None and matches.is_by_id)
+        return is_unmatched & (is_numbered | ~is_at_edge)
+    is_above = (numbers > ids["max"]) & (at < times["max"] - disorder_ns)
+    is_below = (numbers < ids["min"]) & (at > times["min"] + disorder_ns)
+    is_out_of_order = is_numbered & is_amid & (is_above | is_below)
+    return is_unmatched if is_out_of_order.any() else is_unmatched & ~is_numbered
+
+
+def parted_at_edges(offered: pa.Table, stored: pa.Table, matches: Matches) -> tuple[Matches, Any]:
+    """Allow for a file of trades without ids that begins or ends amid the trades of one millisecond.
+
+    Return the matches without the twins that only seem corrected there, and which stored trades lie beyond the cut.
+    """
+    steps = offered["time_ns"].to_numpy() // TIME_STEP_NS
+    is_at_edge = (steps == steps.min()) | (steps == steps.max())
+    if matches.is_by_id or is_at_edge.all():
+        return matches, np.zeros(len(stored), bool)
+    # A corrected copy, unlike a neighbor, has twins between its edges too.
+    is_neighbor = not matches.is_stored[~is_at_edge].any()
+    if is_neighbor:
+        is_offered = matches.is_offered.copy()
+        is_offered[matches.twins[matches.differs]] = False
+        matches = Matches(np.where(matches.differs, -1, matches.twins), np.zeros(len(offered), bool), is_offered)
+    cuts = [step for step in (steps.min(), steps.max()) if is_neighbor or matches.is_stored[steps == step].all()]
+    is_at_cut = np.isin(stored["time_ns"].to_numpy() // TIME_STEP_NS, cuts)
+    return matches, is_at_cut & ~has_exchange_ids(stored["trade_number"].to_numpy())
+
+
+def is_well_inside(ranges: Sequence[Range], times: pa.ChunkedArray | Any) -> Any:
+    """Return which times lie in one of some ascending ranges, whichever source has dated them."""
+    inner = [Range(one.start_ns + DISORDER_NS, one.end_ns - DISORDER_NS) for one in ranges]
+    return places_in([one for one in inner if one], times) >= 0
+
+
+def places_in(ranges: Sequence[Range], times: pa.ChunkedArray | Any) -> Any:
+    """Return for each time the index of the ascending range that holds it, or -1."""
+    edges = np.array([edge for one in ranges for edge in (one.start_ns, one.end_ns)], np.int64)
+    after = edges.searchsorted(np.asarray(times), "right")
+    return np.where(after % 2 == 1, after // 2, -1)
+
+
+def count_differences(kind: Kind, offered: pa.Table, stored: pa.Table) -> tuple[int, int]:
+    """Return how many of a feed's offered rows, and of its stored ones, have no equal on the other side.
+
+    Times of receipt are ignored, because they differ between connections. Of books only the deltas count, because
+    two sources repeat the whole book at different times.
+    """
+    theirs = _contents(kind, offered)
+    ours = _contents(kind, stored)
+    return pc.is_in(theirs, ours).false_count, pc.is_in(ours, theirs).false_count
+
+
+def contents_of(kind: Kind, rows: pa.Table) -> pa.Array:
+    """Return for each row of a feed a text that only the same message has; null if an equal one may be another."""
+    if kind is TICK:
+        names = "time_ns", "exchange_trade_id", *matching_of(TICK).values
+        columns = (rows[name].cast(pa.string()) for name in names)
+        return pc.binary_join_element_wise(*columns, " ", null_handling="replace").combine_chunks()
+    is_placed = pc.not_equal(rows["time_ns"], rows["received_ns"]).fill_null(True)
+    if "sequence" in rows.column_names:
+        is_placed = pc.or_(is_placed, rows["sequence"].is_valid())
+    return pc.if_else(is_placed.combine_chunks(), _contents(kind, rows), None)
+
+
+def _contents(kind: Kind, rows: pa.Table) -> pa.Array:
+    if kind is BOOK and len(rows):
+        rows = rows.filter(is_update(rows) & pc.equal(rows["kind"], "DELTA").to_numpy())
+    is_receipt = pc.equal(rows["time_ns"], rows["received_ns"])
+    texts = [pc.if_else(is_receipt, 0, rows["time_ns"]).cast(pa.string())]
+    for column in own_columns(kind):
+        if pa.types.is_list(column.type):
+            texts.append(pc.binary_join(rows[column.name].cast(pa.list_(pa.string())), ","))
+        else:
+            texts.append(rows[column.name].cast(pa.string()))
+    return pc.binary_join_element_wise(*texts, " ", null_handling="replace").combine_chunks()
+
+
+def _keys(key: Key, rows: pa.Table, places: Any) -> pa.Array | None:
+    found = key.of(rows if len(places) == len(rows) else rows.take(places))
+    if found is None:
+        return None
+    return found.combine_chunks() if key.is_unique else _counted(found.combine_chunks())
+
+
+def _counted(texts: pa.Array) -> pa.Array:
+    """Append to each key how often it has occurred before."""
+    codes = texts.dictionary_encode().indices.to_numpy()
+    order = np.argsort(codes, kind="stable")
+    ranks = np.empty(len(codes), np.int64)
+    ranks[order] = np.arange(len(codes)) - codes[order].searchsorted(codes[order])
+    return pc.binary_join_element_wise(texts, pa.array(ranks).cast(pa.string()), "#")
+
+
+def _time_step_ns(trades: pa.Table) -> int:
+    """Return the unit to which the trades' times are rounded: a second, a millisecond, a microsecond or none."""
+    times_ns = trades["time_ns"].to_numpy()
+    return next(step_ns for step_ns in (NANOSECONDS, 1_000_000, 1_000, 1) if not (times_ns % step_ns).any())

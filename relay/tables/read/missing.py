@@ -1,0 +1,64 @@
+"""Which time of a series is stored in full, and which is missing. Every call, route and job gets its answer here.
+
+Callers differ only in where they find the evidence: in row groups, in a reader's answers, or in summaries.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from relay.protocol.evidence import Run, Span, joined, runs_of
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.ranges import Range, subtract
+
+if TYPE_CHECKING:
+    from relay.protocol.books.withdrawals import ReadPage
+    from relay.tables.read.series_snapshot import SeriesSnapshot
+
+__all__ = ["Evidence", "evidence_in", "missing", "proved_time"]
+
+_ALL_TIME = Range(0, 2**63 - 1)
+
+
+@dataclass(frozen=True, slots=True)
+class Evidence:
+    """What is stored about a range of one ticker and kind.
+
+    Attributes:
+        runs: those in the range and next to it, in any order.
+        spans: those that touch it and that no gap refutes. Read them before the rows: what is committed in between can
+            then only leave the answer too cautious.
+        read: reads its rows. Without it, a kind that is rebuilt is judged by its numbers alone.
+        doubts: of such a kind, where it must be rebuilt; see :mod:`relay.tables.read.doubts`. By default everywhere.
+    """
+
+    runs: Sequence[Run]
+    spans: Sequence[Span] = ()
+    read: ReadPage | None = None
+    doubts: Sequence[Range] | None = None
+
+
+def missing(kind: Kind, evidence: Evidence, within: Range) -> list[Range]:
+    """Return the parts of a range that are not proved to be stored in full, ascending."""
+    return subtract(within, proved_time(kind, evidence, within))
+
+
+def proved_time(kind: Kind, evidence: Evidence, within: Range) -> list[Range]:
+    """Return the time that :func:`missing` leaves. It may reach beyond the range, where it is not checked."""
+    runs = joined(evidence.runs)
+    rebuilding = kind.rule.rebuilding
+    proved = kind.rule.proved(runs, evidence.spans)
+    if rebuilding is None or evidence.read is None or not proved:
+        return proved
+    doubts = [within] if evidence.doubts is None else evidence.doubts
+    unknown = rebuilding.missing(evidence.read, within, runs, doubts)
+    return subtract(_ALL_TIME, [*subtract(_ALL_TIME, proved), *unknown])
+
+
+def evidence_in(snapshot: SeriesSnapshot, kind: Kind, ticker: str, within: Range, spans: Sequence[Span]) -> Evidence:
+    """Return the evidence about a range in one version of a kind's table."""
+    runs, _ = snapshot.runs(ticker, within)
+    neighbors = runs_of(snapshot.neighbors(ticker, within), kind.storage.number)
+    return Evidence([*runs, *neighbors], spans, snapshot.pages_of(ticker), snapshot.doubts(kind, within).of(ticker))

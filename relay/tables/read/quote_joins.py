@@ -1,0 +1,292 @@
+"""The quote strictly before a time, from proved quotes or else from the book. Where neither is known it is null.
+
+The SDK and the Spark jobs share this; each brings its own way to read pages.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from functools import cache, partial
+
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.protocol.books.journal import CHECKPOINT_NS
+from relay.protocol.books.samples import best_levels
+from relay.protocol.books.stored import HEAD_COLUMNS, ReadPage
+from relay.protocol.kinds.quote.value import QUOTE_NUMBERS
+from relay.protocol.kinds.storage import STORED_NUMBER
+from relay.protocol.ranges import Range
+from relay.tables.read.exchange_clock import ESTIMATED, EXCHANGE, UNKNOWN, ExchangeClock
+from relay.tables.read.rows_before import Times
+
+__all__ = ["QUOTE_REACH_NS", "ProvedTime", "QuoteJoin", "QuoteLookup", "QuoteSources", "ReadQuotes", "mid_prices"]
+
+ReadQuotes = Callable[[Range, Times, Sequence[str]], tuple[pa.Table, int]]
+"""Does what :meth:`SeriesSnapshot.before` does, for a range, ascending times and the names of columns."""
+
+QUOTE_REACH_NS = 86_400 * 10**9
+"""The oldest quote that is joined."""
+_FIRST_LOOK_BACK_NS = 10**9
+_JUMP_NS = 300 * 10**9
+"""For times further apart than this, looking back from the later one reads less than reading forward."""
+_PART_ROWS = 1_000_000
+"""Of the trades that are joined at once. The row group of quotes at the edge of two parts is read by both."""
+_NO_TIMES = np.empty(0, np.int64)
+_TIMES = ("time_ns", "received_ns")
+_PRICES = ("bid_price", "ask_price")
+_CLOCKS = pa.array([None, EXCHANGE, ESTIMATED, "book"])
+"""The values of ``quote_clock``, each less direct than the one before."""
+_NOTHING, _BY_EXCHANGE, _BY_ESTIMATE, _BY_BOOK = range(4)
+
+
+class ProvedTime:
+    """The ranges of which every row is stored, ascending and apart."""
+
+    def __init__(self, ranges: Sequence[Range]) -> None:
+        # An empty range before all times, so that every time has a range that starts no later.
+        self._starts = np.array([-1, *(one.start_ns for one in ranges)], np.int64)
+        self._ends = np.array([-1, *(one.end_ns for one in ranges)], np.int64)
+
+    def end_after(self, times: Times) -> Times:
+        """Return up to when no row is missing after each time; the time itself where nothing is proved."""
+        return np.maximum(times, self._ends[self._starts.searchsorted(times + 1, "right") - 1])
+
+    def start_before(self, time_ns: int) -> int:
+        """Return the time of the earliest row that can still be the valid one at a time."""
+        index = int(self._starts.searchsorted(time_ns, "right")) - 1
+        return int(self._starts[index]) - 1 if self._ends[index] >= time_ns else time_ns
+
+
+class QuoteLookup:
+    """Looks up the quotes of one ticker.
+
+    Attributes:
+        is_empty: no time is proved.
+    """
+
+    def __init__(self, read: ReadQuotes, proved: Sequence[Range]) -> None:
+        self._read = read
+        self._proved = ProvedTime(proved)
+        self.is_empty = not proved
+
+    def before(self, times: Times, names: Sequence[str]) -> pa.Table:
+        """Return one row for each time, in any order of times: these columns, ``time_ns`` and ``received_ns``."""
+        columns = [*_TIMES, *names]
+        order = None if (times[1:] >= times[:-1]).all() else np.argsort(times, kind="stable")
+        ascending = times if order is None else times[order]
+        jumps = np.flatnonzero(np.diff(ascending) > _JUMP_NS) + 1
+        parts = [part for close in np.split(ascending, jumps) if len(close) for part in self._walk(close, columns)]
+        found = pa.concat_tables(list(filter(len, parts)) or [_schema(columns).empty_table()])
+        if order is None:
+            return found
+        places = np.empty_like(order)
+        places[order] = np.arange(len(order))
+        return found.take(places)
+
+    def _walk(self, times: Times, columns: Sequence[str]) -> Iterator[pa.Table]:
+        """Yield the quotes for ascending times, page by page.
+
+        A page's last quote serves until the next page's first.
+        """
+        start_ns = int(times[0])
+        last_ns = int(times[-1])
+        carried = self._last_before(start_ns, columns)
+        while start_ns < last_ns:
+            found, start_ns = self._read(Range(start_ns, last_ns), times, columns)
+            answered, times = np.split(times, [times.searchsorted(start_ns, "right")])
+            early, later = np.split(answered, [len(answered) - max(0, len(found) - 1)])
+            yield self._carried_to(carried, early, columns)
+            if len(found):
+                yield self._proved_only(found[:-1], later)
+                carried = found[-1:]
+        yield self._carried_to(carried, times, columns)
+
+    def _carried_to(self, quote: pa.Table | None, times: Times, columns: Sequence[str]) -> pa.Table:
+        if quote is None:
+            schema = _schema(columns)
+            return pa.table([pa.nulls(len(times), field.type) for field in schema], schema)
+        return self._proved_only(quote.take(np.zeros(len(times), np.int64)), times)
+
+    def _proved_only(self, quotes: pa.Table, times: Times) -> pa.Table:
+        """Return each time's quote, or nulls where a later one may be missing."""
+        quotes = pa.Table.from_arrays(quotes.columns, schema=_schema(quotes.column_names))
+        if not len(times):
+            return quotes
+        since = quotes["time_ns"].to_numpy()
+        is_unknown = times - since > QUOTE_REACH_NS
+        if times[-1] > self._proved.end_after(since[:1])[0]:
+            is_unknown |= times > self._proved.end_after(since)
+        return quotes.take(pa.array(np.arange(len(times)), mask=is_unknown)) if is_unknown.any() else quotes
+
+    def _last_before(self, time_ns: int, columns: Sequence[str]) -> pa.Table | None:
+        earliest_ns = max(0, self._proved.start_before(time_ns), time_ns - QUOTE_REACH_NS)
+        end_ns = time_ns
+        step_ns = _FIRST_LOOK_BACK_NS
+        last = None
+        while last is None and end_ns > earliest_ns:
+            start_ns = max(earliest_ns, end_ns - step_ns)
+            reached_ns = start_ns
+            while reached_ns < end_ns:
+                found, reached_ns = self._read(Range(reached_ns, end_ns), _NO_TIMES, columns)
+                last = found if len(found) else last
+            end_ns = start_ns
+            step_ns *= 16
+        return last
+
+
+@dataclass(frozen=True, slots=True)
+class QuoteSources:
+    """Where the best prices of one ticker come from."""
+
+    quotes: QuoteLookup
+    clock: ExchangeClock
+    books: ReadPage
+
+
+@dataclass(frozen=True, slots=True)
+class _Found:
+    """A row for each exchange time, and its index in ``_CLOCKS``."""
+
+    times: Times
+    rows: pa.Table
+    clocks: npt.NDArray[np.int8]
+
+    @property
+    def open_times(self) -> Times:
+        """The times that have no row yet."""
+        return self.times[np.flatnonzero(self.clocks == _NOTHING)]
+
+    def filled(self, rows: pa.Table, places: Times, clock: int) -> _Found:
+        """Give each open time the row at its place, unless that is negative."""
+        if not (is_given := places >= 0).any():
+            return self
+        given = np.flatnonzero(self.clocks == _NOTHING)[is_given]
+        taken = np.arange(len(self.times))
+        taken[given] = len(self.times) + places[is_given]
+        clocks = self.clocks.copy()
+        clocks[given] = clock
+        return _Found(
+            self.times, pa.concat_tables([self.rows, rows.select(self.rows.column_names)]).take(taken), clocks
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class QuoteJoin:
+    """What is added to trades.
+
+    Attributes:
+        markouts: by the name of its column, how long after the trade a mid price is taken.
+    """
+
+    with_quote: bool
+    markouts: Mapping[str, int]
+
+    @property
+    def columns(self) -> list[pa.Field]:
+        """The added columns."""
+        numbers = [*(QUOTE_NUMBERS if self.with_quote else ()), *self.markouts]
+        return [*(pa.field(name, STORED_NUMBER) for name in numbers), pa.field("quote_clock", pa.string())]
+
+    def quote_span(self, trades: Range) -> Range:
+        """Return the time whose quotes the trades of a range may need."""
+        offsets = [0, *self.markouts.values()]
+        start_ns = max(0, trades.start_ns + min(offsets) - QUOTE_REACH_NS)
+        return Range(start_ns, trades.end_ns + max(offsets) + QUOTE_REACH_NS)
+
+    def apply(self, trades: pa.Table, sources: QuoteSources) -> pa.Table:
+        """Return the trades with the added columns. ``quote_clock`` is null where all others are."""
+        if len(trades) <= _PART_ROWS:
+            return self._joined(trades, sources)
+        parts = [trades.slice(start, _PART_ROWS) for start in range(0, len(trades), _PART_ROWS)]
+        # While one part's quotes are checked, which takes one core, those of the next are decoded.
+        with ThreadPoolExecutor(2, "join") as pool:
+            return pa.concat_tables(pool.map(partial(self._joined, sources=sources), parts))
+
+    def _joined(self, trades: pa.Table, sources: QuoteSources) -> pa.Table:
+        times = trades["time_ns"].to_numpy()
+        found = [_from_quotes(times + offset_ns, sources, _PRICES) for offset_ns in self.markouts.values()]
+        if self.with_quote:
+            found.append(_from_quotes(times, sources, QUOTE_NUMBERS))
+        found = _with_book(found, sources.books)
+        added = {name: found[-1].rows[name] for name in QUOTE_NUMBERS} if self.with_quote else {}
+        for name, one in zip(self.markouts, found, strict=False):
+            added[name] = mid_prices(one.rows["bid_price"], one.rows["ask_price"])
+        added["quote_clock"] = _clock_names(np.maximum.reduce([one.clocks for one in found]))
+        for field in self.columns:
+            trades = trades.append_column(field, added[field.name])
+        return trades
+
+
+def mid_prices(bids: pa.ChunkedArray, asks: pa.ChunkedArray) -> pa.ChunkedArray:
+    """Return the mean of two stored prices; null where a side is empty. A 19th decimal is rounded down."""
+    narrow = pa.decimal128(37, STORED_NUMBER.scale)
+    sums = pc.add(bids.combine_chunks().view(narrow), asks.combine_chunks().view(narrow))
+    halves = np.frombuffer(sums.buffers()[1], np.uint64, 2 * len(sums), 16 * sums.offset).reshape(-1, 2)
+    mids = np.empty_like(halves)
+    mids[:, 0] = (halves[:, 0] >> np.uint64(1)) | (halves[:, 1] << np.uint64(63))
+    mids[:, 1] = (halves[:, 1].view(np.int64) >> 1).view(np.uint64)
+    validity = sums.is_valid().buffers()[1] if sums.null_count else None
+    return pa.chunked_array([pa.Array.from_buffers(STORED_NUMBER, len(sums), [validity, pa.py_buffer(mids)])])
+
+
+def _from_quotes(times: Times, sources: QuoteSources, names: Sequence[str]) -> _Found:
+    """Look up the quotes that have an exchange time, and then those that have only a time of receipt."""
+    quotes = sources.quotes.before(times, names)
+    is_dated = _flags(pc.not_equal(*(quotes[name] for name in _TIMES)))
+    rows = quotes.select(names)
+    if quotes["time_ns"].null_count < np.count_nonzero(~is_dated):
+        rows = rows.take(pa.array(np.arange(len(times)), mask=~is_dated))
+    found = _Found(times, rows, np.where(is_dated, _BY_EXCHANGE, _NOTHING).astype(np.int8))
+    if is_dated.all() or sources.quotes.is_empty:
+        return found
+    received = sources.clock.to_receipt(found.open_times)
+    asked = np.flatnonzero(received != UNKNOWN)
+    again = sources.quotes.before(received[asked], names)
+    is_undated = _flags(pc.equal(*(again[name] for name in _TIMES)))
+    places = np.full(len(received), -1)
+    places[asked[is_undated]] = np.flatnonzero(is_undated)
+    return found.filled(again, places, _BY_ESTIMATE)
+
+
+def _with_book(found: list[_Found], read: ReadPage) -> list[_Found]:
+    """Fill what the quotes have left open with the book strictly before it. The book is played once for all."""
+    times = np.unique(np.concatenate([one.open_times for one in found]))
+    times = times[times > 0]
+    if not len(times) or not _has_rows(read, Range(max(0, int(times[0]) - CHECKPOINT_NS - 1), int(times[-1]))):
+        return found
+    levels = best_levels(read, (times - 1).tolist())
+    places = np.where(levels["is_valid"].to_numpy(), np.arange(len(times)), -1)
+    # A time that is not positive sorts before all, and so takes the added place.
+    places = np.append(-1, places)
+    return [one.filled(levels, places[times.searchsorted(one.open_times, "right")], _BY_BOOK) for one in found]
+
+
+def _has_rows(read: ReadPage, within: Range) -> bool:
+    rows, end_ns = read(within, HEAD_COLUMNS)
+    return len(rows) > 0 or end_ns < within.end_ns
+
+
+def _clock_names(clocks: npt.NDArray[np.int8]) -> pa.Array | pa.ChunkedArray:
+    """Return the column ``quote_clock``. If it names the exchange's clock in every row, its chunks share memory."""
+    if not (clocks == _BY_EXCHANGE).all():
+        return _CLOCKS.take(clocks)
+    chunk = _exchange_chunk()
+    return pa.chunked_array([chunk] * (len(clocks) // len(chunk)) + [chunk.slice(0, len(clocks) % len(chunk))])
+
+
+@cache
+def _exchange_chunk() -> pa.Array:
+    return pa.repeat(EXCHANGE, 2**17)
+
+
+def _flags(column: pa.ChunkedArray) -> npt.NDArray[np.bool_]:
+    return np.asarray(column.fill_null(fill_value=False).to_numpy(), np.bool_)
+
+
+def _schema(columns: Sequence[str]) -> pa.Schema:
+    return pa.schema((name, pa.int64() if name in _TIMES else STORED_NUMBER) for name in columns)

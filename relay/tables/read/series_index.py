@@ -1,0 +1,114 @@
+"""The data files of a series by time and ticker. PyIceberg's planner evaluates expressions for each file instead."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator
+from functools import lru_cache, partial
+from typing import NamedTuple
+
+from cachetools import LRUCache, cached
+from pyiceberg.manifest import ManifestContent, ManifestFile
+from pyiceberg.table import Table
+from pyiceberg.transforms import BucketTransform, DayTransform
+from pyiceberg.types import StringType
+
+from relay.protocol.ranges import Range
+from relay.protocol.scaled import INT64_MAX, INT64_MIN
+from relay.tables.commits.manifests import Calendar
+from relay.tables.commits.scan_cache import checked_entries, head_manifests
+from relay.tables.storage.parallel import in_parallel
+
+__all__ = ["IndexedFile", "files_of", "indexed_files", "may_touch"]
+
+_FILES_MAX = 100_000
+_DAY_NS = 86_400 * 10**9
+
+
+class IndexedFile(NamedTuple):
+    """What a manifest says about a data file. Bounds are inclusive, and those of the ticker may be truncated."""
+
+    first_ns: int
+    last_ns: int
+    path: str
+    rows: int
+    size_bytes: int
+    ticker_min: bytes
+    ticker_max: bytes
+    buckets: int
+    bucket: int
+
+    def may_hold(self, ticker: str | None, within: Range) -> bool:
+        """Return whether it may hold rows of a range, and of a ticker or any."""
+        if self.last_ns < within.start_ns or self.first_ns >= within.end_ns:
+            return False
+        if not ticker:
+            return True
+        return self.ticker_min <= ticker.encode() <= self.ticker_max and _bucket(ticker, self.buckets) == self.bucket
+
+
+def indexed_files(table: Table, ticker: str | None, within: Range) -> list[IndexedFile]:
+    """Return the files that may hold rows of a range, and of a ticker or any, ascending by their first time."""
+    head = head_manifests(table) if within else ()
+    manifests = [one for one in head if one.content == ManifestContent.DATA and may_touch(table, one, within)]
+    listed = in_parallel(partial(files_of, table), manifests, location=table.location())
+    return sorted(file for files in listed for file in files if file.may_hold(ticker, within))
+
+
+@lru_cache(4_096)
+def _bucket(ticker: str, buckets: int) -> int:
+    return BucketTransform(buckets).transform(StringType())(ticker) or 0
+
+
+def _partitions(table: Table, manifest: ManifestFile, column: str, kind: type) -> Iterator[int]:
+    source_id = table.schema().find_field(column).field_id
+    for place, field in enumerate(table.specs()[manifest.partition_spec_id].fields):
+        if field.source_id == source_id and isinstance(field.transform, kind):
+            yield place
+
+
+def may_touch(table: Table, manifest: ManifestFile, within: Range) -> bool:
+    """Return whether the days of a manifest reach a range."""
+    calendar = Calendar.of(
+        next(spec for spec in table.metadata.partition_specs if spec.spec_id == manifest.partition_spec_id)
+    )
+    if not isinstance(calendar.transform, DayTransform):
+        return True
+    days = calendar.units_of(manifest)
+    return days.start * _DAY_NS < within.end_ns and days.stop * _DAY_NS > within.start_ns
+
+
+@cached(
+    LRUCache(_FILES_MAX, lambda files: len(files) + 1),
+    key=lambda _, manifest: manifest.manifest_path,
+    lock=threading.Lock(),
+)
+def files_of(table: Table, manifest: ManifestFile) -> list[IndexedFile]:
+    """Return the live files of a manifest."""
+    time_id, ticker_id = (table.schema().find_field(name).field_id for name in ("time_ns", "ticker"))
+    place = next(_partitions(table, manifest, "ticker", BucketTransform), None)
+    fields = table.specs()
+    transform = None if place is None else fields[manifest.partition_spec_id].fields[place].transform
+    found = []
+    for entry in checked_entries(manifest, table.io):
+        file = entry.data_file
+        lower = file.lower_bounds or {}
+        upper = file.upper_bounds or {}
+        found.append(
+            IndexedFile(
+                _integer(lower.get(time_id), INT64_MIN),
+                _integer(upper.get(time_id), INT64_MAX),
+                file.file_path,
+                file.record_count,
+                file.file_size_in_bytes,
+                lower.get(ticker_id, b""),
+                upper.get(ticker_id, b"\xff"),
+                transform.num_buckets if isinstance(transform, BucketTransform) else 1,
+                0 if place is None else file.partition[place],
+            )
+        )
+    return found
+
+
+def _integer(bound: bytes | None, default: int) -> int:
+    return default if bound is None else int.from_bytes(bound, "little", signed=True)

@@ -1,0 +1,367 @@
+"""Reads one version of a series row group by row group: whole, in pages, or only its evidence (decision 0077)."""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import cached_property, partial
+from itertools import accumulate, islice
+from typing import TypeVar
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyiceberg.expressions import AlwaysTrue
+from pyiceberg.io.pyarrow import ArrowScan
+from pyiceberg.manifest import ManifestContent
+from pyiceberg.table import FileScanTask, Table
+
+from relay.protocol.evidence import REACH_NS, Run, joined, runs_of, unnumbered_in
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.storage import Storage
+from relay.protocol.ranges import Range, union
+from relay.tables.catalog import storage_errors
+from relay.tables.commits.scan_cache import manifests_of
+from relay.tables.read.doubts import Doubts, doubts_near
+from relay.tables.read.rows_before import Times, lone_groups, page_before, places_before, times_until
+from relay.tables.read.series_index import IndexedFile, indexed_files
+from relay.tables.schema import fitted
+from relay.tables.storage.checked_reads import check_local_file
+from relay.tables.storage.files import is_local, plain_path
+from relay.tables.storage.parallel import REQUESTS_MAX, in_parallel, read_each
+from relay.tables.storage.row_groups import RowGroup, row_groups
+
+__all__ = ["SeriesSnapshot"]
+
+T = TypeVar("T")
+_NEIGHBORS = 16
+"""More than one, because trade times can be slightly out of the order of their ids."""
+_PAGE_ROWS = 32_768
+_GROUPS_AT_ONCE = 64
+_ROWS_AHEAD = 8_000_000
+
+
+class SeriesSnapshot:
+    """Needs no catalog, and may be used by several threads. A read fails once maintenance has removed its files."""
+
+    def __init__(self, table: Table | None, storage: Storage) -> None:
+        self._table = table
+        self._storage = storage
+        self._what = f"reading market.{storage.table}"
+        self._ids = tuple((field.name, field.field_id) for field in table.schema().fields) if table else ()
+
+    @property
+    def properties(self) -> Mapping[str, str]:
+        """The table's properties."""
+        return self._table.properties if self._table else {}
+
+    @property
+    def field_ids(self) -> Sequence[tuple[str, int]]:
+        """The name and the Iceberg id of each column."""
+        return self._ids
+
+    def plain_files(self, wanted: Sequence[tuple[str | None, Range]]) -> list[str]:
+        """Return the paths of the files that may hold rows of some ranges, each of a ticker or of any.
+
+        There are none unless a reader of plain Parquet on this machine gets the table's rows from them. They have
+        passed their checksums, which such a reader may ignore.
+        """
+        table = self._table
+        with storage_errors(self._what):
+            if table is None or self._has_deletes:
+                return []
+            found = {file.path: None for ticker, span in wanted for file in indexed_files(table, ticker, span)}
+        is_plain = all(is_local(location) and location.endswith(".parquet") for location in found)
+        paths = [plain_path(location) for location in found] if is_plain else []
+        with storage_errors(self._what):
+            read_each(_check_if_present, paths, location=table.location())
+        return paths
+
+    def read(self, ticker: str, within: Range, columns: pa.Schema | None = None) -> pa.Table:
+        """Return a ticker's rows by time and number."""
+        with storage_errors(self._what):
+            return self._sorted(list(self.groups(ticker, within)), ticker, within, columns or self._storage.columns)
+
+    def read_many(self, tickers: Sequence[str], within: Range, columns: pa.Schema | None = None) -> pa.Table:
+        """Return the rows of some tickers by ticker, time and number. A row group that they share is read once."""
+        names = sorted(set(tickers))
+        columns = columns or self._storage.columns
+        if len(names) <= 1:
+            return self.read(names[0], within, columns) if names else columns.empty_table()
+        wanted = pa.array(names, pa.string())
+
+        def read(group: RowGroup) -> pa.Table:
+            rows = self.rows_of(group, None, within, columns)
+            return rows if group.ticker else rows.filter(pc.is_in(rows["ticker"], wanted))
+
+        with storage_errors(self._what):
+            groups = {(one.path, one.index): one for name in names for one in self.groups(name, within)}
+            parts = self._each(read, list(groups.values()))
+        rows = pa.concat_tables([columns.empty_table(), *parts]).combine_chunks()
+        ranks = pc.index_in(rows["ticker"], wanted).to_numpy()
+        return rows.take(np.lexsort((rows[self._storage.number].to_numpy(), rows["time_ns"].to_numpy(), ranks)))
+
+    def page(self, ticker: str, within: Range, rows: int, columns: pa.Schema | None = None) -> tuple[pa.Table, int]:
+        """Return about the first ``rows`` rows, and the time up to which they reach. No row group is split."""
+        taken = list[RowGroup]()
+        count = 0
+        end_ns = within.end_ns
+        with storage_errors(self._what):
+            for group in self.groups(ticker, within):
+                if count and count + group.rows > rows and group.first_ns > within.start_ns:
+                    end_ns = group.first_ns
+                    break
+                taken.append(group)
+                # A group that spans many pages must not keep them all small.
+                count += group.rows if group.first_ns >= within.start_ns else 0
+            return self._sorted(taken, ticker, Range(within.start_ns, end_ns), columns or self._storage.columns), end_ns
+
+    def pages_of(self, ticker: str) -> Callable[[Range, pa.Schema | None], tuple[pa.Table, int]]:
+        """Return a reader of a ticker's pages, which are small enough for all columns of books."""
+        return lambda within, columns: self.page(ticker, within, _PAGE_ROWS * (8 if columns else 1), columns)
+
+    def before(self, ticker: str, within: Range, times: Times, rows: int, columns: pa.Schema) -> tuple[pa.Table, int]:
+        """Return for a range's first page the last row before each time, and the time up to which it reaches.
+
+        The last returned row is the one before that end. The first times get none if the range has no row before them.
+        """
+        with storage_errors(self._what):
+            lone, end_ns = lone_groups(self.groups(ticker, within), ticker, within)
+            if self._table is None or not lone:
+                page, end_ns = self.page(ticker, within, rows, columns)
+                return page_before(page, times, end_ns), end_ns
+            io = self._table.io
+            asked = times_until(times, end_ns)
+            cuts = asked.searchsorted([group.first_ns for group in lone[1:]], "right")
+            work = [(group, own) for group, own in zip(lone, np.split(asked, cuts), strict=True) if len(own)]
+
+            def read(one: tuple[RowGroup, Times]) -> pa.Table:
+                return one[0].read(io, columns, partial(places_before, times=one[1], start_ns=within.start_ns))
+
+            return pa.concat_tables(read_each(read, work, location=lone[0].path)), end_ns
+
+    def runs(self, ticker: str, within: Range) -> tuple[list[Run], int]:
+        """Return the runs in a range, and how many rows have no id. Rows are read only where statistics do not tell."""
+
+        def measure(group: RowGroup) -> tuple[list[Run], int]:
+            rows = self.rows_of(group, ticker, within, self._storage.number_columns)
+            return runs_of(rows, self._storage.number), unnumbered_in(rows, self._storage.number)
+
+        runs = list[Run]()
+        unnumbered = 0
+        with storage_errors(self._what):
+            groups = self.groups(ticker, within)
+            while some := list(islice(groups, _GROUPS_AT_ONCE)):
+                runs += [group.run for group in some if group.run and _is_inside(group, within)]
+                for found, count in self._each(
+                    measure, [one for one in some if not (one.run and _is_inside(one, within))]
+                ):
+                    runs += found
+                    unnumbered += count
+        return joined(runs), unnumbered
+
+    def neighbors(self, ticker: str, within: Range) -> pa.Table:
+        """Return number and time of the last rows before a range and of the first after it."""
+        before = Range(max(0, within.start_ns - REACH_NS), within.start_ns)
+        after = Range(within.end_ns, min(2**63 - 1, within.end_ns + REACH_NS))
+        with storage_errors(self._what):
+            return pa.concat_tables([self._nearest(ticker, before, -1), self._nearest(ticker, after, 1)])
+
+    def doubts(self, kind: Kind, within: Range) -> Doubts:
+        """Return where a range must be rebuilt; nowhere for a kind whose rows stand alone."""
+        if kind.rule.rebuilding is None:
+            return Doubts(within, within)
+        with storage_errors(self._what):
+            return doubts_near(self._table, within, kind.rule.rebuilding.lasting_ns)
+
+    def prepare(self, ticker: str, within: Range) -> None:
+        """Open at once the first files of a range in an object store, and those next to it."""
+        if self._table is None:
+            return
+        around = Range(max(0, within.start_ns - REACH_NS), min(2**63 - 1, within.end_ns + REACH_NS))
+        with storage_errors(self._what):
+            files = indexed_files(self._table, ticker, around)
+            before = sorted((one for one in files if one.last_ns < within.start_ns), key=lambda one: one.last_ns)
+            inside = [one for one in files if one.may_hold(None, within)]
+            after = [one for one in files if one.first_ns >= within.end_ns]
+            self._open(self._table, [*before[-1:], *inside[: _at_once(inside)], *after[:1]])
+
+    def having_rows(self, wanted: Sequence[tuple[str, Range]]) -> set[tuple[str, Range]]:
+        """Return the tickers and ranges that hold a row. A file is opened only if it may settle a remaining one."""
+        waiting = set(wanted)
+        if self._table is None:
+            return set()
+        with storage_errors(self._what):
+            for span in union(within for _, within in wanted):
+                for file in reversed(indexed_files(self._table, None, span)):
+                    if asked := [one for one in waiting if file.may_hold(*one)]:
+                        waiting -= self._held_by(self._groups_of(self._table, file), asked)
+        return set(wanted) - waiting
+
+    def groups(
+        self, ticker: str | None, within: Range, sign: int = 1, *, is_searching: bool = False
+    ) -> Iterator[RowGroup]:
+        """Yield the row groups that may hold rows, by first time, or for ``sign`` -1 back from the last.
+
+        A local file is opened when its turn comes. In an object store many are opened at once; with
+        ``is_searching`` one at first, then twice as many each time.
+        """
+        if self._table is None:
+            return
+        waiting: list[tuple[int, str, int, RowGroup]] = []
+        files = sorted(indexed_files(self._table, ticker, within), key=lambda file: _distance(file, sign))
+        opened = 0
+        for place, file in enumerate(files):
+            while waiting and waiting[0][0] <= _distance(file, sign):
+                yield heapq.heappop(waiting)[-1]
+            if place == opened:
+                opened += _at_once(files[place : place + (max(1, place) if is_searching else REQUESTS_MAX)])
+                self._open(self._table, files[place:opened])
+            for group in self._groups_of(self._table, file):
+                if _may_hold(group, ticker, within):
+                    heapq.heappush(waiting, (_distance(group, sign), group.path, group.index, group))
+        while waiting:
+            yield heapq.heappop(waiting)[-1]
+
+    def rows_of(self, group: RowGroup, ticker: str | None, within: Range, columns: pa.Schema) -> pa.Table:
+        """Return a group's rows in a range, of a ticker or of all, in the order of the file."""
+        is_mixed = bool(ticker) and group.ticker is None
+        read = columns.append(self._storage.columns.field("ticker")) if is_mixed else columns
+        rows = self._whole(group, columns if "ticker" in columns.names else read)
+        if is_mixed:
+            rows = rows.filter(pc.equal(rows["ticker"], ticker)).select(columns.names)
+        if _is_inside(group, within):
+            return rows
+        times = rows["time_ns"].to_numpy()
+        if group.is_ordered and ticker:
+            start, end = times.searchsorted([within.start_ns, min(within.end_ns, 2**63 - 1)]).tolist()
+            return rows.slice(start, end - start)
+        return rows.filter((times >= within.start_ns) & (times < within.end_ns))
+
+    def _open(self, table: Table, files: Sequence[IndexedFile]) -> None:
+        if not is_local(table.location()):
+            in_parallel(partial(self._groups_of, table), files, location=table.location())
+
+    def _each(self, function: Callable[[RowGroup], T], groups: Sequence[RowGroup]) -> list[T]:
+        return read_each(function, groups, location=groups[0].path) if groups else []
+
+    def _held_by(self, groups: Sequence[RowGroup], asked: Sequence[tuple[str, Range]]) -> set[tuple[str, Range]]:
+        held: set[tuple[str, Range]] = set()
+        columns = pa.schema([self._storage.columns.field(name) for name in ("ticker", "time_ns")])
+        for group in groups:
+            by_ticker = None
+            for ticker, within in asked:
+                if not _may_hold(group, ticker, within) or (ticker, within) in held:
+                    continue
+                if group.ticker == ticker and (within.start_ns <= group.first_ns or group.last_ns < within.end_ns):
+                    held.add((ticker, within))
+                    continue
+                if by_ticker is None:
+                    by_ticker = _times_by_ticker(self._whole(group, columns))
+                times = by_ticker.get(ticker)
+                if times is not None and ((times >= within.start_ns) & (times < within.end_ns)).any():
+                    held.add((ticker, within))
+        return held
+
+    def _whole(self, group: RowGroup, columns: pa.Schema) -> pa.Table:
+        if (table := self._table) is None:
+            return columns.empty_table()
+        if group.footer is not None:
+            return group.read(table.io, columns)
+        present = table.schema().select(*(name for name, _ in self._ids if name in columns.names))
+        scan = ArrowScan(table.metadata, table.io, present, AlwaysTrue())
+        return fitted(scan.to_table([self._tasks[group.path]]), columns)
+
+    def _groups_of(self, table: Table, file: IndexedFile) -> list[RowGroup]:
+        """Return a file's row groups. Delete files, other formats and renamed columns need PyIceberg, as one group."""
+        is_plain = file.path.endswith(".parquet") and not (self._has_deletes and self._tasks[file.path].delete_files)
+        groups = row_groups(table.io, file.path, self._storage.number, self._ids) if is_plain else []
+        return groups or [RowGroup(file.path, file.rows, file.size_bytes, file.first_ns, file.last_ns)]
+
+    @cached_property
+    def _has_deletes(self) -> bool:
+        if self._table is None or (snapshot := self._table.current_snapshot()) is None:
+            return False
+        return any(one.content != ManifestContent.DATA for one in manifests_of(snapshot, self._table.io))
+
+    @cached_property
+    def _tasks(self) -> dict[str, FileScanTask]:
+        return {task.file.file_path: task for task in self._table.scan().plan_files()} if self._table else {}
+
+    def _sorted(self, groups: Sequence[RowGroup], ticker: str, within: Range, columns: pa.Schema) -> pa.Table:
+        """Return the groups' rows by time and number. Only row groups that overlap are sorted together."""
+        key = ("time_ns", self._storage.number)
+        if absent := [self._storage.columns.field(name) for name in key if name not in columns.names]:
+            return self._sorted(groups, ticker, within, pa.schema([*columns, *absent])).select(columns.names)
+        order = [(name, "ascending") for name in key]
+
+        def read(group: RowGroup) -> pa.Table:
+            rows = self.rows_of(group, ticker, within, columns)
+            return rows if group.is_ordered or _ascends(rows, key) else rows.sort_by(order)
+
+        def key_at(rows: pa.Table, index: int) -> tuple[int, ...]:
+            return tuple(rows[name][index].as_py() for name in key)
+
+        parts = list(filter(len, self._each(read, groups)))
+        if len(parts) <= 1:
+            return parts[0] if parts else columns.empty_table()
+        clusters: list[list[pa.Table]] = []
+        reach: tuple[int, ...] = ()
+        for part in sorted(parts, key=lambda part: key_at(part, 0)):
+            if key_at(part, 0) > reach:
+                clusters.append([])
+            clusters[-1].append(part)
+            reach = max(reach, key_at(part, -1))
+        return pa.concat_tables(one[0] if len(one) == 1 else pa.concat_tables(one).sort_by(order) for one in clusters)
+
+    def _nearest(self, ticker: str, window: Range, sign: int) -> pa.Table:
+        columns = self._storage.number_columns
+        order = [(name, "ascending" if sign > 0 else "descending") for name in reversed(columns.names)]
+        best = columns.empty_table()
+        for group in self.groups(ticker, window, sign, is_searching=True):
+            if len(best) and _distance(group, sign) > sign * best["time_ns"][0].as_py():
+                break
+            rows = self.rows_of(group, ticker, window, columns)
+            if group.is_ordered:
+                rows = rows[:_NEIGHBORS] if sign > 0 else rows[-_NEIGHBORS:]
+            best = pa.concat_tables([best, rows]).sort_by(order).slice(0, _NEIGHBORS)
+        return best
+
+
+def _check_if_present(path: str) -> None:
+    # The reader must expect anyway that maintenance removes a file.
+    with suppress(FileNotFoundError):
+        check_local_file(path)
+
+
+def _at_once(files: Sequence[IndexedFile]) -> int:
+    """Return how many of the next files to open together. The footers of large ones would crowd the cache."""
+    totals = accumulate(file.rows for file in files[:REQUESTS_MAX])
+    return max(1, sum(total <= _ROWS_AHEAD for total in totals))
+
+
+def _distance(bounds: IndexedFile | RowGroup, sign: int) -> int:
+    return bounds.first_ns if sign > 0 else -bounds.last_ns
+
+
+def _may_hold(group: RowGroup, ticker: str | None, within: Range) -> bool:
+    has_ticker = not ticker or not group.tickers or group.tickers[0] <= ticker <= group.tickers[1]
+    return has_ticker and group.last_ns >= within.start_ns and group.first_ns < within.end_ns
+
+
+def _is_inside(group: RowGroup, within: Range) -> bool:
+    return within.start_ns <= group.first_ns and group.last_ns < within.end_ns
+
+
+def _times_by_ticker(rows: pa.Table) -> dict[str, Times]:
+    tickers = rows["ticker"].combine_chunks().dictionary_encode()
+    codes = tickers.indices.to_numpy()
+    times = rows["time_ns"].to_numpy()[np.argsort(codes, kind="stable")]
+    ends = np.cumsum(np.bincount(codes))
+    return dict(zip(tickers.dictionary.to_pylist(), np.split(times, ends)[:-1], strict=True))
+
+
+def _ascends(rows: pa.Table, key: Sequence[str]) -> bool:
+    times, numbers = (rows[name].to_numpy() for name in key)
+    return bool(((times[1:] >= times[:-1]) & (numbers[1:] > numbers[:-1])).all())

@@ -1,0 +1,152 @@
+"""Gathers the summaries of a table's files from its manifests. A file without one is read."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from typing import NamedTuple
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from cachetools import LRUCache
+from pyiceberg.expressions import AlwaysTrue, And
+from pyiceberg.manifest import ManifestContent, ManifestFile
+from pyiceberg.table import FileScanTask, Table
+
+from relay.protocol.times import TIME_NS_MAX
+from relay.tables.commits.file_rewrites import file_rows
+from relay.tables.commits.manifests import file_name, live_count, summaries_in, totals_in
+from relay.tables.commits.scan_cache import head_manifests, matching_manifests, plan_files
+from relay.tables.filters import before_filter, since_filter, tickers_filter
+from relay.tables.rows.summaries import SUMMARY_COLUMNS, source_columns, summarize, totals_of
+from relay.tables.storage.parallel import REQUESTS_MAX, in_parallel, prefetch
+
+__all__ = ["Question", "read_summaries", "summary_of"]
+
+_KEPT_BYTES_MAX = 64 << 20
+_ENTRY_BYTES = 600
+_KEPT = LRUCache[tuple[str, int], bytes](_KEPT_BYTES_MAX, lambda data: len(data) + _ENTRY_BYTES)
+"""Summaries that were made from rows, by file and cut, until maintenance has put them into the manifests.
+
+They are encoded, because a table of a few rows takes many times their size.
+"""
+_KEPT_LOCK = threading.Lock()
+
+
+class Question(NamedTuple):
+    """What is asked of a table.
+
+    Attributes:
+        ticker: the only one that is wanted, if there is just one.
+        wanted: returns the rows of the wanted tickers.
+        since_ns: rows count from this time.
+        lead_ns, until_ns: runs are wanted from this time, and at least up to that one.
+    """
+
+    ticker: str | None
+    wanted: Callable[[pa.Table], pa.Table]
+    since_ns: int
+    lead_ns: int
+    until_ns: int = TIME_NS_MAX
+
+
+class _Found(NamedTuple):
+    """The summary from one manifest. ``answered`` names the files that it covers, if not all."""
+
+    summary: pa.Table
+    answered: set[str] | None = None
+
+
+def summary_of(table: Table, question: Question) -> tuple[pa.Table, pa.Table]:
+    """Return the totals of the rows that count, and of earlier ones."""
+    head = head_manifests(table)
+    column = "time" if "time_ns" in table.schema().column_names else "start"
+    matching = And(
+        since_filter(column, question.lead_ns),
+        before_filter(column, question.until_ns) if question.until_ns < TIME_NS_MAX else AlwaysTrue(),
+        tickers_filter([question.ticker]) if question.ticker else AlwaysTrue(),
+    )
+    if all(one.content == ManifestContent.DATA for one in head):
+        manifests = [one for one in matching_manifests(table.metadata, head, matching) if live_count(one)]
+        found = in_parallel(lambda one: _of_manifest(table, one, question), manifests, location=table.location())
+        unread = [
+            task
+            for manifest, one in zip(manifests, found, strict=True)
+            if one.answered is not None
+            for task in plan_files(table.scan(matching), [manifest])
+            if file_name(task.file) not in one.answered
+        ]
+    else:
+        # Another engine has deleted rows without replacing their files.
+        found = []
+        unread = plan_files(table.scan(matching))
+    parts = [SUMMARY_COLUMNS.empty_table(), *(one.summary for one in found)]
+    parts += read_summaries(table, unread, cut_ns=question.since_ns)
+    summary = question.wanted(pa.concat_tables(parts))
+    earlier = summary.filter((pc.field("max_ns") < question.since_ns) & (pc.field("max_ns") >= question.lead_ns))
+    return totals_of(summary.filter(pc.field("max_ns") >= question.since_ns)), totals_of(earlier)
+
+
+def read_summaries(table: Table, tasks: Sequence[FileScanTask], *, cut_ns: int = 0) -> Iterator[pa.Table]:
+    """Yield the summary of each file. Its rows are read once, and again only for a cut that divides one of its runs."""
+    for at in range(0, len(tasks), REQUESTS_MAX):
+        some = tasks[at : at + REQUESTS_MAX]
+        kept = [_kept(task, cut_ns) for task in some]
+        prefetch(table.io, [task.file.file_path for task, one in zip(some, kept, strict=True) if one is None])
+        for task, summary in zip(some, kept, strict=True):
+            yield _from_rows(table, task, cut_ns) if summary is None else summary
+
+
+def _kept(task: FileScanTask, cut_ns: int) -> pa.Table | None:
+    if task.delete_files:
+        return None
+    with _KEPT_LOCK:
+        cut = _KEPT.get((task.file.file_path, cut_ns))
+        data = cut or _KEPT.get((task.file.file_path, 0))
+    if data is None:
+        return None
+    summary = pa.table(pa.ipc.read_record_batch(pa.py_buffer(data), SUMMARY_COLUMNS))
+    return summary if cut or not _is_divided(summary, cut_ns) else None
+
+
+def _from_rows(table: Table, task: FileScanTask, cut_ns: int) -> pa.Table:
+    rows = file_rows(table, [task], source_columns(table.schema().column_names))
+    summary = summarize(rows, task.file.file_size_in_bytes)
+    _keep(task, 0, summary)
+    if _is_divided(summary, cut_ns):
+        summary = summarize(rows, task.file.file_size_in_bytes, cut_ns=cut_ns)
+        _keep(task, cut_ns, summary)
+    return summary
+
+
+def _keep(task: FileScanTask, cut_ns: int, summary: pa.Table) -> None:
+    # Another engine's delete files change what a data file holds.
+    if task.delete_files or not len(summary):
+        return
+    data = summary.combine_chunks().to_batches()[0].serialize().to_pybytes()
+    if len(data) + _ENTRY_BYTES <= _KEPT_BYTES_MAX:
+        with _KEPT_LOCK:
+            _KEPT[task.file.file_path, cut_ns] = data
+
+
+def _is_divided(summary: pa.Table, time_ns: int) -> bool:
+    return bool(((summary["min_ns"].to_numpy() < time_ns) & (summary["max_ns"].to_numpy() >= time_ns)).any())
+
+
+def _of_manifest(table: Table, manifest: ManifestFile, question: Question) -> _Found:
+    since_ns = question.since_ns
+    totals = totals_in(manifest, table.io)
+    if totals is not None and not (since_ns and len(totals.filter(_reaches_across(since_ns)))):
+        return _Found(totals)
+    rows = summaries_in(manifest, table.io)
+    # A file's rows on the two sides of a time within a day can only be counted by reading them.
+    unusable = pa.concat_tables(
+        [rows.filter(pc.field("ticker").is_null()), question.wanted(rows.filter(_reaches_across(since_ns)))]
+    )
+    rows = rows.filter(pc.invert(pc.is_in(rows["file"], pc.unique(unusable["file"]))))
+    answered = None if totals is not None and not len(unusable) else set(pc.unique(rows["file"]).to_pylist())
+    return _Found(rows.drop_columns("file"), answered)
+
+
+def _reaches_across(time_ns: int) -> pc.Expression:
+    return (pc.field("min_ns") < time_ns) & (pc.field("max_ns") >= time_ns)

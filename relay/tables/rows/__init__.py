@@ -1,0 +1,1 @@
+"""What the tables' rows mean, and pure functions on them. No I/O."""

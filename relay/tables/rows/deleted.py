@@ -1,0 +1,205 @@
+"""The record of each deletion, and how it keeps deleted rows from coming back (decision 0075).
+
+It is a property of each table that the deletion changes. A writer that has read the table before the record was set
+filters its rows again before it commits, so no row that was on its way can land after a deletion.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.protocol.kinds.registry import GAP, KINDS, TICK
+from relay.protocol.periods import align_up_ns, format_period
+from relay.protocol.ranges import Range, subtract
+from relay.protocol.recordings import BARS
+from relay.protocol.sources import FEED, file_source
+from relay.tables.rows.imported import MARKED_TABLES, without_simulated
+from relay.tables.rows.source_rows import source_conditions, source_rows
+from relay.tables.schema import COVERAGE_TABLE, SPANS_TABLE, TABLE_COLUMNS
+
+__all__ = [
+    "DELETED_PREFIX",
+    "KIND_OF_TABLE",
+    "Deletion",
+    "admitted",
+    "deletions",
+    "is_being_deleted",
+    "series_name",
+    "uncovered",
+]
+
+DELETED_PREFIX = "market-relay.deleted."
+_SERIES = {kind.storage.table: (TICK if kind is GAP else kind).name for kind in KINDS.values()}
+KIND_OF_TABLE = {
+    name: _SERIES.get(name, BARS if name in ("ohlc", "tick_bars") else name)
+    for name in MARKED_TABLES
+    if name not in (COVERAGE_TABLE, SPANS_TABLE)
+}
+"""The tables that hold a ticker's data, and the kind that users know each by."""
+
+
+@dataclass(frozen=True, slots=True)
+class Deletion:
+    """What was deleted. An empty ticker or kind, and the period 0, stand for all.
+
+    Attributes:
+        start_ns, end_ns: exchange time; of bars, their start.
+        at_ns: what a client fetches after this time is stored again.
+        imported_from: only the rows of this file. Such a record keeps nothing out.
+        is_done: False while some of its rows may be left.
+        stored: by :func:`series_name`, the time that had rows or coverage, which is the time that stays empty.
+            None for the whole range: of retention, and in format 4.
+        keep_days: of retention, the setting that it followed; 0 in format 4.
+        source: only the rows of this source, if that is no file. Such a record keeps nothing out either.
+    """
+
+    ticker: str
+    kind: str
+    period_seconds: int
+    start_ns: int
+    end_ns: int
+    at_ns: int
+    imported_from: str = ""
+    is_done: bool = False
+    stored: Mapping[str, Sequence[Sequence[int]]] | None = None
+    keep_days: int = 0
+    source: str = ""
+
+    @property
+    def of_source(self) -> str:
+        """The only source whose rows are deleted; empty for all."""
+        return file_source(self.imported_from) if self.imported_from else self.source
+
+    @property
+    def is_retention(self) -> bool:
+        """Whether it is the cut-off of ``keep_days``, the only deletion that is for all tickers."""
+        return not self.ticker
+
+    @property
+    def tables(self) -> list[str]:
+        """The tables that it changes, in the order of the work."""
+        return [COVERAGE_TABLE, SPANS_TABLE, *(name for name in KIND_OF_TABLE if self.rows(name) is not None)]
+
+    def text(self) -> str:
+        """Return the value of the table property."""
+        return json.dumps(asdict(self), separators=(",", ":"))
+
+    def concerns(self, ticker: str, kind: str, period_seconds: int = 0) -> bool:
+        """Return whether a series is among those deleted."""
+        return self.ticker in ("", ticker) and self.kind in ("", kind) and self.period_seconds in (0, period_seconds)
+
+    def range_of(self, period_seconds: int) -> Range:
+        """Return the deleted time; of bars, the buckets that start in it."""
+        bounds = (align_up_ns(one, period_seconds) if period_seconds else one for one in (self.start_ns, self.end_ns))
+        return Range(*(max(0, one) for one in bounds))
+
+    def kept_empty(self, kind: str, period_seconds: int = 0) -> list[Range]:
+        """Return the time of one of its series that feeds and recordings do not store again."""
+        if self.stored is None:
+            return [self.range_of(period_seconds)]
+        return [Range(*bounds) for bounds in self.stored.get(series_name(kind, period_seconds), ())]
+
+    def has_taken(self, ticker: str, kind: str, time_ns: int) -> bool:
+        """Return whether this deletion explains why a feed's row of this time is not stored."""
+        if self.of_source not in ("", FEED) or not self.concerns(ticker, kind):
+            return False
+        return self.start_ns <= time_ns < min(self.end_ns, self.at_ns)
+
+    def known_rows(self, name: str) -> pc.Expression:
+        """Return which of :meth:`rows` were stored or in flight when the deletion was ordered. Feeds may fill holes."""
+        if self.stored is None or "received_ns" not in TABLE_COLUMNS[name].names:
+            return pc.scalar(True)
+        known = pc.field("received_ns") <= self.at_ns
+        for span in self.kept_empty(KIND_OF_TABLE[name]):
+            known |= (pc.field("time_ns") >= span.start_ns) & (pc.field("time_ns") < span.end_ns)
+        return known
+
+    def rows(self, name: str) -> pc.Expression | None:
+        """Return which rows of a table in :data:`KIND_OF_TABLE` are deleted; None if none can be."""
+        columns = TABLE_COLUMNS[name].names
+        if self.kind not in ("", KIND_OF_TABLE[name]) or (self.period_seconds and "period_seconds" not in columns):
+            return None
+        if self.of_source and not source_conditions(name, self.of_source):
+            return None
+        if "start" in columns:
+            start_us = pc.field("start").cast(pa.int64())
+            found = (start_us >= -(-self.start_ns // 1_000)) & (start_us < -(-self.end_ns // 1_000))
+        elif "time_ns" in columns:
+            found = (pc.field("time_ns") >= self.start_ns) & (pc.field("time_ns") < self.end_ns)
+        else:
+            # A gap without an end has to_ns = 0.
+            found = (pc.field("from_ns") >= self.start_ns) & (pc.field("to_ns") < self.end_ns)
+            found &= pc.field("from_ns") < self.end_ns
+        for column in ("ticker", "period_seconds"):
+            if value := getattr(self, column):
+                found &= pc.field(column) == value
+        if self.of_source:
+            found &= source_rows(name, self.of_source)
+        return found
+
+
+def series_name(kind: str, period_seconds: int = 0) -> str:
+    """Return the name of a ticker's series, such as ``tick`` or ``ohlc:1m``."""
+    return f"{kind}:{format_period(period_seconds)}" if period_seconds else kind
+
+
+def deletions(properties: Mapping[str, str]) -> dict[str, Deletion]:
+    """Return the records among a table's properties, by their ids."""
+    found = (item for item in properties.items() if item[0].startswith(DELETED_PREFIX))
+    return {name.removeprefix(DELETED_PREFIX): Deletion(**json.loads(text)) for name, text in found}
+
+
+def admitted(name: str, rows: pa.Table, properties: Mapping[str, str], *, fetched_ns: int = 0) -> pa.Table:
+    """Return the rows from the event log that a table takes: neither simulated ones of an import, nor deleted ones.
+
+    Args:
+        fetched_ns: of trades that a client asked for, when they were fetched.
+    """
+    rows = without_simulated(rows, properties)
+    if len(rows):
+        for one in deletions(properties).values():
+            if one.of_source or fetched_ns > one.at_ns:
+                continue
+            if name == COVERAGE_TABLE:
+                rows = uncovered(rows, lambda row, one=one: _cut_of(one, row))  # type: ignore[misc]
+            elif name in KIND_OF_TABLE and (deleted := one.rows(name)) is not None:
+                if "is_fetched" in rows.column_names:
+                    deleted &= ~(pc.field("is_fetched") & (pc.field("fetched_at_ns") > one.at_ns))
+                # The second expression has a term for each range, and most batches are not concerned.
+                if len(rows.filter(deleted)):
+                    rows = rows.filter(~(deleted & one.known_rows(name)))
+    return rows
+
+
+def is_being_deleted(name: str, rows: pa.Table, properties: Mapping[str, str], *, fetched_ns: int) -> bool:
+    """Return whether a deletion that was ordered before a fetch, and is not done, lies in the time of its rows."""
+    for one in deletions(properties).values():
+        if one.is_done or one.is_retention or fetched_ns <= one.at_ns:
+            continue
+        deleted = replace(one, imported_from="", source="").rows(name)
+        if deleted is not None and len(rows.filter(deleted)):
+            return True
+    return False
+
+
+def _cut_of(deletion: Deletion, row: Mapping[str, Any]) -> Sequence[Range]:
+    period = row["period_seconds"]
+    is_hit = deletion.concerns(row["ticker"], BARS if period else TICK.name, period)
+    return [deletion.range_of(period)] if is_hit and row["fetched_at_ns"] <= deletion.at_ns else []
+
+
+def uncovered(coverage: pa.Table, cut_of: Callable[[Mapping[str, Any]], Iterable[Range]]) -> pa.Table:
+    """Return rows of ``market.coverage`` without the ranges that ``cut_of`` names for each."""
+    rows = coverage.to_pylist()
+    for row in rows:
+        if cut := list(cut_of(row)):
+            for name in ("covered", "provisional"):
+                left = (part for span in row[name] or () for part in subtract(Range(**span), cut))
+                row[name] = row[name] and [{"start_ns": part.start_ns, "end_ns": part.end_ns} for part in left]
+    return pa.Table.from_pylist(rows, coverage.schema)

@@ -1,0 +1,51 @@
+"""Takes time out of spans and coverage, for rows that leave the tables. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.protocol.evidence import SpanSource
+from relay.protocol.ranges import Range, subtract
+from relay.tables.rows.deleted import uncovered
+from relay.tables.rows.spans import spans_table
+
+__all__ = ["cut_coverage", "cut_spans"]
+
+CutOf = Callable[[Mapping[str, Any]], Sequence[Range]]
+"""Returns the time that a row loses."""
+
+
+def cut_coverage(cut_of: CutOf, coverage: pa.Table) -> pa.Table:
+    """Return the rows of coverage that remain."""
+    left = uncovered(coverage, cut_of)
+    # A job's last row tells the manager that it has ended.
+    return left.filter(pc.or_(pc.or_(_has_ranges(left), pc.invert(_has_ranges(coverage))), left["is_last"]))
+
+
+def cut_spans(cut_of: CutOf, spans: pa.Table) -> pa.Table:
+    """Return the spans that remain. A span without ids is cut; one with an id has no effect without its trade."""
+    rows = []
+    for row in spans.to_pylist():
+        cut = cut_of(row)
+        left = subtract(Range(row["start_ns"], row["end_ns"]), cut)
+        if cut and not left:
+            continue
+        if not cut or (row["first_number"], row["last_number"]) != (None, None):
+            rows.append(row)
+            continue
+        for index, part in enumerate(left):
+            # Of one origin and day only the latest span is kept.
+            is_renamed = index > 0 and row["source"] != SpanSource.IMPORT
+            origin = f"{row['origin']}/{part.start_ns}" if is_renamed else row["origin"]
+            bounds = {"start_ns": part.start_ns, "end_ns": part.end_ns, "end": part.end_ns // 1_000}
+            rows.append(row | bounds | {"origin": origin})
+    return spans_table(rows)
+
+
+def _has_ranges(coverage: pa.Table) -> pa.ChunkedArray:
+    counts = (pc.list_value_length(coverage[name]).fill_null(0) for name in ("covered", "provisional"))
+    return pc.greater(pc.add(*counts), 0)

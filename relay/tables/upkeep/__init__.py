@@ -1,0 +1,1 @@
+"""What changes stored files afterwards: compaction, expiry and deletion."""

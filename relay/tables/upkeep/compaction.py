@@ -1,0 +1,462 @@
+"""Many small data files become few: the same rows, sorted, in files of a size that readers like.
+
+::
+
+    files of the head ─► groups (pure) ─► each group read, sorted, written ─► one commit that swaps old for new
+                                                                              │ another head   → the swap again on it
+                                                                              └ a file is gone → its group is given up
+
+Only the swap races with writers, and a writer that loses such a race does its commit again on the new head. Whatever
+is not committed is in no snapshot, so a kill leaves files that :mod:`relay.tables.upkeep.orphans` removes.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import NamedTuple
+
+from pyiceberg.catalog import Catalog
+from pyiceberg.conversions import from_bytes
+from pyiceberg.exceptions import CommitFailedException
+from pyiceberg.io import FileIO, InputFile, OutputFile
+from pyiceberg.manifest import DataFile, ManifestFile
+from pyiceberg.table import FileScanTask, Table
+from pyiceberg.types import PrimitiveType
+
+from relay.protocol.periods import NANOSECONDS
+from relay.tables.catalog import existing_table, open_table, storage_errors
+from relay.tables.commits.file_changes import FileChange, FilesGoneError
+from relay.tables.commits.file_rewrites import scanned
+from relay.tables.commits.manifests import Calendar
+from relay.tables.commits.scan_cache import files_in, head_manifests
+from relay.tables.commits.transaction import TableBusyError, commit
+from relay.tables.errors import DamagedFileError
+from relay.tables.offsets import carried_offsets
+from relay.tables.read.damage import verdicts_of
+from relay.tables.schema import (
+    COVERAGE_TABLE,
+    GAPS_TABLE,
+    OHLC_TABLE,
+    QUARANTINE_TABLE,
+    SERIES_TABLES,
+    SYMBOL_CHANGES_TABLE,
+    TICK_BARS_TABLE,
+)
+from relay.tables.storage.data_files import shared_spec, write_files
+
+__all__ = [
+    "COMPACTED_TABLES",
+    "Compacted",
+    "CompactionRules",
+    "SmallFile",
+    "Window",
+    "compact",
+    "groups_of",
+    "merge_groups",
+    "small_files",
+    "windows_of",
+]
+
+_LOG = logging.getLogger(__name__)
+_LOG.addHandler(logging.NullHandler())
+_DAY_NS = 86_400 * NANOSECONDS
+_HOUR_US = 3_600 * 10**6
+
+
+@dataclass(frozen=True, slots=True)
+class _Layout:
+    """How a table's files are merged.
+
+    Attributes:
+        grouped_by: files whose lowest values of this column are neighbours come together, so that each new file spans
+            little of it and readers can leave it out.
+        sorted_by: order of the rows of a new file.
+        is_by_day: whether the first partition value is the day, and a day that may still grow is merged by the hour.
+    """
+
+    grouped_by: str
+    sorted_by: tuple[str, ...]
+    is_by_day: bool = False
+
+
+_LAYOUTS = {
+    OHLC_TABLE: _Layout("start", ("ticker", "start")),
+    **{name: _Layout("time", ("ticker", one.number), is_by_day=True) for name, one in SERIES_TABLES.items()},
+    TICK_BARS_TABLE: _Layout("start", ("ticker", "start", "revision", "log_partition", "log_offset")),
+    COVERAGE_TABLE: _Layout("log_offset", ("ticker", "log_partition", "log_offset")),
+    GAPS_TABLE: _Layout("log_offset", ("ticker", "log_partition", "log_offset")),
+    SYMBOL_CHANGES_TABLE: _Layout("log_offset", ("ticker", "log_partition", "log_offset")),
+    QUARANTINE_TABLE: _Layout("offset", ("topic", "partition", "offset")),
+}
+COMPACTED_TABLES = tuple(_LAYOUTS)
+"""Without ``symbol_metadata``, whose single file is rewritten by each commit."""
+
+
+@dataclass(frozen=True, slots=True)
+class CompactionRules:
+    """What is compacted.
+
+    Attributes:
+        target_file_bytes: of the old files that one new file is made of, together.
+        small_file_bytes: files below this are small.
+        small_files_min: fewer small files of a partition are left as they are.
+        rows_max: of one new file; what is held in memory. A file of half as many rows is not small.
+        files_per_commit_max: old files that one commit replaces.
+        old_bytes_max: of the files of old days that one run rewrites.
+    """
+
+    target_file_bytes: int = 32 * 2**20
+    small_file_bytes: int = 8 * 2**20
+    small_files_min: int = 20
+    rows_max: int = 1_000_000
+    files_per_commit_max: int = 1_000
+    old_bytes_max: int = 128 * 2**20
+
+
+@dataclass(frozen=True, slots=True)
+class SmallFile:
+    """A data file as far as grouping is concerned; ``place`` orders the files of a partition."""
+
+    path: str
+    partition: str
+    place: int
+    rows: int
+    size_bytes: int
+    files_min: int | None = None
+    """Overrides the rules' minimum number of files to merge in its partition. With 1, the file is always rewritten."""
+
+
+@dataclass(slots=True)
+class Compacted:
+    """What a compaction did. ``damaged`` has the locations of the files that it found damaged or lost."""
+
+    files_before: int = 0
+    files_after: int = 0
+    rows: int = 0
+    commits: int = 0
+    conflicts: int = 0
+    files_given_up: int = 0
+    damaged: set[str] = field(default_factory=set)
+
+
+def groups_of(files: Iterable[SmallFile], rules: CompactionRules) -> list[list[SmallFile]]:
+    """Return which files are merged, each group into one new file; pure.
+
+    Args:
+        files: of one table, all of them, in any order.
+    """
+    partitions: defaultdict[str, list[SmallFile]] = defaultdict(list)
+    for file in files:
+        if file.files_min == 1 or (file.size_bytes < rules.small_file_bytes and 2 * file.rows < rules.rows_max):
+            partitions[file.partition].append(file)
+    groups: list[list[SmallFile]] = []
+    for name in sorted(partitions):
+        group: list[SmallFile] = []
+        rows = size_bytes = 0
+        if len(partitions[name]) < (partitions[name][0].files_min or rules.small_files_min):
+            continue
+        for file in sorted(partitions[name], key=lambda file: (file.place, file.path)):
+            if group and (rows + file.rows > rules.rows_max or size_bytes + file.size_bytes > rules.target_file_bytes):
+                groups.append(group)
+                group = []
+                rows = 0
+                size_bytes = 0
+            group.append(file)
+            rows = rows + file.rows
+            size_bytes = size_bytes + file.size_bytes
+        groups.append(group)
+    return [group for group in groups if len(group) > 1 or group[0].files_min == 1]
+
+
+def small_files(
+    table: Table,
+    name: str,
+    *,
+    closed_before_ns: int,
+    now_ns: int = 0,
+    manifests: Sequence[ManifestFile] | None = None,
+    skipped: Collection[str] = (),
+) -> tuple[list[SmallFile], dict[str, FileScanTask]]:
+    """Return the files of a table's head that may be compacted, and how each is read.
+
+    Left out are files of an older partitioning, those with delete files, and on a local disk those of the running
+    hour. In an object store each file costs a reader a request, so there that hour is merged too, and all others fully.
+
+    Args:
+        table: at its head.
+        closed_before_ns: days that end before this time, nanoseconds since the epoch, do not grow any more.
+        now_ns: of the other days, each hour counts as a partition of its own.
+        manifests: look only at these.
+        skipped: the locations of files that are known to be damaged.
+    """
+    layout = _LAYOUTS[name]
+    found: list[SmallFile] = []
+    tasks: dict[str, FileScanTask] = {}
+    column = table.schema().find_field(layout.grouped_by)
+    kind = column.field_type
+    shared = shared_spec(table.metadata) if layout.is_by_day else None
+    for task in files_in(table, manifests):
+        file = task.file
+        is_shared = shared is not None and file.spec_id == shared.spec_id
+        is_current = is_shared or file.spec_id == table.metadata.default_spec_id
+        if task.delete_files or not is_current or file.file_path in skipped:
+            continue
+        lowest = (file.lower_bounds or {}).get(column.field_id)
+        place = int(from_bytes(kind, lowest)) if lowest is not None and isinstance(kind, PrimitiveType) else 0
+        partition = repr([file.partition[position] for position in range(len(file.partition))])
+        is_running = False
+        if layout.is_by_day and (file.partition[0] + 1) * _DAY_NS > closed_before_ns:
+            is_running = (place // _HOUR_US + 1) * _HOUR_US * 1_000 > now_ns
+            partition += f" {place // _HOUR_US}"
+        if is_running and shared is None:
+            continue
+        files_min = None
+        if shared is not None and not is_running:
+            files_min = 1 if is_shared else 2
+        tasks[file.file_path] = task
+        found.append(SmallFile(file.file_path, partition, place, file.record_count, file.file_size_in_bytes, files_min))
+    return found, tasks
+
+
+def compact(
+    catalog: Catalog,
+    name: str,
+    rules: CompactionRules,
+    *,
+    closed_before_ns: int,
+    stopping: threading.Event,
+    now_ns: int = 0,
+    settled: set[Window] | None = None,
+    skipped: Collection[str] = (),
+) -> Compacted:
+    """Compact a table as it is now; files that come meanwhile wait for the next time.
+
+    Args:
+        closed_before_ns, now_ns, skipped: see :func:`small_files`.
+        stopping: when it is set, what is not committed is given up.
+        settled: the caller keeps this from run to run, so that past time without work is not looked at again.
+
+    Raises:
+        RetryableError: the table is unavailable; what has been committed stays.
+    """
+    done = Compacted()
+    with storage_errors(f"compacting market.{name}"):
+        # The second pass merges the pieces that shared files were split into with their partitions.
+        for _ in range(2):
+            table = open_table(catalog, name)
+            if table is None or table.current_snapshot() is None:
+                break
+            windows = windows_of(table, closed_before_ns)
+            known = set() if settled is None else settled
+            known.intersection_update(windows)
+            manifests = [one for window in windows if window not in known for one in window.manifests]
+            left_out = {*skipped, *done.damaged}
+            files, tasks = small_files(
+                table, name, closed_before_ns=closed_before_ns, now_ns=now_ns, manifests=manifests, skipped=left_out
+            )
+            groups = [[tasks[file.path] for file in group] for group in groups_of(files, rules)]
+            known.update(_idle(table, windows, groups))
+            merge_groups(catalog, table, groups, rules, done, stopping)
+            if all(group[0].file.spec_id == table.metadata.default_spec_id for group in groups):
+                break
+    return done
+
+
+class Window(NamedTuple):
+    """The manifests of some days, and whether those have ended."""
+
+    number: int | None
+    manifests: frozenset[ManifestFile]
+    is_closed: bool
+
+
+def windows_of(table: Table, closed_before_ns: int) -> list[Window]:
+    """Group the manifests by window. If one spans several, as other engines write them, the table is one window."""
+    calendars = {spec_id: Calendar.of(spec) for spec_id, spec in table.specs().items()}
+    found = defaultdict[int | None, list[ManifestFile]](list)
+    for manifest in head_manifests(table):
+        found[calendars[manifest.partition_spec_id].window_of(manifest)].append(manifest)
+    calendar = calendars[table.metadata.default_spec_id]
+    if None in found or calendar.place is None:
+        return [Window(None, frozenset(head_manifests(table)), is_closed=False)]
+    return [
+        Window(number, frozenset(manifests), calendar.end_ns(number or 0) <= closed_before_ns)
+        for number, manifests in found.items()
+    ]
+
+
+def _idle(table: Table, windows: Iterable[Window], groups: Sequence[Sequence[FileScanTask]]) -> list[Window]:
+    """Return the windows in which there is no work until their manifests change."""
+    calendar = Calendar.of(table.spec())
+    busy = {calendar.unit_of(group[0].file) // calendar.width for group in groups}
+    return [window for window in windows if window.is_closed and window.number not in busy]
+
+
+def merge_groups(
+    catalog: Catalog,
+    table: Table,
+    groups: Iterable[Sequence[FileScanTask]],
+    rules: CompactionRules,
+    done: Compacted,
+    stopping: threading.Event,
+) -> None:
+    """Write each group as a new file, without its damaged ones, and commit them; count it in ``done``."""
+    name = table.name()[-1]
+    swaps: list[_Swap] = []
+    for group in groups:
+        if stopping.is_set():
+            break
+        try:
+            swaps += _sound_part(table, _LAYOUTS[name], group, done)
+        except (DamagedFileError, FileNotFoundError, _RowsDifferError) as error:
+            # One group must not keep all others from being maintained.
+            done.files_given_up += len(group)
+            _LOG.error("compaction_group_unreadable table=%s error=%s", name, str(error)[:500])
+            continue
+        except OSError:
+            # Perhaps the store is full: then nothing may be left behind.
+            _give_up(catalog, name, swaps, done)
+            raise
+        if sum(len(swap.old) for swap in swaps) >= rules.files_per_commit_max:
+            _commit(catalog, name, swaps, done, stopping)
+            swaps = []
+    _commit(catalog, name, swaps, done, stopping)
+
+
+@dataclass(slots=True)
+class _Swap:
+    """The old files of a group and what was written instead; ``rows`` are in both."""
+
+    old: list[DataFile]
+    new: list[DataFile]
+    rows: int = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.rows = sum(file.record_count for file in self.new)
+
+
+class _RowsDifferError(Exception):
+    """A group of files does not have the number of rows that the metadata records."""
+
+
+class _NotingIO(FileIO):
+    """Wraps the table's FileIO and records which files are written."""
+
+    def __init__(self, io: FileIO) -> None:
+        super().__init__(io.properties)
+        self._io = io
+        self.written: list[str] = []
+
+    def new_input(self, location: str) -> InputFile:
+        return self._io.new_input(location)
+
+    def new_output(self, location: str) -> OutputFile:
+        self.written.append(location)
+        return self._io.new_output(location)
+
+    def delete(self, location: str | InputFile | OutputFile) -> None:
+        self._io.delete(location)
+
+    def remove_written(self) -> None:
+        """Remove what was written; what cannot be removed now is an orphan later."""
+        for location in self.written:
+            with suppress(OSError):
+                self._io.delete(location)
+
+
+def _sound_part(table: Table, layout: _Layout, tasks: Sequence[FileScanTask], done: Compacted) -> list[_Swap]:
+    try:
+        return [_rewritten(table, layout, tasks)]
+    except (DamagedFileError, FileNotFoundError):
+        problems = {one.location: one.problem for one in verdicts_of(table, [task.file for task in tasks])}
+        sound = [task for task in tasks if not problems[task.file.file_path]]
+        if len(sound) == len(tasks):
+            raise
+    for location, problem in problems.items():
+        if problem:
+            done.damaged.add(location)
+            _LOG.error("file_damaged file=%s problem=%s", location, problem)
+    swaps = [_rewritten(table, layout, sound)] if len(sound) > 1 else []
+    done.files_given_up += len(tasks) - sum(len(swap.old) for swap in swaps)
+    return swaps
+
+
+def _rewritten(table: Table, layout: _Layout, tasks: Sequence[FileScanTask]) -> _Swap:
+    rows = scanned(table, tasks, table.schema())
+    expected = sum(task.file.record_count for task in tasks)
+    if len(rows) != expected:
+        first = tasks[0].file.file_path
+        raise _RowsDifferError(f"{first} and {len(tasks) - 1} more: expected {expected} rows, got {len(rows)}")
+    ordered = rows.sort_by([(column, "ascending") for column in layout.sorted_by])
+    output = _NotingIO(table.io)
+    try:
+        old = [task.file for task in tasks]
+        swap = _Swap(old, write_files(table.metadata, ordered, output, is_compact=True, sources=old))
+        if swap.rows != expected:
+            raise _RowsDifferError(f"{len(tasks)} files: {expected} rows were read, {swap.rows} written")
+    except BaseException:
+        output.remove_written()
+        raise
+    return swap
+
+
+def _commit(catalog: Catalog, name: str, swaps: list[_Swap], done: Compacted, stopping: threading.Event) -> None:
+    """Commit the swaps. Those that conflict are abandoned, and their new files are removed."""
+    while swaps and not stopping.is_set():
+        change = FileChange(
+            (file for swap in swaps for file in swap.new),
+            (file for swap in swaps for file in swap.old),
+            keeps_rows=True,
+        )
+        try:
+            commit(catalog, name, partial(_swap, change, done))
+        except FilesGoneError as error:
+            done.conflicts += 1
+            _LOG.info("compaction_group_given_up table=%s error=%s", name, str(error)[:500])
+            swaps = _still_there(catalog, name, swaps, done)
+            continue
+        except TableBusyError:
+            change.discard(existing_table(catalog, name))
+            break
+        done.commits += 1
+        done.files_before += sum(len(swap.old) for swap in swaps)
+        done.files_after += sum(len(swap.new) for swap in swaps)
+        done.rows += sum(swap.rows for swap in swaps)
+        return
+    _give_up(catalog, name, swaps, done)
+
+
+def _swap(change: FileChange, done: Compacted, table: Table) -> None:
+    try:
+        change.commit(table, carried_offsets(table))
+    except CommitFailedException:
+        done.conflicts += 1
+        raise
+
+
+def _still_there(catalog: Catalog, name: str, swaps: list[_Swap], done: Compacted) -> list[_Swap]:
+    """Return the swaps whose old files are all in the head; the others are given up."""
+    table = open_table(catalog, name)
+    live = {task.file.file_path for task in table.scan().plan_files()} if table is not None else set()
+    whole = [swap for swap in swaps if all(old.file_path in live for old in swap.old)]
+    _give_up(catalog, name, [swap for swap in swaps if swap not in whole], done)
+    return whole
+
+
+def _give_up(catalog: Catalog, name: str, swaps: Iterable[_Swap], done: Compacted) -> None:
+    """Remove new files that no commit has named: every try to commit them is known to have failed."""
+    table = open_table(catalog, name)
+    for swap in swaps:
+        done.files_given_up += len(swap.old)
+        if table is None:
+            continue
+        for file in swap.new:
+            # What cannot be removed now is an orphan later.
+            with suppress(OSError):
+                table.io.delete(file.file_path)

@@ -1,0 +1,322 @@
+"""Deletes rows together with their evidence. The record comes first, so an interrupted deletion can be finished."""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from itertools import pairwise
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyiceberg.conversions import from_bytes
+from pyiceberg.expressions import AlwaysTrue, And, BooleanExpression
+from pyiceberg.expressions.parser import parse
+from pyiceberg.manifest import DataFile
+from pyiceberg.table import Table
+from pyiceberg.types import LongType
+
+from relay.protocol.evidence import source_of
+from relay.protocol.kinds.matching import matching_of
+from relay.protocol.kinds.registry import KINDS, TICK
+from relay.protocol.kinds.storage import PROVENANCE
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range, intersect, subtract, union
+from relay.protocol.recordings import BARS
+from relay.tables.catalog import storage_errors
+from relay.tables.filters import before_filter, equal_filter, since_filter, tickers_filter
+from relay.tables.internals import all_rows_match
+from relay.tables.read.series_snapshot import SeriesSnapshot
+from relay.tables.rows.deleted import DELETED_PREFIX, KIND_OF_TABLE, Deletion, deletions, series_name
+from relay.tables.rows.evidence_cuts import cut_coverage, cut_spans
+from relay.tables.rows.imported import MARKED_TABLES
+from relay.tables.rows.source_rows import source_filter, source_rows
+from relay.tables.schema import COVERAGE_TABLE, OHLC_TABLE, SERIES_TABLES, SPANS_TABLE, TABLE_COLUMNS, fitted
+from relay.tables.upkeep.rewrites import Removal, TableRewriter
+from relay.tables.write.bulk import REPLACED_PREFIX
+
+__all__ = ["DeletedRows", "TableDeleter"]
+
+_Series = tuple[str, str, int]
+"""Ticker, kind and period."""
+_RANGES_MAX = 100
+"""The most ranges of one series in a record. Bounded because every commit rewrites the table's properties."""
+
+
+@dataclass(frozen=True, slots=True)
+class DeletedRows:
+    """The rows that a deletion removes from one series. ``span`` runs from its first row to the end of its last."""
+
+    ticker: str
+    kind: str
+    period_seconds: int
+    rows: int
+    span: Range
+
+
+class TableDeleter(TableRewriter):
+    """Deletes rows. It may run concurrently with the jobs and with other deletions."""
+
+    def records(self) -> dict[str, Deletion]:
+        """Return the deletions by id, from the coverage table, which gets each record first and its end last."""
+        return deletions(self._table(COVERAGE_TABLE).properties)
+
+    def plan(self, deletion: Deletion) -> list[DeletedRows]:
+        """Return the rows that a deletion would remove, by series."""
+        found: dict[_Series, DeletedRows] = {}
+        for name in (OHLC_TABLE, *SERIES_TABLES):
+            for ticker, period, count, first_ns, last_ns in self._tallies(name, deletion):
+                key = (ticker, KIND_OF_TABLE[name], period)
+                span = Range(first_ns, last_ns + (period * NANOSECONDS or 1))
+                before = found.get(key, DeletedRows(*key, 0, span))
+                span = Range(min(span.start_ns, before.span.start_ns), max(span.end_ns, before.span.end_ns))
+                found[key] = DeletedRows(*key, before.rows + count, span)
+        return [found[key] for key in sorted(found)]
+
+    def has_replaced(self, deletion: Deletion) -> bool:
+        """Return whether the import that a deletion undoes has overwritten stored rows."""
+        name = f"{REPLACED_PREFIX}{deletion.ticker}.{deletion.imported_from}"
+        return any(name in self._table(table).properties for table in (OHLC_TABLE, *SERIES_TABLES))
+
+    def order(self, name: str, deletion: Deletion) -> None:
+        """Carry out a new deletion. It takes over the time that an earlier one under this id keeps empty."""
+        earlier = self.records().get(name)
+        if deletion.of_source or (earlier is not None and earlier.stored is None):
+            self.delete(name, deletion)
+            return
+        stored = self._stored(deletion)
+        if earlier is not None and earlier.stored is not None:
+            for series, bounds in earlier.stored.items():
+                stored[series] += [Range(*one) for one in bounds]
+        self.delete(name, replace(deletion, stored={series: _few(spans) for series, spans in stored.items()}))
+
+    def delete(self, name: str, deletion: Deletion) -> None:
+        """Record a deletion under an id, and carry it out. It can be repeated after an interruption.
+
+        Of two processes that do so at once, the slower one stops when it finds the work done. So it cannot take rows
+        that were stored after that.
+        """
+        key = DELETED_PREFIX + name
+        done = replace(deletion, is_done=True)
+
+        def is_new(table: Table) -> bool:
+            return deletions(table.properties).get(name) not in (deletion, done)
+
+        def is_open(table: Table) -> bool:
+            return deletions(table.properties).get(name) == deletion
+
+        for table in deletion.tables:
+            self._commit(table, properties={key: deletion.text()}, is_due=is_new)
+        self._remove(self._removals(deletion), is_due=is_open)
+        for table in reversed(deletion.tables):
+            self._commit(table, properties={key: done.text()}, is_due=is_open)
+
+    def finish(self, is_meant: Callable[[Deletion], bool] = lambda _: True) -> list[Deletion]:
+        """Carry out the deletions that were ordered and are not done; return them.
+
+        Call this before storing rows on request. Otherwise they would be compared with rows that are about to be
+        deleted, and be deleted with them.
+        """
+        unfinished = {
+            name: one for name, one in self.records().items() if not (one.is_done or one.is_retention) and is_meant(one)
+        }
+        for name, one in unfinished.items():
+            self.delete(name, one)
+        return list(unfinished.values())
+
+    def forget(self, name: str) -> None:
+        """Drop a record, so that recordings may fetch its time again."""
+        key = DELETED_PREFIX + name
+        for table in sorted(MARKED_TABLES, key=COVERAGE_TABLE.__eq__):
+            self._commit(table, unset=[key], is_due=lambda found: key in found.properties)
+
+    def stored_times(self, kind: str) -> Range | None:
+        """Return the times of a kind's oldest and newest row, from the files' statistics; None without rows."""
+        name = OHLC_TABLE if kind == BARS else KINDS[kind].storage.table
+        column, unit = _time_column(name)
+        table = self._table(name)
+        field = table.schema().find_field(column)
+        with storage_errors(f"reading market.{name}"):
+            files = [task.file for task in table.scan().plan_files()]
+        bounds = (one.get(field.field_id) for file in files for one in (file.lower_bounds, file.upper_bounds) if one)
+        times = [int(from_bytes(LongType(), bound)) * unit for bound in bounds if bound is not None]
+        return Range(min(times), max(times)) if times else None
+
+    def _removals(self, deletion: Deletion) -> dict[str, Removal]:
+        cuts = self._cuts(deletion)
+        own = tickers_filter([deletion.ticker]) if deletion.ticker else AlwaysTrue()
+        later = AlwaysTrue() if deletion.of_source else since_filter("end", deletion.start_ns)
+        found = {
+            COVERAGE_TABLE: Removal(own, partial(_of_ticker, deletion.ticker, partial(_coverage_left, cuts, deletion))),
+            SPANS_TABLE: Removal(
+                And(own, later), partial(_of_ticker, deletion.ticker, partial(_spans_left, cuts, deletion))
+            ),
+        }
+        for table in KIND_OF_TABLE:
+            if (rows := deletion.rows(table)) is not None:
+                keep = partial(_rows_left, rows & deletion.known_rows(table), deletion)
+                found[table] = Removal(_filter(table, deletion), keep, self._is_gone(table, deletion))
+        return found
+
+    def _stored(self, deletion: Deletion) -> defaultdict[str, list[Range]]:
+        """Return the time in which a deletion finds rows or coverage, by series."""
+        found = defaultdict[str, list[Range]](list)
+        for name, storage in SERIES_TABLES.items():
+            if deletion.rows(name) is not None:
+                runs, _ = SeriesSnapshot(self._table(name), storage).runs(deletion.ticker, deletion.range_of(0))
+                for run in runs:
+                    found[KIND_OF_TABLE[name]].append(Range(run.first_ns, run.last_ns + 1))
+        if deletion.rows(OHLC_TABLE) is not None:
+            for rows in self._batches(OHLC_TABLE, deletion, ("period_seconds", "start")):
+                for period in pc.unique(rows["period_seconds"]).to_pylist():
+                    starts = rows["start"].filter(pc.equal(rows["period_seconds"], period))
+                    found[series_name(BARS, period)] += _buckets(starts, period)
+        with storage_errors("reading market.coverage"):
+            scan = self._table(COVERAGE_TABLE).scan(tickers_filter([deletion.ticker]), ("period_seconds", "covered"))
+            coverage = scan.to_arrow().to_pylist()
+        for row in coverage:
+            period = row["period_seconds"]
+            kind = BARS if period else TICK.name
+            if deletion.concerns(deletion.ticker, kind, period):
+                for span in intersect(deletion.range_of(period), (Range(**one) for one in row["covered"])):
+                    found[series_name(kind, period)].append(span)
+        return found
+
+    def _cuts(self, deletion: Deletion) -> Callable[[_Series], Sequence[Range]]:
+        """Return a function that gives the time for which a series loses its evidence."""
+        if not deletion.of_source:
+            return lambda series: [deletion.range_of(series[2])] if deletion.concerns(*series) else []
+        cuts: defaultdict[_Series, Sequence[Range]] = defaultdict(list)
+        for one in self.plan(deletion):
+            if one.period_seconds:
+                cuts[one.ticker, one.kind, one.period_seconds] = subtract(one.span, self._other_bars(deletion, one))
+        for name in SERIES_TABLES:
+            kind = KINDS[KIND_OF_TABLE[name]]
+            # Another source may vouch for the same record at a slightly other time.
+            near_ns = matching_of(kind).near_ns if kind.no_feed else 0
+            for ticker, _, _, first_ns, last_ns in self._tallies(name, deletion):
+                key = ticker, KIND_OF_TABLE[name], 0
+                cuts[key] = union([*cuts[key], Range(first_ns - near_ns, last_ns + near_ns + 1)])
+        return cuts.__getitem__
+
+    def _other_bars(self, deletion: Deletion, taken: DeletedRows) -> Iterator[Range]:
+        """Yield the buckets among a source's whose bars came from elsewhere, and so stay covered."""
+        every = Deletion(taken.ticker, BARS, taken.period_seconds, taken.span.start_ns, taken.span.end_ns, 0)
+        for rows in self._batches(OHLC_TABLE, every, ("start", "is_fetched", *PROVENANCE)):
+            others = rows.filter(~source_rows(OHLC_TABLE, deletion.of_source))["start"]
+            yield from _buckets(others, taken.period_seconds)
+
+    def _tallies(self, name: str, deletion: Deletion) -> Iterator[tuple[str, int, int, int, int]]:
+        if deletion.rows(name) is None:
+            return
+        keys = ["ticker", "period_seconds"] if name == OHLC_TABLE else ["ticker"]
+        column, unit = _time_column(name)
+        for rows in self._batches(name, deletion, (*keys, column)):
+            times = rows.set_column(len(keys), column, rows[column].cast(pa.int64()))
+            for row in times.group_by(keys).aggregate([(column, how) for how in ("count", "min", "max")]).to_pylist():
+                bounds = row[f"{column}_min"] * unit, row[f"{column}_max"] * unit
+                yield row["ticker"], row.get("period_seconds", 0), row[f"{column}_count"], *bounds
+
+    def _batches(self, name: str, deletion: Deletion, columns: Sequence[str]) -> Iterator[pa.Table]:
+        schema = pa.schema(map(TABLE_COLUMNS[name].field, columns))
+        with storage_errors(f"reading market.{name}"):
+            for batch in self._table(name).scan(_filter(name, deletion), tuple(columns)).to_arrow_batch_reader():
+                yield fitted(pa.table(batch), schema)
+
+    def _is_gone(self, name: str, deletion: Deletion) -> Callable[[DataFile], bool]:
+        if {"start", "time_ns"}.isdisjoint(TABLE_COLUMNS[name].names):
+            return lambda _: False
+        matching = _filter(name, deletion)
+        if name == OHLC_TABLE and not deletion.is_retention:
+            matching = And(matching, parse(f"fetched_at_ns <= {deletion.at_ns}"))
+        elif name in SERIES_TABLES and deletion.stored is not None:
+            matching = And(matching, parse(f"received_ns <= {deletion.at_ns}"))
+        return all_rows_match(self._table(name).schema(), matching)
+
+
+def _time_column(name: str) -> tuple[str, int]:
+    """Return the column of a row's time, and its unit in nanoseconds."""
+    return ("start", 1_000) if name == OHLC_TABLE else ("time_ns", 1)
+
+
+def _filter(name: str, deletion: Deletion) -> BooleanExpression:
+    """Return what :meth:`Deletion.rows` matches; for gaps, more."""
+    columns = TABLE_COLUMNS[name].names
+    given = ("ticker", "period_seconds")
+    parts = [equal_filter(column, value) for column in given if (value := getattr(deletion, column))]
+    if deletion.of_source:
+        parts.append(source_filter(name, deletion.of_source))
+    if "start" in columns:
+        parts += [since_filter("start", deletion.start_ns + 999), before_filter("start", deletion.end_ns + 999)]
+    elif "time_ns" in columns:
+        # The table is partitioned by the coarser column.
+        parts += [since_filter("time", deletion.start_ns), before_filter("time", deletion.end_ns + 999)]
+        parts += [parse(f"time_ns >= {deletion.start_ns} AND time_ns < {deletion.end_ns}")]
+    return And(AlwaysTrue(), AlwaysTrue(), *parts)
+
+
+def _buckets(starts: pa.ChunkedArray, period_seconds: int) -> list[Range]:
+    """Return the time of the bars with these starts."""
+    if not len(starts):
+        return []
+    period_ns = period_seconds * NANOSECONDS
+    starts_ns = np.sort(starts.cast(pa.int64()).to_numpy()) * 1_000
+    runs = np.split(starts_ns, np.flatnonzero(np.diff(starts_ns) > period_ns) + 1)
+    return [Range(int(run[0]), int(run[-1]) + period_ns) for run in runs]
+
+
+def _few(spans: Sequence[Range]) -> list[list[int]]:
+    """Return the bounds of ranges. Of too many, those with the shortest holes between them are joined."""
+    merged = union(spans)
+    holes = [Range(before.end_ns, after.start_ns) for before, after in pairwise(merged)]
+    holes.sort(key=lambda hole: hole.start_ns - hole.end_ns)
+    return [[one.start_ns, one.end_ns] for one in union([*merged, *holes[_RANGES_MAX - 1 :]])]
+
+
+def _spared_times(deletion: Deletion) -> Range:
+    """Return the fetch times whose bars survive a deletion. A time in the future comes from a wrong clock."""
+    if deletion.is_retention:
+        return Range(0, 0)
+    return Range(deletion.at_ns + 1, max(deletion.at_ns + 1, time.time_ns()))
+
+
+def _of_ticker(ticker: str, keep: Callable[[pa.Table], pa.Table], rows: pa.Table) -> pa.Table:
+    """Apply ``keep``, which works row by row, to the rows of one ticker alone, or of all if it is empty."""
+    if not ticker:
+        return keep(rows)
+    own = rows.filter(pc.field("ticker") == ticker)
+    kept = keep(own)
+    return rows if kept.equals(own) else pa.concat_tables([rows.filter(pc.field("ticker") != ticker), kept])
+
+
+def _rows_left(deleted: pc.Expression, deletion: Deletion, rows: pa.Table) -> pa.Table:
+    if "is_fetched" in rows.column_names:
+        spared = _spared_times(deletion)
+        is_later = (pc.field("fetched_at_ns") >= spared.start_ns) & (pc.field("fetched_at_ns") < spared.end_ns)
+        deleted &= ~(pc.field("is_fetched").is_valid() & pc.field("is_fetched") & is_later)
+    return rows.filter(~deleted)
+
+
+def _coverage_left(cuts: Callable[[_Series], Sequence[Range]], deletion: Deletion, coverage: pa.Table) -> pa.Table:
+    spared = _spared_times(deletion)
+
+    def cut_of(row: Mapping[str, Any]) -> Sequence[Range]:
+        period = row["period_seconds"]
+        if period and spared.start_ns <= row["fetched_at_ns"] < spared.end_ns:
+            return ()
+        return cuts((row["ticker"], BARS if period else TICK.name, period))
+
+    return cut_coverage(cut_of, coverage)
+
+
+def _spans_left(cuts: Callable[[_Series], Sequence[Range]], deletion: Deletion, spans: pa.Table) -> pa.Table:
+    def cut_of(row: Mapping[str, Any]) -> Sequence[Range]:
+        if source_of(row) == deletion.of_source and deletion.concerns(row["ticker"], row["kind"]):
+            return [deletion.range_of(0)]
+        return cuts((row["ticker"], row["kind"], 0))
+
+    return cut_spans(cut_of, spans)

@@ -1,0 +1,70 @@
+"""Finds the doubts of files that came without them, from an older release, another engine or a moved folder."""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections import defaultdict
+from collections.abc import Sequence
+
+from pyiceberg.table import FileScanTask, Table
+
+from relay.errors import RelayError
+from relay.protocol.evidence import Run
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.ranges import Range, intersect
+from relay.tables.commits.manifests import file_name
+from relay.tables.errors import DamagedFileError
+from relay.tables.read.missing import Evidence, missing
+from relay.tables.read.series_snapshot import SeriesSnapshot
+from relay.tables.read.summary_reads import read_summaries
+from relay.tables.rows.summaries import FileDoubts
+
+__all__ = ["checked_files"]
+
+_LOG = logging.getLogger(__name__)
+_LOG.addHandler(logging.NullHandler())
+
+
+def checked_files(
+    table: Table, kind: Kind, tasks: Sequence[FileScanTask], stopping: threading.Event
+) -> dict[str, FileDoubts]:
+    """Return by file name what its rows leave unknown, when they are rebuilt together with those of other files.
+
+    A file that cannot be read is left out, and so are all once ``stopping`` is set.
+    """
+    found: dict[str, FileDoubts] = {}
+    held = defaultdict[str, list[tuple[str, Range]]](list)
+    for task in tasks:
+        name = file_name(task.file)
+        try:
+            [summary] = read_summaries(table, [task])
+        except (DamagedFileError, FileNotFoundError) as error:
+            _LOG.error("file_not_checked file=%s error=%s", task.file.file_path, str(error)[:500])
+            continue
+        found[name] = {}
+        for row in summary.select(["ticker", "min_ns", "max_ns"]).to_pylist():
+            # The time between the rows of two files can be missing too.
+            held[row["ticker"]].append((name, Range(max(0, row["min_ns"] - 1), row["max_ns"] + 2)))
+    snapshot = SeriesSnapshot(table, kind.storage)
+    for ticker, parts in held.items():
+        if stopping.is_set():
+            return {}
+        try:
+            unknown = _unknown(snapshot, kind, ticker, [span for _, span in parts])
+        except RelayError as error:
+            _LOG.error("file_not_checked ticker=%s error=%s", ticker, str(error)[:500])
+            for name, _ in parts:
+                found.pop(name, None)
+            continue
+        for name, span in parts:
+            if name in found and (own := intersect(span, unknown)):
+                found[name].setdefault(ticker, []).extend(own)
+    return found
+
+
+def _unknown(snapshot: SeriesSnapshot, kind: Kind, ticker: str, spans: Sequence[Range]) -> list[Range]:
+    """Return what is missing of some ranges, whatever runs there are: they count as one that is in doubt there."""
+    hull = Range(min(one.start_ns for one in spans), max(one.end_ns for one in spans))
+    run = Run(0, 0, hull.start_ns, hull.end_ns - 1)
+    return missing(kind, Evidence([run], (), snapshot.pages_of(ticker), spans), hull)

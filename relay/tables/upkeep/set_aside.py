@@ -1,0 +1,251 @@
+"""Takes damaged and lost files out of their tables, with the evidence that vouches for their rows (decision 0077).
+
+Unlike a deletion it leaves no record that keeps rows out, so their time can be filled. It can be repeated after a kill.
+"""
+
+from __future__ import annotations
+
+import os
+import uuid
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import pyarrow.compute as pc
+from pyiceberg.expressions import AlwaysTrue
+from pyiceberg.manifest import DataFile, ManifestContent, ManifestFile
+from pyiceberg.table import Table
+
+from relay.errors import RetryableError, SettingsError
+from relay.protocol.evidence import SpanSource
+from relay.protocol.kinds.matching import matching_of
+from relay.protocol.kinds.registry import KINDS, TICK
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range
+from relay.protocol.recordings import BARS
+from relay.tables.catalog import storage_errors
+from relay.tables.commits.manifests import file_name, summaries_in
+from relay.tables.commits.scan_cache import checked_entries, head_manifests
+from relay.tables.read.damage import FileVerdict, set_aside_folder, verdicts_of
+from relay.tables.read.series_index import indexed_files
+from relay.tables.rows.deleted import KIND_OF_TABLE
+from relay.tables.rows.evidence_cuts import cut_coverage, cut_spans
+from relay.tables.schema import COVERAGE_TABLE, GAPS_TABLE, OHLC_TABLE, SERIES_TABLES, SPANS_TABLE, TABLE_COLUMNS
+from relay.tables.storage.checked_reads import unchecked
+from relay.tables.storage.files import is_local, plain_path, sync_path
+from relay.tables.upkeep.rewrites import Removal, TableRewriter
+from relay.tables.write.bulk import BULK_WRITE_PROPERTY
+
+__all__ = ["DamagedFile", "DamagedFiles", "LostRows"]
+
+_BLOCK_BYTES = 8 << 20
+_EVIDENCE = (COVERAGE_TABLE, SPANS_TABLE)
+
+
+class LostRows(NamedTuple):
+    """The rows of one series in a file, and the time from the first to the end of the last."""
+
+    ticker: str
+    kind: str
+    period_seconds: int
+    rows: int
+    span: Range
+
+
+@dataclass(frozen=True, slots=True)
+class DamagedFile:
+    """A file that is damaged or lost.
+
+    Attributes:
+        series: what it held; empty if its manifest has no summary of it.
+    """
+
+    table: str
+    file: DataFile
+    verdict: FileVerdict
+    series: Sequence[LostRows]
+
+
+class DamagedFiles(TableRewriter):
+    """Finds such files and sets them aside. It may run concurrently with the jobs."""
+
+    def find(self, names: Sequence[str] = ()) -> list[DamagedFile]:
+        """Return those that are damaged or lost, of some files or of all. Only the last part of a name counts.
+
+        Raises:
+            SettingsError: no table has a file of a name.
+        """
+        wanted = {_last_part(name) for name in names}
+        unknown = set(wanted)
+        found = []
+        for name in TABLE_COLUMNS:
+            with storage_errors(f"checking the files of market.{name}"):
+                table = self._table(name)
+                for manifest in head_manifests(table):
+                    files = [file for file in _files(table, manifest) if not names or _name(file) in wanted]
+                    unknown -= set(map(_name, files))
+                    found += _damaged(table, manifest, files)
+        if unknown:
+            raise SettingsError(
+                f"expected a data file of the tables, but none is named {min(unknown)}; it may have been replaced or "
+                "set aside already. Without a name, all files are checked"
+            )
+        return self._still_listed(found)
+
+    def set_aside(self, damaged: Sequence[DamagedFile]) -> list[str]:
+        """Take the files out of their tables; return where each is kept. Of a lost one, an empty file is.
+
+        Raises:
+            RetryableError: the tables are unavailable, or another file of evidence is damaged.
+        """
+        with storage_errors("keeping the damaged files"):
+            kept = [_keep(self._table(one.table), one.file) for one in damaged]
+            cuts = _Cuts(damaged, {one.table: self._table(one.table) for one in damaged})
+        # Files of evidence go first, because the cuts read those that stay.
+        self._drop([one for one in damaged if one.table in _EVIDENCE])
+        self._remove(cuts.removals())
+        self._drop([one for one in damaged if one.table not in _EVIDENCE])
+        # A fetch may have found its rows in the files meanwhile, and vouched for them again.
+        self._remove(cuts.removals())
+        return kept
+
+    def _drop(self, damaged: Sequence[DamagedFile]) -> None:
+        for name in dict.fromkeys(one.table for one in damaged):
+            old = [one.file for one in damaged if one.table == name]
+            if not self._commit(name, old=old, properties={BULK_WRITE_PROPERTY: uuid.uuid4().hex}):
+                raise RetryableError(f"another process has taken one of these files out of market.{name}; try again")
+
+    def _still_listed(self, found: Sequence[DamagedFile]) -> list[DamagedFile]:
+        """Leave out the files that seem lost because maintenance has replaced them during a long check."""
+        listed = set[str]()
+        for name in {one.table for one in found}:
+            with storage_errors(f"reading market.{name}"):
+                table = self._table(name)
+                listed.update(file.file_path for one in head_manifests(table) for file in _files(table, one))
+        return [one for one in found if one.file.file_path in listed]
+
+
+class _Cuts:
+    """The time for which spans and coverage may no longer vouch. Without a summary, a file's bounds must do."""
+
+    def __init__(self, damaged: Sequence[DamagedFile], tables: Mapping[str, Table]) -> None:
+        self._tables = tables
+        self._known = defaultdict[tuple[str, str, int], list[Range]](list)
+        for rows in (rows for one in damaged for rows in one.series):
+            self._known[rows.ticker, rows.kind, rows.period_seconds].append(rows.span)
+        self._bounded = [one for one in damaged if not one.series and one.table in (OHLC_TABLE, *SERIES_TABLES)]
+        self._gaps = [one for one in damaged if one.table == GAPS_TABLE]
+
+    def removals(self) -> dict[str, Removal]:
+        if not (self._known or self._bounded or self._gaps):
+            return {}
+        return {
+            COVERAGE_TABLE: Removal(AlwaysTrue(), partial(cut_coverage, self._of_coverage)),
+            SPANS_TABLE: Removal(AlwaysTrue(), partial(cut_spans, self._of_span)),
+        }
+
+    def _of_coverage(self, row: Mapping[str, Any]) -> Sequence[Range]:
+        period = row["period_seconds"]
+        return self._of_series(row["ticker"], BARS if period else TICK.name, period)
+
+    def _of_span(self, row: Mapping[str, Any]) -> Sequence[Range]:
+        # A lost gap may have refuted what a feed says of the time after a trade.
+        is_refutable = (row["source"], row["kind"]) == (SpanSource.FEED, TICK.name) and row["last_number"] is not None
+        if is_refutable and any(self._may_hold(one, row["ticker"], 0) for one in self._gaps):
+            return [Range(row["start_ns"], row["end_ns"])]
+        return self._of_series(row["ticker"], row["kind"], 0)
+
+    def _of_series(self, ticker: str, kind: str, period: int) -> list[Range]:
+        spans = list(self._known.get((ticker, kind, period), ()))
+        own = (one for one in self._bounded if KIND_OF_TABLE[one.table] == kind)
+        spans += [_to_the_end(one.verdict.span, period) for one in own if self._may_hold(one, ticker, period)]
+        # Another source may vouch for the same record at a slightly other time.
+        near_ns = matching_of(KINDS[kind]).near_ns if spans and kind != BARS and KINDS[kind].no_feed else 0
+        return [Range(one.start_ns - near_ns, one.end_ns + near_ns) for one in spans]
+
+    def _may_hold(self, damaged: DamagedFile, ticker: str, period: int) -> bool:
+        table = self._tables[damaged.table]
+        if damaged.table in SERIES_TABLES:
+            files = indexed_files(table, ticker, damaged.verdict.span)
+            return any(one.path == damaged.file.file_path for one in files)
+        lower, upper = _bounds(table, damaged.file, "ticker")
+        if not (lower or b"") <= ticker.encode() <= (upper or b"\xff"):
+            return False
+        lower, upper = _bounds(table, damaged.file, "period_seconds") if period else (None, None)
+        return not (lower and upper) or int.from_bytes(lower, "little") <= period <= int.from_bytes(upper, "little")
+
+
+def _bounds(table: Table, file: DataFile, column: str) -> tuple[bytes | None, bytes | None]:
+    field_id = table.schema().find_field(column).field_id
+    return (file.lower_bounds or {}).get(field_id), (file.upper_bounds or {}).get(field_id)
+
+
+def _files(table: Table, manifest: ManifestFile) -> list[DataFile]:
+    if manifest.content != ManifestContent.DATA:
+        return []
+    return [entry.data_file for entry in checked_entries(manifest, table.io)]
+
+
+def _damaged(table: Table, manifest: ManifestFile, files: Sequence[DataFile]) -> list[DamagedFile]:
+    return [
+        DamagedFile(table.name()[-1], file, verdict, _series(table, manifest, file))
+        for file, verdict in zip(files, verdicts_of(table, files), strict=True)
+        if verdict.problem
+    ]
+
+
+def _series(table: Table, manifest: ManifestFile, file: DataFile) -> list[LostRows]:
+    own = summaries_in(manifest, table.io).filter((pc.field("file") == file_name(file)) & pc.field("ticker").is_valid())
+    totals = own.group_by(["ticker", "period_seconds"]).aggregate(
+        [("rows", "sum"), ("min_ns", "min"), ("max_ns", "max")]
+    )
+    found = []
+    for row in totals.sort_by("ticker").to_pylist():
+        period = row["period_seconds"]
+        span = _to_the_end(Range(row["min_ns_min"], row["max_ns_max"] + 1), period)
+        found.append(LostRows(row["ticker"], KIND_OF_TABLE[table.name()[-1]], period, row["rows_sum"], span))
+    return found
+
+
+def _to_the_end(times: Range, period_seconds: int) -> Range:
+    """Return the time of rows, which for bars reaches to the end of the last."""
+    return Range(times.start_ns, times.end_ns - 1 + period_seconds * NANOSECONDS) if period_seconds else times
+
+
+def _keep(table: Table, file: DataFile) -> str:
+    target = f"{set_aside_folder(table.location())}/{_name(file)}"
+    if is_local(target) and _is_linked(Path(plain_path(file.file_path)), Path(plain_path(target))):
+        return target
+    with (
+        table.io.new_output(target).create(overwrite=True) as output,
+        suppress(FileNotFoundError),
+        unchecked(table.io.new_input(file.file_path)).open() as source,
+    ):
+        while block := source.read(_BLOCK_BYTES):
+            output.write(block)
+    return target
+
+
+def _is_linked(path: Path, target: Path) -> bool:
+    """Try a hard link, which needs no room and also keeps what the disk cannot read."""
+    target.parent.mkdir(exist_ok=True)
+    # An interrupted run may have left half a copy.
+    if path.exists():
+        target.unlink(missing_ok=True)
+    with suppress(OSError):
+        os.link(path, target)
+    for folder in (target.parent, target.parent.parent):
+        sync_path(folder)
+    return target.exists()
+
+
+def _name(file: DataFile) -> str:
+    return _last_part(file.file_path)
+
+
+def _last_part(location: str) -> str:
+    return location.rpartition("/")[2]

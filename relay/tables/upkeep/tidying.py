@@ -1,0 +1,223 @@
+"""Keeps metadata and evidence from growing over time: merges evidence rows, and groups and completes manifests.
+
+Each step is one swap of files or manifests. A step that another writer has overtaken waits for the next run.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyiceberg.catalog import Catalog
+from pyiceberg.expressions.parser import parse
+from pyiceberg.manifest import DataFile, ManifestContent, ManifestFile
+from pyiceberg.table import FileScanTask, Table
+
+from relay.protocol.kinds.registry import KINDS
+from relay.protocol.periods import NANOSECONDS
+from relay.tables.catalog import DamagedTableError, open_table, storage_errors
+from relay.tables.commits.file_changes import FULL_ENTRIES, FileChange, FilesGoneError
+from relay.tables.commits.file_rewrites import file_rows
+from relay.tables.commits.manifests import Calendar, file_name, live_count, named, summaries_in, totals_in
+from relay.tables.commits.scan_cache import files_in, head_manifests
+from relay.tables.commits.transaction import commit
+from relay.tables.errors import DamagedFileError
+from relay.tables.offsets import carried_offsets
+from relay.tables.read.doubts import unchecked_files
+from relay.tables.read.summary_reads import Question, read_summaries, summary_of
+from relay.tables.rows.coverage import MERGED_JOB
+from relay.tables.rows.evidence_merges import merged_coverage, merged_spans
+from relay.tables.rows.summaries import NO_RUN, SUMMARY_COLUMNS, rebuilt_kind, source_columns
+from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, SPANS_TABLE
+from relay.tables.storage.data_files import write_files
+from relay.tables.storage.parallel import prefetch
+from relay.tables.upkeep.file_checks import checked_files
+
+__all__ = ["merge_coverage", "merge_spans", "tidy_manifests"]
+
+_LOG = logging.getLogger(__name__)
+_LOG.addHandler(logging.NullHandler())
+_JOB_NS = 6 * 3_600 * NANOSECONDS
+"""A job that has stored nothing for this long counts as ended. If it has not, it only fetches its range again."""
+_OPEN_SPANS_NS = 2 * 86_400 * NANOSECONDS
+_WORTH_A_COMMIT = 100
+"""The fewest rows that a merge must save to be committed."""
+_ROWS_AT_ONCE = 500_000
+_CHECKED_ROWS_MAX = 20_000_000
+"""In one run, so that years of unchecked books do not hold up the other work."""
+
+
+def merge_coverage(catalog: Catalog, *, now_ns: int, stopping: threading.Event) -> int:
+    """Merge the coverage of ended jobs; return by how many rows the table has shrunk."""
+    with storage_errors("merging market.coverage"):
+        if (table := open_table(catalog, COVERAGE_TABLE)) is None:
+            return 0
+        recent = table.scan(parse(f"fetched_at_ns >= {now_ns - _JOB_NS} AND job_id != '{MERGED_JOB}'"), ("job_id",))
+        running = pc.unique(recent.to_arrow()["job_id"]).cast(pa.string())
+        periods = defaultdict[str, list[FileScanTask]](list)
+        for task in files_in(table):
+            periods[repr(task.file.partition)].append(task)
+        saved = 0
+        for tasks in periods.values():
+            count = sum(task.file.record_count for task in tasks)
+            if count < _WORTH_A_COMMIT:
+                continue
+            rows = COVERAGE_COLUMNS.empty_table()
+            for some in _in_parts(tasks):
+                if stopping.is_set():
+                    return saved
+                rows = merged_coverage(pa.concat_tables([rows, file_rows(table, some)]), running)
+            if count - len(rows) >= _WORTH_A_COMMIT:
+                # Keep recent jobs in separate files, so that the manager's lookup of running jobs can skip the others.
+                is_recent = pc.is_in(rows["job_id"], running)
+                parts = (rows.filter(mask).sort_by("ticker") for mask in (is_recent, pc.invert(is_recent)))
+                old = [task.file for task in tasks]
+                new = [file for part in parts for file in write_files(table.metadata, part, table.io, sources=old)]
+                if _swap(catalog, table, tasks, new):
+                    saved += count - len(rows)
+    return saved
+
+
+def merge_spans(catalog: Catalog, *, now_ns: int) -> int:
+    """Merge the spans of past days; return by how many rows the table has shrunk."""
+    with storage_errors("merging market.spans"):
+        table = open_table(catalog, SPANS_TABLE)
+        if table is None or not (tasks := files_in(table)):
+            return 0
+        prefetch(table.io, [task.file.file_path for task in tasks])
+        parts = [file_rows(table, [task]) for task in tasks]
+        rows = pa.concat_tables(parts)
+        is_gone, joined = merged_spans(rows, _runs(catalog), before_ns=now_ns - _OPEN_SPANS_NS)
+        if not is_gone.any():
+            return 0
+        places = np.repeat(np.arange(len(tasks)), [len(part) for part in parts])
+        changed = np.unique(places[is_gone])
+        left = pa.concat_tables([rows.filter(np.isin(places, changed) & ~is_gone), joined])
+        new = write_files(table.metadata, left.sort_by("ticker"), table.io, sources=(tasks[at].file for at in changed))
+        is_committed = _swap(catalog, table, [tasks[place] for place in changed], new)
+    return int(is_gone.sum()) - len(joined) if is_committed else 0
+
+
+def _runs(catalog: Catalog) -> pa.Table:
+    parts = []
+    for kind in KINDS.values():
+        if kind.storage.number:
+            totals = SUMMARY_COLUMNS.empty_table()
+            # The spans of a damaged table stay.
+            with suppress(DamagedTableError):
+                if (table := open_table(catalog, kind.storage.table)) is not None:
+                    totals, _ = summary_of(table, Question(None, lambda rows: rows, 0, 0))
+            runs = totals.filter(pc.field("first") != NO_RUN)
+            parts.append(runs.append_column("kind", pa.repeat(kind.name, len(runs))))
+    return pa.concat_tables(parts)
+
+
+def _in_parts(tasks: Sequence[FileScanTask]) -> Iterator[list[FileScanTask]]:
+    part: list[FileScanTask] = []
+    count = 0
+    for task in tasks:
+        if part and count + task.file.record_count > _ROWS_AT_ONCE:
+            yield part
+            part = []
+            count = 0
+        part.append(task)
+        count += task.file.record_count
+    yield part
+
+
+def _swap(catalog: Catalog, table: Table, old: Sequence[FileScanTask], new: Sequence[DataFile]) -> bool:
+    if _is_committed(catalog, table, FileChange(new, (task.file for task in old))):
+        return True
+    for file in new:
+        with suppress(OSError):
+            table.io.delete(file.file_path)
+    return False
+
+
+def _is_committed(catalog: Catalog, table: Table, change: FileChange) -> bool:
+    try:
+        commit(catalog, table.name()[-1], lambda head: change.commit(head, carried_offsets(head)))
+    except FilesGoneError as error:
+        _LOG.info("tidying_overtaken table=%s error=%s", table.name()[-1], error)
+        return False
+    return True
+
+
+def tidy_manifests(catalog: Catalog, name: str, *, closed_before_ns: int, stopping: threading.Event) -> int:
+    """Give each past window one manifest, and each file its summary and doubts; count the replaced manifests."""
+    replaced = 0
+    with storage_errors(f"tidying the manifests of market.{name}"):
+        table = open_table(catalog, name)
+        if table is None or any(one.content != ManifestContent.DATA for one in head_manifests(table)):
+            return 0
+        calendars = {spec_id: Calendar.of(spec) for spec_id, spec in table.specs().items()}
+        for manifest in filter(live_count, head_manifests(table)):
+            if stopping.is_set():
+                return replaced
+            summaries = _missing_summaries(table, manifest)
+            if summaries or calendars[manifest.partition_spec_id].window_of(manifest) is None:
+                change = FileChange(keeps_rows=True, regrouped=[manifest], summaries=summaries)
+                replaced += _is_committed(catalog, table, change)
+        replaced += _check_files(catalog, table.refresh(), stopping)
+        if scattered := _of_past_windows(head_manifests(table), calendars, closed_before_ns):
+            is_committed = _is_committed(catalog, table, FileChange(keeps_rows=True, regrouped=scattered))
+            replaced += len(scattered) if is_committed else 0
+    return replaced
+
+
+def _check_files(catalog: Catalog, table: Table, stopping: threading.Event) -> int:
+    """Note the doubts of unchecked files, the newest first; return how many manifests were replaced."""
+    if (kind := rebuilt_kind(table.schema().column_names)) is None:
+        return 0
+    replaced = 0
+    rows_left = _CHECKED_ROWS_MAX
+    calendar = Calendar.of(table.spec())
+    for manifest in sorted(filter(live_count, head_manifests(table)), key=lambda one: -calendar.units_of(one).stop):
+        paths = set()
+        for file in sorted(unchecked_files(table, manifest), reverse=True):
+            if rows_left > 0:
+                paths.add(file.path)
+                rows_left -= file.rows
+        if not paths or stopping.is_set():
+            continue
+        tasks = [task for task in files_in(table, [manifest]) if task.file.file_path in paths]
+        if doubts := checked_files(table, kind, tasks, stopping):
+            replaced += _is_committed(catalog, table, FileChange(keeps_rows=True, regrouped=[manifest], doubts=doubts))
+    if replaced:
+        table.refresh()
+    return replaced
+
+
+def _missing_summaries(table: Table, manifest: ManifestFile) -> list[pa.Table]:
+    if not source_columns(table.schema().column_names) or totals_in(manifest, table.io) is not None:
+        return []
+    known = set(pc.unique(summaries_in(manifest, table.io)["file"]).to_pylist())
+    tasks = [task for task in files_in(table, [manifest]) if file_name(task.file) not in known]
+    prefetch(table.io, [task.file.file_path for task in tasks])
+    found = []
+    for task in tasks:
+        try:
+            found += [named(summary, task.file) for summary in read_summaries(table, [task]) if len(summary)]
+        except (DamagedFileError, FileNotFoundError) as error:
+            # One damaged file must not keep all others without a summary.
+            _LOG.error("file_not_summarized file=%s error=%s", task.file.file_path, str(error)[:500])
+    return found
+
+
+def _of_past_windows(
+    manifests: Sequence[ManifestFile], calendars: dict[int, Calendar], closed_before_ns: int
+) -> list[ManifestFile]:
+    windows = defaultdict[tuple[int, int], list[ManifestFile]](list)
+    for manifest in manifests:
+        calendar = calendars[manifest.partition_spec_id]
+        window = calendar.window_of(manifest)
+        is_past = calendar.place is not None and window is not None and calendar.end_ns(window) <= closed_before_ns
+        if is_past and 0 < live_count(manifest) < FULL_ENTRIES:
+            windows[manifest.partition_spec_id, window or 0].append(manifest)
+    return [manifest for alike in windows.values() if len(alike) > 1 for manifest in alike]

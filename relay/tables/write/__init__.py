@@ -1,0 +1,1 @@
+"""New rows: which of them a table lacks, and their files."""

@@ -1,0 +1,91 @@
+"""Finds the trades that the sink lacks because the log has lost them. The bars job may have read them in time."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+
+import numpy as np
+import pyarrow as pa
+
+from relay.protocol.intervals import IntervalSet
+from spark_jobs.lost_trades import GapNotice, GapStatus, HoleFinder, IdGap
+from spark_jobs.runtime.refetch import LostTrades
+
+__all__ = ["IdRun", "SinkHoles", "id_runs"]
+
+_SPANS_MAX = 10_000
+_HOLES_MAX = 64
+
+IdRun = tuple[str, int, int, int, int]
+"""Ticker, first and last of consecutive ids, and their times."""
+
+
+def id_runs(ticks: pa.Table) -> list[IdRun]:
+    """Return the runs of consecutive ids among rows of ``market.ticks``, ascending for each ticker."""
+    if not len(ticks):
+        return []
+    tickers = ticks["ticker"].combine_chunks().dictionary_encode()
+    codes = tickers.indices.to_numpy()
+    numbers = ticks["trade_number"].to_numpy()
+    order = np.lexsort((numbers, codes))
+    cuts = np.flatnonzero((np.diff(codes[order]) != 0) | (np.diff(numbers[order]) > 1)) + 1
+    firsts = order[np.append(0, cuts)]
+    lasts = order[np.append(cuts, len(order)) - 1]
+    names = tickers.take(firsts).to_pylist()
+    times = ticks["time_ns"].to_numpy()
+    columns = (numbers[firsts], numbers[lasts], times[firsts], times[lasts])
+    return list(zip(names, *(column.tolist() for column in columns), strict=True))
+
+
+@dataclass(slots=True)
+class _Ticker:
+    finder: HoleFinder = field(default_factory=HoleFinder)
+    seen: IntervalSet = field(default_factory=lambda: IntervalSet(spans_max=_SPANS_MAX))
+    holes: list[IdGap] = field(default_factory=list)
+
+
+class SinkHoles:
+    """Follows the ids of every ticker through the micro-batches.
+
+    Args:
+        newest: by ticker, the id and time of the newest trade that is stored.
+    """
+
+    def __init__(self, newest: Mapping[str, tuple[int, int]]) -> None:
+        self._tickers: defaultdict[str, _Ticker] = defaultdict(_Ticker)
+        self._holed: set[str] = set()
+        for ticker, (number, time_ns) in newest.items():
+            self._tickers[ticker].finder = HoleFinder(number, number, time_ns)
+
+    def take(self, runs: Iterable[IdRun], gaps: pa.Table) -> list[LostTrades]:
+        """Process a micro-batch's id runs and ``market.gaps`` rows; return all ranges that are still missing."""
+        runs = sorted(runs)
+        for ticker, first, last, _, _ in runs:
+            self._tickers[ticker].seen.add_span(first, last)
+        for row in gaps.sort_by("log_offset").to_pylist():
+            state = self._tickers[row["ticker"]]
+            ids = (row["first_number"], row["last_number"])
+            times = (row["from_ns"], row["to_ns"])
+            self._note(row["ticker"], state.finder.on_gap(GapNotice(GapStatus(row["state"]), *ids, *times), state.seen))
+        for ticker, first, last, first_ns, last_ns in runs:
+            state = self._tickers[ticker]
+            for number, time_ns in ((first, first_ns), (last, last_ns)):
+                self._note(ticker, state.finder.on_progress(number, time_ns, state.seen))
+        for ticker in self._holed:
+            state = self._tickers[ticker]
+            state.holes = [one for one in state.holes if not state.finder.is_settled(one.first, one.last, state.seen)]
+        self._holed = {ticker for ticker in self._holed if self._tickers[ticker].holes}
+        return [(ticker, *hole) for ticker in sorted(self._holed) for hole in self._tickers[ticker].holes]
+
+    def _note(self, ticker: str, found: list[IdGap]) -> None:
+        holes = self._tickers[ticker].holes
+        for hole in found:
+            if not any(one.first <= hole.first and hole.last <= one.last for one in holes):
+                holes[:] = [*holes, hole][-_HOLES_MAX:]
+                self._holed.add(ticker)
+
+
+ArchiveHoles = SinkHoles
+"""The released name."""
