@@ -24,6 +24,7 @@ nav:
       - docs/books.md
       - docs/contracts.md
       - docs/recordings.md
+      - docs/verify.md
       - docs/triggers.md
       - docs/events.md
       - docs/notifications.md

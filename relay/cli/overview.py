@@ -26,6 +26,7 @@ OVERVIEW = {
         "export": "Write stored data to files.",
         "import": "Store the data of files.",
         "report": "Report how complete a day's trades are.",
+        "verify": "Check stored days against checksums, candles and quotes.",
         "repair": "Find bars that were stored too early, and fetch them again.",
         "submit": "Request bars without waiting for them.",
         "request-status": "Show the outcome of such a request.",

@@ -1,4 +1,4 @@
-"""How many live feeds an exchange serves to one address, where recordings can reach that limit."""
+"""What clients must know of the exchanges' feeds: how many one address gets, and which have no channel."""
 
 from __future__ import annotations
 
@@ -8,9 +8,11 @@ from typing import NamedTuple
 
 from relay.protocol.kinds.registry import KINDS
 
-__all__ = ["FEEDS_MAX", "RecordedFeeds", "limit_warnings"]
+__all__ = ["FEEDS_MAX", "QUOTES_FROM_BOOKS", "RecordedFeeds", "limit_warnings"]
 
 FEEDS_MAX = {"HYPERLIQUID": 1_000}
+QUOTES_FROM_BOOKS = frozenset({"COINBASE"})
+"""Their quotes are made from the book, and so repeat its faults."""
 _REPLACED_MAX = 200
 """The feeds of one connection by default. They are subscribed twice while it is replaced."""
 

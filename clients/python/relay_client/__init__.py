@@ -81,6 +81,7 @@ from relay_client.values.relay_info import RelayInfo
 from relay_client.values.statistics import ExchangeStatistics, TickerStatistics, UsdRate
 from relay_client.values.symbols import Symbol, SymbolList, SymbolState
 from relay_client.values.tick import Origin, Tick
+from relay_client.values.verification import Verification, VerifiedDay
 
 __all__ = [
     "CLOSE",
@@ -176,6 +177,8 @@ __all__ = [
     "UsdRate",
     "UserEvent",
     "UserEvents",
+    "Verification",
+    "VerifiedDay",
     "n_of",
     "when",
 ]

@@ -90,7 +90,7 @@ class AsyncClient(
 
     @property
     def checks(self) -> AsyncBarChecks:
-        """Read-only checks of stored bars; see :attr:`relay_client.Client.checks`."""
+        """Read-only checks of stored data; see :attr:`relay_client.Client.checks`."""
         return AsyncBarChecks(self, self._context)
 
     @property

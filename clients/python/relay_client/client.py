@@ -102,7 +102,7 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
 
     @property
     def checks(self) -> BarChecks:
-        """Read-only checks of stored bars: ``disagreements``, ``premature`` and ``unproven``."""
+        """Read-only checks of stored data: ``verify``, ``disagreements``, ``premature`` and ``unproven``."""
         return BarChecks(self, self._context)
 
     @property

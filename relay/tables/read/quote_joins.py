@@ -24,7 +24,16 @@ from relay.protocol.ranges import Range
 from relay.tables.read.exchange_clock import ESTIMATED, EXCHANGE, UNKNOWN, ExchangeClock
 from relay.tables.read.rows_before import Times
 
-__all__ = ["QUOTE_REACH_NS", "ProvedTime", "QuoteJoin", "QuoteLookup", "QuoteSources", "ReadQuotes", "mid_prices"]
+__all__ = [
+    "QUOTE_REACH_NS",
+    "ProvedTime",
+    "QuoteJoin",
+    "QuoteLookup",
+    "QuoteSources",
+    "ReadQuotes",
+    "mid_prices",
+    "quotes_before",
+]
 
 ReadQuotes = Callable[[Range, Times, Sequence[str]], tuple[pa.Table, int]]
 """Does what :meth:`SeriesSnapshot.before` does, for a range, ascending times and the names of columns."""
@@ -232,6 +241,11 @@ def mid_prices(bids: pa.ChunkedArray, asks: pa.ChunkedArray) -> pa.ChunkedArray:
     mids[:, 1] = (halves[:, 1].view(np.int64) >> 1).view(np.uint64)
     validity = sums.is_valid().buffers()[1] if sums.null_count else None
     return pa.chunked_array([pa.Array.from_buffers(STORED_NUMBER, len(sums), [validity, pa.py_buffer(mids)])])
+
+
+def quotes_before(times: Times, sources: QuoteSources) -> pa.Table:
+    """Return the proved quote strictly before each exchange time, or nulls. The book is not asked."""
+    return _from_quotes(times, sources, QUOTE_NUMBERS).rows
 
 
 def _from_quotes(times: Times, sources: QuoteSources, names: Sequence[str]) -> _Found:

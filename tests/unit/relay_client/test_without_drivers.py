@@ -10,8 +10,8 @@ import relay_client
 for module in pkgutil.walk_packages(relay_client.__path__, "relay_client."):
     if not module.name.startswith(("relay_client.web", "relay_client.ccxt")):
         importlib.import_module(module.name)
-for name in ("decimal_columns", "exchange_clock", "merge", "quote_joins", "receipts", "sized_bars", "trade_sums"):
-    importlib.import_module(f"relay.tables.{name}")
+for name in ("decimal_columns", "digests", "merge", "receipts", "sized_bars", "trade_sums"):
+    importlib.import_module(f"relay.tables.rows.{name}")
 
 from relay.errors import SettingsError
 from relay.protocol.v1.request_pb2 import ProbeReply

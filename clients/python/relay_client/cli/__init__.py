@@ -15,6 +15,7 @@ from relay_client.cli.statistics import command as statistics
 from relay_client.cli.symbols import command as symbols
 from relay_client.cli.ticks import command as ticks
 from relay_client.cli.triggers import command as triggers
+from relay_client.cli.verify import command as verify
 from relay_client.cli.watch import command as watch
 
 __all__ = [
@@ -34,5 +35,6 @@ __all__ = [
     "symbols",
     "ticks",
     "triggers",
+    "verify",
     "watch",
 ]

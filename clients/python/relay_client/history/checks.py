@@ -1,27 +1,33 @@
-"""Checks of stored bars: against bars made from ticks, and against the settling time."""
+"""Checks of stored data: of days against their witnesses, and of bars against ticks and the settling time."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 
+from relay.errors import SettingsError
+from relay.protocol.codes import ErrorCode
+from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import plain_text
 from relay.protocol.times import TimeUnit
-from relay_client.common.arguments import checked_period, checked_ticker
+from relay_client.common.arguments import checked_pattern, checked_period, checked_ticker, items
 from relay_client.common.flow import Flow, run, run_async
 from relay_client.common.times import SpanLike, TimeLike, parse_range
 from relay_client.connection.context import ClientContext
 from relay_client.market_flows import check_readable
+from relay_client.values.verification import Verification
 
 if TYPE_CHECKING:
     from relay.tables.port import PrematureRange
 
-__all__ = ["AsyncBarChecks", "BarChecks", "Disagreement"]
+__all__ = ["AsyncBarChecks", "BarChecks", "Disagreement", "verified_span"]
+
+_DAY_NS = 86_400 * NANOSECONDS
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,12 +44,32 @@ class Disagreement:
 
 
 class BarChecks:
-    """Read-only checks of stored bars, available as ``client.checks``."""
+    """Read-only checks of stored data, available as ``client.checks``."""
 
     def __init__(self, owner: object, context: ClientContext) -> None:
         # A client closes itself when its last reference goes.
         self._owner = owner
         self._context = context
+
+    def verify(
+        self,
+        tickers: str | Iterable[str] = "*",
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        timeout: float | None = None,
+    ) -> Verification:
+        """Return a verdict and a digest for each stored market, data kind and UTC day. Nothing is fetched or changed.
+
+        Args:
+            tickers: tickers or patterns.
+            start, end, last, unit: as in ``Client.history``; without any of them, yesterday.
+            timeout: seconds for finding the tables.
+        """
+        span = verified_span(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns())
+        return run(_verify(self._context, tickers, span, timeout))
 
     def disagreements(
         self,
@@ -80,6 +106,20 @@ class AsyncBarChecks:
         self._owner = owner
         self._context = context
 
+    async def verify(
+        self,
+        tickers: str | Iterable[str] = "*",
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        timeout: float | None = None,
+    ) -> Verification:
+        """See :meth:`BarChecks.verify`."""
+        span = verified_span(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns())
+        return await run_async(_verify(self._context, tickers, span, timeout))
+
     async def disagreements(
         self,
         ticker: str,
@@ -103,6 +143,27 @@ class AsyncBarChecks:
     async def unproven(self, *, timeout: float | None = None) -> Sequence[PrematureRange]:
         """See :meth:`BarChecks.unproven`."""
         return await run_async(self._context.read(lambda tables: tables.unproven_ranges(), timeout_s=timeout))
+
+
+def verified_span(
+    *, start: TimeLike | None, end: TimeLike | None, last: SpanLike | None, unit: TimeUnit | None, now_ns: int
+) -> Range:
+    """Return the range of a call, by default yesterday."""
+    if start is None and end is None and last is None:
+        today_ns = now_ns // _DAY_NS * _DAY_NS
+        return Range(today_ns - _DAY_NS, today_ns)
+    return Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=now_ns))
+
+
+def _verify(
+    context: ClientContext, tickers: str | Iterable[str], span: Range, timeout_s: float | None
+) -> Flow[Verification]:
+    from relay_client.history.verification import verify
+
+    given = [tickers] if isinstance(tickers, str) else items("tickers", tickers, code=ErrorCode.INVALID_TICKER)
+    if not given:
+        raise SettingsError("expected at least one ticker, got none", code=ErrorCode.INVALID_TICKER)
+    return verify(context, [checked_pattern(one) for one in given], span, timeout_s=timeout_s)
 
 
 def _disagreements(

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from relay.tables.read.quote_joins import QuoteJoin, QuoteSources
     from relay_client.connection.context import ClientContext
 
-__all__ = ["Markouts", "checked_join", "quoted_batches", "quoted_ticks"]
+__all__ = ["Markouts", "checked_join", "quoted_batches", "quoted_ticks", "stored_quotes"]
 
 Markouts = SpanLike | Iterable[SpanLike]
 _Sources = Callable[[Sequence[Range]], "QuoteSources"]
@@ -76,13 +76,13 @@ def quoted_batches(
             f"expected trades for with_quote and markouts, got {batches.topic}; name only the ticker",
             code=ErrorCode.INVALID_TOPIC,
         )
-    sources, proof = yield from _stored_quotes(context, ticker, join.quote_span(batches.span), timeout_s)
+    sources, proof = yield from stored_quotes(context, ticker, join.quote_span(batches.span), timeout_s)
     add = partial(_joined, join=join, sources=sources, proof=proof)
     return batches.mapped(add, pa.schema([*batches.schema, *join.columns]))
 
 
 def _quoted(context: ClientContext, ticks: StoredTicks, join: QuoteJoin, timeout_s: float | None) -> Flow[StoredTicks]:
-    sources, proof = yield from _stored_quotes(context, ticks.ticker, join.quote_span(ticks.span), timeout_s)
+    sources, proof = yield from stored_quotes(context, ticks.ticker, join.quote_span(ticks.span), timeout_s)
     rows = yield from call(partial(_joined, ticks.to_arrow(), join=join, sources=sources, proof=proof))
     warnings = [ticks.warning] if ticks.warning else []
     # A markout alone gives a trade a clock, too.
@@ -96,9 +96,10 @@ def _quoted(context: ClientContext, ticks: StoredTicks, join: QuoteJoin, timeout
     return replace(ticks, _rows=rows, warning="; ".join(warnings))
 
 
-def _stored_quotes(
+def stored_quotes(
     context: ClientContext, ticker: str, span: Range, timeout_s: float | None
 ) -> Flow[tuple[_Sources, Proof]]:
+    """Return the way to a ticker's best prices, and the proof of its quotes in a range."""
     from relay.tables.read.quote_joins import QuoteLookup, QuoteSources
     from relay_client.history.exchange_times import exchange_clock
 

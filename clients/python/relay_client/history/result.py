@@ -85,6 +85,13 @@ class History(Tabular):
             f"{len(self)} {'simulated ' if self.is_simulated else ''}bars, {self.status}{missing})"
         )
 
+    @property
+    def digest(self) -> str:
+        """A digest of the bars' starts, prices and volumes, which tells whether a backtest's data have changed."""
+        from relay.tables.rows.digests import bars_digest
+
+        return bars_digest(self._bars, self.query.period_seconds)
+
     def head(self, count: int) -> list[Bar]:
         """Return the first bars."""
         return [_bar(row) for row in self._bars.slice(0, count).to_pylist()]

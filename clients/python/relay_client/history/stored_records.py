@@ -83,6 +83,17 @@ class StoredRecords(Tabular, Generic[T]):
             return RequestStatus.OK
         return RequestStatus.PARTIAL if len(self) else RequestStatus.NOT_FOUND
 
+    @property
+    def digest(self) -> str | None:
+        """A digest of the exchange's values in these rows, as ``relay verify`` prints it; None for books."""
+        from relay.tables.rows.digests import Digest, has_digest
+
+        if not has_digest(self.kind):
+            return None
+        digest = Digest(self.kind.name)
+        digest.add(self.kind, self._rows)
+        return str(digest)
+
     def to_arrow(self) -> pa.Table:
         """Return the rows as they are stored."""
         return self._rows

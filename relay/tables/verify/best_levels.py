@@ -1,0 +1,94 @@
+"""Quotes and the book as witnesses of each other.
+
+They are compared at the book's own updates, because between two of them a slow book is behind without being wrong.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator
+
+import numpy as np
+import pyarrow as pa
+
+from relay.protocol.ranges import Range, intersect, union
+from relay.protocol.scaled import plain_text
+from relay.tables.read.rows_before import Times
+from relay.tables.rows.decimal_columns import as_floats
+from relay.tables.rows.trade_sums import run_starts
+from relay.tables.verify.testimony import MINUTE_NS, Difference, Testimony
+
+__all__ = ["BestLevels", "sampled"]
+
+_STEP_NS = 200_000_000
+_SKEW_NS = 50_000_000
+"""The channels stamp a change at different moments, so in a fast market the book need only lie among such quotes."""
+_LASTING_NS = 500_000_000
+_UPDATES_MIN = 3
+"""A difference counts only if it stays for so long, and so many updates."""
+_DIFFERENCES_MAX = 10_000
+
+
+class BestLevels:
+    """Collects the comparisons of one market."""
+
+    def __init__(self) -> None:
+        self._updates = Counter[int]()
+        self._differences: list[Difference] = []
+
+    def add(self, times: Times, book: pa.Table, quotes_at: Callable[[Times], pa.Table]) -> None:
+        """Compare the book's best levels at ascending times with the quotes. What is not known is null."""
+        quotes = quotes_at(times)
+        around = quotes_at(times - _SKEW_NS), quotes, quotes_at(times + _SKEW_NS)
+        for side in ("bid", "ask"):
+            name = f"{side}_price"
+            ours = _floats(book, name)
+            near = np.array([_floats(rows, name) for rows in around])
+            self._updates.update((times[~np.isnan(ours + near.sum(axis=0))] // MINUTE_NS).tolist())
+            for is_wrong in (ours < near.min(axis=0), ours > near.max(axis=0)):
+                self._note(name, _lasting(times, is_wrong, is_wrong), times, book, quotes)
+            is_same_price = ours == _floats(quotes, name)
+            name = f"{side}_amount"
+            ours = _floats(book, name)
+            theirs = _floats(quotes, name)
+            # Amounts change too often to be compared while they move.
+            is_still = _is_as_before(ours) & _is_as_before(theirs)
+            self._note(name, _lasting(times, is_same_price & (ours != theirs), is_still), times, book, quotes)
+
+    def testimony(self, span: Range) -> Testimony:
+        """Return the result for the book. That for the quotes has the values the other way round."""
+        # Each update is counted for both sides.
+        minutes = (one for one, count in self._updates.items() if count >= 2 * _UPDATES_MIN)
+        checked = intersect(span, union(Range(one * MINUTE_NS, (one + 1) * MINUTE_NS) for one in minutes))
+        differences = sorted(self._differences, key=lambda one: one.time_ns)
+        silence = "" if checked else "too few updates of the book have a quote"
+        return Testimony("quotes", tuple(checked), tuple(differences), silence)
+
+    def _note(self, name: str, places: Iterator[int], times: Times, book: pa.Table, quotes: pa.Table) -> None:
+        for at in places:
+            if len(self._differences) >= _DIFFERENCES_MAX:
+                return
+            ours, theirs = (plain_text(rows[name][at].as_py()) for rows in (book, quotes))
+            self._differences.append(Difference(int(times[at]), name, ours, theirs))
+
+
+def sampled(times: Times) -> Times:
+    """Return the first of ascending times in each step."""
+    return times[run_starts(times // _STEP_NS)] if len(times) else times
+
+
+def _floats(rows: pa.Table, name: str) -> np.ndarray:
+    return np.asarray(as_floats(rows[name]).to_numpy(), np.float64)
+
+
+def _is_as_before(values: np.ndarray) -> np.ndarray:
+    return np.append(False, values[1:] == values[:-1])
+
+
+def _lasting(times: Times, is_wrong: np.ndarray, goes_on: np.ndarray) -> Iterator[int]:
+    """Yield where each long run of wrong rows begins. A run ends before a row that does not go on."""
+    is_joined = is_wrong & goes_on & np.append(False, is_wrong[:-1])
+    firsts = np.flatnonzero(is_wrong & ~is_joined)
+    lasts = np.flatnonzero(is_wrong & ~np.append(is_joined[1:], False))
+    is_long = (lasts - firsts + 1 >= _UPDATES_MIN) & (times[lasts] - times[firsts] >= _LASTING_NS)
+    yield from firsts[is_long].tolist()

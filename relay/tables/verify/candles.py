@@ -1,0 +1,92 @@
+"""The exchange's candles of a minute as a witness of stored trades."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from decimal import Decimal
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.protocol.periods import align_up_ns
+from relay.protocol.ranges import Range, intersect, subtract, union
+from relay.protocol.scaled import plain_text
+from relay.tables.rows.merge import fetched_mask
+from relay.tables.rows.trade_sums import joined_sums, run_starts, stored_bars, trade_sums
+from relay.tables.verify.testimony import MINUTE_NS, Difference, Testimony
+
+__all__ = ["TradeMinutes"]
+
+_Bar = Mapping[str, Any]
+_VOLUMES = ("volume", "buy_volume")
+
+
+class TradeMinutes:
+    """Sums stored trades by the minute. The bars job's bars are not used, because they were made before storage."""
+
+    def __init__(self) -> None:
+        self._sums: list[pa.Table] = []
+
+    def add(self, trades: pa.Table) -> None:
+        """Add a page of trades, which is not empty and follows the one before."""
+        self._sums.append(trade_sums(trades, run_starts(trades["time_ns"].to_numpy() // MINUTE_NS)))
+
+    def against(self, candles: pa.Table, *, covered: Sequence[Range], proved: Sequence[Range]) -> Testimony:
+        """Compare each whole minute that both sides know.
+
+        Args:
+            candles: stored bars of a minute, from whatever source.
+            covered: the time whose settled candles are stored. A minute of it without a candle had no trade.
+            proved: the time whose trades are all stored.
+        """
+        is_settled = pc.and_not(fetched_mask(candles), candles["is_provisional"].fill_null(fill_value=False))
+        theirs = _by_start(candles.filter(is_settled))
+        others = [Range(at, at + MINUTE_NS) for at in _by_start(candles.filter(pc.invert(is_settled)))]
+        both = [part for one in proved for known in intersect(one, covered) for part in subtract(known, others)]
+        whole = union(filter(None, map(_whole_minutes, both)))
+        ours = self._bars()
+        starts = (at for one in whole for at in range(one.start_ns, one.end_ns, MINUTE_NS))
+        differences = [one for at in starts for one in _differences(at, ours.get(at), theirs.get(at))]
+        silence = "no whole minute has all its trades" if covered else "no candles of a minute are stored"
+        return Testimony("candles", tuple(whole), tuple(differences), "" if whole else silence)
+
+    def _bars(self) -> dict[int, _Bar]:
+        if not self._sums:
+            return {}
+        sums = pa.concat_tables(self._sums)
+        sums = joined_sums(sums, run_starts(sums["first_ns"].to_numpy() // MINUTE_NS))
+        starts = sums["first_ns"].to_numpy() // MINUTE_NS * MINUTE_NS
+        return dict(zip(starts.tolist(), pa.table(stored_bars(sums)).to_pylist(), strict=True))
+
+
+def _by_start(candles: pa.Table) -> dict[int, _Bar]:
+    starts = candles["start"].cast(pa.int64()).to_numpy() * 1_000
+    return dict(zip(starts.tolist(), candles.to_pylist(), strict=True))
+
+
+def _whole_minutes(span: Range) -> Range:
+    start_ns = align_up_ns(span.start_ns, 60)
+    return Range(start_ns, max(start_ns, span.end_ns // MINUTE_NS * MINUTE_NS))
+
+
+def _differences(start_ns: int, ours: _Bar | None, theirs: _Bar | None) -> Iterator[Difference]:
+    if ours is None or theirs is None:
+        # Some exchanges give a minute without trades a candle at the last price.
+        volumes = [Decimal(0) if one is None else one["volume"] for one in (ours, theirs)]
+        if any(volumes):
+            yield _difference(start_ns, "volume", *(one or Decimal(0) for one in volumes))
+        return
+    # Some exchanges open a candle at the last close, which may then be its high or its low.
+    expected = {
+        "high": max(ours["high"], theirs["open"]),
+        "low": min(ours["low"], theirs["open"]),
+        **{name: ours[name] for name in ("close", *_VOLUMES)},
+    }
+    for name, value in expected.items():
+        if None not in (value, theirs[name]) and theirs[name] not in (value, ours[name]):
+            yield _difference(start_ns, name, ours[name], theirs[name])
+
+
+def _difference(start_ns: int, name: str, ours: Decimal, theirs: Decimal) -> Difference:
+    return Difference(start_ns, name, plain_text(ours), plain_text(theirs))

@@ -1,0 +1,51 @@
+"""A book's best levels differ from the quotes only if lag cannot explain it."""
+
+import numpy as np
+import pyarrow as pa
+import pytest
+
+from relay.protocol.kinds.storage import STORED_NUMBER
+from relay.protocol.ranges import Range
+from relay.tables.verify.best_levels import BestLevels, sampled
+
+MS = 10**6
+SPAN = Range(0, 60_000 * MS)
+
+
+def compared(book, quote, *, every_ms=100):
+    """Both give the best bid and its amount at a millisecond."""
+
+    def rows(level, times):
+        prices, amounts = zip(*(level(at // MS) for at in times.tolist()), strict=True)
+        columns = {"bid_price": prices, "bid_amount": amounts, "ask_price": [10**6] * len(times)}
+        columns["ask_amount"] = columns["ask_price"]
+        return pa.table({name: pa.array(values, STORED_NUMBER) for name, values in columns.items()})
+
+    times = sampled(np.arange(100, 9_000, every_ms) * MS)
+    levels = BestLevels()
+    levels.add(times, rows(book, times), lambda at: rows(quote, at))
+    return levels.testimony(SPAN)
+
+
+def rising(ms):
+    return 1_000 + ms, 1 + ms % 7
+
+
+@pytest.mark.parametrize("lag_ms", [-40, 0, 40])
+def test_a_fast_market_whose_channels_are_not_in_step_agrees(lag_ms):
+    said = compared(rising, lambda ms: rising(ms - lag_ms))
+    assert (said.differences, said.checked) == ((), (SPAN,))
+
+
+@pytest.mark.parametrize("start_ms", range(2_000, 2_200, 30))
+@pytest.mark.parametrize(("wrong", "what"), [((99, 5), "bid_price"), ((101, 5), "bid_price"), ((100, 6), "bid_amount")])
+def test_a_level_that_is_wrong_for_a_second_is_found_once(start_ms, wrong, what):
+    said = compared(lambda ms: wrong if start_ms <= ms < start_ms + 1_000 else (100, 5), lambda _: (100, 5))
+    [found] = said.differences
+    assert (found.what, found.time_ns // (1_000 * MS)) == (what, 2)
+    assert (found.stored, found.witnessed) == ((str(wrong[0]), "100") if what == "bid_price" else ("6", "5"))
+
+
+def test_too_few_updates_check_nothing():
+    said = compared(lambda _: (99, 5), lambda _: (100, 5), every_ms=5_000)
+    assert (said.differences, said.checked) == ((), ())
