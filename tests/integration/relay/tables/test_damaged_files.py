@@ -19,7 +19,6 @@ from relay.protocol.evidence import Span, SpanSource
 from relay.protocol.kinds.registry import QUOTE, TICK
 from relay.protocol.ranges import Range, subtract
 from relay.supervisor.backup import back_up
-from relay.tables import set_aside as setting_aside
 from relay.tables.backup.upload import upload_tables
 from relay.tables.catalog import existing_table, open_catalog
 from relay.tables.commits.manifests import FILE_SUMMARIES
@@ -30,6 +29,7 @@ from relay.tables.rows.spans import span_row, spans_table
 from relay.tables.storage.checked_reads import Protection, check_file
 from relay.tables.storage.files import SyncedFileIO
 from relay.tables.storage.row_groups import row_groups
+from relay.tables.upkeep import set_aside as setting_aside
 from relay.tables.upkeep.set_aside import DamagedFiles
 from relay.tables.write.bulk import BulkWriter
 from relay.tables.writer import open_writable_tables
