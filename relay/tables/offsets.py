@@ -21,6 +21,7 @@ __all__ = [
     "SourceOffsets",
     "carried_offsets",
     "covered_offsets",
+    "has_offsets",
     "snapshots_with_offsets",
     "stored_offsets",
 ]
@@ -116,6 +117,11 @@ def covered_offsets(table: Table, *, job: str, cluster_id: str, topic_id: str) -
     Only commits of ``market.tick_bars`` carry these offsets, for records that add no coverage rows.
     """
     return _newest(table, _COVERED, job, cluster_id, topic_id)
+
+
+def has_offsets(snapshot: Snapshot) -> bool:
+    """Return whether a commit keeps a job's offsets."""
+    return _OFFSETS in _properties(snapshot)
 
 
 def snapshots_with_offsets(table: Table) -> set[int]:

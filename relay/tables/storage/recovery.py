@@ -1,6 +1,7 @@
 """Rolls a local table back when its newest commit did not reach the disk.
 
-Each commit holds its log offsets, so the job that writes the table reads the missing records again.
+A job's commit holds its log offsets, so the job reads the missing records again. Nothing would bring back the rows of
+an import or a fetch, while their evidence would stay. So such a commit stays too, unless its metadata are damaged.
 """
 
 from __future__ import annotations
@@ -18,11 +19,13 @@ from pyiceberg.exceptions import NamespaceAlreadyExistsError, ValidationError
 from pyiceberg.manifest import read_manifest_list
 from pyiceberg.table import Table
 from pyiceberg.table.metadata import TableMetadata
+from pyiceberg.table.snapshots import Operation
 from sqlalchemy import delete, insert, select, update
 from sqlalchemy.exc import IntegrityError
 from sqlalchemy.orm import Session
 
-from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, OHLC_TABLE
+from relay.tables.offsets import has_offsets
+from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, OHLC_TABLE, SERIES_TABLES
 from relay.tables.storage.files import SyncedFileIO, is_local, plain_path, sync_path
 from relay.tables.storage.metadata_files import read_metadata
 from relay.tables.storage.versions import version_number
@@ -88,13 +91,28 @@ def set_tables(catalog: SqlCatalog, namespace: str, locations: Mapping[str, str]
 def roll_back(catalog: SqlCatalog, row: CatalogRow) -> None:
     """If a table's newest commit is damaged, make its newest intact version current."""
     head = Path(plain_path(str(row.metadata_location)))
-    if is_intact(head, newest_only=True):
+    if is_intact(head, newest_only=True) or _has_only_copy(row.table_name, head):
         return
     intact = next(filter(is_intact, earlier_versions(row, head.parent)), None)
     if intact is None or (row.table_name == OHLC_TABLE and not _uncover(catalog, _metadata(intact).last_updated_ms)):
         return
     if point_to(catalog, row, f"file://{intact}"):
         _LOG.error("table_rolled_back table=%s damaged=%s current=%s", row.table_name, head, intact)
+
+
+def _has_only_copy(name: str, head: Path) -> bool:
+    """Return whether a version's metadata are whole, and its newest commit has rows that the log does not have."""
+    if name != OHLC_TABLE and name not in SERIES_TABLES:
+        return False
+    try:
+        metadata = _metadata(head)
+        list(files_of(metadata, newest_only=True))
+    except DAMAGE:
+        return False
+    snapshot = metadata.current_snapshot()
+    if snapshot is None or snapshot.summary is None:
+        return False
+    return snapshot.summary.operation != Operation.REPLACE and not has_offsets(snapshot)
 
 
 def _uncover(catalog: SqlCatalog, after_ms: int) -> bool:

@@ -38,7 +38,7 @@ from spark_jobs.imports.cli import command as importing
 from spark_jobs.maintenance.runner import MaintenanceRunner, MaintenanceWork
 from spark_jobs.runtime.settings import JobSettings
 from tests.integration.spark_jobs.test_deletion import Server
-from tests.integration.spark_jobs.test_import import BTC, EVERYTHING, bar_file, span
+from tests.integration.spark_jobs.test_import import BTC, EVERYTHING, bar_file, span, without_ids
 from tests.integration.spark_jobs.test_import_kinds import capture
 from tests.support.client_world import ready_world
 from tests.support.feed_rows import feed_rows, feed_spans, gap_rows
@@ -357,6 +357,17 @@ def test_a_running_sink_stores_the_trades_of_such_a_file_again(lake):
     lake.run(set_aside, "--yes")
     add_ticks(lake.writer, range(5, 35))
     assert lake.ticks("trade_number") == list(range(35))
+
+
+def test_a_lost_file_of_the_newest_import_costs_only_its_own_rows(lake):
+    lake.load(without_ids(range(0, 3 * 86_400, 43_200)), complete=True)
+    days = Range(at(1), at(1) + 2 * DAY_NS)
+    first, lost, last = sorted(stored_paths(lake.settings, "ticks"))
+    lost.unlink()
+    assert lost.name in lake.run(set_aside, "--dry-run")
+    lake.run(set_aside, "--yes")
+    assert sorted(stored_paths(lake.settings, "ticks")) == [first, last]
+    assert lake.reader.missing(TICK, BTC, within=days) == [Range(DAY.end_ns, DAY.end_ns + DAY_NS // 2 + 1)]
 
 
 def test_a_sound_file_stays_and_an_unknown_one_is_refused(lake):
