@@ -193,6 +193,11 @@ def set_aside(files: tuple[str, ...], data: Path | None, config: Path | None, *,
         if dry_run:
             click.echo("dry run: nothing was set aside")
             return
+        if not files and (folder := next((one.absent_folder for one in damaged if one.absent_folder), None)):
+            raise SettingsError(
+                f"nothing was set aside, because the whole folder {folder} is gone; is its disk mounted? If it is lost "
+                "for good, name its files, or create it again"
+            )
         if not yes and not _confirmed("Set these files aside?"):
             raise SettingsError("nothing was set aside; answer y, or pass --yes")
         _audit(audit, "files_set_aside", who, "; ".join(redact(one.verdict.location) for one in damaged))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 
 from pyiceberg.expressions import AlwaysTrue, And
 from pyiceberg.io import FileIO
@@ -16,11 +17,13 @@ from relay.tables.commits.scan_cache import files_in, plan_files
 from relay.tables.errors import DamagedFileError
 from relay.tables.filters import before_filter, since_filter, tickers_filter
 from relay.tables.storage.checked_reads import Protection, check_file
+from relay.tables.storage.files import is_local, plain_path
 from relay.tables.storage.parallel import read_each
 
 __all__ = [
     "FileVerdict",
     "check_range",
+    "has_come_back",
     "require_sound",
     "set_aside_folder",
     "still_damaged",
@@ -58,6 +61,14 @@ def check_range(table: Table, ticker: str | None, within: Range) -> list[FileVer
             # Maintenance has replaced it meanwhile.
             return check_range(table, ticker, within)
     return sorted(verdicts, key=lambda one: (one.span.start_ns, one.location))
+
+
+def has_come_back(table_location: str, location: str) -> bool:
+    """Return whether a local file was set aside as lost. If it is there after all, it may be the only copy."""
+    if not is_local(table_location):
+        return False
+    kept = Path(plain_path(set_aside_folder(table_location)), location.rpartition("/")[2])
+    return kept.is_file() and not kept.stat().st_size
 
 
 def require_sound(table: Table, tickers: Sequence[str], within: Range) -> None:

@@ -14,6 +14,7 @@ from pyiceberg.table import Table
 from pyiceberg.table.snapshots import Snapshot
 
 from relay.tables.commits.scan_cache import checked_entries, checked_manifests
+from relay.tables.read.damage import has_come_back
 from relay.tables.storage.files import plain_path
 from relay.tables.storage.parallel import in_parallel
 
@@ -67,6 +68,8 @@ class DeadFiles:
         """Remove the files whose grace is over; return how many."""
 
         def delete(location: str) -> bool:
+            if has_come_back(table.location(), location):
+                return False
             with suppress(FileNotFoundError):
                 table.io.delete(location)
                 return True

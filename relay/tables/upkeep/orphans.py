@@ -21,6 +21,7 @@ from pyiceberg.io.pyarrow import PyArrowFileIO
 from pyiceberg.table import Table
 
 from relay.tables.catalog import open_table, storage_errors
+from relay.tables.read.damage import has_come_back
 from relay.tables.storage.files import plain_path
 
 __all__ = ["Orphan", "find_orphans", "remove_orphans"]
@@ -63,7 +64,8 @@ def find_orphans(catalog: Catalog, name: str, *, older_than: datetime) -> list[O
             return []
         named = {plain_path(path) for path in _named(table)}
         unnamed = _own_files(table, [file for file in listed if file.path not in named])
-        return [orphan for orphan in unnamed if orphan.changed_at < older_than]
+        old = (orphan for orphan in unnamed if orphan.changed_at < older_than)
+        return [orphan for orphan in old if not has_come_back(table.location(), orphan.path)]
 
 
 def remove_orphans(catalog: Catalog, name: str, orphans: Sequence[Orphan]) -> int:

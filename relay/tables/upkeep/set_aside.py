@@ -30,7 +30,7 @@ from relay.protocol.recordings import BARS
 from relay.tables.catalog import storage_errors
 from relay.tables.commits.manifests import file_name, summaries_in
 from relay.tables.commits.scan_cache import checked_entries, head_manifests
-from relay.tables.read.damage import FileVerdict, set_aside_folder, verdicts_of
+from relay.tables.read.damage import FileVerdict, set_aside_folder, verdict_of, verdicts_of
 from relay.tables.read.series_index import indexed_files
 from relay.tables.rows.deleted import KIND_OF_TABLE
 from relay.tables.rows.evidence_cuts import cut_coverage, cut_spans
@@ -69,6 +69,12 @@ class DamagedFile:
     verdict: FileVerdict
     series: Sequence[LostRows]
 
+    @property
+    def absent_folder(self) -> Path | None:
+        """Its local folder, if that is gone too, as on a disk that is not mounted."""
+        folder = Path(plain_path(self.file.file_path)).parent
+        return folder if is_local(self.file.file_path) and not folder.is_dir() else None
+
 
 class DamagedFiles(TableRewriter):
     """Finds such files and sets them aside. It may run concurrently with the jobs."""
@@ -100,9 +106,12 @@ class DamagedFiles(TableRewriter):
         """Take the files out of their tables; return where each is kept. Of a lost one, an empty file is.
 
         Raises:
-            RetryableError: the tables are unavailable, or another file of evidence is damaged.
+            RetryableError: the tables are unavailable, a file is sound by now, or another file of evidence is damaged.
         """
         with storage_errors("keeping the damaged files"):
+            for one in damaged:
+                if not verdict_of(self._table(one.table), one.file).problem:
+                    raise RetryableError(f"nothing was set aside, because {_name(one.file)} is sound by now; try again")
             kept = [_keep(self._table(one.table), one.file) for one in damaged]
             cuts = _Cuts(damaged, {one.table: self._table(one.table) for one in damaged})
         # Files of evidence go first, because the cuts read those that stay.

@@ -7,6 +7,7 @@ import shutil
 import threading
 from collections import Counter
 from contextlib import closing, nullcontext, suppress
+from datetime import UTC, datetime
 from functools import partial
 
 import pyarrow.parquet as pq
@@ -23,6 +24,7 @@ from relay.tables.backup.upload import upload_tables
 from relay.tables.catalog import existing_table, open_catalog
 from relay.tables.commits.manifests import FILE_SUMMARIES
 from relay.tables.errors import DamagedFileError
+from relay.tables.maintenance import TableMaintenance
 from relay.tables.port import FeedRange
 from relay.tables.reader import open_tables
 from relay.tables.rows.spans import span_row, spans_table
@@ -368,6 +370,33 @@ def test_a_lost_file_of_the_newest_import_costs_only_its_own_rows(lake):
     lake.run(set_aside, "--yes")
     assert sorted(stored_paths(lake.settings, "ticks")) == [first, last]
     assert lake.reader.missing(TICK, BTC, within=days) == [Range(DAY.end_ns, DAY.end_ns + DAY_NS // 2 + 1)]
+
+
+def test_files_of_a_disk_that_was_away_are_taken_only_by_name_and_never_removed(lake):
+    path = three_files(lake)
+    add_ticks(lake.writer, range(30, 40), day=1)
+    away = path.parent.rename(lake.folder / "away")
+    with pytest.raises(SettingsError, match="is its disk mounted"):
+        lake.run(set_aside, "--yes")
+    lake.run(set_aside, path.name, "--yes")
+    away.rename(path.parent)
+    replaced = stored_paths(lake.settings, "ticks")[0]
+    compact_all(lake.settings)
+    with closing(TableMaintenance(lake.settings)) as tables:
+        tables.reclaim("ticks")
+        tables.remove_orphans("ticks", older_than=datetime.max.replace(tzinfo=UTC))
+    assert (path.exists(), replaced.exists()) == (True, False)
+
+
+def test_a_file_that_is_back_before_the_answer_stays(lake):
+    path = three_files(lake)
+    away = path.rename(lake.folder / "away")
+    with closing(DamagedFiles(lake.settings)) as files:
+        found = files.find()
+        away.rename(path)
+        with pytest.raises(RetryableError, match="is sound by now"):
+            files.set_aside(found)
+    assert lake.ticks("trade_number") == list(range(30))
 
 
 def test_a_sound_file_stays_and_an_unknown_one_is_refused(lake):
