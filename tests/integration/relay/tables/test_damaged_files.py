@@ -7,6 +7,7 @@ import shutil
 import threading
 from collections import Counter
 from contextlib import closing, nullcontext, suppress
+from datetime import UTC, datetime
 from functools import partial
 
 import pyarrow.parquet as pq
@@ -19,17 +20,18 @@ from relay.protocol.evidence import Span, SpanSource
 from relay.protocol.kinds.registry import QUOTE, TICK
 from relay.protocol.ranges import Range, subtract
 from relay.supervisor.backup import back_up
-from relay.tables import set_aside as setting_aside
 from relay.tables.backup.upload import upload_tables
 from relay.tables.catalog import existing_table, open_catalog
 from relay.tables.commits.manifests import FILE_SUMMARIES
 from relay.tables.errors import DamagedFileError
+from relay.tables.maintenance import TableMaintenance
 from relay.tables.port import FeedRange
 from relay.tables.reader import open_tables
 from relay.tables.rows.spans import span_row, spans_table
 from relay.tables.storage.checked_reads import Protection, check_file
 from relay.tables.storage.files import SyncedFileIO
 from relay.tables.storage.row_groups import row_groups
+from relay.tables.upkeep import set_aside as setting_aside
 from relay.tables.upkeep.set_aside import DamagedFiles
 from relay.tables.write.bulk import BulkWriter
 from relay.tables.writer import open_writable_tables
@@ -38,7 +40,7 @@ from spark_jobs.imports.cli import command as importing
 from spark_jobs.maintenance.runner import MaintenanceRunner, MaintenanceWork
 from spark_jobs.runtime.settings import JobSettings
 from tests.integration.spark_jobs.test_deletion import Server
-from tests.integration.spark_jobs.test_import import BTC, EVERYTHING, bar_file, span
+from tests.integration.spark_jobs.test_import import BTC, EVERYTHING, bar_file, span, without_ids
 from tests.integration.spark_jobs.test_import_kinds import capture
 from tests.support.client_world import ready_world
 from tests.support.feed_rows import feed_rows, feed_spans, gap_rows
@@ -357,6 +359,44 @@ def test_a_running_sink_stores_the_trades_of_such_a_file_again(lake):
     lake.run(set_aside, "--yes")
     add_ticks(lake.writer, range(5, 35))
     assert lake.ticks("trade_number") == list(range(35))
+
+
+def test_a_lost_file_of_the_newest_import_costs_only_its_own_rows(lake):
+    lake.load(without_ids(range(0, 3 * 86_400, 43_200)), complete=True)
+    days = Range(at(1), at(1) + 2 * DAY_NS)
+    first, lost, last = sorted(stored_paths(lake.settings, "ticks"))
+    lost.unlink()
+    assert lost.name in lake.run(set_aside, "--dry-run")
+    lake.run(set_aside, "--yes")
+    assert sorted(stored_paths(lake.settings, "ticks")) == [first, last]
+    assert lake.reader.missing(TICK, BTC, within=days) == [Range(DAY.end_ns, DAY.end_ns + DAY_NS // 2 + 1)]
+
+
+def test_files_of_a_disk_that_was_away_are_taken_only_by_name_and_never_removed(lake):
+    path = three_files(lake)
+    add_ticks(lake.writer, range(30, 40), day=1)
+    away = path.parent.rename(lake.folder / "away")
+    with pytest.raises(SettingsError, match="is its disk mounted"):
+        lake.run(set_aside, "--yes")
+    lake.run(set_aside, path.name, "--yes")
+    away.rename(path.parent)
+    replaced = stored_paths(lake.settings, "ticks")[0]
+    compact_all(lake.settings)
+    with closing(TableMaintenance(lake.settings)) as tables:
+        tables.reclaim("ticks")
+        tables.remove_orphans("ticks", older_than=datetime.max.replace(tzinfo=UTC))
+    assert (path.exists(), replaced.exists()) == (True, False)
+
+
+def test_a_file_that_is_back_before_the_answer_stays(lake):
+    path = three_files(lake)
+    away = path.rename(lake.folder / "away")
+    with closing(DamagedFiles(lake.settings)) as files:
+        found = files.find()
+        away.rename(path)
+        with pytest.raises(RetryableError, match="is sound by now"):
+            files.set_aside(found)
+    assert lake.ticks("trade_number") == list(range(30))
 
 
 def test_a_sound_file_stays_and_an_unknown_one_is_refused(lake):
