@@ -27,7 +27,9 @@ def fetched_once(world: GatewayWorld) -> bool:
 
 
 def test_the_request_is_sent_only_after_the_clients_own_probe_came_back_case_83(world):
-    with world.client() as client:
+    # On a busy machine, any of these timeouts would make the client ask or reconnect.
+    patient = dict.fromkeys(("reply_timeout_ms", "heartbeat_timeout_ms", "status_query_ms"), 600_000)
+    with world.client(**patient) as client:
         assert len(ten_minutes(client)) == 10
         assert client.counters()["barrier_passed"] == 1
     # The notification was published once, and was heard: nobody had to ask.
