@@ -11,7 +11,7 @@ _MIB = 2**20
 _SMALL_BELOW_MEBIBYTES = 3_584
 """A machine that is sold with 4 GB reports a little more than this, and has room for the parts' own defaults."""
 _NEEDED_MEBIBYTES = {"embedded": 1_792, "kafka": 2_304}
-"""The peak of a recording that catches up; docs/sizing.md has the measurement."""
+"""Calculated from the peak of a recording that catches up, with the embedded log; see docs/sizing.md."""
 _DRIVER_HEAP_MEBIBYTES = 480
 """Spark refuses less than 450 MiB, of which the collector keeps a part to itself."""
 _BATCH_RECORDS = 4_000
