@@ -1,5 +1,5 @@
-# The third-party services of docker-compose.yml from Debian packages, jars and one Go program, for machines that can
-# pull no image. The context is a folder that tests/compose fills: kafka-jars/, versitygw, and the scripts beside this.
+# The third-party services of docker-compose.yml from Debian packages, jars and SeaweedFS, for machines that can
+# pull no image. The context is a folder that tests/compose fills: kafka-jars/, weed, and the scripts beside this.
 ARG BASE_IMAGE=python:3.11.16-slim-bookworm
 
 FROM ${BASE_IMAGE} AS kafka
@@ -25,8 +25,6 @@ STOPSIGNAL SIGINT
 CMD ["bash", "/usr/local/bin/catalog-entrypoint.sh"]
 
 FROM ${BASE_IMAGE} AS objects
-# The published image is Alpine, whose wget is BusyBox's.
-RUN apt-get update -qq && apt-get install -y -qq --no-install-recommends busybox >/dev/null && rm -rf /var/lib/apt/lists/* \
- && ln -s "$(command -v busybox)" /usr/local/bin/wget
-COPY versitygw /usr/local/bin/versitygw
+RUN apt-get update -qq && apt-get install -y -qq --no-install-recommends curl >/dev/null && rm -rf /var/lib/apt/lists/*
+COPY weed objects-entrypoint.sh /usr/local/bin/
 USER 10001:10001

@@ -6,6 +6,7 @@ import os
 import shutil
 import signal
 import subprocess
+import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -13,7 +14,7 @@ from pathlib import Path
 from tests.compose.shell import Shell
 from tests.support.processes import wait_until
 
-__all__ = ["BASE_IMAGE", "engine_answers", "make_base_image", "own_engine"]
+__all__ = ["BASE_IMAGE", "engine_answers", "install_from_conda_forge", "make_base_image", "own_engine"]
 
 BASE_IMAGE = "market-relay-base:bookworm-3"
 _PACKAGES = ("docker.io", "debootstrap", "iptables")
@@ -57,7 +58,8 @@ def own_engine(shell: Shell, folder: Path) -> Iterator[Shell]:
 
         wait_until(answers, what="dockerd to answer", deadline_s=120)
         if not talking.succeeds("docker", "compose", "version"):
-            _install_compose(shell, folder / "compose", plugins / "docker-compose")
+            # Debian 12 has only Compose v1.
+            install_from_conda_forge(shell, _COMPOSE, plugins / "docker-compose")
         yield talking
     finally:
         engine.send_signal(signal.SIGTERM)
@@ -103,6 +105,17 @@ def make_base_image(shell: Shell, folder: Path) -> None:
     shutil.rmtree(root)
 
 
+def install_from_conda_forge(shell: Shell, package: str, target: Path) -> None:
+    """Put a package's statically linked program at a path that ends in its name."""
+    if not shutil.which("micromamba"):
+        raise SystemExit(f"expected {target}, or micromamba to install it; found neither")
+    with tempfile.TemporaryDirectory() as folder:
+        prefix = Path(folder) / "prefix"
+        shell.run("micromamba", "create", "-q", "-y", "--no-deps", "-p", prefix, "-c", "conda-forge", package)
+        target.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(prefix / "bin" / target.name, target)
+
+
 def _install(shell: Shell) -> None:
     if all(shutil.which(command) for command in ("dockerd", "debootstrap", "iptables")):
         return
@@ -112,12 +125,3 @@ def _install(shell: Shell) -> None:
     shell.run(
         *("apt-get", "install", "-y", "-qq", "--no-install-recommends", *_PACKAGES), DEBIAN_FRONTEND="noninteractive"
     )
-
-
-def _install_compose(shell: Shell, prefix: Path, target: Path) -> None:
-    """Debian 12 has only Compose v1."""
-    if not shutil.which("micromamba"):
-        raise SystemExit("expected Docker Compose v2, or micromamba to install it; found neither")
-    shell.run("micromamba", "create", "-q", "-y", "--no-deps", "-p", prefix, "-c", "conda-forge", _COMPOSE)
-    target.parent.mkdir(parents=True, exist_ok=True)
-    shutil.copy(prefix / "bin" / "docker-compose", target)

@@ -260,6 +260,10 @@ def test_the_standins_stand_in_for_third_party_images_only():
     text = (ROOT / "docker" / "compose.offline.yml").read_text()
     override = safe_load(re.sub(r"\$\{(\w+):[^}]*\}", r"\1", text))
     others = set(compose()["services"]) - set(OURS)
+    # Another S3 server is started, checked and given its accounts in its own way.
+    assert set(override["services"].pop("reader-account")) == {"entrypoint"}
+    for key in ("entrypoint", "environment", "healthcheck"):
+        del override["services"]["objects"][key]
     assert set(override["services"]) == others
     for service in override["services"].values():
         assert not set(service) - {"image", "build"}, "everything else must be what users run"
