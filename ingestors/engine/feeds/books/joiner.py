@@ -1,6 +1,15 @@
 """The joiner of a book: holds its rows until they can follow the predecessor's last row (decision 0085).
 
 The two books are never mixed: a whole book of the successor's, as it was at that row's time, stands between them.
+
+For a whole cut at number 50 and time 10, the successor's rows are stored like this::
+
+    held, by time   stored
+    8, 10           nothing yet, because another row of time 10 may follow
+    8, 10, 12       51: the whole book as of time 10; 52: the row of time 12
+
+So a joiner holds until it has a cut, then joins until it has a later row, and from then on passes rows straight on. Its
+attempt publishes while it joins.
 """
 
 from __future__ import annotations

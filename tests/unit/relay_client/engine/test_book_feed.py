@@ -164,6 +164,41 @@ def test_an_attempt_that_was_replaced_is_ignored():
     assert [item.time_ns for item in subscriber.taken(Book, BookUnavailable)] == [min(old.truth), *new.truth]
 
 
+def lagging_successor(**options):
+    """Return a publisher whose first three updates are older than the subscriber's book."""
+    old, subscriber = joined(**options)
+    subscriber.taken(Book)
+    new = Publisher(8, 2)
+    new.time_ns = old.time_ns - 4 * MS
+    return new, subscriber
+
+
+@pytest.mark.parametrize("shape", [None, BookShape(0, is_conflating=False), BookShape(0, is_conflating=True)])
+def test_a_successor_that_lags_does_not_take_the_book_back_in_time(shape):
+    new, subscriber = lagging_successor(shape=shape)
+    shown = []
+    for _ in range(6):
+        subscriber.receive(new.update())
+        subscriber.heartbeat(new.heartbeat())
+        shown += subscriber.taken(Book, BookUpdate, BookUnavailable)
+    assert [one.time_ns for one in shown] == list(new.truth)[3:]
+    if shape is None:
+        assert shown[0].message.kind == book_pb2.BookUpdate.SNAPSHOT
+    else:
+        assert [levels_of(book) for book in shown] == list(new.truth.values())[3:]
+
+
+def test_a_successor_whose_book_stays_older_is_shown_after_three_seconds():
+    new, subscriber = lagging_successor()
+    subscriber.receive(new.update())
+    shown = []
+    for _ in range(4):
+        subscriber.wait(1_000)
+        subscriber.heartbeat(new.heartbeat())
+        shown.append([book.time_ns for book in subscriber.taken(Book)])
+    assert shown == [[], [], [new.time_ns], []]
+
+
 def test_a_slow_reader_gets_the_newest_book_and_none_from_before_a_gap():
     buffer = ItemBuffer(100, BufferPolicy.DROP_OLDEST, is_conflating=True)
     publisher, subscriber = joined(shape=BookShape(2, is_conflating=True), buffer=buffer)

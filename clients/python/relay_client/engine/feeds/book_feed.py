@@ -33,6 +33,13 @@ class BookShape(NamedTuple):
     is_conflating: bool
 
 
+class _CatchUp(NamedTuple):
+    """The exchange time that the subscriber's book has, and until when a successor may take to reach it."""
+
+    time_ns: int
+    until_ns: int
+
+
 class BookFeed:
     """State of ``TICKER|book`` or of a depth topic in one subscription.
 
@@ -63,6 +70,7 @@ class BookFeed:
         self._last = BookUpdate()
         self._epoch = self._sequence = self._attempt = self._heard_ns = 0
         self._promised = 0, 0
+        self._catch_up: _CatchUp | None = None
         self._parts: list[BookUpdate] = []
         self._answer: list[BookUpdate] = []
         self._buffered: deque[BookUpdate] = deque(maxlen=_BUFFERED_MAX)
@@ -79,6 +87,7 @@ class BookFeed:
         if epoch != self._epoch:
             if self._levels is not None and (message.kind == BookUpdate.DELTA or self._is_outdated(message, now_ns)):
                 return
+            self._await_successor(message, now_ns)
         elif sequence <= self._sequence:
             self._counters.repeated += 1
             return
@@ -102,6 +111,7 @@ class BookFeed:
 
     def lose(self, reason: str) -> None:
         """Make the book unavailable, and ask for a snapshot."""
+        self._catch_up = None
         self._is_awaiting = False
         if self._levels is not None or reason != self._reason:
             self._changed.pop(self, None)
@@ -124,6 +134,8 @@ class BookFeed:
         elif heartbeat.state == market_pb2.Heartbeat.CONNECTING and 0 < self._attempt < heartbeat.attempt:
             # An attempt that was cut for a handover has published no end, and the feed may return to its ingestor.
             self.lose("the feed has started again")
+        elif self._catch_up is not None and now_ns >= self._catch_up.until_ns:
+            self.deliver()
         elif not self._is_whole_each_time and heartbeat.last_trade_id.isdecimal():
             number, since_ns = self._promised
             if number <= self._last.number:
@@ -136,6 +148,7 @@ class BookFeed:
         last = self._last
         levels = self._levels
         self.needs_snapshot = False
+        self._catch_up = None
         if levels is None:
             return
         if self._shape is not None:
@@ -169,6 +182,15 @@ class BookFeed:
         if self._depth:
             delta.depth = self._depth
         return delta
+
+    def _await_successor(self, first: BookUpdate, now_ns: int) -> None:
+        """Hold back the book of another ingestor whose connection is behind, so that time does not go backwards."""
+        if self._levels is None or not 0 < self._last.timestamp - first.timestamp <= _FOREIGN_NS:
+            return
+        if self in self._changed:
+            del self._changed[self]
+            self.deliver()
+        self._catch_up = self._catch_up or _CatchUp(self._last.timestamp, now_ns + _FOREIGN_NS)
 
     def _is_lost(self) -> bool:
         return self._levels is None and not self._is_awaiting
@@ -221,7 +243,10 @@ class BookFeed:
         self._levels = levels
         self._last = last
         self._counters.received += 1
-        if self._shape is None and not kind and not self.needs_snapshot:
+        if self._catch_up is not None:
+            if last.timestamp >= self._catch_up.time_ns:
+                self.deliver()
+        elif self._shape is None and not kind and not self.needs_snapshot:
             self._out.append(
                 BOOK.value(BOOK, self._with_limits(last if len(parts) == 1 else joined_update(last, parts)))
             )
