@@ -20,6 +20,7 @@ from ingestors.engine.slots.job_state import (
     JobResult,
     Release,
     SendToBroker,
+    SetAwaited,
     SetRateLimit,
     SetStandby,
     SlotCommand,
@@ -219,8 +220,8 @@ class Worker:
                 task.add_done_callback(partial(self._on_job_done, command.key, command.request.ticker))
             elif isinstance(command, CancelJob):
                 self._cancel(command)
-            elif isinstance(command, Release | SetStandby | Abandon):
-                self._steer_handover(command)
+            elif isinstance(command, Release | SetStandby | SetAwaited | Abandon):
+                self._steer_attempt(command)
             elif isinstance(command, TakeOver) and self._live is not None:
                 self._live.take_over(command.key, command.feed, command.cut)
             elif isinstance(command, SetRateLimit):
@@ -228,7 +229,7 @@ class Worker:
             elif isinstance(command, Exit):
                 self._is_over = True
 
-    def _steer_handover(self, command: Release | SetStandby | Abandon) -> None:
+    def _steer_attempt(self, command: Release | SetStandby | SetAwaited | Abandon) -> None:
         attempt = None if self._live is None else self._live.attempt_of(command.key)
         if attempt is None:
             return
@@ -236,6 +237,8 @@ class Worker:
             attempt.release(command.successor, command.from_ns)
         elif isinstance(command, SetStandby):
             attempt.set_standby(command.attempt, command.from_ns)
+        elif isinstance(command, SetAwaited):
+            attempt.set_awaited(is_awaited=command.is_awaited)
         else:
             attempt.abandon()
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -59,12 +60,21 @@ class Agenda:
                 self._rest(feed)
         return list(self._stirred)
 
-    def flush(self) -> int:
-        """Flush the feeds that may hold messages for the log; return how many count as flushed."""
+    def flush(self, *, are_many: bool) -> int:
+        """Flush the feeds that may not hold their messages back; return how many had any."""
         self._gather()
-        flushed = sum(feed.flush() for feed in sorted(self._unflushed, key=lambda feed: feed.output.log_order()))
-        self._unflushed = {feed: None for feed in self._unflushed if feed.holds_back}
+        flushed = 0
+        for feed in _in_log_order(feed for feed in self._unflushed if not feed.may_hold_back(are_many=are_many)):
+            flushed += feed.flush()
+            del self._unflushed[feed]
         return flushed
+
+    def flush_held_back(self, *, are_many: bool) -> None:
+        """Flush the other feeds. Call it once a second."""
+        self._gather()
+        for feed in _in_log_order(feed for feed in self._unflushed if feed.may_hold_back(are_many=are_many)):
+            feed.flush()
+            del self._unflushed[feed]
 
     def take_news(self) -> list[str]:
         """Return the names of the feeds that may have had a message, or were stirred, since the last call."""
@@ -90,3 +100,7 @@ class Agenda:
             del self._resting[rest][feed]
             if not self._resting[rest]:
                 del self._resting[rest]
+
+
+def _in_log_order(feeds: Iterable[Feed]) -> list[Feed]:
+    return sorted(feeds, key=lambda feed: feed.output.log_order())

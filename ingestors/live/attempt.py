@@ -189,6 +189,11 @@ class Attempt:
         self._become(self.role.on_standby(self._successor(attempt, from_ns)))
         self.feed.on_stirred()
 
+    def set_awaited(self, *, is_awaited: bool) -> None:
+        """Take whether a subscriber or a trigger waits for its feed."""
+        self.feed.is_log_awaited = is_awaited
+        self.feed.on_stirred()
+
     def check_standby(self) -> None:
         """End if its standby may have what it has missed."""
         self._become(self.role.on_change())

@@ -4,24 +4,25 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from itertools import count
 from typing import Any, NamedTuple
 
 import structlog
 
 from ingestors.engine.timetable import Timetable
 from ingestors.live.dependencies import FeedDependencies
-from relay.protocol.deadlines import OTHERS_REST_NS, TRADES_REST_NS
+from relay.protocol.deadlines import AWAITED_REST_NS
+from relay.protocol.kinds.registry import KINDS, TICK
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.scaled import INT64_MAX
+from relay.protocol.topics import split_feed
 
 __all__ = ["Heartbeats", "bar_wait_ns"]
 
 _LOG = structlog.get_logger(__name__)
 _AT_ONCE = 32
 _FEEDS_WITHOUT_REST = 200
-_TRADES_REST_S = TRADES_REST_NS // NANOSECONDS
-_OTHERS_REST_S = OTHERS_REST_NS // NANOSECONDS
+_PHASES_S = {name: index for index, name in enumerate(sorted(KINDS, key=lambda name: name != TICK.name))}
+"""The feeds of a kind have their turn together, and so share requests to the log. That of trades ends bars."""
 _MINUTE_NS = 60 * NANOSECONDS
 
 
@@ -33,12 +34,12 @@ def bar_wait_ns(due_ns: int, *, told_ns: int, traded_ns: int) -> int:
         told_ns: what the last one has reported.
         traded_ns: the time of the newest trade.
     """
-    step_ns = TRADES_REST_NS if due_ns - traded_ns <= _MINUTE_NS else _MINUTE_NS
+    step_ns = AWAITED_REST_NS if due_ns - traded_ns <= _MINUTE_NS else _MINUTE_NS
     step_end_ns = due_ns - due_ns % step_ns
     second_end_ns = traded_ns - traded_ns % NANOSECONDS + NANOSECONDS
     # The last bound lets a feed whose time stands still return to the slower rate.
     for end_ns in (step_end_ns, second_end_ns):
-        if told_ns < end_ns <= due_ns < end_ns + TRADES_REST_NS:
+        if told_ns < end_ns <= due_ns < end_ns + AWAITED_REST_NS:
             return 0
     wait_ns = step_end_ns + step_ns - due_ns
     return min(wait_ns, second_end_ns - due_ns) if second_end_ns > due_ns else wait_ns
@@ -47,12 +48,13 @@ def bar_wait_ns(due_ns: int, *, told_ns: int, traded_ns: int) -> int:
 class _Entry(NamedTuple):
     send: Callable[[], None]
     awaited_from_ns: Callable[[], int]
-    rest_s: int
+    rest_ns: Callable[[], int]
     phase_s: int
 
     def turn_after(self, second: int) -> int:
         """Return the next second in which it has a heartbeat even at rest."""
-        return second + self.rest_s - (second - self.phase_s) % self.rest_s
+        rest_s = self.rest_ns() // NANOSECONDS
+        return second + rest_s - (second - self.phase_s) % rest_s
 
 
 class Heartbeats:
@@ -66,16 +68,20 @@ class Heartbeats:
         self._order = order
         self._shared = shared
         self._entries: dict[str, _Entry] = {}
-        self._numbers = count()
         self._timetable = Timetable()
 
-    def add(self, name: str, send: Callable[[], None], awaited_from_ns: Callable[[], int], *, is_trades: bool) -> None:
-        """Register a feed. See :meth:`Feed.awaited_from_ns`."""
+    @property
+    def are_many(self) -> bool:
+        """Whether there are so many feeds that they rest."""
+        return len(self._entries) > _FEEDS_WITHOUT_REST
+
+    def add(
+        self, name: str, send: Callable[[], None], awaited_from_ns: Callable[[], int], rest_ns: Callable[[], int]
+    ) -> None:
+        """Register a feed. See :meth:`Feed.awaited_from_ns` and :meth:`Feed.rest_ns`."""
         self.stir(name)
-        if is_trades:
-            self._entries[name] = _Entry(send, awaited_from_ns, _TRADES_REST_S, 0)
-        else:
-            self._entries[name] = _Entry(send, awaited_from_ns, _OTHERS_REST_S, next(self._numbers) % _OTHERS_REST_S)
+        _, kind = split_feed(name)
+        self._entries[name] = _Entry(send, awaited_from_ns, rest_ns, _PHASES_S[kind])
 
     def stir(self, name: str) -> None:
         """Something has happened to a feed, so its next heartbeat may be awaited sooner than it has said."""
@@ -97,7 +103,7 @@ class Heartbeats:
 
     async def send_due(self, since_s: int, now_s: int) -> None:
         """Send the heartbeats due since the wall-clock second ``since_s``, yielding to the loop between batches."""
-        may_rest = len(self._entries) > _FEEDS_WITHOUT_REST and now_s > since_s
+        may_rest = self.are_many and now_s > since_s
         names = self._timetable.take(now_s if may_rest else INT64_MAX)
         if not may_rest:
             names = list(self._entries)

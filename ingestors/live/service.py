@@ -92,6 +92,7 @@ class LiveService:
         self._witnesses = Witnesses(self._feed_of, clock, shared.counters)
         self._subscribed: dict[str, set[bytes]] = {}
         self._flush_due_ns = 0
+        self._held_until_ns = 0
         self._pump: asyncio.Task[None] | None = None
 
     @property
@@ -262,9 +263,7 @@ class LiveService:
                 attempt.on_subscription(topic, is_on=True)
             attempt.subscribe()
             attempt.heartbeat()
-            self._heartbeats.add(
-                name, attempt.heartbeat, attempt.awaited_from_ns, is_trades=isinstance(feed, TradeFeed)
-            )
+            self._heartbeats.add(name, attempt.heartbeat, attempt.awaited_from_ns, feed.rest_ns)
             return await attempt.wait()
         finally:
             del self._by_key[key]
@@ -343,12 +342,20 @@ class LiveService:
         if any(feed.is_in_doubt for feed in due):
             for attempt in self._by_key.values():
                 attempt.check_standby()
-        if now_ns >= self._flush_due_ns or not self._shared.is_batched:
-            flushed = self._agenda.flush()
-            self._flush_due_ns = now_ns + flushed // _FLUSHED_TICKERS_MAX * _FLUSH_EVERY_NS
-            self._flush_due_ns += self._until_ns(_FLUSH_EVERY_NS, _FLUSH_PHASE_NS) - _BUSY_TURN_NS
+        self._flush(now_ns)
         self._shared.counters.set("live.tickers", len(self._attempts))
         self._shared.forwarder.turn()
+
+    def _flush(self, now_ns: int) -> None:
+        are_many = self._heartbeats.are_many
+        if now_ns >= self._flush_due_ns or not self._shared.is_batched:
+            flushed = self._agenda.flush(are_many=are_many)
+            self._flush_due_ns = now_ns + flushed // _FLUSHED_TICKERS_MAX * _FLUSH_EVERY_NS
+            self._flush_due_ns += self._until_ns(_FLUSH_EVERY_NS, _FLUSH_PHASE_NS) - _BUSY_TURN_NS
+        if now_ns >= self._held_until_ns:
+            # Together with the heartbeats, so that they share requests to the log.
+            self._held_until_ns = now_ns + self._until_ns(_HEARTBEAT_NS, _HEARTBEAT_PHASE_NS) - _EARLY_NS
+            self._agenda.flush_held_back(are_many=are_many)
 
     def _on_readers(self, topics: set[bytes]) -> None:
         """Notify the feeds whose topics may start with one of these prefixes that their subscribers have changed."""

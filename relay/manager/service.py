@@ -289,6 +289,7 @@ class ManagerService:
         if topics:
             self._control.set_periods(self._periods.wanted(self._publisher.periods, now_ns))
         if self._publisher.take_demand_change() | self._triggers.take_demand_change():
+            self._execute(self._realtime.set_awaited(self._publisher.demand | self._triggers.tickers), now_ns=now_ns)
             self._execute(self._realtime.demand(self._demand(), now_ns=now_ns), now_ns=now_ns)
         if not any(topic.startswith((b"RESPONSE:", b"HISTORY_READY:")) for topic in topics):
             return

@@ -30,8 +30,9 @@ LEASE_NS = 15 * NANOSECONDS
 HOLD_NS = 30 * NANOSECONDS
 """How long a shadow keeps messages."""
 
-TRADES_REST_NS = 5 * NANOSECONDS
-OTHERS_REST_NS = 10 * NANOSECONDS
+AWAITED_REST_NS = 5 * NANOSECONDS
+"""As ``REST_NS``, for the trades of a subscriber or a trigger."""
+REST_NS = 10 * NANOSECONDS
 """Between two heartbeats of a feed when nobody waits for them, in a process with many feeds."""
 RELEASE_NS = 35 * NANOSECONDS
 """How long a released feed waits to pass its successor's start: for an idle connection's ping, or a quiet row."""
@@ -45,7 +46,7 @@ ORDERS = {
     "one lost pulse moves no feed, and a standby is sooner than a lease": (2 * PULSE_NS, PRESENT_NS, GONE_NS, LEASE_NS),
     "one lost heartbeat ends no lease": (2 * WORK_HEARTBEAT_NS, LEASE_NS),
     "a shadow holds all since the last mark of an attempt that has died": (WORK_HEARTBEAT_NS + LEASE_NS, HOLD_NS),
-    "a resting book can prove its quiet time for a release": (OTHERS_REST_NS + QUIET_MARGIN_NS, RELEASE_NS),
+    "a resting book can prove its quiet time for a release": (REST_NS + QUIET_MARGIN_NS, RELEASE_NS),
     "a release ends before the watchdog acts": (RELEASE_NS, RESTART_NS),
 }
 """By reason, times that must ascend."""

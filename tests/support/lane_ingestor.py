@@ -193,7 +193,8 @@ class Ingestor:
     def flush(self):
         """Flush by the agenda, and check that it has overlooked nothing."""
         self.agenda.due()
-        self.agenda.flush()
+        self.agenda.flush(are_many=False)
+        self.agenda.flush_held_back(are_many=False)
         logged = len(self.records)
         self.feed.flush()
         assert len(self.records) == logged

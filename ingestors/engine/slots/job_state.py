@@ -21,6 +21,7 @@ __all__ = [
     "Release",
     "RunningJob",
     "SendToBroker",
+    "SetAwaited",
     "SetRateLimit",
     "SetStandby",
     "SlotCommand",
@@ -101,6 +102,7 @@ class RunningJob:
         has_advanced: its progress differs.
         is_confirmed: the broker has answered a heartbeat of it. The request alone may have been late.
         feed: of a realtime job, its feed's name.
+        is_awaited: False while the broker says that no subscriber and no trigger waits for it.
         is_leaving: it goes on until another ingestor has the feed.
         is_shadow, holds_from: it waits to take the feed over; ``holds_from`` is set once it receives messages.
         standby, mark: the attempt number of its standby, and the place from which the standby can continue.
@@ -124,6 +126,7 @@ class RunningJob:
     has_advanced: bool = False
     is_confirmed: bool = True
     feed: str = ""
+    is_awaited: bool = True
     is_leaving: bool = False
     is_shadow: bool = False
     holds_from: int | None = None
@@ -181,6 +184,14 @@ class SetStandby:
 
 
 @dataclass(frozen=True, slots=True)
+class SetAwaited:
+    """Tell a feed whether a subscriber or a trigger waits for it."""
+
+    key: JobKey
+    is_awaited: bool
+
+
+@dataclass(frozen=True, slots=True)
 class Abandon:
     """Let a feed publish nothing more, not even its end."""
 
@@ -209,4 +220,6 @@ class Exit:
     """Nothing is left to do."""
 
 
-SlotCommand = SendToBroker | StartJob | CancelJob | Release | SetStandby | Abandon | TakeOver | SetRateLimit | Exit
+SlotCommand = (
+    SendToBroker | StartJob | CancelJob | Release | SetStandby | SetAwaited | Abandon | TakeOver | SetRateLimit | Exit
+)

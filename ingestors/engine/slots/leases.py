@@ -24,6 +24,7 @@ from ingestors.engine.slots.job_state import (
     Release,
     RunningJob,
     SendToBroker,
+    SetAwaited,
     SetRateLimit,
     SetStandby,
     SlotCommand,
@@ -454,37 +455,45 @@ class SlotEngine:
         self._at_cuts.clear()
         if self._leaving is not None:
             self._leaving.unanswered_ns = None
+        commands: list[SlotCommand] = []
         if ping.names_leases:
             self._unanswered.clear()
             if (job := self._jobs.get(JobKey(ping.renewed.job_id, ping.renewed.attempt))) is not None:
                 self._renew(job, min(ping.renewed.sent_at, now_ns), now_ns)
+                # This answer does not say who waits, and AWAIT may have been lost.
+                commands += _set_awaited(job, is_awaited=True)
         if ping.HasField("renewal"):
-            self._on_renewal(ping, now_ns)
+            commands += self._on_renewal(ping, now_ns)
         while self._unanswered:
             _, job = self._unanswered.popitem()
             # A manager before 0.4.0 does not say what it answers. It may be an offer before the newest heartbeat.
             self._renew(job, job.previous_heartbeat_ns, now_ns)
         if not is_restart:
-            return []
+            return commands
         self.counts.broker_restarts += 1
         self._slots.forget_offers()
         # The new manager does not know the successors.
         kept: list[SlotCommand] = [Release(key) for key, job in self._jobs.items() if job.is_leaving]
         kept += [SetStandby(key) for key, job in self._watched.items() if job.standby]
         return [
+            *commands,
             *kept,
             *self._heartbeats(list(self._jobs.values()), now_ns),
             *self._offers(now_ns, every_ns=OFFER_INTERVAL_NS),
         ]
 
-    def _on_renewal(self, ping: work_pb2.BrokerPing, now_ns: int) -> None:
+    def _on_renewal(self, ping: work_pb2.BrokerPing, now_ns: int) -> list[SlotCommand]:
+        commands: list[SlotCommand] = []
+        unawaited = set(ping.unawaited_slots)
         renewal = ping.renewal
         sent_ns = min(renewal.sent_at, now_ns)
         for slot_id, offer_sequence in zip(renewal.slot_ids, renewal.offer_sequences, strict=False):
             if (job := self._job_on(slot_id)) is not None and job.offer_sequence == offer_sequence:
                 self._renew(job, sent_ns, now_ns)
+                commands += _set_awaited(job, is_awaited=slot_id not in unawaited)
         for job in filter(None, map(self._job_on, ping.declined_slots)):
             self._reports.hurry(job)
+        return commands
 
     def _job_on(self, slot_id: int) -> RunningJob | None:
         slot = self._slots.get(slot_id)
@@ -505,6 +514,9 @@ class SlotEngine:
         action = control.action
         if action in (_Control.RELEASE, _Control.KEEP, _Control.TAKE_OVER, _Control.STANDBY):
             return self._on_handover(control)
+        if action == _Control.AWAIT:
+            job = self._jobs.get(JobKey(control.request_id, control.attempt))
+            return [] if job is None else _set_awaited(job, is_awaited=True)
         if action == work_pb2.IngestorControl.CANCEL:
             return self._cancel(control.request_id)
         if action == work_pb2.IngestorControl.SHUTDOWN:
@@ -630,6 +642,13 @@ class SlotEngine:
                 reject = self._reject(key, work_pb2.WorkReject.SHUTTING_DOWN, job.covered, wait_ns=0)
                 commands += [CancelJob(key, ErrorCode.UNAVAILABLE), SendToBroker(reject)]
         return commands if self._jobs else [*commands, Exit()]
+
+
+def _set_awaited(job: RunningJob, *, is_awaited: bool) -> list[SlotCommand]:
+    if job.is_awaited == is_awaited:
+        return []
+    job.is_awaited = is_awaited
+    return [SetAwaited(job.key, is_awaited)]
 
 
 def _resumed(request: work_pb2.DataRequest, logged: Logged, cut: work_pb2.FeedCut) -> work_pb2.DataRequest:

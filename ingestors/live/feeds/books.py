@@ -5,6 +5,9 @@
     event ─► BookDriver, BookEngine ─► BookJournal ─► BookJoiner ─► rows to store
                                             ├─► changes to publish
                                             └─► BookTopics
+
+While updates come in order, its lane applies and publishes them instead, and ``_drain`` collects their rows. The lane
+opens whenever a ``gate.closed()`` block is left.
 """
 
 from __future__ import annotations
@@ -29,7 +32,6 @@ from relay.protocol.books.journal import BookJournal, RunState
 from relay.protocol.books.levels import is_within
 from relay.protocol.books.validity import MUTE, is_crossed
 from relay.protocol.kinds.registry import BOOK
-from relay.protocol.periods import NANOSECONDS
 from relay.protocol.v1.work_pb2 import FeedCut
 
 __all__ = ["BookFeed"]
@@ -73,7 +75,6 @@ class BookFeed(Feed):
         )
         self._topics = BookTopics(self._journal, self.output, shared)
         self._counted = 0
-        self._waiting_s: int | None = None
         self._is_stopped = False
 
     def on_event(self, event: SocketEvent) -> None:
@@ -143,19 +144,11 @@ class BookFeed(Feed):
         self._wake()
 
     def flush(self) -> bool:
-        """Append the full records, and the rest once a second, because only the sink reads them."""
         self.gate.collect()
-        batch = self.output.batch
-        # All books wait for the same moment, so that their records share requests to the log.
-        second = self._shared.wall_ns() // NANOSECONDS
-        if self._waiting_s not in (None, second):
-            batch.flush()
-        self._waiting_s = second if batch.is_waiting else None
-        return False
+        return self.output.batch.flush()
 
-    @property
-    def holds_back(self) -> bool:
-        return self.output.batch.is_waiting
+    def may_hold_back(self, *, are_many: bool) -> bool:  # noqa: ARG002 - only the sink reads them
+        return True
 
     @property
     def phase(self) -> FeedPhase:

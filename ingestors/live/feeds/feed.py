@@ -32,6 +32,7 @@ from ingestors.live.feeds.output import Output
 from ingestors.live.lanes import Lane, Terms
 from ingestors.live.spill import LogEntry
 from relay.protocol.contracts import is_contract
+from relay.protocol.deadlines import REST_NS
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.v1.work_pb2 import FeedCut
@@ -57,6 +58,7 @@ class Feed(ABC):
         rests_while: :meth:`on_timer` is skipped while ``proof.doubt`` equals this; None to always call it.
         on_stirred: called when its timer or a heartbeat may be due, or it has had messages outside its lane.
         passed_ns: returns the wall time before which all that the exchange has sent on its connection has come.
+        is_log_awaited: whether bars, triggers or repairs may wait for its log records, and not only the sink.
         fault: why the ticker cannot be subscribed, for heartbeats and the status page.
         is_connection_in_doubt: for a kind without a state. It is known only while a handover depends on it.
         witnessed_ns: the wall time until which its channel is known not to have been mute.
@@ -83,6 +85,7 @@ class Feed(ABC):
         self.rests_while: str | None = None
         self.on_stirred: Callable[[], None] = lambda: None
         self.passed_ns: Callable[[], int] = int
+        self.is_log_awaited = True
         self.fault = ""
         self.is_connection_in_doubt = False
         self.witnessed_ns = INT64_MAX
@@ -125,6 +128,10 @@ class Feed(ABC):
         """
         return 0 if self._shared.sink.is_read(self.output.heartbeat_topic) else INT64_MAX
 
+    def rest_ns(self) -> int:
+        """Return the longest time between two heartbeats."""
+        return REST_NS
+
     def on_subscription(self, topic: bytes, *, is_on: bool) -> None:  # noqa: B027
         """One of the feed's depth or snapshot topics has gained its first subscriber, or lost its last."""
 
@@ -137,10 +144,9 @@ class Feed(ABC):
     def flush(self) -> bool:
         """Append the published messages that wait for the log; return whether there were any."""
 
-    @property
-    def holds_back(self) -> bool:
-        """Whether :meth:`flush` has left messages for a later call."""
-        return False
+    def may_hold_back(self, *, are_many: bool) -> bool:
+        """Return whether one :meth:`flush` a second is enough, in a process with many feeds or with few."""
+        return are_many and not self.is_log_awaited
 
     def on_acknowledged(self, entry: LogEntry) -> None:  # noqa: B027
         """The log has a record of this feed."""

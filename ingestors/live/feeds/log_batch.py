@@ -30,11 +30,6 @@ class LogBatch:
         self._bytes = 0
         self.dropped = 0
 
-    @property
-    def is_waiting(self) -> bool:
-        """Whether it holds any message."""
-        return bool(self._parts)
-
     def add(self, body: bytes) -> None:
         """Take a serialized message."""
         self.add_framed(framed(body), 1)

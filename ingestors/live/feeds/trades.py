@@ -32,6 +32,7 @@ from ingestors.live.feeds.trade_output import TradeOutput
 from ingestors.live.heartbeats import bar_wait_ns
 from ingestors.live.lanes import Lane
 from ingestors.live.spill import LogEntry
+from relay.protocol.deadlines import AWAITED_REST_NS
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.v1.work_pb2 import FeedCut
 
@@ -134,9 +135,14 @@ class TradeFeed(Feed):
         """Bars and triggers also wait for heartbeats that follow a change or end a bar."""
         if self._shared.monotonic_ns() < self.output.awaited_until_ns or not super().awaited_from_ns():
             return 0
+        if not self.is_log_awaited:
+            return INT64_MAX
         wall_ns = self._shared.wall_ns()
         wait_ns = bar_wait_ns(wall_ns - self._engine.silence_ns, told_ns=self._told_ns, traded_ns=self.output.newest_ns)
         return wall_ns + wait_ns if wait_ns else 0
+
+    def rest_ns(self) -> int:
+        return AWAITED_REST_NS if self.is_log_awaited else super().rest_ns()
 
     def flush(self) -> bool:
         return self.gate.collect() or self.output.flush()

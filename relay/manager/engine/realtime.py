@@ -74,6 +74,7 @@ class RealtimeTable:
         self._working: set[str] = set()
         """The running feeds whose attempt has reported that it receives, and that the log takes its records."""
         self._wanted: frozenset[str] = frozenset()
+        self._awaited: frozenset[str] = frozenset()
         self._unwanted_ns: dict[str, int] = {}
         self._refused: set[str] = set()
         self._admitting: tuple[frozenset[str], int] | None = None
@@ -191,6 +192,22 @@ class RealtimeTable:
         self._refused &= feeds
         self._wanted = feeds
         return commands
+
+    def set_awaited(self, feeds: frozenset[str]) -> list[Command]:
+        """Take the feeds of subscribers and triggers. A new one is told at once, and not only by its next renewal."""
+        commands: list[Command] = []
+        for feed in sorted((feeds - self._awaited) & self._running):
+            job = self._jobs[self._by_feed[feed]]
+            lease = self._broker.lease_of(job.job_id, job.attempt)
+            if lease is not None and lease.route:
+                control = work_pb2.IngestorControl(action="AWAIT", request_id=job.job_id, attempt=job.attempt)
+                commands.append(SendWork(lease.route, control))
+        self._awaited = feeds
+        return commands
+
+    def is_unawaited(self, job_id: str) -> bool:
+        """Return whether a job's feed has no subscriber and no trigger."""
+        return self._jobs[job_id].feed not in self._awaited
 
     def stop_now(self, tickers: frozenset[str]) -> None:
         """End the grace of tickers that are not wanted any more."""

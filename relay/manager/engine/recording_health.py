@@ -183,7 +183,8 @@ class RecordingHealth:
         """Return the tickers of an entry that may have a problem, so that thousands of sound ones cost nothing."""
         feeds = self._feeds.troubled(entry.feeds) | (entry.feeds & self._sink.overdue(now_ns))
         tickers = {split_feed(feed)[0] for feed in feeds}
-        return entry.tickers if self._fetch_failures else [ticker for ticker in entry.tickers if ticker in tickers]
+        tickers.update(series.ticker for series in self._fetch_failures)
+        return [ticker for ticker in entry.tickers if ticker in tickers]
 
     def _of_feed(self, place: _Place, now_ns: int) -> Problem | None:
         feed = feed_name(place.ticker, place.kind)

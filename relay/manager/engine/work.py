@@ -186,6 +186,7 @@ class WorkEngine:
         commands: list[Command] = []
         renewed: dict[int, int] = {}
         declined = []
+        unawaited = []
         for slot_id, offer_sequence in zip(message.slot_ids, message.offer_sequences, strict=True):
             lease = self._broker.lease_on(*sender, slot_id, offer_sequence)
             if lease is None or not self._realtime.is_steady(lease) or self._handovers.concerns(lease.job_id):
@@ -193,12 +194,15 @@ class WorkEngine:
                 continue
             self._broker.on_heartbeat(lease.job_id, lease.attempt, route, now_ns=now_ns)
             renewed[slot_id] = offer_sequence
+            if self._realtime.is_unawaited(lease.job_id):
+                unawaited.append(slot_id)
             if slot_id in progress:
                 commands += self._realtime.on_progress(lease.job_id, progress[slot_id])
         echo = work_pb2.LeaseRenewal(sent_at=message.sent_at, slot_ids=list(renewed), offer_sequences=renewed.values())
         ping = self._ping(now_ns)
         ping.renewal.CopyFrom(echo)
         ping.declined_slots.extend(declined)
+        ping.unawaited_slots.extend(unawaited)
         return [*commands, SendWork(route, ping)]
 
     def _completed(self, message: work_pb2.WorkComplete, *, now_ns: int) -> list[Command]:

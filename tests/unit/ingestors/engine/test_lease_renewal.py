@@ -3,7 +3,7 @@
 import pytest
 from google.protobuf.message import Message
 
-from ingestors.engine.slots.job_state import CancelJob, ExchangeSlots, JobResult, SendToBroker
+from ingestors.engine.slots.job_state import CancelJob, ExchangeSlots, JobResult, SendToBroker, SetAwaited
 from ingestors.engine.slots.leases import SlotEngine
 from ingestors.engine.slots.log_watermark import Logged
 from relay.protocol.v1 import work_pb2
@@ -22,6 +22,7 @@ class Link(LiveWorld):
         self.drops = ()
         self.is_manager_old = False
         self.cancelled = []
+        self.unawaited = set()
         self.exchanges.add("BINANCE")
         self.want(*FEEDS)
         self.seconds(6)
@@ -45,6 +46,8 @@ class Link(LiveWorld):
         for command in commands:
             if isinstance(command, CancelJob):
                 self.cancelled.append(command.key)
+            elif isinstance(command, SetAwaited):
+                (self.unawaited.remove if command.is_awaited else self.unawaited.add)(command.key)
             elif isinstance(command, SendToBroker) and not isinstance(command.message, self.drops):
                 self.told.append(command.message)
                 self.tell(command.message)
@@ -63,6 +66,27 @@ def test_one_message_in_five_seconds_keeps_all_leases():
     link = Link()
     assert [(type(one), len(one.slot_ids)) for one in link.seconds(60)] == [(work_pb2.LeaseRenewal, len(FEEDS))] * 12
     assert (link.realtime.unserved(), link.engine.counts.started) == ([], len(FEEDS))
+
+
+@pytest.mark.parametrize(
+    ("drops", "has_news", "within_s"),
+    [((), False, 0), (work_pb2.IngestorControl, False, 5), (work_pb2.IngestorControl, True, 5)],
+)
+def test_a_feed_learns_at_once_that_it_is_awaited_or_else_by_its_next_lease(drops, has_news, within_s):
+    link = Link()
+    link.seconds(5)
+    keys = set(link.keys.values())
+    assert link.unawaited == keys
+    link.drops = drops
+    link.engine.on_notice(link.keys[FEEDS[3]], "no connection" if has_news else "")
+    link.run(link.realtime.set_awaited(frozenset([FEEDS[3]])))
+    link.carry([])
+    for seconds in (within_s, 20):
+        link.seconds(seconds)
+        assert keys - link.unawaited == {link.keys[FEEDS[3]]}
+    link.run(link.realtime.set_awaited(frozenset()))
+    link.seconds(5)
+    assert link.unawaited == keys
 
 
 @pytest.mark.parametrize("drops", [(), work_pb2.LeaseRenewal])

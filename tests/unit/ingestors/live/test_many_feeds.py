@@ -1,7 +1,6 @@
 """What keeps thousands of feeds cheap, and in which order their books start."""
 
 import asyncio
-from collections import Counter
 from contextlib import nullcontext
 from functools import partial
 from types import SimpleNamespace
@@ -29,7 +28,10 @@ def beats(feeds, seconds, *, is_trades, awaited=()):
     sent = []
     for number in range(feeds):
         awaited_from_ns = partial(int, 0 if number in awaited else INT64_MAX)
-        heartbeats.add(str(number), partial(sent.append, number), awaited_from_ns, is_trades=is_trades)
+        name = str(number) if is_trades else f"{number}|quote"
+        heartbeats.add(
+            name, partial(sent.append, number), awaited_from_ns, lambda: (5 if is_trades else 10) * SECOND_NS
+        )
     found = {number: [] for number in range(feeds)}
     for since_s, now_s in zip([seconds[0] - 1, *seconds], seconds, strict=False):
         asyncio.run(heartbeats.send_due(since_s, now_s))
@@ -49,10 +51,10 @@ def test_resting_trades_end_their_minutes_on_time_and_awaited_ones_do_not_rest()
     assert set(map(tuple, found.values())) == {(55, 60)}
 
 
-def test_other_resting_feeds_take_turns():
-    found = beats(300, range(20), is_trades=False)
-    assert {later - earlier for earlier, later in found.values()} == {10}
-    assert set(Counter(second for seconds in found.values() for second in seconds).values()) == {30}
+def test_the_resting_feeds_of_another_kind_have_a_second_of_their_own():
+    [(earlier, later)] = set(map(tuple, beats(300, range(20), is_trades=False).values()))
+    assert later - earlier == 10
+    assert earlier % 5
 
 
 def test_a_pause_or_a_step_of_the_clock_leaves_no_heartbeat_out():
@@ -66,15 +68,15 @@ async def logged_heartbeats(feeds, happen):
     ingestor.turn()
     await asyncio.sleep(0)
     heartbeats = Heartbeats(SimpleNamespace(sink=ingestor, counters=Counters()))
-    heartbeats.add(ingestor.ticker, ingestor.heartbeat, ingestor.feed.awaited_from_ns, is_trades=True)
+    heartbeats.add(ingestor.ticker, ingestor.heartbeat, ingestor.feed.awaited_from_ns, ingestor.feed.rest_ns)
     for number in range(feeds):
-        heartbeats.add(str(number), lambda: None, lambda: INT64_MAX, is_trades=True)
+        heartbeats.add(str(number), lambda: None, lambda: INT64_MAX, lambda: 5 * SECOND_NS)
     for second in range(110):
         ingestor.now_ns = second * SECOND_NS + 700_000_000
         ingestor.receive(b"pong")
         happen(ingestor, second)
         ingestor.turn()
-        ingestor.agenda.flush()
+        ingestor.flush()
         for name in ingestor.agenda.take_news():
             heartbeats.stir(name)
         ingestor.now_ns += 400_000_000
@@ -100,6 +102,17 @@ async def test_the_bar_of_a_resting_feed_ends_when_it_would_without_rest(period_
     assert ends[0] == ends[1]
     assert resting[-1].last_trade_id == "7"
     assert len(resting) < len(busy) / 2
+
+
+@in_loop
+async def test_trades_that_nobody_awaits_rest_for_ten_seconds_until_somebody_does():
+    def change(ingestor, second):
+        if second in (0, 61):
+            ingestor.feed.is_log_awaited = second > 0
+            ingestor.feed.on_stirred()
+
+    sent_s = [(one.sent_at - START_NS) // SECOND_NS for one in await logged_heartbeats(300, change)]
+    assert [second for second in sent_s if 10 <= second <= 80] == [10, 20, 30, 40, 50, 60, 65, 70, 75, 80]
 
 
 @in_loop
@@ -154,7 +167,7 @@ async def test_a_resting_feed_is_not_visited_until_its_turn_or_until_it_is_stirr
         return 0 if name in awaited else INT64_MAX
 
     for name in map(str, range(300)):
-        heartbeats.add(name, partial(sent.append, name), partial(awaited_from_ns, name), is_trades=True)
+        heartbeats.add(name, partial(sent.append, name), partial(awaited_from_ns, name), lambda: 5 * SECOND_NS)
     await heartbeats.send_due(50, 51)
     asked.clear()
     awaited.add("7")
@@ -169,7 +182,7 @@ async def test_a_first_subscriber_stirs_a_resting_feed():
     ingestor = Ingestor("BTC/USDT.OKX", "tick", is_native=False)
     for _ in range(3):
         ingestor.turn()
-        ingestor.agenda.flush()
+        ingestor.flush()
         ingestor.agenda.take_news()
     assert ingestor.agenda.take_news() == []
     ingestor.feed.on_readers()
@@ -190,19 +203,29 @@ def send_book(ingestor, sequence, **options):
     ingestor.receive(levels(ingestor.dialect, sequence, *sides, ingestor.wall_ns() // 1_000, **options))
 
 
-@pytest.mark.parametrize("changed_at", [11, 15, 19])
+@pytest.mark.parametrize(
+    ("kind", "is_awaited", "are_many", "is_held"),
+    [
+        ("book", True, False, True),
+        ("quote", True, True, False),
+        ("quote", False, False, False),
+        ("quote", False, True, True),
+        ("tick", True, True, False),
+        ("tick", False, False, False),
+        ("tick", False, True, True),
+    ],
+)
 @in_loop
-async def test_books_go_to_the_log_at_the_full_second_whenever_they_have_changed(changed_at):
-    ingestor = await running_book()
-    logged_at = []
-    for tenth in range(28):
-        ingestor.now_ns = tenth * SECOND_NS // 10
-        ingestor.records.clear()
-        if tenth == changed_at:
-            send_book(ingestor, 3)
-        ingestor.turn()
-        logged_at += [tenth] * len(ingestor.records)
-    assert logged_at == [10, 20]
+async def test_records_that_only_the_sink_reads_wait_for_the_second(kind, is_awaited, are_many, is_held, monkeypatch):
+    ingestor = Ingestor("BTC/USDT.OKX", kind, is_native=False)
+    ingestor.feed.is_log_awaited = is_awaited
+    flushes = []
+    monkeypatch.setattr(ingestor.feed, "flush", lambda: flushes.append(kind) or True)
+    ingestor.agenda.due()
+    assert ingestor.agenda.flush(are_many=are_many) == len(flushes) == (not is_held)
+    for _ in range(2):
+        ingestor.agenda.flush_held_back(are_many=are_many)
+        assert flushes == [kind]
 
 
 @in_loop
