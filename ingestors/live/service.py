@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from collections import Counter
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any, cast
 
 import structlog
@@ -91,6 +92,7 @@ class LiveService:
         self._heartbeats = Heartbeats(shared, lambda name: self._attempts[name].feed.output.log_order())
         self._witnesses = Witnesses(self._feed_of, clock, shared.counters)
         self._subscribed: dict[str, set[bytes]] = {}
+        self._ages_ms: dict[str, int] = {}
         self._flush_due_ns = 0
         self._held_until_ns = 0
         self._pump: asyncio.Task[None] | None = None
@@ -263,16 +265,21 @@ class LiveService:
                 attempt.on_subscription(topic, is_on=True)
             attempt.subscribe()
             attempt.heartbeat()
-            self._heartbeats.add(name, attempt.heartbeat, attempt.awaited_from_ns, feed.rest_ns)
+            self._heartbeats.add(name, partial(self._heartbeat, name, attempt), attempt.awaited_from_ns, feed.rest_ns)
             return await attempt.wait()
         finally:
             del self._by_key[key]
             self._heartbeats.remove(name)
+            self._ages_ms.pop(name, None)
             self._witnesses.remove(name)
             attempt.stop()
             self._builder.ended(ticker, feed)
             await self._settle(feed)
             attempt.report()
+
+    def _heartbeat(self, name: str, attempt: Attempt) -> None:
+        attempt.heartbeat()
+        self._ages_ms[name] = attempt.feed.lag.age_ms
 
     async def _settle(self, feed: Feed) -> None:
         """Let the last records reach the log, as far as it takes them, so that the next attempt resumes behind them."""
@@ -317,8 +324,7 @@ class LiveService:
             except Exception:  # noqa: BLE001 - ending this task would stop every heartbeat for good
                 self._shared.counters.add("live.turns.failed")
                 _LOG.exception("live_turn_failed")
-            ages_ms = [attempt.feed.lag.age_ms for attempt in self._attempts.values()]
-            self._shared.counters.set("live.data_age_ms.max", max(ages_ms, default=0))
+            self._shared.counters.set("live.data_age_ms.max", max(self._ages_ms.values(), default=0))
 
     def _spread_news(self) -> None:
         for name in self._agenda.take_news():

@@ -97,7 +97,6 @@ class BarShard:
         self.partitions: dict[str, int] = {}
         self._interval: int | None = None
         self._gauges = BarGauges()
-        self._counted_s: int | None = None
         self._may_have_holes: set[str] = set()
         if data:
             bars, listed, count = _DECODER.decode(data)
@@ -143,12 +142,10 @@ class BarShard:
         running = builder.running(parameters.periods.leased if may_rest else None)
         result.running = [message for bar in running if (message := _message(bar, result)) is not None]
         # Only the holes and the deadline decide anything. The rest takes a visit to every ticker, so it may be older.
-        now_s = parameters.now_ns // NANOSECONDS
-        if may_rest and now_s == self._counted_s:
+        if may_rest:
             result.gauges = self._gauges._replace(due_ns=builder.due_ns(), holes=self._holes(self._may_have_holes))
         else:
             result.gauges = self._gauges = self.gauges()
-            self._counted_s = now_s
         self._may_have_holes = {ticker for ticker, _ in result.gauges.holes}
         return result
 

@@ -68,7 +68,8 @@ class StreamRunner:
         self.needs_spark = False
         self.newest_ms = 0
         self._stepped_ms = 0
-        self._ticks_a_record = 1.0
+        self._recent_records = 0.0
+        self._recent_ticks = 0.0
 
     @property
     def cursors(self) -> dict[str, LogCursor]:
@@ -292,15 +293,18 @@ class StreamRunner:
     def _count_ticks(self, where: str, records: int, ticks: int) -> None:
         self._counters.add(f"{self._spec.name}.ticks.{where}", ticks)
         if records:
-            self._ticks_a_record = ticks / records
+            # Not the last micro-batch alone: only every other one has the heartbeats of thousands of resting feeds.
+            self._recent_records = self._recent_records / 2 + records
+            self._recent_ticks = self._recent_ticks / 2 + ticks
 
     @property
     def _driver_records_max(self) -> int:
-        """The driver's record limit. The tick limit is converted with the last micro-batch's ticks per record."""
+        """The driver's record limit. The tick limit is converted with the recent ticks per record."""
         spec = self._spec
         if not spec.driver_ticks_max:
             return spec.driver_records_max
-        return min(spec.driver_records_max, max(1, int(spec.driver_ticks_max / self._ticks_a_record)))
+        ticks_a_record = self._recent_ticks / self._recent_records if self._recent_ticks else 1
+        return min(spec.driver_records_max, max(1, int(spec.driver_ticks_max / ticks_a_record)))
 
     def _fits_driver(self, records: int, batch: SparkBatch) -> bool:
         records_max = self._driver_records_max
