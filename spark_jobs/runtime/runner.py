@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from datetime import UTC, datetime
@@ -68,8 +69,8 @@ class StreamRunner:
         self.needs_spark = False
         self.newest_ms = 0
         self._stepped_ms = 0
-        self._recent_records = 0.0
-        self._recent_ticks = 0.0
+        self._ticks_a_record: deque[float] = deque(maxlen=2)
+        """Of two micro-batches, because only every other one has the heartbeats of thousands of resting feeds."""
 
     @property
     def cursors(self) -> dict[str, LogCursor]:
@@ -293,9 +294,7 @@ class StreamRunner:
     def _count_ticks(self, where: str, records: int, ticks: int) -> None:
         self._counters.add(f"{self._spec.name}.ticks.{where}", ticks)
         if records:
-            # Not the last micro-batch alone: only every other one has the heartbeats of thousands of resting feeds.
-            self._recent_records = self._recent_records / 2 + records
-            self._recent_ticks = self._recent_ticks / 2 + ticks
+            self._ticks_a_record.append(ticks / records)
 
     @property
     def _driver_records_max(self) -> int:
@@ -303,7 +302,7 @@ class StreamRunner:
         spec = self._spec
         if not spec.driver_ticks_max:
             return spec.driver_records_max
-        ticks_a_record = self._recent_ticks / self._recent_records if self._recent_ticks else 1
+        ticks_a_record = min(self._ticks_a_record, default=1)
         return min(spec.driver_records_max, max(1, int(spec.driver_ticks_max / ticks_a_record)))
 
     def _fits_driver(self, records: int, batch: SparkBatch) -> bool:

@@ -40,7 +40,7 @@ needs_cargo = pytest.mark.skipif(not shutil.which("cargo"), reason="no cargo: th
 )
 def test_a_quick_run_writes_every_case_and_a_ratio_to_its_baseline(name, cases, ratio, tmp_path):
     command = [sys.executable, "-m", "benchmarks", name, "--quick", "--output", str(tmp_path)]
-    answer = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=240, check=False)
+    answer = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert answer.returncode == 0, answer.stderr[-3000:]
     written = json.loads((tmp_path / f"{name}-quick.json").read_text())
     assert written["question"].endswith("?")

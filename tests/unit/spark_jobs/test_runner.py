@@ -130,6 +130,16 @@ def test_the_ticks_in_its_records_decide_where_a_micro_batch_runs(driven):
     assert counted(driven, "ticks.in_driver", "ticks.in_executors") == [411, 300]
 
 
+def test_heartbeats_in_every_other_micro_batch_do_not_send_it_to_executors(driven):
+    driven.job.spec = replace(driven.job.spec, driver_ticks_max=250)
+    full = HEADER.pack(BATCH_PREFIX, 1) + bytes(100 * ROW.size)
+    for heartbeats in (9, 0, 9, 0, 9):
+        for value in [full, *[b"v"] * heartbeats]:
+            driven.job.context.log.append(TICK_TOPIC, key=b"k", value=value)
+        driven.turn()
+    assert counted(driven, "ticks.in_driver", "ticks.in_executors") == [527, 0]
+
+
 def test_a_cluster_archives_on_executors_and_one_setting_sends_every_job_there():
     assert JobContext(JobSettings(), None, None, Counters(), is_cluster=True).driver_limits("sink") == (0, 0)
     forced = JobContext(JobSettings(driver_ticks_max=0), None, None, Counters())
