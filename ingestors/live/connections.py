@@ -267,6 +267,9 @@ class LiveConnections:
         return self._plan.on_read(number, self._clock.monotonic_ns() - waited_ns, messages)
 
     def _on_messages(self, number: int, messages: list[bytes], received_ns: int) -> None:
+        if self._plan.has_ended(number):
+            # A lane would take them, and leave the successor's copies to Python.
+            return
         is_prompt = self._on_read(number, received_ns, len(messages))
         if self._batched is not None and self.lanes is None and len(messages) > 1:
             with self._batched():
@@ -320,8 +323,9 @@ class LiveConnections:
             try:
                 while self.lanes is not None and self.lanes.newest:
                     self._plan.on_delivered(*self.lanes.newest.popitem(), self._clock.monotonic_ns())
-                is_behind = self._backlog.is_full or self._backlog.age_ns(self._clock.wall_ns()) > _BEHIND_NS
-                self._execute(self._plan.on_timer(self._clock.monotonic_ns(), is_behind=is_behind))
+                waited_ns = self._backlog.age_ns(self._clock.wall_ns())
+                is_behind = self._backlog.is_full or waited_ns > _BEHIND_NS
+                self._execute(self._plan.on_timer(self._clock.monotonic_ns(), is_behind=is_behind, waited_ns=waited_ns))
                 self._counters.set(f"{self._prefix}.backlog.bytes", self._backlog.size_bytes)
                 self._counters.set(f"{self._prefix}.connections", self._plan.open_connections)
             except Exception:  # noqa: BLE001 - the next turn may do better; ending here would silence the exchange

@@ -6,6 +6,8 @@ from itertools import pairwise
 
 from relay.protocol.periods import NANOSECONDS
 
+SKEW_NS = NANOSECONDS // 2
+"""The exchange may send a message this much later on one connection than on another."""
 PING_AFTER_NS = 1_200_000_000
 """A silent connection is pinged. The heartbeats of Kraken and Coinbase, one a second, make that needless."""
 PROMPT_NS = 2_250_000_000

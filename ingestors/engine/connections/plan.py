@@ -51,6 +51,7 @@ from ingestors.engine.feeds.values import (
 )
 from ingestors.engine.outcomes import CallOutcome, OutcomeKind
 from ingestors.engine.values import Listing
+from relay.protocol.deadlines import SKEW_NS
 from relay.protocol.scaled import INT64_MAX
 
 __all__ = ["ConnectionPlan"]
@@ -135,6 +136,10 @@ class ConnectionPlan:
     def lateness_ns(self, ticker: str, now_ns: int) -> int:
         """Return how late a ticker's frames may be. Unlike :meth:`delay_ns`, it needs no timestamps."""
         return max((proof.lateness_ns(now_ns) for proof in self._proofs(ticker, now_ns)), default=0)
+
+    def has_ended(self, number: int) -> bool:
+        """Return whether a connection's further messages count for nothing."""
+        return number not in self._connections
 
     def is_held(self, number: int) -> bool:
         """Return whether a connection's events may have to wait for the connection that it replaces."""
@@ -297,8 +302,13 @@ class ConnectionPlan:
         if (watch := self._watches.get(ticker)) is not None:
             watch.on_poll_failed()
 
-    def on_timer(self, now_ns: int, *, is_behind: bool = False) -> list[PlanCommand]:
-        """Do what is due; ``is_behind`` says that messages wait to be processed, so silence proves nothing."""
+    def on_timer(self, now_ns: int, *, is_behind: bool = False, waited_ns: int = 0) -> list[PlanCommand]:
+        """Do what is due.
+
+        Args:
+            is_behind: messages wait to be processed, so silence proves nothing.
+            waited_ns: how long the oldest of them has waited.
+        """
         self._now_ns = now_ns
         if is_behind:
             self._behind_ns = now_ns
@@ -311,7 +321,11 @@ class ConnectionPlan:
                 connection.proof.check(now_ns)
             if connection.drain.joined_ns:
                 commands += self._drain(connection, now_ns, is_behind=is_behind)
-            if connection.phase is ConnectionPhase.OPEN:
+            # Also while it is behind: an overlap is read without the lanes, and could keep it behind for good.
+            if connection.is_replaced(now_ns - waited_ns):
+                commands += self._retire(connection)
+            elif connection.phase is ConnectionPhase.OPEN:
+                self._plan_retirement(connection, now_ns - waited_ns)
                 commands += connection.send_due(now_ns) if is_behind else self._maintain(connection, now_ns)
             elif connection.due_ns <= now_ns:
                 commands += self._connect(connection, now_ns)
@@ -368,16 +382,18 @@ class ConnectionPlan:
     def _maintain(self, connection: ConnectionState, now_ns: int) -> list[PlanCommand]:
         if connection.is_silent(now_ns):
             return self._leave(connection, Leave(LostCause.SILENCE, "the connection is silent"), now_ns)
-        if connection.retire_ns is not None and connection.retire_ns <= now_ns and not connection.drain.joined_ns:
-            return self._retire(connection)
         if connection.end_ns is not None and connection.end_ns <= now_ns:
             self._hand_over(connection, due_ns=now_ns)
         if connection.traffic.is_due(now_ns):
             self._measure(connection, now_ns)
-        old = self._connections.get(connection.replaces) if connection.replaces is not None else None
-        if old is not None and old.retire_ns is None and all(one.is_complete for one in self._successors(old)):
-            old.retire_ns = now_ns + self._rules.overlap_ns
         return [*connection.send_due(now_ns), *connection.ping_due(now_ns)]
+
+    def _plan_retirement(self, successor: ConnectionState, processed_ns: int) -> None:
+        """Begin the overlap of the connection that one replaces, once all its successors have confirmed everything."""
+        old = self._connections.get(successor.replaces) if successor.replaces is not None else None
+        if old is not None and old.retire_ns is None and all(one.is_complete for one in self._successors(old)):
+            overlap_ns = self._rules.overlap_ns
+            old.retire_ns = processed_ns + (min(overlap_ns, SKEW_NS) if old.traffic.is_busy else overlap_ns)
 
     def _measure(self, connection: ConnectionState, now_ns: int) -> None:
         """Take a connection's traffic, and part its markets if they delay each other."""

@@ -156,6 +156,10 @@ class ConnectionState:
         lived_ns = self.active_ns - self.opened_ns
         return self.usual_activity if lived_ns < _MEASURED_NS else self.traffic.messages * _SECOND_NS // lived_ns
 
+    def is_replaced(self, processed_ns: int) -> bool:
+        """Return whether it may be closed, once all that was read until a time has been processed."""
+        return self.retire_ns is not None and self.retire_ns <= processed_ns and not self.drain.joined_ns
+
     def opened(self, now_ns: int, *, needs_proof: bool = False) -> None:
         """It is connected: everything is to be subscribed."""
         self.phase = ConnectionPhase.OPEN

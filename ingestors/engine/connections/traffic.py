@@ -32,6 +32,11 @@ class Traffic:
         """Each market's messages in the last window in which the connection was busy."""
 
     @property
+    def is_busy(self) -> bool:
+        """Whether it was busy in the last window."""
+        return self._rate >= BUSY_MESSAGES
+
+    @property
     def may_be_parted(self) -> bool:
         """Whether several markets have made it busy, and it is calm enough to be replaced."""
         return bool(self._busy_counts) and self._rate <= _MOVABLE_MESSAGES
@@ -44,7 +49,7 @@ class Traffic:
         """End a window, and begin the next. ``counts`` has how many messages each market has had so far."""
         if self._began_ns is not None:
             self._rate = (self.messages - self._earlier_messages) * 10**9 // (now_ns - self._began_ns)
-        if self._rate >= BUSY_MESSAGES:
+        if self.is_busy:
             recent = {ticker: count - self._earlier_counts.get(ticker, count) for ticker, count in counts.items()}
             total = sum(recent.values())
             others = total - max(recent.values(), default=0)

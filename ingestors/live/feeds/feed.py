@@ -32,8 +32,7 @@ from ingestors.live.feeds.output import Output
 from ingestors.live.lanes import Lane, Terms
 from ingestors.live.spill import LogEntry
 from relay.protocol.contracts import is_contract
-from relay.protocol.deadlines import REST_NS
-from relay.protocol.periods import NANOSECONDS
+from relay.protocol.deadlines import REST_NS, SKEW_NS
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.v1.work_pb2 import FeedCut
 
@@ -41,8 +40,6 @@ __all__ = ["Feed"]
 
 _LOG = structlog.get_logger(__name__)
 _NO_PROOF = ConnectionProof(0)
-_OVERLAP_NS = NANOSECONDS // 2
-"""The exchange may send a message this much later on one connection than on another."""
 
 
 class Feed(ABC):
@@ -231,7 +228,7 @@ class Feed(ABC):
         return self.phase is FeedPhase.CONNECTING
 
     def has_passed(self, wall_ns: int, subscribed_ns: int) -> bool:
-        return self.passed_ns() >= wall_ns + _OVERLAP_NS and self.witnessed_ns >= subscribed_ns + _OVERLAP_NS
+        return self.passed_ns() >= wall_ns + SKEW_NS and self.witnessed_ns >= subscribed_ns + SKEW_NS
 
     @abstractmethod
     def has_reached(self, from_ns: int) -> bool: ...

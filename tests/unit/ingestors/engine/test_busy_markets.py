@@ -122,6 +122,37 @@ def test_the_old_connection_stays_until_both_successors_have_confirmed():
     assert (exchange.closed, exchange.told) == ([old], [])
 
 
+def test_a_busy_connection_overlaps_its_successors_for_half_a_second():
+    exchange, old, first, second = _being_parted()
+    exchange.confirm(first)
+    exchange.confirm(second)
+    exchange.tick(0.4)
+    assert exchange.closed == []
+    exchange.tick(0.4)
+    assert (exchange.closed, exchange.told) == ([old], [])
+
+
+def test_an_ingestor_that_stays_behind_closes_the_old_connection_once_it_has_processed_the_overlap():
+    exchange, old, first, second = _being_parted()
+    exchange.confirm(first)
+    exchange.confirm(second)
+    confirmed_ns = exchange.now_ns
+
+    def process_until(tenths):
+        exchange.now_ns += 10**9
+        waited_ns = exchange.now_ns - confirmed_ns - tenths * 10**8
+        exchange.do(exchange.plan.on_timer(exchange.now_ns, is_behind=True, waited_ns=waited_ns))
+
+    process_until(0)
+    exchange.pong(old)
+    process_until(4)
+    assert not exchange.plan.has_ended(old)
+    process_until(5)
+    assert (exchange.closed, exchange.told) == ([old], [])
+    assert exchange.plan.has_ended(old)
+    assert not exchange.plan.is_held(first)
+
+
 def test_a_successor_that_is_lost_costs_the_other_none_of_its_waiting_trades():
     exchange, old, first, second = _being_parted()
     exchange.confirm(first)
