@@ -45,6 +45,7 @@ _HALVED_STEP = ("mix", "trades")
 """Their ratio is too near its goal for whole steps."""
 _WARM_UP_SHARE = 0.5
 _WARM_UP_S = 30
+_COLD_SHARE = 0.7
 _QUICK_MARKETS = 20
 _BURST_S = 10
 _EXCHANGE_MARKETS = 2_000
@@ -68,10 +69,20 @@ class _Recorder:
             self._path.close()
         self._path = None
 
+    def _started(self) -> RecorderPath:
+        self._path = RecorderPath(self._markets)
+        self._path.start(self._release, keeps_raw=self._name != "without raw messages")
+        return self._path
+
+    def cold_trial(self, rate: int, seconds: int) -> Trial:
+        """Offer the mix to a new platform, as soon as it has subscribed."""
+        self.close()
+        self._started()
+        return self.trial("mix", rate, seconds, is_checked=True, may_lag=True)
+
     def trial(self, work: str, rate: int, seconds: int, *, is_checked: bool = False, may_lag: bool = False) -> Trial:
         if self._path is None:
-            self._path = RecorderPath(self._markets)
-            self._path.start(self._release, keeps_raw=self._name == "current")
+            self._path = self._started()
             # The first batches on executors start workers, and Java compiles for about a minute.
             mix_rate = _FIRST_RATES[self._name]["mix"]
             self._path.trial(min(rate, int(mix_rate * _WARM_UP_SHARE)), self._warm_up_s, may_lag=True)
@@ -165,6 +176,7 @@ def _current(report: Report, markets: int, *, quick: bool) -> dict[str, int]:
     try:
         best = recorder.sustained(_works(), quick=quick)
         burst = recorder.trial("mix", 2 * best["mix"].rate, _BURST_S, is_checked=True, may_lag=True)
+        cold = recorder.cold_trial(int(_COLD_SHARE * best["mix"].rate), 3 if quick else 60)
     finally:
         recorder.close()
     rates = {work: trial.rate for work, trial in best.items()}
@@ -173,6 +185,7 @@ def _current(report: Report, markets: int, *, quick: bool) -> dict[str, int]:
     report.notes["sizing: cores, and those of ingestors"] = {rate: _cores(best["mix"], rate) for rate in _SIZED_RATES}
     report.notes["memory at the sustained mix, MiB"] = best["mix"].memory_mib
     report.notes["a burst of twice that rate"] = burst.failure or "nothing lost"
+    report.notes[f"a cold start at {_COLD_SHARE} times that rate"] = cold.failure or "nothing lost"
     report.notes["share of the burst that the exchange could send"] = round(burst.sent / burst.rate / _BURST_S, 2)
     if "trades" in rates:
         report.ratio("mix_to_trades_alone", rates["mix"] / rates["trades"], goal_min=0.7)
