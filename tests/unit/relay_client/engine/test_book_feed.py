@@ -188,6 +188,31 @@ def test_a_successor_that_lags_does_not_take_the_book_back_in_time(shape):
         assert [levels_of(book) for book in shown] == list(new.truth.values())[3:]
 
 
+def test_a_quiet_book_waits_for_a_successor_that_lacks_its_only_recent_update():
+    new, subscriber = lagging_successor()
+    new.time_ns -= 60_000 * MS
+    subscriber.receive(new.update())
+    new.time_ns += 60_002 * MS
+    subscriber.receive(new.update())
+    assert [book.time_ns for book in subscriber.taken(Book)] == [new.time_ns]
+
+
+def test_a_misdated_book_does_not_hold_up_the_updates_of_its_successor():
+    new, subscriber = lagging_successor()
+    new.time_ns -= 60_000 * MS
+    subscriber.receive([*new.update(), *new.update()])
+    assert [book.time_ns for book in subscriber.taken(Book)] == [new.time_ns]
+
+
+def test_the_snapshot_after_an_overrun_waits_for_a_successor_that_lags():
+    new, subscriber = lagging_successor(shape=None)
+    subscriber.group.on_overrun()
+    for _ in range(4):
+        subscriber.receive(new.update())
+        subscriber.wait(100)
+    assert [one.time_ns for one in subscriber.taken(BookUpdate)] == [new.time_ns]
+
+
 def test_a_successor_whose_book_stays_older_is_shown_after_three_seconds():
     new, subscriber = lagging_successor()
     subscriber.receive(new.update())

@@ -34,10 +34,18 @@ class BookShape(NamedTuple):
 
 
 class _CatchUp(NamedTuple):
-    """The exchange time that the subscriber's book has, and until when a successor may take to reach it."""
+    """The exchange times of a successor's first book and of the subscriber's, and until when it may stay behind."""
 
+    first_ns: int
     time_ns: int
     until_ns: int
+
+    def ends_at(self, book_ns: int) -> bool:
+        """Return whether the successor's book of this time is to be shown.
+
+        The first book of a quiet market may be of any age. An update cannot be, unless the subscriber's was misdated.
+        """
+        return book_ns >= self.time_ns or self.first_ns < book_ns < self.time_ns - _FOREIGN_NS
 
 
 class BookFeed:
@@ -143,6 +151,11 @@ class BookFeed:
             elif now_ns - since_ns >= _LATE_NS:
                 self.lose("the last updates did not reach this client")
 
+    def on_timer(self) -> None:
+        """Deliver the snapshot that is due after an overrun. A successor that catches up ends with one anyway."""
+        if self.needs_snapshot and self._catch_up is None:
+            self.deliver()
+
     def deliver(self) -> None:
         """Put the book into the output, or a snapshot of it if the subscription takes updates."""
         last = self._last
@@ -185,12 +198,12 @@ class BookFeed:
 
     def _await_successor(self, first: BookUpdate, now_ns: int) -> None:
         """Hold back the book of another ingestor whose connection is behind, so that time does not go backwards."""
-        if self._levels is None or not 0 < self._last.timestamp - first.timestamp <= _FOREIGN_NS:
+        if self._levels is None or first.timestamp >= self._last.timestamp:
             return
         if self in self._changed:
             del self._changed[self]
             self.deliver()
-        self._catch_up = self._catch_up or _CatchUp(self._last.timestamp, now_ns + _FOREIGN_NS)
+        self._catch_up = self._catch_up or _CatchUp(first.timestamp, self._last.timestamp, now_ns + _FOREIGN_NS)
 
     def _is_lost(self) -> bool:
         return self._levels is None and not self._is_awaiting
@@ -244,7 +257,7 @@ class BookFeed:
         self._last = last
         self._counters.received += 1
         if self._catch_up is not None:
-            if last.timestamp >= self._catch_up.time_ns:
+            if self._catch_up.ends_at(last.timestamp):
                 self.deliver()
         elif self._shape is None and not kind and not self.needs_snapshot:
             self._out.append(

@@ -258,8 +258,7 @@ class FeedGroup:
                 line.liveness.on_data(now_ns)
             self._emit(line, line.liveness.on_timer(now_ns))
             for book in line.books.values():
-                if book.needs_snapshot:
-                    book.deliver()
+                book.on_timer()
             for feed in line.all_feeds():
                 if feed.is_busy:
                     self.is_busy = True
