@@ -108,6 +108,12 @@ class MessageFeed(Feed):
         self._interrupt(FeedPhase.DOWN)
         self.heartbeat()
 
+    def awaited_from_ns(self) -> int:
+        """A trigger evaluates a state only once a heartbeat that says UP has passed its time."""
+        if self.is_log_awaited and self._kind.has_state and self._engine.state is FeedPhase.UP:
+            return 0
+        return super().awaited_from_ns()
+
     def on_subscription(self, topic: bytes, *, is_on: bool) -> None:
         if not is_on or SNAPSHOT_MARK not in topic:
             return

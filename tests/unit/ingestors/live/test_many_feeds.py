@@ -61,14 +61,15 @@ def test_a_pause_or_a_step_of_the_clock_leaves_no_heartbeat_out():
     assert set(map(tuple, beats(300, [58, 62, 63, 33, 34], is_trades=True).values())) == {(62, 33)}
 
 
-async def logged_heartbeats(feeds, happen):
-    """Run one feed of trades among others for 110 s; its connection has a frame 0.4 s before each heartbeat."""
-    ingestor = Ingestor("BTC/USDT.OKX", "tick", is_native=False)
+async def logged_heartbeats(feeds, happen, kind="tick"):
+    """Run one feed among others for 110 s; its connection has a frame 0.4 s before each heartbeat."""
+    ingestor = Ingestor("BTC/USDT.OKX", kind, is_native=False)
     ingestor.has_readers = False
     ingestor.turn()
     await asyncio.sleep(0)
     heartbeats = Heartbeats(SimpleNamespace(sink=ingestor, counters=Counters()))
-    heartbeats.add(ingestor.ticker, ingestor.heartbeat, ingestor.feed.awaited_from_ns, ingestor.feed.rest_ns)
+    feed = ingestor.feed
+    heartbeats.add(feed.output.feed_name, ingestor.heartbeat, feed.awaited_from_ns, feed.rest_ns)
     for number in range(feeds):
         heartbeats.add(str(number), lambda: None, lambda: INT64_MAX, lambda: 5 * SECOND_NS)
     for second in range(110):
@@ -113,6 +114,17 @@ async def test_trades_that_nobody_awaits_rest_for_ten_seconds_until_somebody_doe
 
     sent_s = [(one.sent_at - START_NS) // SECOND_NS for one in await logged_heartbeats(300, change)]
     assert [second for second in sent_s if 10 <= second <= 80] == [10, 20, 30, 40, 50, 60, 65, 70, 75, 80]
+
+
+@in_loop
+async def test_quotes_do_not_rest_while_a_trigger_awaits_them():
+    def change(ingestor, second):
+        send_book(ingestor, second + 1)
+        ingestor.feed.is_log_awaited = second >= 60
+
+    sent_s = [(one.sent_at - START_NS) // SECOND_NS for one in await logged_heartbeats(300, change, "quote")]
+    assert len([second for second in sent_s if 20 < second <= 60]) == 4
+    assert [second for second in sent_s if second > 60] == list(range(61, 111))
 
 
 @in_loop
