@@ -252,6 +252,8 @@ class Worker:
                 self._engine.on_notice(key, self._live.problem(request), log_error=self._live.log_error(request))
                 if (attempt := self._live.attempt_of(key)) is not None:
                     self._report_role(key, attempt.role)
+                    # The broker may have said it before the feed had started.
+                    attempt.set_awaited(is_awaited=self._engine.is_awaited(key))
 
         if (exchange := self._exchanges.get(request.ticker.rpartition(".")[2])) is not None:
             exchange.learn_from(request)

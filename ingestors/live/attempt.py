@@ -191,8 +191,9 @@ class Attempt:
 
     def set_awaited(self, *, is_awaited: bool) -> None:
         """Take whether a subscriber or a trigger waits for its feed."""
-        self.feed.is_log_awaited = is_awaited
-        self.feed.on_stirred()
+        if is_awaited != self.feed.is_log_awaited:
+            self.feed.is_log_awaited = is_awaited
+            self.feed.on_stirred()
 
     def check_standby(self) -> None:
         """End if its standby may have what it has missed."""

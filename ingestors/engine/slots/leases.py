@@ -176,6 +176,10 @@ class SlotEngine:
         """Return whether the broker is known to count an attempt's lease at least as long as this process does."""
         return (job := self._jobs.get(key)) is not None and job.is_confirmed
 
+    def is_awaited(self, key: JobKey) -> bool:
+        """Return whether a subscriber or a trigger may wait for an attempt's feed."""
+        return (job := self._jobs.get(key)) is None or job.is_awaited
+
     def on_timer(self, now_ns: int) -> list[SlotCommand]:
         """Do what is due: lost leases, heartbeats, offers, the end of a drain."""
         self._arrived_ns(now_ns)
@@ -460,8 +464,7 @@ class SlotEngine:
             self._unanswered.clear()
             if (job := self._jobs.get(JobKey(ping.renewed.job_id, ping.renewed.attempt))) is not None:
                 self._renew(job, min(ping.renewed.sent_at, now_ns), now_ns)
-                # This answer does not say who waits, and AWAIT may have been lost.
-                commands += _set_awaited(job, is_awaited=True)
+                commands += _set_awaited(job, is_awaited=not ping.renewed.is_unawaited)
         if ping.HasField("renewal"):
             commands += self._on_renewal(ping, now_ns)
         while self._unanswered:

@@ -206,8 +206,9 @@ class RealtimeTable:
         return commands
 
     def is_unawaited(self, job_id: str) -> bool:
-        """Return whether a job's feed has no subscriber and no trigger."""
-        return self._jobs[job_id].feed not in self._awaited
+        """Return whether a job is a feed that has no subscriber and no trigger."""
+        job = self._jobs.get(job_id)
+        return job is not None and job.feed not in self._awaited
 
     def stop_now(self, tickers: frozenset[str]) -> None:
         """End the grace of tickers that are not wanted any more."""

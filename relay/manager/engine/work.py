@@ -316,6 +316,7 @@ class WorkEngine:
         ping = self._ping(now_ns)
         if renewed is not None:
             lease = work_pb2.RenewedLease(job_id=renewed.job_id, attempt=renewed.attempt, sent_at=renewed.sent_at)
+            lease.is_unawaited = self._realtime.is_unawaited(renewed.job_id)
             ping.renewed.CopyFrom(lease)
         return SendWork(route, ping)
 

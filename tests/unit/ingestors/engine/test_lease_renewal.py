@@ -103,6 +103,15 @@ def test_progress_reaches_the_manager_also_if_its_renewal_is_lost(drops):
     assert drops or sum(len(one.progress) for one in told) == 1
 
 
+def test_a_feed_stays_unawaited_through_heartbeats_of_its_own():
+    link = Link()
+    key = link.keys[FEEDS[0]]
+    for second in range(12):
+        link.engine.on_notice(key, f"problem {second}")
+        link.seconds(1)
+        assert not link.engine.is_awaited(key)
+
+
 def test_a_problem_and_its_end_are_reported():
     link = Link()
     link.engine.on_notice(link.keys[FEEDS[0]], "no connection")
