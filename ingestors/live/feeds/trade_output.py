@@ -50,6 +50,7 @@ class TradeOutput(Output):
         """Publish and log trades. ``last_number`` is the feed's highest."""
         if self.watermark.number is None:
             self.watermark.begin(command.trades[0].number - 1)
+        self.note_change()
         shared = self._shared
         topic = self.topic
         is_backfill = command.is_backfill
@@ -100,13 +101,13 @@ class TradeOutput(Output):
         """Append the open batch; return whether there was one."""
         record = self._batcher.take() if self._batcher else None
         if record is not None:
+            self.note_change()
             self._log_trades(record)
         return record is not None
 
     def _log_trades(self, record: TradeRecord) -> None:
         """Append trades, or remember them as missing in the log."""
         value, first, last, _ = record
-        self.note_change()
         if not self._shared.forwarder.append(LogEntry(self._log_topic, self._key, value, first[0], last[0])):
             self._shared.counters.add("live.ticks.dropped", last[0] - first[0] + 1)
             low, high = self.dropped or (first, last)

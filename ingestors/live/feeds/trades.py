@@ -214,9 +214,13 @@ class TradeFeed(Feed):
         if not (drained := lane.native.drain(lane.symbol, self._shared.is_batched)):
             return False
         records = list(map(TradeRecord._make, drained))
+        received_ns = 0 if self.is_log_awaited else records[-1].received_ns
         for record in records:
-            self._engine.advance(record.last[0], record.newest_ns)
+            self._engine.advance(record.last[0], record.newest_ns, received_ns)
         self.output.log_published(records)
+        if not received_ns:
+            # Somebody waits for the next heartbeat, or the engine needs it to compare the clocks.
+            self.output.note_change()
         lane.newest[self._records.ticker] = records[-1].last[0]
         return True
 

@@ -61,9 +61,9 @@ def test_a_pause_or_a_step_of_the_clock_leaves_no_heartbeat_out():
     assert set(map(tuple, beats(300, [58, 62, 63, 33, 34], is_trades=True).values())) == {(62, 33)}
 
 
-async def logged_heartbeats(feeds, happen, kind="tick"):
+async def logged_heartbeats(feeds, happen, kind="tick", *, is_native=False):
     """Run one feed among others for 110 s; its connection has a frame 0.4 s before each heartbeat."""
-    ingestor = Ingestor("BTC/USDT.OKX", kind, is_native=False)
+    ingestor = Ingestor("BTC/USDT.OKX", kind, is_native=is_native)
     ingestor.has_readers = False
     ingestor.turn()
     await asyncio.sleep(0)
@@ -86,15 +86,36 @@ async def logged_heartbeats(feeds, happen, kind="tick"):
     return [Heartbeat.FromString(value[2:]) for _, value in ingestor.records if value[:2] == b"\x01\x1e"]
 
 
+def send_trade(ingestor, number):
+    time_ms = ingestor.wall_ns() // 10**6 - 20
+    row = f'"instId":"{SYMBOL}","tradeId":"{number}","px":"1","sz":"1","side":"buy","ts":"{time_ms}"'
+    head = f'"arg":{{"channel":"trades-all","instId":"{SYMBOL}"}}'
+    ingestor.receive(f'{{{head},"data":[{{{row}}}]}}'.encode())
+
+
+@in_loop
+async def test_busy_trades_that_nobody_awaits_rest_too_and_prove_the_same_quiet_time():
+    pytest.importorskip("relay_accel")
+
+    def trade(ingestor, second):
+        ingestor.feed.is_log_awaited = False
+        if 1 <= second <= 42:
+            send_trade(ingestor, second)
+
+    busy = await logged_heartbeats(0, trade)
+    resting = await logged_heartbeats(300, trade, is_native=True)
+    sent_s = [(one.sent_at - START_NS) // SECOND_NS for one in resting]
+    assert [second for second in sent_s if second >= 10] == list(range(10, 111, 10))
+    assert (resting[-1].last_trade_id, resting[-1].quiet_until) == ("42", busy[-1].quiet_until)
+
+
 @pytest.mark.parametrize("period_s", [1, 5, 15, 60])
 @pytest.mark.parametrize("traded_s", [11, 41])
 @in_loop
 async def test_the_bar_of_a_resting_feed_ends_when_it_would_without_rest(period_s, traded_s):
     def trade(ingestor, second):
         if second == traded_s:
-            row = f'"tradeId":"7","px":"1","sz":"1","side":"buy","ts":"{ingestor.wall_ns() // 10**6 - 20}"'
-            head = f'"arg":{{"channel":"trades-all","instId":"{SYMBOL}"}}'
-            ingestor.receive(f'{{{head},"data":[{{{row}}}]}}'.encode())
+            send_trade(ingestor, 7)
 
     end_ns = ((START_NS // SECOND_NS + traded_s) // period_s + 1) * period_s * SECOND_NS
     busy = await logged_heartbeats(0, trade)
