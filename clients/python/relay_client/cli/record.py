@@ -81,7 +81,7 @@ def add(
             if "*" in entry.name:
                 markets = "market" if len(entry.tickers) == 1 else "markets"
                 click.echo(f"{entry.name} stands for {len(entry.tickers)} {markets} now")
-            if "*" in entry.name and ":" not in entry.name:
+            if "*" in entry.name and not any(":" in one.name for one in entries):
                 exchange = entry.name.rpartition(".")[2]
                 click.echo(f"only spot markets match; a pattern for contracts has a colon, as in '*:*.{exchange}'")
             _show_problems(entry)

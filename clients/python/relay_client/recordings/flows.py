@@ -36,8 +36,8 @@ Names = str | Iterable[str]
 Periods = str | int | Iterable[str | int]
 _MARKETS_MAX = 10_000
 _RECENT_NS = 86_400 * NANOSECONDS
-_STARTING_NS = 30 * NANOSECONDS
-"""A new feed proves nothing before its first record."""
+_STARTING_NS = 30 * NANOSECONDS + 1_000
+"""A new feed proves nothing before its first record. The manager counts from the nanosecond that ``added_at`` lacks."""
 _STORING_NS = 30 * NANOSECONDS
 """The newest records are still on their way into the tables."""
 _FETCHING_NS = 1_800 * NANOSECONDS
