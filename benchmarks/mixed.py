@@ -35,9 +35,9 @@ __all__ = ["run"]
 _RELEASE = "b254b111"
 _WORKS = {"trades": ("tick",), "mix": tuple(STREAMS), "quotes": ("quote",), "books": ("book",)}
 _FIRST_RATES = {
-    "current": {"mix": 90_000, "trades": 120_000, "quotes": 150_000, "books": 24_000},
-    "without raw messages": {"mix": 90_000},
-    "release": {"mix": 90_000, "trades": 120_000, "quotes": 150_000, "books": 24_000},
+    "current": {"mix": 40_000, "trades": 120_000, "quotes": 150_000, "books": 24_000},
+    "without raw messages": {"mix": 40_000},
+    "release": {"mix": 40_000, "trades": 120_000, "quotes": 150_000, "books": 24_000},
 }
 """Where the search begins. It is best a little below the limit, because a trial that loses rows costs a restart."""
 _STEP = 1.15
@@ -50,7 +50,7 @@ _QUICK_MARKETS = 20
 _BURST_S = 10
 _EXCHANGE_MARKETS = 2_000
 _EXCHANGE_RATE = 2_000
-_SIZED_RATES = (75_000, 300_000, 1_000_000)
+_SIZED_RATES = (16_000, 75_000, 300_000)
 
 
 class _Recorder:
