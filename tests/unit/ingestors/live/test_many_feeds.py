@@ -109,6 +109,21 @@ async def test_busy_trades_that_nobody_awaits_rest_too_and_prove_the_same_quiet_
     assert (resting[-1].last_trade_id, resting[-1].quiet_until) == ("42", busy[-1].quiet_until)
 
 
+@in_loop
+async def test_a_lane_takes_nothing_from_a_connection_that_has_ended():
+    pytest.importorskip("relay_accel")
+    ingestor = Ingestor("BTC/USDT.OKX", "tick", is_native=True)
+    ingestor.turn()
+    await asyncio.sleep(0)
+    send_trade(ingestor, 1)
+    send_trade(ingestor, 2)
+    # The plan forgets a connection's number when it ends.
+    ingestor.connections.number += 1
+    send_trade(ingestor, 3)
+    ingestor.flush()
+    assert (ingestor.feed.reached_id(), ingestor.counters.get("live.ticks.native")) == (2, 1)
+
+
 @pytest.mark.parametrize("period_s", [1, 5, 15, 60])
 @pytest.mark.parametrize("traded_s", [11, 41])
 @in_loop
