@@ -124,7 +124,7 @@ class _Recorder:
             has_failed |= bool(trial.failure)
             held = held if trial.failure else rate
             rate = rate / _STEP if trial.failure else rate * _STEP
-        if self._name == "current" and work in _HALVED_STEP and not quick:
+        if work in _HALVED_STEP and not quick:
             yield self.trial(work, int(held * _STEP**0.5), 60, is_checked=True)
 
 

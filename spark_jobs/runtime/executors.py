@@ -1,28 +1,35 @@
-"""Runs a job's step on Spark's executors: states and parameters go out as a broadcast, results come back as rows."""
+"""Runs a job's step on Spark's executors: states and parameters go out, states and results come back."""
 
 from __future__ import annotations
 
 import gc
 import pickle
+import shutil
 import sys
+import tempfile
 import zipimport
 from collections.abc import Callable, Mapping, Sequence
-from functools import cache
+from contextlib import ExitStack
+from functools import cache, partial
 from typing import Any, NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
-from pyspark.sql import DataFrame
+from pyspark.sql import DataFrame, SparkSession
 
+from relay.errors import RetryableError
+from relay.protocol.codes import ErrorCode
 from spark_jobs.runtime.records import RECORD_SCHEMA, OffsetRange, newest_ms, offset_ranges, ticks_in
 from spark_jobs.runtime.session import projections
 from spark_jobs.runtime.stream_job import StepFunction, StreamJob, encoded
 
-__all__ = ["ShardOutput", "SparkBatch", "run_shard"]
+__all__ = ["LocalExecutor", "ShardOutput", "SparkBatch", "run_shard"]
 
 _COLUMNS = ("topic", "partition", "offset", "key", "value", "unix_millis(timestamp) AS time_ms")
 _OUTPUT = "shard long, output binary"
 _Task = Callable[[int, pa.Table], pa.Table]
+_FREE_BYTES_MIN = 1 << 30
+"""With less, the files of all sinks could take the room that the event log needs."""
 
 
 class ShardOutput(NamedTuple):
@@ -101,6 +108,57 @@ class SparkBatch:
             .groupBy("shard")
             .applyInArrow(run, _OUTPUT)
         )
+
+
+class LocalExecutor:
+    """Runs a job's step in tasks on this machine, over records that the driver has read (decision 0002).
+
+    Args:
+        folder: for the files through which the records reach the tasks, bypassing the JVM.
+    """
+
+    def __init__(self, session: SparkSession, folder: str) -> None:
+        self._session = session
+        self._folder = folder
+
+    @property
+    def has_room(self) -> bool:
+        """Whether the folder can take a micro-batch."""
+        try:
+            return shutil.disk_usage(self._folder).free >= _FREE_BYTES_MIN
+        except OSError:
+            return False
+
+    def run(self, job: StreamJob[Any, Any], parameters: Sequence[Any], records: pa.Table) -> list[ShardOutput]:
+        """Run the step for every shard in one Spark job; return the outputs in shard order.
+
+        Raises:
+            RetryableError: the records cannot be written.
+        """
+        with ExitStack() as files:
+            paths = [self._write(part, files) for part in job.split(records)]
+            shards = list(zip(map(encoded, job.states), parameters, paths, strict=True))
+            tasks = self._session.sparkContext.parallelize(shards, len(shards))
+            return tasks.map(partial(_run_on_file, job.step)).collect()
+
+    def _write(self, records: pa.Table, files: ExitStack) -> str:
+        try:
+            file = files.enter_context(tempfile.NamedTemporaryFile(dir=self._folder, suffix=".arrow"))  # noqa: SIM115
+            # Not reopened by name: ext4 flushes a file that was truncated, and this one need not reach the disk.
+            with pa.ipc.new_file(file, records.schema) as writer:
+                writer.write_table(records)
+            file.flush()
+        except OSError as error:
+            text = f"cannot write a micro-batch to {self._folder}: {error}"
+            raise RetryableError(text, code=ErrorCode.STORAGE) from error
+        return file.name
+
+
+def _run_on_file(step: StepFunction[Any, Any], shard: tuple[bytes, object, str]) -> ShardOutput:
+    _tune_worker()
+    state, parameters, path = shard
+    with pa.memory_map(path) as file:
+        return run_shard(step, state, parameters, pa.ipc.open_file(file).read_all())
 
 
 def _with_placeholders(routed: DataFrame, shards: int) -> DataFrame:

@@ -18,7 +18,7 @@ from pyspark.sql.streaming.query import StreamingQuery
 from relay.errors import RelayError, RetryableError
 from relay.eventlog.cursor import LogCursor
 from spark_jobs.runtime.checkpoints import new_checkpoint
-from spark_jobs.runtime.executors import SparkBatch
+from spark_jobs.runtime.executors import LocalExecutor, SparkBatch
 from spark_jobs.runtime.progress import QueryProgress
 from spark_jobs.runtime.runner import OpenBatch, StreamRunner
 from spark_jobs.runtime.session import projections
@@ -81,6 +81,8 @@ class JobQuery:
             if is_after_damage:
                 self._runner.pass_damage()
             checkpoint = opened.enter_context(new_checkpoint(job.context.settings.checkpoint_folder, job=self._name))
+            if not job.context.is_cluster:
+                self._runner.local_executor = LocalExecutor(session, checkpoint)
             self.query = start_query(session, job.context, job.spec, self._runner.cursors, checkpoint, self._process)
             opened.callback(self.query.stop)
             self._opened = opened.pop_all()

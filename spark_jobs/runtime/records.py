@@ -11,6 +11,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.eventlog import LogRecord
+from relay.eventlog.port import LogColumns
 from relay.protocol.record_batch import RECORD_BATCH_PREFIX
 from relay.protocol.tick_batch import BATCH_PREFIX, HEADER, ROW
 
@@ -24,6 +25,7 @@ __all__ = [
     "newest_ms",
     "offset_ranges",
     "quarantine_row",
+    "record_table",
     "record_tables",
     "records_of",
     "ticks_in",
@@ -43,6 +45,7 @@ NO_RECORDS = RECORD_SCHEMA.empty_table()
 OffsetRange = tuple[str, int, int, int]
 """Topic, partition, first offset, and the offset after the last."""
 _TABLE_RECORDS = 20_000
+_CHUNK_RECORDS = 250
 _BYTES_MAX = 64 * 1024
 _DETAIL_CHARACTERS_MAX = 2000
 
@@ -84,6 +87,16 @@ def in_log_order(table: pa.Table) -> pa.Table:
     bounds = np.flatnonzero(np.diff(partitions)) + 1
     reached = [np.maximum.accumulate(part) for part in np.split(times, bounds)]
     return table if len(reached) == 1 else table.take(np.argsort(np.concatenate(reached), kind="stable"))
+
+
+def record_table(found: LogColumns) -> pa.Table:
+    """Return the records of a follower, with the columns of :data:`RECORD_SCHEMA`."""
+    # One array would be copied each time that it doubles, and all that while the other jobs would wait for the GIL.
+    starts = range(0, len(found), _CHUNK_RECORDS)
+    chunks = [pa.array(found.values[start : start + _CHUNK_RECORDS], pa.binary()) for start in starts]
+    values = pa.chunked_array(chunks, pa.binary())
+    columns = [found.topics, found.partitions, found.offsets, found.keys, values, found.times_ms]
+    return pa.table(columns, schema=RECORD_SCHEMA)
 
 
 def record_tables(found: Iterator[LogRecord]) -> Iterator[pa.Table]:

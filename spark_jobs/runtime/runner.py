@@ -4,6 +4,7 @@
 
     restore ─► parameters ─► step ─► publish ─► save, every few seconds
                           ├─ few records pending: the driver reads to the end of the log and calls the step itself
+                          ├─ a busy sink on one machine: the driver reads as before, and an executor calls the step
                           └─ a backlog: executors read Spark's micro-batch and call the step by shard
 
 The job's cursors are never behind the start of Spark's micro-batch, and they filter out what the driver has read
@@ -26,7 +27,7 @@ import structlog
 from relay.errors import RetryableError
 from relay.eventlog.access import read_range
 from relay.eventlog.cursor import LogCursor
-from spark_jobs.runtime.executors import SparkBatch
+from spark_jobs.runtime.executors import LocalExecutor, ShardOutput, SparkBatch
 from spark_jobs.runtime.progress import QueryProgress
 from spark_jobs.runtime.records import NO_RECORDS, newest_ms, offset_ranges, record_tables, ticks_in
 from spark_jobs.runtime.stream_job import BatchEnd, StreamJob
@@ -36,6 +37,8 @@ __all__ = ["StreamRunner"]
 
 _LOG = structlog.get_logger(__name__)
 _PATIENT_MS = 2_000
+_IN_DRIVER = "in_driver"
+_IN_EXECUTORS = "in_executors"
 _PASS_RECORDS_MIN = 100
 _PASS_RECORDS_MAX = 5_000
 
@@ -51,6 +54,7 @@ class StreamRunner:
         records: how many it has processed, those of the control topic included.
         needs_spark: whether the last micro-batch was too large for the driver to read.
         newest_ms: when the newest record that it has processed was appended to the log; 0 if unknown.
+        local_executor: set once Spark runs, unless it has a cluster.
     """
 
     def __init__(self, job: StreamJob[Any, Any]) -> None:
@@ -68,7 +72,9 @@ class StreamRunner:
         self.records = 0
         self.needs_spark = False
         self.newest_ms = 0
+        self.local_executor: LocalExecutor | None = None
         self._stepped_ms = 0
+        self._place = _IN_DRIVER
         self._ticks_a_record: deque[float] = deque(maxlen=2)
         """Of two micro-batches, because only every other one has the heartbeats of thousands of resting feeds."""
 
@@ -173,7 +179,7 @@ class StreamRunner:
                 self._counters.add(f"{name}.records", before - reader.pending)
             self.newest_ms = max(self.newest_ms, self._stepped_ms)
             self._is_saved = False
-        self._counters.add(f"{name}.batches.{'in_driver' if end.frame is None else 'in_executors'}")
+        self._counters.add(f"{name}.batches.{self._place}")
         self._counters.set(f"{name}.batch.last_ms", round((time.monotonic() - started) * 1000))
         self._report(batch_id, pending - sum(reader.pending for reader in self._inputs), started, refreshed)
         return True
@@ -241,43 +247,61 @@ class StreamRunner:
     ) -> tuple[Sequence[Any], BatchEnd] | None:
         job = self.job
         spec = self._spec
+        self._place = _IN_DRIVER
         if job.is_idle and (skipped := self._skip(batch_id)):
             return skipped
         pending = sum(reader.pending for reader in self._inputs)
+        local = self.local_executor
+        if local is not None and not (spec.followed_ticks_max and local.has_room):
+            local = None
         if is_in_driver:
             records = pa.concat_tables([reader.read() for reader in self._inputs])
         else:
-            records = self._follow(pending) if spec.driver_records_max else None
+            records = self._follow(pending, self._driver_records_max if local is None else self._followed_records_max)
         if records is not None:
-            self._count_ticks("in_driver", len(records), ticks_in(records))
-            self._stepped_ms = newest_ms(records)
-            results = job.step_in_driver(job.parameters(self._read_control(), 0), records)
+            parameters = job.parameters(self._read_control(), 0)
+            if local is None or (
+                len(records) <= spec.driver_records_max and ticks_in(records) <= spec.driver_ticks_max
+            ):
+                results = self._run_in_driver(parameters, records)
+            else:
+                results = self._accept(local.run(job, parameters, records))
             return results, BatchEnd(batch_id, {reader.topic: reader.end for reader in self._inputs})
         self.needs_spark = True
         for reader in self._inputs:
             reader.close()
-        if open_batch is None:
-            return None
+        return None if open_batch is None else self._step_from_spark(batch_id, open_batch, pending)
+
+    def _step_from_spark(self, batch_id: int, open_batch: OpenBatch, pending: int) -> tuple[Sequence[Any], BatchEnd]:
+        job = self.job
         control = self._read_control()
         batch = open_batch({reader.topic: reader.cursor.offsets for reader in self._inputs})
-        if self._fits_driver(min(pending, spec.batch_records_max), batch):
+        if self._fits_driver(min(pending, self._spec.batch_records_max), batch):
             records = batch.collect()
-            self._count_ticks("in_driver", len(records), ticks_in(records))
-            results = job.step_in_driver(job.parameters(control, 0), records)
-            self._stepped_ms = newest_ms(records)
+            results = self._run_in_driver(job.parameters(control, 0), records)
             ranges = offset_ranges(records)
             frame = None
         else:
             outputs = batch.run(job, job.parameters(control, batch.cores))
-            self._count_ticks("in_executors", sum(one.records for one in outputs), sum(one.ticks for one in outputs))
-            job.states = [output.state for output in outputs]
-            results = [output.result for output in outputs]
-            self._stepped_ms = max(output.newest_ms for output in outputs)
+            results = self._accept(outputs)
             frame = batch.frame
             ranges = [one for output in outputs for one in output.ranges]
         return results, BatchEnd(
             batch_id, {reader.topic: reader.cursor_after(ranges) for reader in self._inputs}, frame
         )
+
+    def _run_in_driver(self, parameters: Sequence[Any], records: pa.Table) -> Sequence[Any]:
+        self._count_ticks(len(records), ticks_in(records))
+        self._stepped_ms = newest_ms(records)
+        return self.job.step_in_driver(parameters, records)
+
+    def _accept(self, outputs: Sequence[ShardOutput]) -> Sequence[Any]:
+        """Take the states that executors have returned, and return their results."""
+        self._place = _IN_EXECUTORS
+        self._count_ticks(sum(one.records for one in outputs), sum(one.ticks for one in outputs))
+        self._stepped_ms = max(one.newest_ms for one in outputs)
+        self.job.states = [one.state for one in outputs]
+        return [one.result for one in outputs]
 
     def _skip(self, batch_id: int) -> tuple[Sequence[Any], BatchEnd] | None:
         """Give an idle job its parameters. If it stays idle, pass the pending records without reading them."""
@@ -291,8 +315,8 @@ class StreamRunner:
         self._stepped_ms = max(reader.end.before_ms for reader in self._inputs)
         return results, BatchEnd(batch_id, {reader.topic: reader.end for reader in self._inputs})
 
-    def _count_ticks(self, where: str, records: int, ticks: int) -> None:
-        self._counters.add(f"{self._spec.name}.ticks.{where}", ticks)
+    def _count_ticks(self, records: int, ticks: int) -> None:
+        self._counters.add(f"{self._spec.name}.ticks.{self._place}", ticks)
         if records:
             self._ticks_a_record.append(ticks / records)
 
@@ -305,14 +329,22 @@ class StreamRunner:
         ticks_a_record = min(self._ticks_a_record, default=1)
         return min(spec.driver_records_max, max(1, int(spec.driver_ticks_max / ticks_a_record)))
 
+    @property
+    def _followed_records_max(self) -> int:
+        """How many records the driver reads for an executor. This bounds its memory, so the larger records count."""
+        if not self._ticks_a_record:
+            return self._driver_records_max
+        fitting = int(self._spec.followed_ticks_max / max(self._ticks_a_record))
+        return max(self._driver_records_max, min(fitting, self._spec.batch_records_max // 2))
+
     def _fits_driver(self, records: int, batch: SparkBatch) -> bool:
         records_max = self._driver_records_max
         bytes_max = self._spec.driver_bytes_max
         return records_max > 0 and (records <= records_max or (bytes_max > 0 and batch.size_bytes() <= bytes_max))
 
-    def _follow(self, pending: int) -> pa.Table | None:
+    def _follow(self, pending: int, records_max: int) -> pa.Table | None:
         """Return the pending records if they are few; None leaves the reading to Spark."""
-        if pending > min(self._driver_records_max, self._spec.batch_records_max):
+        if not records_max or pending > min(records_max, self._spec.batch_records_max):
             return None
         try:
             return pa.concat_tables([reader.read() for reader in self._inputs])

@@ -88,6 +88,7 @@ class StreamSpec:
         driver_bytes_max: a micro-batch of more records still stays in the driver up to this size.
         control_topic: read by the driver and turned into parameters.
         save_seconds: time between snapshots; 0 for a job without state, which needs no order across partitions.
+        followed_ticks_max: on one machine, the driver reads so many ticks itself even if executors process them.
     """
 
     name: str
@@ -99,11 +100,12 @@ class StreamSpec:
     control_topic: str | None = None
     save_seconds: int = 0
     driver_ticks_max: int = 0
+    followed_ticks_max: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class BatchEnd:
-    """Where a micro-batch ends in each topic. ``frame`` holds its records if it ran on executors."""
+    """Where a micro-batch ends in each topic. ``frame`` holds its records if executors read them."""
 
     batch_id: int
     cursors: Mapping[str, LogCursor]
@@ -142,7 +144,7 @@ class StreamJob(ABC, Generic[Parameters, Result]):
 
         Args:
             control: new records of the control topic.
-            executor_cores: how many tasks can run at once; 0 if the micro-batch stays in the driver.
+            executor_cores: how many tasks can run at once; 0 if the driver has read the micro-batch.
         """
 
     @abstractmethod

@@ -14,7 +14,7 @@ from relay.eventlog.access import offsets_since
 from relay.eventlog.cursor import LogCursor, end_cursor, surviving_offsets
 from relay.eventlog.port import LogRecord, partition_of
 from relay.observability import Counters
-from spark_jobs.runtime.records import NO_RECORDS, RECORD_SCHEMA, OffsetRange
+from spark_jobs.runtime.records import NO_RECORDS, OffsetRange, record_table
 
 __all__ = ["BROKER_RESTART_S", "LogChangedError", "TopicReader", "resume_offsets"]
 
@@ -144,8 +144,7 @@ class TopicReader:
             # The platform writes no transactions, so an offset without a record is a loss.
             self._counters.add(f"{self._job}.records.skipped_by_the_log", self.pending - len(found))
             _LOG.error("log_records_skipped topic=%s count=%d", self.topic, self.pending - len(found))
-        columns = [found.topics, found.partitions, found.offsets, found.keys, found.values, found.times_ms]
-        return pa.table(list(map(pa.array, columns, RECORD_SCHEMA.types)), schema=RECORD_SCHEMA)
+        return record_table(found)
 
     def cursor_after(self, ranges: Iterable[OffsetRange]) -> LogCursor:
         """Return the cursor after records that Spark has read.

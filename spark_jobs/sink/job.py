@@ -31,6 +31,8 @@ SINKS = {
 }
 """The kinds of each log topic, by the name of its query: the table of its first kind."""
 _BUSY_ROWS = 100_000
+_FOLLOWED_TICKS_MAX = 1_200_000
+"""About 80 MB of records. A chosen ``driver_ticks_max`` bounds the driver's memory instead."""
 _REREAD_MAX = 1_000
 """Records without a row, such as repeats and spans, that a killed job may have to read again."""
 _RECENT_MS = 600_000
@@ -52,6 +54,7 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
             batch_records_max=context.settings.ticks_per_batch_max,
             driver_records_max=records_max,
             driver_ticks_max=ticks_max,
+            followed_ticks_max=_FOLLOWED_TICKS_MAX if context.settings.driver_ticks_max is None else 0,
         )
         super().__init__(context, spec, sink_step)
         self._tables = tables
