@@ -23,7 +23,7 @@ from benchmarks.book_exchange import RECORDING
 from benchmarks.book_peers import install_peers
 from benchmarks.books import measure_live
 from benchmarks.mixed_latency import measure_latency
-from benchmarks.mixed_peers import compressing_us, cryptofeed_us
+from benchmarks.mixed_peers import compressing_us, cryptofeed_cost
 from benchmarks.processes import RELAY
 from benchmarks.real_mix import STREAMS, real_mix
 from benchmarks.recorder_path import RecorderPath, Trial
@@ -35,9 +35,9 @@ __all__ = ["run"]
 _RELEASE = "b254b111"
 _WORKS = {"trades": ("tick",), "mix": tuple(STREAMS), "quotes": ("quote",), "books": ("book",)}
 _FIRST_RATES = {
-    "current": {"mix": 40_000, "trades": 120_000, "quotes": 150_000, "books": 24_000},
-    "without raw messages": {"mix": 40_000},
-    "release": {"mix": 40_000, "trades": 120_000, "quotes": 150_000, "books": 24_000},
+    "current": {"mix": 50_000, "trades": 120_000, "quotes": 150_000, "books": 24_000},
+    "without raw messages": {"mix": 50_000},
+    "release": {"mix": 50_000, "trades": 120_000, "quotes": 150_000, "books": 24_000},
 }
 """Where the search begins. It is best a little below the limit, because a trial that loses rows costs a restart."""
 _STEP = 1.15
@@ -226,9 +226,11 @@ def _peers(report: Report, rates: Mapping[str, int], markets: int, folder: Path)
     """Each is one process, so its rate is what one core allows."""
     install_peers(folder / "peers")
     mix = real_mix(markets)
-    peers = {"cryptofeed": cryptofeed_us(mix, markets, folder), "compressing alone": compressing_us(mix, folder)}
+    cryptofeed_us, cryptofeed_mib = cryptofeed_cost(mix, markets, folder)
+    peers = {"cryptofeed": cryptofeed_us, "compressing alone": compressing_us(mix, folder)}
     for name, cpu_us in peers.items():
         report.add(name, cpu_us_a_message=cpu_us, messages_a_second=int(1e6 / cpu_us))
+    report.notes["memory of cryptofeed, without the frames, MiB"] = cryptofeed_mib
     if rates:
         report.ratio("mix_to_cryptofeed", rates["mix"] * peers["cryptofeed"] / 1e6, goal_min=5)
         report.ratio("mix_to_compressing_alone", rates["mix"] * peers["compressing alone"] / 1e6)

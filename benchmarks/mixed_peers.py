@@ -13,12 +13,13 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any
 
+import psutil
 import pyarrow as pa
 import pyarrow.parquet as pq
 
 from benchmarks.real_mix import FIRST_NUMBER, Mix, text_of
 
-__all__ = ["compressing_us", "cryptofeed_us"]
+__all__ = ["compressing_us", "cryptofeed_cost"]
 
 _ROW_GROUP_ROWS = 50_000
 _TIME_MS = 1_723_161_255_000
@@ -68,9 +69,11 @@ def compressing_us(mix: Mix, folder: Path) -> float:
     return (time.process_time() - began) * 1e6 / len(texts)
 
 
-def cryptofeed_us(mix: Mix, markets: int, folder: Path) -> float:
-    """Return the CPU time of a message. cryptofeed reads only aggregated trades, so trades are renamed."""
+def cryptofeed_cost(mix: Mix, markets: int, folder: Path) -> tuple[float, int]:
+    """Return the CPU time of a message in microseconds, and by how many MiB the process has grown."""
+    # It reads only aggregated trades.
     texts = [one.replace(b'trade"', b'aggTrade"').replace(b',"t":', b',"a":') for one in _texts(mix)]
+    before_bytes = psutil.Process().memory_info().rss
     trades = _ParquetFile(folder / "trades", time=pa.float64(), id=pa.string(), price=_NUMBER, amount=_NUMBER)
     quotes = _ParquetFile(folder / "quotes", bid=_NUMBER, ask=_NUMBER)
     levels = pa.list_(pa.list_(_NUMBER))
@@ -93,12 +96,13 @@ def cryptofeed_us(mix: Mix, markets: int, folder: Path) -> float:
 
     began = time.process_time()
     asyncio.run(handle())
+    grown_bytes = psutil.Process().memory_info().rss - before_bytes
     for file in (trades, quotes, books):
         file.close()
     used_s = time.process_time() - began
     if (count := trades.count + quotes.count + books.count) != len(texts):
         raise RuntimeError(f"expected {len(texts)} rows from cryptofeed, got {count}")
-    return used_s * 1e6 / len(texts)
+    return used_s * 1e6 / len(texts), grown_bytes >> 20
 
 
 def _feed(mix: Mix, markets: int, callbacks: dict[str, Any]) -> Any:

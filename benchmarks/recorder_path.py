@@ -17,6 +17,7 @@ import duckdb
 from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.manifest import DataFile
 
+from benchmarks.class_archive import await_class_archive
 from benchmarks.processes import RELAY, cpu_seconds, wait_for
 from benchmarks.real_mix import STREAMS
 from benchmarks.tick_paths import TickPath
@@ -124,6 +125,7 @@ class RecorderPath(TickPath):
             return bool(truth["streams"] >= len(STREAMS) * markets and truth["snapshots"] >= markets)
 
         wait_for(is_subscribed, what="the subscriptions and snapshots", within_s=900)
+        await_class_archive(self.data_folder)
 
     def deepen_books(self) -> None:
         """Wait for the deeper snapshots. A book gets its own once the first messages have dated it."""

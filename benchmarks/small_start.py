@@ -6,17 +6,14 @@ import os
 import subprocess
 import time
 from collections.abc import Mapping
-from contextlib import suppress
 from pathlib import Path
 from statistics import median
 
-import psutil
-
+from benchmarks.class_archive import await_class_archive
 from benchmarks.platform_process import starting_platform, status_of
 from benchmarks.processes import RELAY, wait_for
 from benchmarks.release import install_release
 from benchmarks.report import Report
-from relay.supervisor.data_folder import read_state
 
 __all__ = ["measure"]
 
@@ -43,7 +40,7 @@ def _seconds(data: Path, release: Mapping[str, str], settings: Mapping[str, str]
         command += [f"--request-port={ports['request']}", f"--subscribe-port={ports['subscribe']}"]
         subprocess.run(command, env=os.environ | dict(release), check=True, capture_output=True)
         _await_row(ports)
-        _await_class_archive(data)
+        await_class_archive(data)
     taken = []
     for _ in range(starts):
         began = time.monotonic()
@@ -53,20 +50,6 @@ def _seconds(data: Path, release: Mapping[str, str], settings: Mapping[str, str]
             # A stop in the middle of Spark's start would have to kill the jobs.
             _await_ready(ports)
     return median(taken)
-
-
-def _await_class_archive(data_folder: Path) -> None:
-    """Wait for the process that an installation runs once, after its first start."""
-    supervisor = psutil.Process((read_state(data_folder) or {})["pid"])
-
-    def has_ended() -> bool:
-        time.sleep(2)
-        with suppress(psutil.Error):
-            running = [one for one in supervisor.children() if one.status() != psutil.STATUS_ZOMBIE]
-            return all({"class-archive", "archive"}.isdisjoint(one.cmdline()) for one in running)
-        return False
-
-    wait_for(has_ended, what="the class archive", within_s=1_800)
 
 
 def _await_ready(ports: Mapping[str, str]) -> None:
