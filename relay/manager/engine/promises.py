@@ -8,14 +8,11 @@ from typing import NamedTuple
 from relay.access.table import Caller
 from relay.manager.engine.recordings import Entry
 from relay.protocol.kinds.registry import KINDS
-from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
+from relay.protocol.periods import align_down_ns, align_up_ns
 from relay.protocol.ranges import Range
-from relay.protocol.recordings import BARS
+from relay.protocol.recordings import BARS, STARTING_NS
 
 __all__ = ["Promise", "Series", "feed_start_of", "promises_of", "series_of", "start_of"]
-
-_STARTING_NS = 30 * NANOSECONDS
-"""A new feed proves nothing before its first record, and that wait is not worth a day's file."""
 
 
 class Series(NamedTuple):
@@ -85,7 +82,7 @@ def series_of(entry: Entry) -> Iterator[Series]:
 
 def feed_start_of(entry: Entry) -> int:
     """Return from when an entry's feeds should have brought rows."""
-    return entry.recording.added_at + _STARTING_NS
+    return entry.recording.added_at + STARTING_NS
 
 
 def start_of(entry: Entry, series: Series) -> int:

@@ -14,7 +14,7 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.registry import KINDS
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, format_period
 from relay.protocol.ranges import Range, intersect
-from relay.protocol.recordings import BARS, checked_recording
+from relay.protocol.recordings import BARS, STARTING_NS, checked_recording
 from relay.protocol.v1 import recording_pb2
 from relay.protocol.v1.recording_pb2 import RecordingReply, RecordingRequest
 from relay_client.common.arguments import checked_kind, checked_pattern, checked_period, flag, items
@@ -36,8 +36,8 @@ Names = str | Iterable[str]
 Periods = str | int | Iterable[str | int]
 _MARKETS_MAX = 10_000
 _RECENT_NS = 86_400 * NANOSECONDS
-_STARTING_NS = 30 * NANOSECONDS + 1_000
-"""A new feed proves nothing before its first record. The manager counts from the nanosecond that ``added_at`` lacks."""
+_STARTING_NS = STARTING_NS + 1_000
+"""The manager counts from the nanosecond that ``added_at`` lacks."""
 _STORING_NS = 30 * NANOSECONDS
 """The newest records are still on their way into the tables."""
 _FETCHING_NS = 1_800 * NANOSECONDS
