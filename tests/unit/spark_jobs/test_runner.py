@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -13,7 +14,7 @@ from relay.observability import Counters
 from relay.protocol.tick_batch import BATCH_PREFIX, HEADER, ROW
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.stream_job import JobContext, StreamJob, StreamSpec
-from tests.support.stream_jobs import DrivenJob
+from tests.support.stream_jobs import DrivenJob, ShuffledBatch
 
 
 class OffsetsJob(StreamJob):
@@ -128,6 +129,27 @@ def test_the_ticks_in_its_records_decide_where_a_micro_batch_runs(driven):
         driven.turn()
     assert driven.job.seen == list(range(18))
     assert counted(driven, "ticks.in_driver", "ticks.in_executors") == [411, 300]
+
+
+@pytest.mark.parametrize(
+    ("count", "has_room", "followed", "on_executors"),
+    [(2, True, 2, 0), (5, True, 5, 1), (7, True, 0, 1), (5, False, 0, 1)],
+    ids=["calm", "busy", "a backlog", "a full disk"],
+)
+def test_the_driver_reads_for_a_local_executor_what_fits_memory_and_disk(
+    driven, count, has_room, followed, on_executors
+):
+    driven.job.spec = replace(driven.job.spec, driver_ticks_max=250, followed_ticks_max=600)
+    driven.runner.local_executor = SimpleNamespace(
+        has_room=has_room, run=lambda job, parameters, records: ShuffledBatch(records, 1).run(job, parameters)
+    )
+    full = HEADER.pack(BATCH_PREFIX, 1) + bytes(100 * ROW.size)
+    for size in (1, count):
+        for _ in range(size):
+            driven.job.context.log.append(TICK_TOPIC, key=b"k", value=full)
+        driven.turn()
+    assert driven.job.seen == list(range(1 + count))
+    assert counted(driven, "records.followed", "batches.in_executors") == [1 + followed, on_executors]
 
 
 def test_heartbeats_in_every_other_micro_batch_do_not_send_it_to_executors(driven):
