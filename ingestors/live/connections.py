@@ -23,6 +23,7 @@ from ingestors.engine.connections.commands import (
     SendText,
 )
 from ingestors.engine.connections.plan import ConnectionPlan
+from ingestors.engine.connections.trail import Trail, WaitingRead
 from ingestors.engine.feeds.values import (
     BadTrade,
     BookChange,
@@ -37,12 +38,13 @@ from ingestors.engine.outcomes import UNEXPLAINED_403_MAX, CallOutcome, OutcomeK
 from ingestors.engine.values import Listing
 from ingestors.exchanges.network import without_credentials
 from ingestors.live.backlog import FrameBacklog
-from ingestors.live.lanes import ExchangeLanes, Lane, SocketRead
+from ingestors.live.lanes import ANY_CONNECTION, ExchangeLanes, Lane, SocketRead
 from ingestors.live.live_socket import LiveSocket, SocketBounds, open_socket
 from ingestors.raw.streams import RawConnection, RawStream
 from relay.errors import RelayError
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
+from relay.protocol.scaled import INT64_MAX
 
 __all__ = ["EventConsumer", "FetchLatestId", "LiveConnections", "ReachedId"]
 
@@ -131,6 +133,7 @@ class LiveConnections:
         self._consumers: dict[str, EventConsumer | None] = {}
         self._reached: dict[str, ReachedId | None] = {}
         self._backlog = FrameBacklog(bytes_max=self._bounds.backlog_bytes_max, set_reading=self._set_reading)
+        self._trails: dict[int, Trail] = {}
         # Bound once, because every waiting frame refers to it.
         self._message_handler = self._on_messages
         self._poll_budget = HostBudget(
@@ -262,15 +265,43 @@ class LiveConnections:
         if (kept := self._kept.pop(number, None)) is not None:
             kept.ended(text)
 
-    def _on_read(self, number: int, received_ns: int, messages: int = 0) -> bool:
+    def _read_ns(self, received_ns: int) -> int:
         waited_ns = max(0, self._clock.wall_ns() - received_ns)
-        return self._plan.on_read(number, self._clock.monotonic_ns() - waited_ns, messages)
+        return self._clock.monotonic_ns() - waited_ns
 
     def _on_messages(self, number: int, messages: list[bytes], received_ns: int) -> None:
+        read_ns = self._read_ns(received_ns)
+        if self._trails:
+            self._follow_trails(read_ns)
+        if self._plan.is_repeating(number) and self.lanes is not None:
+            trail = self._trails.setdefault(number, Trail())
+            if trail.keeps(WaitingRead(messages, received_ns, read_ns)):
+                return
+        self._pass_trail(number)
+        self._process(number, messages, received_ns, read_ns, len(messages))
+
+    def _follow_trails(self, processed_ns: int) -> None:
+        for number in tuple(self._trails):
+            if self._plan.is_repeating(number):
+                self._pass_trail(number, processed_ns)
+            else:
+                self._pass_trail(number)
+                del self._trails[number]
+
+    def _pass_trail(self, number: int, processed_ns: int = INT64_MAX) -> None:
+        """Process a successor's waiting reads; by default all, so that no later frame overtakes them."""
+        if (trail := self._trails.get(number)) is None or self.lanes is None:
+            return
+        for messages, received_ns, read_ns in trail.due(processed_ns):
+            self._process(number, self.lanes.without_repeats(messages), received_ns, read_ns, len(messages))
+            self._plan.on_alive(number, received_ns, self._clock.monotonic_ns())
+
+    def _process(self, number: int, messages: list[bytes], received_ns: int, read_ns: int, count: int) -> None:
+        """``count`` includes the repeats that were dropped."""
         if self._plan.has_ended(number):
             # A lane would take them, and leave the successor's copies to Python.
             return
-        is_prompt = self._on_read(number, received_ns, len(messages))
+        is_prompt = self._plan.on_read(number, read_ns, count)
         if self._batched is not None and self.lanes is None and len(messages) > 1:
             with self._batched():
                 for data in messages:
@@ -280,7 +311,7 @@ class LiveConnections:
             while (start := self._offer(number, messages, start, received_ns, is_prompt=is_prompt)) < len(messages):
                 self._on_message(number, messages[start], received_ns)
                 start += 1
-        self._counters.add(self._messages_name, len(messages))
+        self._counters.add(self._messages_name, count)
 
     def _offer(self, number: int, messages: list[bytes], start: int, received_ns: int, *, is_prompt: bool) -> int:
         """Offer the lanes the messages from an index on; return the index of the first that they decline."""
@@ -288,7 +319,8 @@ class LiveConnections:
             return start
         now_ns = self._clock.monotonic_ns()
         current_from_ns = self._plan.on_alive(number, received_ns, now_ns)
-        read = SocketRead(received_ns, self._clock.wall_ns(), now_ns, number, current_from_ns, is_prompt)
+        source = ANY_CONNECTION if self._plan.speaks_for_successors(number) else number
+        read = SocketRead(received_ns, self._clock.wall_ns(), now_ns, source, current_from_ns, is_prompt)
         end, time_ns = self.lanes.publish(messages, start, read)
         if end > start:
             self._backlog.discount(end - start)
@@ -303,14 +335,17 @@ class LiveConnections:
             _LOG.exception("live_message_failed", exchange=self._exchange)
 
     def _on_alive(self, number: int, _data: list[bytes], received_ns: int) -> None:
-        self._on_read(number, received_ns)
+        self._pass_trail(number)
+        self._plan.on_read(number, self._read_ns(received_ns))
         self._plan.on_alive(number, received_ns, self._clock.monotonic_ns())
 
     def _on_pong(self, ping_number: int, number: int, _data: list[bytes], received_ns: int) -> None:
-        self._on_read(number, received_ns)
+        self._pass_trail(number)
+        self._plan.on_read(number, self._read_ns(received_ns))
         self._plan.on_pong(number, ping_number, received_ns, self._clock.monotonic_ns())
 
     def _on_ended(self, text: str, number: int, _data: list[bytes], _received_ns: int) -> None:
+        self._pass_trail(number)
         self._execute(self._plan.on_closed(number, self._clock.monotonic_ns(), text))
 
     def _set_reading(self, is_on: bool) -> None:
@@ -321,17 +356,21 @@ class LiveConnections:
     async def _turn(self) -> None:
         while True:
             try:
-                while self.lanes is not None and self.lanes.newest:
-                    self._plan.on_delivered(*self.lanes.newest.popitem(), self._clock.monotonic_ns())
-                waited_ns = self._backlog.age_ns(self._clock.wall_ns())
-                is_behind = self._backlog.is_full or waited_ns > _BEHIND_NS
-                self._execute(self._plan.on_timer(self._clock.monotonic_ns(), is_behind=is_behind, waited_ns=waited_ns))
-                self._counters.set(f"{self._prefix}.backlog.bytes", self._backlog.size_bytes)
-                self._counters.set(f"{self._prefix}.connections", self._plan.open_connections)
+                self._on_timer()
             except Exception:  # noqa: BLE001 - the next turn may do better; ending here would silence the exchange
                 self._counters.add(f"{self._prefix}.turns.failed")
                 _LOG.exception("live_turn_failed", exchange=self._exchange)
             await self._clock.sleep_ns(_TURN_NS)
+
+    def _on_timer(self) -> None:
+        while self.lanes is not None and self.lanes.newest:
+            self._plan.on_delivered(*self.lanes.newest.popitem(), self._clock.monotonic_ns())
+        waited_ns = self._backlog.age_ns(self._clock.wall_ns())
+        is_behind = self._backlog.is_full or waited_ns > _BEHIND_NS
+        self._execute(self._plan.on_timer(self._clock.monotonic_ns(), is_behind=is_behind, waited_ns=waited_ns))
+        self._follow_trails(self._clock.monotonic_ns() - waited_ns)
+        self._counters.set(f"{self._prefix}.backlog.bytes", self._backlog.size_bytes)
+        self._counters.set(f"{self._prefix}.connections", self._plan.open_connections)
 
     def _execute(self, commands: Iterable[PlanCommand]) -> None:
         for command in commands:

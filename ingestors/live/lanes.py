@@ -15,9 +15,11 @@ from relay.transport.sinks import TickSink
 if TYPE_CHECKING:
     from relay_accel._ticks import IngestLanes
 
-__all__ = ["ExchangeLanes", "Lane", "SocketRead", "Terms"]
+__all__ = ["ANY_CONNECTION", "ExchangeLanes", "Lane", "SocketRead", "Terms"]
 
 _LOG = structlog.get_logger(__name__)
+ANY_CONNECTION = 2**64 - 1
+"""As the connection of a read: it counts for a lane whichever connection that follows."""
 
 
 class Terms(NamedTuple):
@@ -93,6 +95,10 @@ class ExchangeLanes:
         """Return a market's lane, closed."""
         scale = Scale.of(listing)
         return Lane(self._native, self._symbol_of(listing), (scale.price_decimals, scale.amount_decimals), self.newest)
+
+    def without_repeats(self, messages: list[bytes]) -> list[bytes]:
+        """Drop the messages that are older than the newest of their open lane, as their feed would."""
+        return self._native.without_repeats(messages)
 
     def publish(self, messages: list[bytes], start: int, read: SocketRead) -> tuple[int, int]:
         """Take messages up to the first that needs Python; return its index, and the newest exchange time or 0."""

@@ -6,6 +6,8 @@ from itertools import pairwise
 
 from relay.protocol.periods import NANOSECONDS
 
+TRAIL_NS = NANOSECONDS // 10
+"""How long a busy connection's successor waits, so that its messages are repeats by then."""
 SKEW_NS = NANOSECONDS // 2
 """The exchange may send a message this much later on one connection than on another."""
 PING_AFTER_NS = 1_200_000_000
@@ -42,6 +44,7 @@ RESTART_NS = 180 * NANOSECONDS
 """A feed that does not work for so long gets a new attempt. That is the last remedy, after the ingestor's own."""
 
 ORDERS = {
+    "a successor that waits is no later than any connection may be": (TRAIL_NS, SKEW_NS),
     "a connection answers a ping before it is doubted": (PING_AFTER_NS, PROMPT_NS, DOUBT_NS),
     "a replaced connection that holds messages back is doubted before the wait for it ends": (DOUBT_NS, REPLACED_NS),
     "a book is called quiet only for time that a doubt would have covered": (DOUBT_NS, QUIET_MARGIN_NS),

@@ -54,6 +54,9 @@ class IngestLanes:
     def close(self, symbol: str) -> None:
         """Close a drained lane."""
 
+    def without_repeats(self, messages: list[bytes]) -> list[bytes]:
+        """Return the messages but for quotes and trades that are older than the newest of their open lane."""
+
     def undrained(self) -> list[str]:
         """Return the tickers whose lanes have accepted something since they were last drained, sorted."""
 

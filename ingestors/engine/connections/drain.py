@@ -56,7 +56,7 @@ class Drain:
         passed: list[PlanCommand] = []
         for command in commands:
             if isinstance(command, _HELD) and command.ticker in self.joined_ns:
-                self._held.setdefault(command.ticker, []).append(command)
+                self._held.setdefault(command.ticker, []).append(_as_held(command))
             else:
                 passed.append(command)
         return passed
@@ -78,3 +78,7 @@ class Drain:
         """End a ticker's wait, and return its events."""
         self.joined_ns.pop(ticker, None)
         return self._held.pop(ticker, [])
+
+
+def _as_held(event: PlanCommand) -> PlanCommand:
+    return Messages(event.ticker, event.messages, was_held=True) if isinstance(event, Messages) else event

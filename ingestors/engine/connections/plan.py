@@ -149,6 +149,21 @@ class ConnectionPlan:
         # Trades count even before their subscription is confirmed, and states do not.
         return not self._rules.needs_proof or bool(self._connections[connection.replaces].drain.joined_ns)
 
+    def is_repeating(self, number: int) -> bool:
+        """Return whether a connection repeats the one that it replaces, and its feeds have no use for repeats."""
+        connection = self._connections.get(number)
+        if connection is None or connection.replaces is None:
+            return False
+        return connection.is_complete and not (self._rules.has_books or self._rules.has_local_numbers)
+
+    def speaks_for_successors(self, number: int) -> bool:
+        """Return whether all states on a connection count, also in the feeds that follow its successors by now."""
+        old = self._connections.get(number)
+        if old is None or not (old.successors and old.has_states and old.is_complete):
+            return False
+        is_doubted = any(one.proof is not None and one.proof.doubt for one in self._successors(old))
+        return not is_doubted and self._watches.keys().isdisjoint(old.unsubscribed)
+
     def fault(self, ticker: str) -> str:
         """Return why a ticker cannot be subscribed; empty while it is, and during a reconnect that has not failed."""
         return "" if (watch := self._watches.get(ticker)) is None else watch.fault
@@ -321,7 +336,7 @@ class ConnectionPlan:
                 connection.proof.check(now_ns)
             if connection.drain.joined_ns:
                 commands += self._drain(connection, now_ns, is_behind=is_behind)
-            # Also while it is behind: an overlap is read without the lanes, and could keep it behind for good.
+            # Also while it is behind: an overlap costs more, and could keep it behind for good.
             if connection.is_replaced(now_ns - waited_ns):
                 commands += self._retire(connection)
             elif connection.phase is ConnectionPhase.OPEN:

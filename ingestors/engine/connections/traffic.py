@@ -10,7 +10,7 @@ BUSY_MESSAGES = 2_000
 """With so many messages a second, a connection gets no further market, and its busy markets are parted."""
 WINDOW_NS = 10 * 10**9
 _MOVABLE_MESSAGES = 5_000
-"""A replacement is read without the lanes, so a busier connection waits for a calmer moment."""
+"""A replacement is partly read without the lanes, so a busier connection waits for a calmer moment."""
 _PART_SHARE = 8
 """A part with less than 1/N of the messages is not worth a connection."""
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
 
@@ -90,10 +90,15 @@ class Trades:
 
 @dataclass(frozen=True, slots=True)
 class Messages:
-    """Protobuf messages of a kind other than ticks, in the order they came. The feed sets ``number`` and ``stamp``."""
+    """Protobuf messages of a kind other than ticks, in the order they came. The feed sets ``number`` and ``stamp``.
+
+    Attributes:
+        was_held: they have waited for a replaced connection, and repeats among them may have been dropped.
+    """
 
     ticker: str
     messages: Sequence[Any]
+    was_held: bool = field(default=False, compare=False)
 
 
 class BookChange(msgspec.Struct, gc=False):

@@ -255,6 +255,9 @@ class MessageFeed(Feed):
         self._engine.on_connected()
 
     def _on_messages(self, event: Messages, *, is_stored: bool = True) -> None:
+        if event.was_held and all(map(self._engine.is_passed, event.messages)):
+            # A run from here on would lack the repeats that were dropped, and replace the one that has them.
+            return
         ready, fault = self._engine.on_messages(event.messages, self._shared.wall_ns())
         self._send(ready, is_stored=is_stored)
         if not is_stored:

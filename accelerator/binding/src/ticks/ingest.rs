@@ -125,6 +125,11 @@ impl IngestLanes {
         Ok((index, Batch::of_parts(out.bytes, out.ends), newest_ns))
     }
 
+    fn without_repeats<'py>(&self, mut messages: Vec<Bound<'py, PyBytes>>) -> Vec<Bound<'py, PyBytes>> {
+        messages.retain(|message| !self.lanes.has_passed(message.as_bytes()));
+        messages
+    }
+
     fn undrained(&self) -> Vec<&str> {
         self.lanes.undrained()
     }

@@ -61,6 +61,21 @@ impl IngestLanes {
         tickers
     }
 
+    /// Whether all of a message is older than the newest of its lane.
+    ///
+    /// A copy of the newest does not count, because a feed that is interrupted begins again with it.
+    pub fn has_passed(&self, message: &[u8]) -> bool {
+        match self {
+            Self::Trades(dialect, lanes) => {
+                dialect.parse(message, |fields| lanes.get(fields.symbol)?.has_passed(&fields).then_some(())).is_some()
+            }
+            Self::Quotes(dialect, lanes) => dialect
+                .quote(message)
+                .is_some_and(|quote| lanes.get(quote.symbol).is_some_and(|lane| lane.has_passed(&quote))),
+            Self::Books(..) => false,
+        }
+    }
+
     /// Accepts all of a message or nothing. Returns its newest exchange time, 0 if it has none; `None` if declined.
     pub fn take(&mut self, message: &[u8], read: &Read, out: &mut RingRecords) -> Option<i64> {
         match self {

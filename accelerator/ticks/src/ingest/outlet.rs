@@ -3,6 +3,8 @@
 use crate::wire::put_stamp;
 
 const ENVELOPE_VERSION: u8 = 1;
+/// As in `ingestors/live/lanes.py`: the read counts for a lane whichever connection that follows.
+const ANY_CONNECTION: u64 = u64::MAX;
 
 /// What holds for all messages of one socket read.
 pub struct Read {
@@ -51,7 +53,8 @@ pub struct Outlet {
 
 impl Outlet {
     pub(super) fn admits(&self, read: &Read) -> bool {
-        (self.connection == 0 || self.connection == read.connection) && read.now_ns < self.lease_end_ns
+        let is_followed = self.connection == 0 || [self.connection, ANY_CONNECTION].contains(&read.connection);
+        is_followed && read.now_ns < self.lease_end_ns
     }
 
     /// Whether a state may pass without a new look at its connection's proof.

@@ -131,6 +131,15 @@ impl QuoteLane {
         Some(quote.time_ns.unwrap_or(0))
     }
 
+    pub(super) fn has_passed(&self, quote: &Update<'_, Best<'_>>) -> bool {
+        match self.next.after_sequence {
+            // Without a run, the first copy was not stored.
+            _ if self.next.number == 0 => false,
+            Some(sequence) => quote.sequence < sequence,
+            None => quote.time_ns.zip(self.next.after_ns).is_some_and(|(time_ns, after_ns)| time_ns < after_ns),
+        }
+    }
+
     fn follows(&self, quote: &Update<'_, Best<'_>>, time_ns: i64, read: &Read) -> bool {
         let next = &self.next;
         let lead_ns = time_ns - read.received_ns;

@@ -120,6 +120,11 @@ impl TradeLane {
         (!self.pending.is_empty()).then_some(&self.outlet.ticker)
     }
 
+    /// Trades with local numbers never count: their feed finds its place on a new connection by the repeats.
+    pub(super) fn has_passed(&self, fields: &Fields<'_>) -> bool {
+        self.next.seen_until_ns.is_none() && fields.number.is_some_and(|number| number < self.next.number - 1)
+    }
+
     /// Adds a message's trade of this index, which counts once the whole message is read.
     fn push(&mut self, fields: &Fields<'_>, index: usize, read: &Read) -> Option<()> {
         let number = self.next.number + index as i64;

@@ -173,6 +173,14 @@ class MessageEngine:
                 ready += self._accepted(ordered, wall_ns)
         return self._accepted_events(frame, wall_ns) if frame else ready, ""
 
+    def is_passed(self, message: Any) -> bool:
+        """Return whether a state would begin a run before the last numbered one."""
+        order = self.order
+        last = self.numbering.last
+        if not self.joiner.is_waiting or last is None or not order.is_placed(message):
+            return False
+        return order.after is not None and order.position(message) < order.position(last)
+
     def succeed(self, last: Any, until_ns: int, wall_ns: int, *, is_whole: bool) -> list[Any]:
         """Go on after another attempt's last message, which may be None. Return the held messages that follow it.
 
