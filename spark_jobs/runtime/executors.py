@@ -139,7 +139,8 @@ class LocalExecutor:
             paths = [self._write(part, files) for part in job.split(records)]
             shards = list(zip(map(encoded, job.states), parameters, paths, strict=True))
             tasks = self._session.sparkContext.parallelize(shards, len(shards))
-            return tasks.map(partial(_run_on_file, job.step)).collect()
+            outputs: list[ShardOutput] = tasks.map(partial(_run_on_file, job.step)).collect()
+        return outputs
 
     def _write(self, records: pa.Table, files: ExitStack) -> str:
         try:
