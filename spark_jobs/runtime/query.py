@@ -81,7 +81,8 @@ class JobQuery:
             if is_after_damage:
                 self._runner.pass_damage()
             checkpoint = opened.enter_context(new_checkpoint(job.context.settings.checkpoint_folder, job=self._name))
-            if not job.context.is_cluster:
+            # With a URL the checkpoint is a temporary folder, in which a crash would leave its files for good.
+            if not job.context.is_cluster and "://" not in job.context.settings.checkpoint_folder:
                 self._runner.local_executor = LocalExecutor(session, checkpoint)
             self.query = start_query(session, job.context, job.spec, self._runner.cursors, checkpoint, self._process)
             opened.callback(self.query.stop)
