@@ -29,8 +29,9 @@ class AliasedConnections:
         consumer: EventConsumer,
         reached: ReachedId | None = None,
         count: Callable[[], int] = int,
+        sequence: Callable[[], int | None] = lambda: None,
     ) -> None:
-        self._placed(listing).add(listing, consumer, reached, count)
+        self._placed(listing).add(listing, consumer, reached, count, sequence)
 
     def remove(self, ticker: str) -> None:
         self._of(ticker).remove(ticker)

@@ -101,7 +101,7 @@ class Attempt:
             self.market.connections.add(self._listing, self.on_event)
         else:
             reached = feed.reached_id if isinstance(feed, TradeFeed) else None
-            self._own.add(self._listing, self.on_event, reached, lambda: feed.output.emitted)
+            self._own.add(self._listing, self.on_event, reached, lambda: feed.output.emitted, feed.newest_sequence)
 
     async def wait(self) -> JobResult:
         """Return its result once it is cut, its shadow is of no use any more, or the exchange refuses the ticker."""

@@ -153,8 +153,9 @@ class LiveConnections:
         consumer: EventConsumer | None = None,
         reached: ReachedId | None = None,
         count: Callable[[], int] = int,
+        sequence: Callable[[], int | None] = lambda: None,
     ) -> None:
-        """Subscribe a market; its events come from now on. ``count`` returns how many messages its feed has had."""
+        """Subscribe a market; its events come from now on. For the callbacks, see :meth:`ConnectionPlan.add`."""
         ticker = str(listing.ticker)
         consumer = consumer or self._deliver
         if refusal := self._address.subscribe((self, ticker)):
@@ -165,7 +166,7 @@ class LiveConnections:
         self._reached[ticker] = reached
         if self._raw is not None:
             self._raw.add(listing)
-        self._plan.add(listing, self._clock.monotonic_ns(), count)
+        self._plan.add(listing, self._clock.monotonic_ns(), count, sequence)
         if self._turning is None:
             self._turning = asyncio.get_running_loop().create_task(self._turn())
 

@@ -151,3 +151,26 @@ def test_a_late_successor_goes_on_where_a_stalled_connection_has_ended(name):
     assert sequences == sorted(sequences)
     assert len(set(sequences)) > 1_050
     assert neighbors(rows) <= set(pairwise(sorted(set(sequences))))
+
+
+@pytest.mark.parametrize("is_native", [True, False])
+@pytest.mark.parametrize("late_ms", [30, 110, 300, 800])
+def test_undated_quotes_stay_whole_and_in_order_when_pongs_overtake_them(late_ms, is_native):
+    rows, _ = replaced("binance quotes", old_ms=late_ms, new_ms=1, pong_ms=-late_ms, is_native=is_native)
+    assert len(rows) > MESSAGES
+    assert neighbors(rows) == set(pairwise(range(rows[0].sequence, rows[-1].sequence + 1)))
+    times = [row.timestamp for row in rows]
+    assert times == sorted(times) == [row.received_at for row in rows]
+
+
+def test_undated_quotes_that_never_follow_a_pong_end_their_run():
+    rows, _ = replaced("binance quotes", old_ms=60_000, new_ms=1, pong_ms=-60_000)
+    assert len(rows) > MESSAGES
+    assert {later - one for one, later in neighbors(rows)} == {1}
+
+
+def test_undated_quotes_do_not_go_back_when_the_faster_connection_is_lost():
+    rows, _ = replaced("binance quotes", old_ms=5, new_ms=400, cut_ms=450)
+    sequences = list(map(identity, rows))
+    assert sequences == sorted(sequences)
+    assert set(sequences) == set(range(sequences[0], sequences[-1] + 1))

@@ -116,7 +116,7 @@ class Ingestor:
         self.feed = FeedBuilder(shared, "test", rules).build(listing, market, request, lambda: self.lease_end_ns)
         self.agenda = Agenda()
         self.agenda.add(ticker, self.feed)
-        self.connections.add(listing, self.feed.on_event)
+        self.connections.add(listing, self.feed.on_event, sequence=self.feed.newest_sequence)
 
     def _side(self, ticker, kind, own):
         name = str(ticker).rpartition(".")[2]

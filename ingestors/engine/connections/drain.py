@@ -6,9 +6,10 @@ numbered as if nothing lay between (decision 0081).
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from ingestors.engine.connections.commands import PlanCommand
+from ingestors.engine.feeds.messages.order import is_dated
 from ingestors.engine.feeds.values import BadTrade, Carried, LatestTrade, Messages, Replaced, Trades
 from relay.protocol.deadlines import REPLACED_NS
 
@@ -23,11 +24,15 @@ class Drain:
 
     Attributes:
         joined_ns: the tickers that wait, and when the successor confirmed each.
+        owed: the sequence of each one's first undated state on the successor, until the old connection has reached it.
     """
 
     def __init__(self) -> None:
         self.joined_ns: dict[str, int] = {}
         self._held: dict[str, list[PlanCommand]] = {}
+        self.owed: dict[str, int] = {}
+        self._reached: set[str] = set()
+        self._reached_ns = 0
         self._pinged_ns = 0
         self._answered_ns = 0
 
@@ -57,9 +62,20 @@ class Drain:
         for command in commands:
             if isinstance(command, _HELD) and command.ticker in self.joined_ns:
                 self._held.setdefault(command.ticker, []).append(_as_held(command))
+                if isinstance(command, Messages) and command.ticker not in self._reached:
+                    self._owe(command)
             else:
                 passed.append(command)
         return passed
+
+    def compare(self, sequence_of: Callable[[str], int | None]) -> None:
+        """Take how far the old connection has come. Nothing else shows that undated states are later than its pongs."""
+        for ticker, first in tuple(self.owed.items()):
+            sequence = sequence_of(ticker)
+            if sequence is None or sequence >= first:
+                del self.owed[ticker]
+                self._reached.add(ticker)
+                self._reached_ns = max(self._reached_ns, self.joined_ns[ticker])
 
     def drained(self, now_ns: int, lag_ns: int) -> list[str]:
         """Return the tickers that need wait no longer.
@@ -68,7 +84,10 @@ class Drain:
             lag_ns: how much later trades come than they should. A pong can overtake them in the exchange's queue.
         """
         until_ns = min(self._answered_ns, now_ns - lag_ns)
-        return [ticker for ticker, joined_ns in self.joined_ns.items() if joined_ns <= until_ns]
+        if self.owed:
+            # The tickers of which the successor has had nothing yet may be just as late.
+            until_ns = min(until_ns, self._reached_ns)
+        return [ticker for ticker, ns in self.joined_ns.items() if ns <= until_ns and ticker not in self.owed]
 
     def overdue(self, now_ns: int) -> list[str]:
         """Return the tickers that have waited too long."""
@@ -77,7 +96,14 @@ class Drain:
     def release(self, ticker: str) -> list[PlanCommand]:
         """End a ticker's wait, and return its events."""
         self.joined_ns.pop(ticker, None)
+        self.owed.pop(ticker, None)
+        self._reached.discard(ticker)
         return self._held.pop(ticker, [])
+
+    def _owe(self, event: Messages) -> None:
+        for message in event.messages:
+            if not is_dated(message) and (sequence := getattr(message, "sequence", 0)):
+                self.owed.setdefault(event.ticker, sequence)
 
 
 def _as_held(event: PlanCommand) -> PlanCommand:

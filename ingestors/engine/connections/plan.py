@@ -168,16 +168,23 @@ class ConnectionPlan:
         """Return why a ticker cannot be subscribed; empty while it is, and during a reconnect that has not failed."""
         return "" if (watch := self._watches.get(ticker)) is None else watch.fault
 
-    def add(self, listing: Listing, now_ns: int, count: Callable[[], int] = int) -> None:
+    def add(
+        self,
+        listing: Listing,
+        now_ns: int,
+        count: Callable[[], int] = int,
+        sequence: Callable[[], int | None] = lambda: None,
+    ) -> None:
         """Add a market to the least busy connection that has room. The next tick subscribes it.
 
         Args:
             count: returns how many messages its feed has had. The plan does not see those that lanes take.
+            sequence: returns that of its feed's newest state, if they have one.
         """
         ticker = str(listing.ticker)
         if ticker in self._watches:
             return
-        self._watches[ticker] = TickerWatch(listing, count, active_ns=now_ns)
+        self._watches[ticker] = TickerWatch(listing, count, sequence, active_ns=now_ns)
         roomy = (one for one in self._connections.values() if one.has_room(self._tickers_max))
         calmest = min(roomy, key=lambda one: one.activity, default=None)
         # Where connections are scarce, each is filled.
@@ -439,6 +446,7 @@ class ConnectionPlan:
         leads_ns = [old.delay_ns(now_ns) - one.delay_ns(now_ns) for one in self._successors(old)]
         lag_ns = max(old.lag_ns(now_ns), max(leads_ns, default=0))
         commands: list[PlanCommand] = []
+        old.drain.compare(lambda ticker: self._watches[ticker].sequence())
         for ticker in old.drain.drained(now_ns, lag_ns):
             commands += old.drain.release(ticker)
         given_up = old.drain.overdue(now_ns)
@@ -447,10 +455,13 @@ class ConnectionPlan:
         elif is_behind:
             return commands
         elif self._rules.needs_proof and old.proof is not None:
-            if not old.proof.doubt:
-                # It would be in doubt by now if it held back anything of that age.
-                return commands + [event for ticker in given_up for event in old.drain.release(ticker)]
-            given_up = list(old.drain.joined_ns)
+            if old.proof.doubt:
+                given_up = list(old.drain.joined_ns)
+            else:
+                # It would be in doubt by now if it held back a dated state of that age.
+                level = [ticker for ticker in given_up if ticker not in old.drain.owed]
+                given_up = [ticker for ticker in given_up if ticker in old.drain.owed]
+                commands += [event for ticker in level for event in old.drain.release(ticker)]
         for ticker in given_up:
             commands += self._abandon(old, ticker, LostCause.SILENCE)
         return commands

@@ -41,6 +41,7 @@ class TickerWatch:
 
     listing: Listing
     count: Callable[[], int] = int
+    sequence: Callable[[], int | None] = lambda: None
     serving: set[int] = field(default_factory=set)
     is_connected: bool = False
     fault: str = ""

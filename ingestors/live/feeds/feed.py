@@ -193,6 +193,10 @@ class Feed(ABC):
         """Whether a subscription to quotes has sent nothing yet."""
         return False
 
+    def newest_sequence(self) -> int | None:
+        """Return the exchange's sequence of its newest state; None if it does not order states by one."""
+        return None
+
     def heard(self, before: int | None) -> int | None:
         """Return a number that changes with each message of the channel; None if no message can be expected.
 

@@ -142,6 +142,12 @@ class MessageFeed(Feed):
     def is_waiting(self) -> bool:
         return self._engine.present is None
 
+    def newest_sequence(self) -> int | None:
+        if self.gate.collect():
+            self.on_stirred()
+        after = self._engine.order.after
+        return None if after is None else after[0]
+
     def on_witnessed(self, wall_ns: int, *, is_recent: bool, lead_ns: int) -> None:
         self.witnessed_ns = wall_ns
         if is_recent:

@@ -103,10 +103,14 @@ impl QuoteLane {
         if let (Some(leads), Some(_)) = (&mut next.leads, quote.time_ns) {
             leads.take(time_ns - read.received_ns);
         }
+        // As in `Numbering`: the copy of a faster connection does not take a run back in time.
+        let is_raised = is_numbered && quote.time_ns.is_none() && time_ns < next.newest_ns;
+        let time_ns = if is_raised { next.newest_ns } else { time_ns };
+        let received_ns = if is_raised { time_ns } else { read.received_ns };
         next.number = if is_numbered { next.number + 1 } else { 0 };
         let fields = [
             (2, implicit(time_ns)),
-            (3, implicit(read.received_ns)),
+            (3, implicit(received_ns)),
             (4, implicit(next.number)),
             (5, Some(quote.sequence)),
             (6, implicit(price_decimals)),

@@ -102,8 +102,9 @@ class MessageJoiner:
         has_waited = 0 <= lead_ns < _OVERLAP_NS
         # A later time shows that the exchange has restarted its sequence.
         is_newer = is_dated(state) and state.timestamp > last.timestamp
+        may_be_late = self._seam is not None or not is_dated(state)
         # A state from REST has no sequence, and so cannot be behind.
-        is_behind = self._seam is not None and order.position(state) > 0 and not is_newer
+        is_behind = may_be_late and order.position(state) > 0 and not is_newer
         is_late = is_behind and -_OVERLAP_NS < lead_ns < 0
         return (has_waited or is_late) and order.position(state) < order.position(last)
 

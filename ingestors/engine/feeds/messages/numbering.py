@@ -68,6 +68,10 @@ class Numbering:
             self.gap_count += 1
             self.newest_ns = message.timestamp
         else:
+            if is_continued and not is_dated(message) and message.timestamp < self.newest_ns:
+                # It came on a faster connection than the one before it, and readers sort by time.
+                message.timestamp = self.newest_ns
+                message.received_at = self.newest_ns
             self._keep(message)
 
     def decide(self, *, is_confirmed: bool) -> None:
