@@ -28,7 +28,7 @@ needs_cargo = pytest.mark.skipif(not shutil.which("cargo"), reason="no cargo: th
         ("fan_out", 8, "cpu_fast_path_1_subscribers_to_proxy"),
         ("keys", 8, "rate_to_proxy_2"),
         ("churn", 10, "proxy_rate_to_relay_subscribing_200_topics"),
-        ("web", 2, "http_to_sdk_1440_bars"),
+        ("web", 4, "http_to_sdk_1440_bars"),
         ("import_files", 4, "read_to_pyarrow"),
         ("limits", 33, "snapshots to what the rest allows"),
         ("live_parse", 16, "time_Binance_to_plain"),
