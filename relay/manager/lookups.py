@@ -49,11 +49,16 @@ class JobsQuestion:
 
 @dataclass(frozen=True, slots=True)
 class SymbolsQuestion:
-    """Look for markets."""
+    """Look for markets.
+
+    Attributes:
+        counts_all: count the stored markets even if some match.
+    """
 
     query: request_pb2.SymbolQuery
     exchange: str
     routing: Route
+    counts_all: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,9 +70,10 @@ class Answered:
 
 @dataclass(frozen=True, slots=True)
 class SymbolsFound:
-    """Markets that match, and how many are stored: of each exchange that was asked about when none matches.
+    """Markets that match, and how many are stored.
 
     Attributes:
+        stored: the number of markets by exchange. If some match, only those count, unless the question counts all.
         lacks_contracts: contracts are asked for, and the table has none of those exchanges.
     """
 
@@ -140,7 +146,7 @@ class TableLookups:
         if isinstance(result, RelayError):
             result = Failed(question, result.code, str(result))
         elif isinstance(result, SymbolsFound) and isinstance(question, SymbolsQuestion):
-            result = replace(result, question=question)
+            result = replace(result, question=replace(result.question, routing=question.routing))
         return self._found(result, now_ns)
 
     def _deliver_to_all(self, key: bytes, result: Result | RelayError, now_ns: int) -> list[Command]:
@@ -193,7 +199,7 @@ def _find_symbols(tables: TableReader, question: SymbolsQuestion) -> SymbolsFoun
     advice = ""
     wants_contracts = query.with_contracts or is_contract(query.ticker + query.text)
     lacks_contracts = wants_contracts and not any(is_contract(one.market_id) for one in markets)
-    if not markets or lacks_contracts:
+    if not markets or lacks_contracts or question.counts_all:
         everything, _ = tables.markets(exchange=question.exchange, limit=_MARKETS_MAX)
         stored = Counter(market.exchange_id for market in everything)
         lacks_contracts = lacks_contracts and not any(is_contract(one.market_id) for one in everything)

@@ -23,6 +23,8 @@ _Reply = request_pb2.SymbolReply
 _REFETCH_NS = 30 * NANOSECONDS
 _ARRIVAL_NS = 600 * NANOSECONDS
 """The longest wait for fetched markets to reach the table. It is bounded because some may never arrive."""
+_REST_NS = 30 * NANOSECONDS
+"""The longest wait for the rest of a list, once a search has results."""
 
 
 class SymbolService:
@@ -47,6 +49,10 @@ class SymbolService:
         """Start of the last fetch that was seen whole in the table."""
         self._awaited: set[str] = set()
         """The exchanges whose fetch a client is waiting for, because it may bring the requested market."""
+        self._rest_due_ns: dict[str, int] = {}
+        """Until when searches wait for the rest of each exchange's first list."""
+        self._searchable: set[str] = set()
+        """The exchanges for which that wait is over."""
 
     def fetched(self, exchange: str, count: int) -> None:
         """Record how many markets a fetch has logged. The table shows them a little later, perhaps in parts."""
@@ -98,7 +104,8 @@ class SymbolService:
         if exchange and exchange not in self._exchanges:
             text = f"unknown exchange {exchange[:80]}; known are {', '.join(sorted(self._exchanges)) or 'none yet'}"
             return _reply(routing, _Reply.NOT_FOUND, ErrorCode.UNKNOWN_EXCHANGE, f"{text}; {ADD_EXCHANGE}")
-        return SymbolsQuestion(asked, exchange, routing)
+        may_be_in_parts = bool(self._first_lists([exchange] if exchange else self._exchanges))
+        return SymbolsQuestion(asked, exchange, routing, counts_all=may_be_in_parts and not query.ticker)
 
     def answer(self, found: SymbolsFound, *, now_ns: int) -> list[Command]:
         """Answer from the table. Start a fetch if the table lacks the markets or the query asks for a refresh."""
@@ -169,10 +176,23 @@ class SymbolService:
     def _is_arriving(self, found: SymbolsFound, exchanges: list[str], *, now_ns: int) -> bool:
         """Return whether what was not found may be among markets that are on their way into the table."""
         if found.markets and not found.lacks_contracts:
-            return False
+            return found.question.counts_all and self._is_in_parts(found, exchanges, now_ns=now_ns)
         # Check every exchange, without short-circuiting: the check also marks an exchange as known.
         waits = [self._is_pending(e, found.stored.get(e, 0), now_ns=now_ns) for e in exchanges]
         return any(waits)
+
+    def _first_lists(self, exchanges: Collection[str]) -> list[str]:
+        """Return the exchanges whose first fetch has started and has not been seen whole by a search."""
+        return [one for one in exchanges if one in self._started_ns and one not in self._searchable]
+
+    def _is_in_parts(self, found: SymbolsFound, exchanges: list[str], *, now_ns: int) -> bool:
+        """Return whether the table has fewer markets than a first fetch has logged, so a search may miss some."""
+        fetched = [one for one in self._first_lists(exchanges) if one in self._fetched]
+        for exchange in fetched:
+            due_ns = self._rest_due_ns.setdefault(exchange, now_ns + _REST_NS)
+            if found.stored.get(exchange, 0) >= self._fetched[exchange] or now_ns >= due_ns:
+                self._searchable.add(exchange)
+        return not self._searchable.issuperset(fetched)
 
     def _is_pending(self, exchange: str, stored_count: int, *, now_ns: int) -> bool:
         """Return whether a fetch has found or will find markets of an exchange that are not in the table yet.

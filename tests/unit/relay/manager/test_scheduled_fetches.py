@@ -161,6 +161,31 @@ def test_symbols_are_fetched_once_a_day_and_a_fetch_on_demand_counts(world: Worl
     assert tick(1) == [(JobKind.SYMBOLS, "BINANCE")]
 
 
+@pytest.mark.parametrize("exchange", ["BINANCE", ""])
+@pytest.mark.parametrize(
+    ("later", "seconds", "tickers"),
+    [(["ETH/BTC", "ETH/USDT"], 1, ["BTC/USDT.BINANCE", "ETH/USDT.BINANCE"]), (["ETH/BTC"], 30, ["BTC/USDT.BINANCE"])],
+    ids=["the rest arrives", "one never arrives"],
+)
+def test_a_search_waits_for_the_rest_of_the_first_list(world: World, exchange, later, seconds, tickers) -> None:
+    desk = SymbolService(world.table, {"BINANCE"}, lambda: "s", ExchangeSchedule(DAY, now_ns=world.now_ns))
+    query = request_pb2.SymbolQuery(exchange=exchange, text="/USDT")
+
+    def search(stored, at_s):
+        def markets(text="", **_):
+            found = [f"{symbol}.BINANCE" for symbol in stored if text in symbol]
+            return [market_pb2.Market(market_id=ticker, exchange_id="BINANCE") for ticker in found], 1
+
+        found = _find_symbols(SimpleNamespace(markets=markets, imported_markets=set), desk.ask(query, (b"c",)))
+        return desk.answer(found, now_ns=world.now_ns + at_s * SECOND)[-1].message
+
+    assert search([], 0).status == request_pb2.SymbolReply.PENDING
+    desk.fetched("BINANCE", 3)
+    assert search(["BTC/USDT"], 100).status == request_pb2.SymbolReply.PENDING
+    assert [market.market_id for market in search(["BTC/USDT", *later], 100 + seconds).markets] == tickers
+    assert not desk.ask(query, (b"c",)).counts_all
+
+
 def test_a_ticker_is_not_called_unknown_while_its_exchanges_markets_are_still_on_their_slow_way_into_the_table(
     world: World,
 ) -> None:
