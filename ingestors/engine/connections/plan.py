@@ -228,7 +228,7 @@ class ConnectionPlan:
         if connection is None:
             return []
         self._address.gate.failed(connection.key, outcome, now_ns, rules=self._rules, jitter=self._jitter)
-        if outcome.is_unreachable:
+        if outcome.is_unreachable or outcome.kind is OutcomeKind.MAINTENANCE:
             # It is not this connection's fault, and the gate spaces the probes.
             connection.failures = 0
         commands = self._lost(connection, LostCause.DISCONNECT, outcome.message, now_ns, wait_ns=outcome.wait_ns or 0)

@@ -64,12 +64,14 @@ class _Failing:
     Attributes:
         is_alone: it has failed both before and after another's success.
         closed_until_ns: the end of the maintenance that it has announced.
+        resting_until_ns: the end of our own wait, after a maintenance without an announced end.
     """
 
     first_ns: int
     last_ns: int
     is_alone: bool = False
     closed_until_ns: int = 0
+    resting_until_ns: int = 0
 
 
 class ConnectGate:
@@ -119,7 +121,8 @@ class ConnectGate:
             room: for how many attempts the address's other limits have room.
             endpoint: the same for the connections of one kind and segment.
         """
-        if (failing := self._failing.get(endpoint)) is not None and now_ns < failing.closed_until_ns:
+        failing = self._failing.get(endpoint)
+        if failing is not None and now_ns < max(failing.closed_until_ns, failing.resting_until_ns):
             return False
         self._asking[key] = _Asking(endpoint, rank, now_ns)
         room = min(room, self.window_room(now_ns))
@@ -160,6 +163,9 @@ class ConnectGate:
     def succeeded(self, key: Hashable, now_ns: int) -> None:
         """A connection is up, so the others may follow."""
         self._failing.pop(self._endpoints.get(key), None)
+        for other in self._failing.values():
+            if not other.is_alone:
+                other.resting_until_ns = 0
         self.finished(key, now_ns)
         self._failures = 0
         self._refusals = 0
@@ -186,10 +192,12 @@ class ConnectGate:
             self._refusals += is_new or not self._refusals
             longest_ns = backoff_ns(rules.refused_ns, self._refusals - 1, max_ns=rules.retry_max_ns)
             wait_ns = _drawn(longest_ns, jitter) if outcome.wait_ns is None else outcome.wait_ns
-            if outcome.kind is OutcomeKind.MAINTENANCE:
-                failing.closed_until_ns = now_ns + wait_ns
-            else:
+            if outcome.kind is not OutcomeKind.MAINTENANCE:
                 self.paused_until_ns = max(self.paused_until_ns, now_ns + wait_ns)
+            elif outcome.wait_ns is None:
+                failing.resting_until_ns = now_ns + wait_ns
+            else:
+                failing.closed_until_ns = now_ns + wait_ns
         retry_ns = retry_wait_ns(self._failures, rules, jitter)
         if outcome.is_unreachable:
             self._patience_ns = _LOST_PROBE_NS

@@ -139,3 +139,36 @@ def test_an_endpoint_that_keeps_failing_does_not_hold_up_the_hosts_others(outcom
                     gate.succeeded(key, now_ns)
                     books.remove(key)
     assert not books
+
+
+@pytest.mark.parametrize(("wait_ns", "follows"), [(None, True), (60 * SECOND_NS, False)])
+def test_after_maintenance_an_endpoint_follows_the_first_success_once_unless_it_named_a_time(wait_ns, follows):
+    gate = ConnectGate(replace(LIMITS, connects_max=100))
+    refusal = CallOutcome(OutcomeKind.MAINTENANCE, "HTTP 503", wait_ns)
+
+    def admits(endpoint, second):
+        return gate.admits(endpoint, Rank(), second * SECOND_NS, room=3, endpoint=endpoint)
+
+    def books_fail_and_quotes_connect(second):
+        gate.failed("books", refusal, second * SECOND_NS, rules=PlanRules(), jitter=lambda _: 0)
+        gate.finished("books", second * SECOND_NS)
+        assert admits("quotes", second + 1)
+        gate.succeeded("quotes", (second + 1) * SECOND_NS)
+
+    assert admits("books", 1)
+    books_fail_and_quotes_connect(1)
+    assert admits("books", 2) is follows
+    if follows:
+        books_fail_and_quotes_connect(2)
+        assert not admits("books", 3)
+
+
+def test_a_long_maintenance_leaves_a_connection_no_wait_of_its_own():
+    exchange = PlannedExchange(limits=replace(LIMITS, tickers_max=1, connects_max=100), jitter=lambda n: n - 1)
+    exchange.add(0, 1, 2)
+    fail_for(exchange, 200, CallOutcome(OutcomeKind.MAINTENANCE, "HTTP 503", SECOND_NS))
+    while not exchange.opening:
+        exchange.tick()
+    exchange.open()
+    exchange.tick()
+    assert len(exchange.opening) == 2
