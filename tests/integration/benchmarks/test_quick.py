@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.release
+# Some first compile a Rust program with link-time optimization.
+pytestmark = [pytest.mark.release, pytest.mark.timeout(3600)]
 
 ROOT = Path(__file__).resolve().parents[3]
 needs_accelerator = pytest.mark.skipif(
