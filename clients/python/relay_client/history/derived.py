@@ -22,6 +22,7 @@ from relay_client.history.trade_bars import bars_of_trades, proved_buckets, whol
 if TYPE_CHECKING:
     import pyarrow as pa
 
+    from relay.tables.rows.coverage import SeriesCoverage
     from relay_client.common.lake import Tables
     from relay_client.connection.context import ClientContext
 
@@ -29,10 +30,15 @@ __all__ = ["Derivable", "find_derivable", "with_derived"]
 
 
 class Derivable(NamedTuple):
-    """The buckets that can be built completely, and the shortest period of the bars that are read for them."""
+    """The buckets that can be built completely, and the shortest period of the bars that are read for them.
+
+    Attributes:
+        settled: those of the ranges that need no provisional bar.
+    """
 
     ranges: list[Range]
     shortest_seconds: int
+    settled: list[Range]
 
 
 def find_derivable(
@@ -40,20 +46,20 @@ def find_derivable(
 ) -> Flow[Derivable]:
     """Find from the evidence alone which of some missing buckets :func:`with_derived` can supply."""
     if not (lacking := intersect(Range(0, align_down_ns(now_ns, period)), missing)):
-        return Derivable([], period)
+        return Derivable([], period, [])
     hull = Range(lacking[0].start_ns, lacking[-1].end_ns)
 
-    def of_bars(tables: Tables) -> dict[int, list[Range]]:
-        delivered = (
-            (one, tables.series_coverage(ticker, one, within=hull).delivered)
-            for one in _parts(tables, ticker, period, hull)
-        )
-        return {one: _within(lacking, whole_buckets(union(ranges), period)) for one, ranges in delivered}
+    def of_bars(tables: Tables) -> dict[int, SeriesCoverage]:
+        return {one: tables.series_coverage(ticker, one, within=hull) for one in _parts(tables, ticker, period, hull)}
 
     found = yield from context.read(of_bars, timeout_s=timeout_s)
     report = (yield from read_reports(context, TICK, [ticker], hull, timeout_s=timeout_s))[ticker]
-    ranges = union([*proved_buckets(report, lacking, period), *(one for own in found.values() for one in own)])
-    return Derivable(ranges, min(found, default=period))
+    settled = proved_buckets(report, lacking, period)
+    ranges = list(settled)
+    for shorter in found.values():
+        ranges += _within(lacking, whole_buckets(union(shorter.delivered), period))
+        settled += _within(lacking, whole_buckets(union(shorter.covered), period))
+    return Derivable(union(ranges), min(found, default=period), union(settled))
 
 
 def with_derived(context: ClientContext, found: History, *, now_ns: int) -> Flow[History]:

@@ -1,6 +1,8 @@
 """Endpoints for what is stored, and for recordings."""
 
 import asyncio
+import time
+from dataclasses import replace
 from datetime import UTC, date, datetime, timedelta
 from typing import Annotated
 
@@ -9,12 +11,14 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from relay.access.table import Caller, Role
 from relay.errors import RelayError
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
-from relay.tables.port import StoredSeries
+from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
+from relay.protocol.ranges import Range, subtract, union
+from relay.tables.port import StoredSeries, StoredSource
 from relay_client.async_client import AsyncClient
 from relay_client.common.arguments import checked_kind, checked_period
+from relay_client.common.flow import run_async
 from relay_client.common.times import from_ns
+from relay_client.history.derived import find_derivable
 from relay_client.values.recording import RecordingHole, RecordingProblem
 from relay_client.web.code_routes import code_routes
 from relay_client.web.problems import ApiError, parameter
@@ -179,7 +183,10 @@ def _stored_routes(client: AsyncClient) -> APIRouter:
 
     @router.get("/spans")
     async def spans(query: Annotated[SeriesQuery, Query()]) -> Spans:
-        """A range of one series, divided into stored spans with their sources, and holes with their states."""
+        """A range of one series, divided into stored spans with their sources, and missing ones with their states.
+
+        Bars that a read makes from trades or shorter bars have the source `derived`.
+        """
         caller = require(Role.READ, ticker=query.ticker)
         span = query.span()
         with parameter("period"):
@@ -190,11 +197,33 @@ def _stored_routes(client: AsyncClient) -> APIRouter:
             stored = await client.inventory(span["ticker"], kind=kind)
         nothing = StoredSeries(span["ticker"], kind, period, Range(0, 0), 0, 0, ())
         series = next((one for one in stored if one.period_seconds == period), nothing)
+        within = Range(span["start"], span["end"])
+        if period:
+            series = await _with_derived(client, series, within)
         holes = await _reported_holes(client, caller)
-        found = await asyncio.to_thread(spans_of, series, Range(span["start"], span["end"]), holes)
+        found = await asyncio.to_thread(spans_of, series, within, holes)
         return Spans(count=len(found), spans=[_span_summary(one) for one in found[-_SPANS_MAX:]])
 
     return router
+
+
+async def _with_derived(client: AsyncClient, series: StoredSeries, within: Range) -> StoredSeries:
+    """Add the bars of a range that a read would make, so that the list agrees with the selection's code."""
+    period = series.period_seconds
+    buckets = Range(align_down_ns(within.start_ns, period), align_up_ns(within.end_ns, period))
+    lacking = subtract(buckets, [*series.covered, *series.provisional, *series.from_ticks])
+    finding = find_derivable(client._context, series.ticker, period, lacking, now_ns=time.time_ns(), timeout_s=None)
+    derived = await run_async(finding)
+    if not derived.ranges:
+        return series
+    present = union([series.span, *derived.ranges])
+    return replace(
+        series,
+        span=Range(present[0].start_ns, present[-1].end_ns),
+        covered=(*series.covered, *derived.settled),
+        provisional=(*series.provisional, *derived.ranges),
+        sources=(*series.sources, StoredSource("derived", 0, tuple(derived.ranges))),
+    )
 
 
 def _fetch_routes(client: AsyncClient) -> APIRouter:

@@ -30,6 +30,7 @@ export const link = (text, href, isCurrent = false) =>
 export function patch(parent, children) {
   children.forEach((child, index) => {
     const old = parent.children[index];
+    if (old) copyTargets(child, old);
     if (!old) parent.append(child);
     else if (!old.isEqualNode(child)) {
       const hadFocus = old === document.activeElement;
@@ -38,6 +39,19 @@ export function patch(parent, children) {
     }
   });
   while (parent.children.length > children.length) parent.lastElementChild?.remove();
+}
+
+/**
+ * Lets plain links follow the address in place. A click is lost if its link is replaced while the button is down.
+ * @param {Element} from @param {Element} to
+ */
+function copyTargets(from, to) {
+  const linksOf = (/** @type {Element} */ one) => (one instanceof HTMLAnchorElement ? [one] : [...one.querySelectorAll("a")]);
+  const links = linksOf(to);
+  linksOf(from).forEach((made, index) => {
+    const href = made.getAttribute("href");
+    if (href && !made.onclick) links[index]?.setAttribute("href", href);
+  });
 }
 
 /** @param {string} id @param {Content[][]} rows @param {string} empty */

@@ -28,6 +28,8 @@ export class Player {
   #playing;
   #addressAt = -Infinity;
   #addressTimer = 0;
+  /** A control that was clicked leaves the keys to the player. One that was reached by Tab keeps its own. */
+  #isFocusByPointer = false;
 
   /** @param {string} ticker @param {bigint} at @param {(at: bigint, moment: Moment | undefined) => void} onShown */
   constructor(ticker, at, onShown) {
@@ -39,7 +41,8 @@ export class Player {
     byId("forward").onclick = () => this.step(1);
     byId("play").onclick = () => this.toggle();
     byId("markets").addEventListener("click", (event) => this.#onClick(event));
-    addEventListener("keydown", (event) => this.#onKey(event));
+    addEventListener("pointerdown", () => (this.#isFocusByPointer = true), { capture: true });
+    addEventListener("keydown", (event) => this.#onKey(event), { capture: true });
     field("zone").addEventListener("change", () => this.#draw());
     withPreferences(() => this.#drawBadge());
     this.#view.clear("Reading the stored data…");
@@ -89,6 +92,7 @@ export class Player {
   /** Resolves when the newest wanted time is on the screen. @param {bigint} at */
   #show(at) {
     this.at = at < present() ? at : present();
+    this.#dim();
     this.#reading ??= this.#catchUp().finally(() => (this.#reading = undefined));
     return this.#reading;
   }
@@ -96,8 +100,7 @@ export class Player {
   async #catchUp() {
     while (this.#read !== this.at || this.#takeStep()) {
       const { at } = this;
-      // What is on the screen is dimmed only if it is of another time.
-      byId("markets").ariaBusy = `${!this.moment || instantOf(this.moment.at) !== at}`;
+      this.#dim();
       /** @type {Moment | undefined} */
       let moment;
       await attempt("moment", async () => void (moment = await get("moment", { ticker: this.ticker, at: isoOf(at) })));
@@ -108,6 +111,11 @@ export class Player {
       this.#keepAddress();
     }
     byId("markets").ariaBusy = "false";
+  }
+
+  /** What is on the screen is dimmed only if it is of another time. */
+  #dim() {
+    byId("markets").ariaBusy = `${!this.moment || instantOf(this.moment.at) !== this.at}`;
   }
 
   /** Aims at the neighboring row if a step waits for that, and returns whether there is one. */
@@ -173,12 +181,16 @@ export class Player {
   /** @param {KeyboardEvent} event */
   #onKey(event) {
     const target = /** @type {HTMLElement} */ (event.target);
-    if (event.defaultPrevented || event.ctrlKey || event.metaKey || event.altKey || target.closest("input, select, dialog")) return;
+    if (event.key === "Tab") this.#isFocusByPointer = false;
+    if (event.ctrlKey || event.metaKey || event.altKey || target.closest('input:not([type="checkbox"]), dialog')) return;
+    const usersOfKey = event.key === " " ? "button, input, select" : "select, #chart";
+    if (!this.#isFocusByPointer && target.closest(usersOfKey)) return;
     if (event.key === "ArrowLeft") this.step(-1);
     else if (event.key === "ArrowRight") this.step(1);
-    else if (event.key === " " && !target.closest("button")) this.toggle();
+    else if (event.key === " ") this.toggle();
     else return;
     event.preventDefault();
+    event.stopPropagation();
   }
 }
 

@@ -67,7 +67,7 @@ function drawTotals({ disk, memory_bytes, memory_bytes_max }, newest, archiveByt
   const trend = growth === null ? "; known after an hour" : growth > 0 ? `, ${bytes(growth)} less a day` : "";
   fillFigures("totals", {
     "Messages a second": figure(counted(newest?.messages_per_second ?? null), rows ? `${rows} rows stored a second` : ""),
-    Archive: figure(archiveBytes === null ? null : bytes(archiveBytes), archiveBytes === null ? "" : "in the tables"),
+    Archive: figure(archiveBytes === null ? null : bytes(archiveBytes), archiveBytes === null ? "" : "on disk, with metadata and replaced files"),
     "Days of disk left": figure(days, disk ? `${bytes(disk.free_bytes)} free${trend}` : ONLY_UP),
     Memory: figure(memory_bytes === null ? null : memory(memory_bytes), memory_bytes_max ? `of ${memory(memory_bytes_max)}` : ONLY_UP),
   });

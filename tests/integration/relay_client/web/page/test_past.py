@@ -5,8 +5,10 @@ from decimal import Decimal
 from itertools import pairwise
 from urllib.parse import urlencode
 
+import pytest
 from playwright.sync_api import expect
 
+from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
 from relay.protocol.v1.request_pb2 import HistoryReadyNotification
 from tests.integration.relay_client.web.page.stored import (
@@ -16,6 +18,7 @@ from tests.integration.relay_client.web.page.stored import (
     MIDNIGHT_NS,
     ONLY_BOOK,
     ONLY_TRADES,
+    hours,
     missing_trades,
 )
 from tests.support.client_world import BTC
@@ -96,6 +99,57 @@ def test_missing_time_is_named_and_playing_ends_after_the_last_row(page):
     expect(page.get_by_role("button", name="Play")).to_be_in_viewport()
     until(page, lambda: of_chart(page, "series.buckets[0].time") > START_NS / 10**9, "the chart to follow")
     assert page.evaluate("document.documentElement.scrollWidth") == 390
+
+
+def test_the_keys_step_and_play_after_a_click_and_a_link_can_be_clicked_while_playing(page):
+    page.goto(address(ETH.ticker, START_NS + 5_000 * MS, speed="0.1"))
+    expect(page.locator("#feed")).to_have_text("Stored")
+    page.locator("#step").click()
+    page.keyboard.press("Escape")
+    page.keyboard.press("ArrowRight")
+    expect(page.locator("#time")).to_have_value(typed(START_NS + 6_000 * MS))
+    page.locator("#chart").press("ArrowRight")
+    expect(page.locator("#time")).to_have_value(typed(START_NS + 7_000 * MS))
+    page.get_by_role("button", name="Step back").click()
+    page.keyboard.press(" ")
+    expect(page.get_by_role("button", name="Pause")).to_be_visible()
+
+    page.keyboard.press("Tab")
+    page.locator("#step").press("ArrowRight")
+    expect(page.locator("#step")).not_to_have_value("1000")
+
+    link = page.get_by_role("link", name="5s", exact=True)
+    link.hover()
+    page.mouse.down()
+    expect(link).not_to_have_attribute("href", link.get_attribute("href"))
+    page.mouse.up()
+    expect(page).to_have_url(re.compile("period=5s"))
+
+
+def test_no_long_number_is_cut_off(page):
+    page.goto(address(ETH.ticker, ETH_BOOK.states[20].time_ns))
+    expect(page.locator("#feed")).to_have_text("Stored")
+    page.add_style_tag(content=':is(#tape, #ladder) td:last-child::before { content: "115,535,718,000,"; }')
+    cut_off = "(frames) => frames.map((frame) => frame.scrollWidth - frame.clientWidth)"
+    frames = page.locator("html, #market, :is(#book, #trades) .scroll")
+    for width in (1000, 1440):
+        page.set_viewport_size({"width": width, "height": 900})
+        until(page, lambda: frames.evaluate_all(cut_off) == [0] * 4, f"everything to fit into {width} px")
+
+
+@pytest.mark.parametrize(
+    ("ticker", "period", "within"),
+    [(ONLY_TRADES.ticker, 1, Range(START_NS - 5_000 * MS, START_NS + 900_000 * MS)), (BTC, 3_600, hours(0, 80))],
+    ids=["from trades", "from shorter bars"],
+)
+def test_a_selection_lists_as_stored_the_bars_that_a_read_makes(http, world, recordings, ticker, period, within):
+    span = {"start": format_ns(within.start_ns), "end": format_ns(within.end_ns), "period": period}
+    with world.client() as client:
+        bars = client.history(ticker, **span, fetch=False)
+    spans = http.get("/api/spans", params={"ticker": ticker, **span}).json()["spans"]
+    stored = [(one["start"], one["end"], one["sources"]) for one in spans if one["state"] == "stored"]
+    assert stored == [(format_ns(one.start_ns), format_ns(one.end_ns), ["derived"]) for one in bars.coverage]
+    assert {one["state"] for one in spans[1:-1]} == {"missing", "stored"}
 
 
 def is_long(last, first):
