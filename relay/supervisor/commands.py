@@ -82,8 +82,8 @@ _CONFIG = click.option("--config", type=click.Path(path_type=Path), help="Settin
 def up(*, config: Path | None, once: bool, no_first_request: bool, **overrides: Any) -> None:
     """Run the whole platform on this machine, without a container engine.
 
-    Starts the simulated exchange (or --live, or --replay FILE --ticker T), Kafka, gateway, manager, ingestor and the
-    Spark job under one data folder, requests some history, and runs until Ctrl-C. A second start
+    Starts the simulated exchange (or --live, or --replay FILE --ticker T), event log, gateway, manager, ingestor
+    and jobs under one data folder, requests some history, and runs until Ctrl-C. A second start
     continues with the same data.
 
     \b

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from difflib import get_close_matches
 from importlib import import_module
 from types import MappingProxyType
 
@@ -117,8 +118,11 @@ def series_kind(name: object) -> Kind:
     if not isinstance(name, str) or name not in series:
         # A request on the wire must have the name itself.
         names = [one if kind_word(one) == one else f"{one} ({kind_word(one)})" for one in series]
-        text = f"expected the kind {' or '.join(names)}, got {name!r:.80}"
+        found = "bars" if name == "ohlc" else f"{name!r:.80}"
+        text = f"expected the kind {' or '.join(names)}, got {found}"
         if isinstance(name, str) and name.startswith(("ohlc", "bar")):
             text += "; record bars with bars= or --bars, and read them with history()"
+        elif similar := get_close_matches(str(name)[:80].lower(), map(kind_word, series), n=1, cutoff=0.7):
+            text += "" if similar[0] == name else f"; did you mean {similar[0]}?"
         raise PeerError(text, code=ErrorCode.INVALID_TOPIC)
     return series[name]

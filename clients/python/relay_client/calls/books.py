@@ -95,7 +95,7 @@ class BookCalls:
             fetch, on_progress: if the book of that time is not stored, fetch its minute from the exchange's archive.
 
         Raises:
-            BookUnavailableError: no book is known for that time. It names the gap, or why none is live.
+            BookUnavailableError: no book is known for that time. It names the missing range, or why none is live.
         """
         if at is not None:
             at_ns = parse_time_ns(at, unit=unit, what="at")

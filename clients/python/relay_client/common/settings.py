@@ -84,7 +84,7 @@ class ClientSettings(ApplicationSettings):
     progress: bool = True
     """Show a progress bar, in a terminal or notebook, for history calls that take longer than two seconds."""
     requests_max: int = Field(
-        8, ge=1, le=1_000, description="most requests for one history call; beyond that, the closest gaps are merged"
+        8, ge=1, le=1_000, description="most requests for one history call; beyond that, missing ranges are merged"
     )
     rows_per_request_max: int = Field(1_000_000, ge=1, le=10_000_000)
     """Longer histories are split into several requests."""

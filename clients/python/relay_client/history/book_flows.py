@@ -144,7 +144,7 @@ def _unavailable(tables: Tables, ticker: str, at_ns: int) -> BookUnavailableErro
     elif not gap.start_ns:
         text = f"the stored book begins at {format_ns(gap.end_ns)}"
     else:
-        text = f"it has a gap from {format_ns(gap.start_ns - 1)} to {format_ns(gap.end_ns)}"
+        text = f"it is missing from {format_ns(gap.start_ns - 1)} to {format_ns(gap.end_ns)}"
         if not reasons and _is_inside_a_run(times, neighbors["number"].to_pylist(), at_ns):
             text += ", in which an update was lost, misdated or deleted, or the book stayed crossed"
     why = f" ({reasons[-1]})" if reasons else ""

@@ -69,7 +69,7 @@ class _StoredBooks(Tabular, Generic[T]):
 
     @property
     def status(self) -> RequestStatus:
-        """OK without a gap, NOT_FOUND if no book is known at all, otherwise PARTIAL."""
+        """OK if nothing is missing, NOT_FOUND if no book is known at all, otherwise PARTIAL."""
         if not self.missing:
             return RequestStatus.OK
         return RequestStatus.NOT_FOUND if self.missing == (self.span,) else RequestStatus.PARTIAL
@@ -82,7 +82,7 @@ class _StoredBooks(Tabular, Generic[T]):
 
 
 class BookUpdates(_StoredBooks[BookUpdate]):
-    """A snapshot at the start and after each gap, and the deltas between. As a table, each level is a row."""
+    """A snapshot at the start and after each missing range, and the deltas between. As a table, each level is a row."""
 
     __slots__ = ()
 

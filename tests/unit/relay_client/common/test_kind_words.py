@@ -36,8 +36,14 @@ def test_arguments_topics_imports_and_settings_take_the_same_words(typed, name):
 def test_bars_are_a_topic_and_have_a_retention_but_are_no_kind_of_record():
     assert [str(topic) for topic in topics_of(f"{BTC}|Candles:1m")] == [f"{BTC}|ohlc:60"]
     assert UpSettings(keep_days={"bars": 3}).keep_days == {"ohlc": 3}
-    with pytest.raises(SettingsError, match="--bars"):
+    with pytest.raises(SettingsError, match=r"got bars; .* --bars"):
         checked_kind("candles")
+
+
+@pytest.mark.parametrize(("typed", "meant"), [("qoutes", "quote"), ("Trads", "trades"), ("fundng", "funding")])
+def test_a_misspelt_kind_gets_a_suggestion(typed, meant):
+    with pytest.raises(SettingsError, match=f"did you mean {meant}"):
+        checked_kind(typed)
 
 
 @pytest.mark.parametrize("typed", ["Orders", "s", "", "gaps", None])

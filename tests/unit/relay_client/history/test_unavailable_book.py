@@ -37,5 +37,5 @@ def test_rows_on_one_side_say_where_the_book_begins_or_ends(count):
 )
 def test_a_gap_between_consecutive_rows_names_its_possible_causes(rows, is_inside_a_run):
     reason = reason_with(rows)
-    assert "it has a gap from 1970-01-01T00:16:39Z to 1970-01-01T00:16:41Z" in reason
+    assert "it is missing from 1970-01-01T00:16:39Z to 1970-01-01T00:16:41Z" in reason
     assert ("an update was lost" in reason) == is_inside_a_run
