@@ -131,7 +131,8 @@ def follow(server, line, shown):
         # A busy machine can miss quotes and books, which then stay missing.
         server.wait_for(line, shown.replace("none", "…"))
     elif line.startswith("relay status"):
-        server.wait_for(line, shown)
+        # A warning follows the verdict if this machine's disk is nearly full.
+        server.wait_for(line, shown.replace("\n", "…", 1))
     elif not line.startswith((*INSTALLING, "relay doctor --live")):
         server.check(line, shown)
 
