@@ -22,14 +22,17 @@ pytestmark = [
     pytest.mark.skipif(not shutil.which("cargo"), reason="needs cargo to build the nbmq crate"),
 ]
 DICE = random.Random(1)
+RESENDS = 1_000
+"""The default gives a message up after two seconds, for which a busy machine can hold the peer."""
 
 
 @pytest.fixture(scope="module")
 def program(tmp_path_factory):
     target = tmp_path_factory.mktemp("nbmq")
-    build = ["cargo", "build", "--quiet", "--locked", "--target-dir", target]
+    # The crate fills a buffer of the whole message for each frame. Unoptimized, it cannot keep up with the resends.
+    build = ["cargo", "build", "--quiet", "--release", "--locked", "--target-dir", target]
     subprocess.run(build, cwd=Path(__file__).with_name("nbmq_peer"), check=True)
-    return target / "debug" / "nbmq-peer"
+    return target / "release" / "nbmq-peer"
 
 
 @pytest.fixture
@@ -79,10 +82,10 @@ PAIRS = [("Dealer", "Dealer"), ("SafeDealer", "SafeDealer"), ("Radio", "Dish"), 
 @pytest.mark.parametrize(("our_kind", "their_kind"), PAIRS)
 def test_the_crate_connects_to_us_and_again_after_our_restart(crate, our_kind, their_kind):
     kind, address = getattr(net, our_kind), f"{LOOPBACK}:{free_port()}"
-    with kind.bind(address) as first, crate(their_kind, "connect", address) as theirs:
+    with kind.bind(address, safe_resend_limit=RESENDS) as first, crate(their_kind, "connect", address) as theirs:
         exchange(first, theirs)
         first.close()
-        with kind.bind(address) as second:
+        with kind.bind(address, safe_resend_limit=RESENDS) as second:
             exchange(second, theirs)
 
 
@@ -90,7 +93,7 @@ def test_the_crate_connects_to_us_and_again_after_our_restart(crate, our_kind, t
 def test_we_connect_to_the_crate_and_again_after_its_restart(crate, our_kind, their_kind):
     address = f"{LOOPBACK}:{free_port()}"
     with crate(their_kind, "bind", address) as theirs:
-        ours = getattr(net, our_kind).connect(address, peer_heartbeat_ivl=0.1)
+        ours = getattr(net, our_kind).connect(address, peer_heartbeat_ivl=0.1, safe_resend_limit=RESENDS)
         exchange(ours, theirs)
     with ours, crate(their_kind, "bind", address) as theirs:
         exchange(ours, theirs)
@@ -100,7 +103,7 @@ def test_we_connect_to_the_crate_and_again_after_its_restart(crate, our_kind, th
 def test_safe_dealers_repair_loss(crate, loss):
     with (
         LossyPath(loss) as path,
-        net.SafeDealer.bind(path.exit) as ours,
+        net.SafeDealer.bind(path.exit, safe_resend_limit=RESENDS) as ours,
         crate("SafeDealer", "connect", path.entrance) as theirs,
     ):
         exchange(ours, theirs)

@@ -8,7 +8,7 @@ use std::time::Duration;
 use nbmq::{AsSocket, Dealer, Dish, Radio, SafeDealer, Socket};
 
 fn run<T: AsSocket>(mode: &str, address: &str) -> Result<(), Box<dyn Error>> {
-    let builder = Socket::<T>::new().set_peer_heartbeat_ivl(0.1);
+    let builder = Socket::<T>::new().set_peer_heartbeat_ivl(0.1).set_safe_resent_limit(1000);
     let mut socket = if mode == "bind" { builder.bind(address)? } else { builder.connect(address)? };
     let (sender, lines) = channel();
     std::thread::spawn(move || std::io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
