@@ -79,24 +79,26 @@ def test_a_burst_is_reported_keeps_the_leases_and_loses_nothing(path: LivePath, 
         last = {e.ticker: e for e in list(watcher.events) if isinstance(e, Lagging | CaughtUp)}
         return {ticker for ticker, event in last.items() if isinstance(event, Lagging)}
 
-    def trade(per_second: int) -> float:
-        """Offer a rate for a second, and return the rate that the ingestor processed."""
+    def trade(per_second: int) -> None:
         drive(path, per_second)
-        began, count = time.monotonic(), path.counters("ingestor")["live.ticks"]
+        began = time.monotonic()
         wait_until(lambda: time.monotonic() >= began + 1, what="a second of trades")
-        return (path.counters("ingestor")["live.ticks"] - count) / (time.monotonic() - began)
 
     with path.client() as client, watching(client, *TICKERS) as watcher:
         drive(path, 100)
         wait_until(lambda: all(watcher.of(ticker) for ticker in TICKERS), what="ticks")
         # The rate doubles until the ingestor falls behind, whatever the machine.
         rate, before = 10_000, path.counters("ingestor")
+        start_s = time.monotonic()
         while path.counters("ingestor").get("live.lagging") == before.get("live.lagging"):
             trade(rate)
             rate = min(2 * rate, 160_000)
-        # While it is behind, what it processes is its capacity.
-        for _ in range(seconds):
-            rate = max(1_000, round(3 * trade(rate)))
+        # While it is behind, what it processes is its capacity. On a busy machine that comes in spurts, and a rate
+        # taken from one of them would stall the exchange.
+        end_s = time.monotonic() + seconds
+        while time.monotonic() < end_s:
+            processed = path.counters("ingestor")["live.ticks"] - before["live.ticks"]
+            trade(max(1_000, round(3 * processed / (time.monotonic() - start_s))))
         drive(path, 0)
         wanted = sent(path, watcher)
 
