@@ -14,13 +14,15 @@ from relay.errors import RelayError
 from relay.protocol.v1 import market_pb2
 from relay.supervisor.status_page import describe_part, tickers_table
 from relay_client import CaughtUp, Gap, Lagging, StateChanged
-from tests.integration.live.test_kill_while_ticks_flow import TICKERS, drive, received, sent
+from tests.integration.live.test_kill_while_ticks_flow import SYMBOLS, TICKERS, drive, newest_id, received, sent
 from tests.integration.live.world import LivePath, Watcher, control, simulated_path, watching
 from tests.support.kafka import RunningKafka
 from tests.support.processes import wait_until
 
 pytestmark = [pytest.mark.kafka, pytest.mark.timeout(900)]
 LAGGING_MS = 300
+BACKLOG = 120_000
+"""Trades that wait during a burst: a third of the 64 MiB at which the exchange cuts a slow consumer off."""
 
 
 @pytest.fixture(scope="module")
@@ -79,6 +81,9 @@ def test_a_burst_is_reported_keeps_the_leases_and_loses_nothing(path: LivePath, 
         last = {e.ticker: e for e in list(watcher.events) if isinstance(e, Lagging | CaughtUp)}
         return {ticker for ticker, event in last.items() if isinstance(event, Lagging)}
 
+    def unprocessed() -> int:
+        return sum(newest_id(path, symbol) for symbol in SYMBOLS) - path.counters("ingestor")["live.ticks"]
+
     def trade(per_second: int) -> None:
         drive(path, per_second)
         began = time.monotonic()
@@ -89,16 +94,14 @@ def test_a_burst_is_reported_keeps_the_leases_and_loses_nothing(path: LivePath, 
         wait_until(lambda: all(watcher.of(ticker) for ticker in TICKERS), what="ticks")
         # The rate doubles until the ingestor falls behind, whatever the machine.
         rate, before = 10_000, path.counters("ingestor")
-        start_s = time.monotonic()
+        unprocessed_before = unprocessed()
         while path.counters("ingestor").get("live.lagging") == before.get("live.lagging"):
             trade(rate)
             rate = min(2 * rate, 160_000)
-        # While it is behind, what it processes is its capacity. On a busy machine that comes in spurts, and a rate
-        # taken from one of them would stall the exchange.
         end_s = time.monotonic() + seconds
         while time.monotonic() < end_s:
-            processed = path.counters("ingestor")["live.ticks"] - before["live.ticks"]
-            trade(max(1_000, round(3 * processed / (time.monotonic() - start_s))))
+            waiting = unprocessed() - unprocessed_before
+            trade(max(100, (BACKLOG - waiting) // 2))
         drive(path, 0)
         wanted = sent(path, watcher)
 
