@@ -23,6 +23,8 @@ from tests.runner.tiers import TIERS, USUAL, is_under, may_hold
 
 COSTS = Path("build/test-costs.tsv")
 _LANES_AT_ONCE = 4
+_RELEASE_LANES_AT_ONCE = 3
+"""Most of these tests run a platform, which uses CPU for as long as it is up. More at once would only add work."""
 _PROGRESS_EVERY_S = 30
 _COSTLIEST_SHOWN = 25
 _FEED_MARGIN_S = 300
@@ -97,8 +99,9 @@ def selections(table: Mapping[str, str]) -> dict[str, list[str]]:
 class Run:
     """Starts the lanes in their order, a few at a time, and reports on them."""
 
-    def __init__(self, folder: Path, arguments: Sequence[str]) -> None:
+    def __init__(self, folder: Path, arguments: Sequence[str], lanes_at_once: int = _LANES_AT_ONCE) -> None:
         self._folder = folder
+        self._lanes_at_once = lanes_at_once
         self._arguments = arguments
         self._lanes: list[Lane] = []
         self._shown: set[str] = set()
@@ -158,7 +161,7 @@ class Run:
         for lane in self._lanes:
             if self._is_stopping:
                 lane.interrupt()
-            elif lane.process is None and len(running) < _LANES_AT_ONCE:
+            elif lane.process is None and len(running) < self._lanes_at_once:
                 lane.start()
                 running.append(lane)
             if lane.process and lane not in running and lane.name not in self._shown:
@@ -202,8 +205,9 @@ def main() -> int:
     folder = Path(tempfile.mkdtemp(prefix="market-relay-lanes-"))
     try:
         if options.minutes is None:
-            run = Run(folder, [f"--tiers={tiers}", *arguments])
             wanted = TIERS if tiers == "all" else tiers.split(",")
+            lanes_at_once = _RELEASE_LANES_AT_ONCE if "release" in wanted else _LANES_AT_ONCE
+            run = Run(folder, [f"--tiers={tiers}", *arguments], lanes_at_once)
             for name, selection in selections(LANES).items():
                 if any(may_hold(prefix, wanted) for prefix, lane in LANES.items() if lane == name):
                     run.add(name, selection)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-# Some first compile a Rust program with link-time optimization.
+# Some first compile a Rust program.
 pytestmark = [pytest.mark.release, pytest.mark.timeout(3600)]
 
 ROOT = Path(__file__).resolve().parents[3]
