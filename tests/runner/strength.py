@@ -38,6 +38,9 @@ class Mutation:
     operator: str
     occurrence: int
 
+    def applied(self, source: str) -> str:
+        return mutate_code(source, plugins.get_operator(self.operator)(), self.occurrence)
+
 
 class Checkout:
     """A clone of one commit, with its own environment."""
@@ -127,7 +130,7 @@ def _mutated(path: Path, mutation: Mutation) -> Iterator[None]:
             cached.unlink()
 
     original = path.read_text()
-    write(mutate_code(original, plugins.get_operator(mutation.operator)(), mutation.occurrence))
+    write(mutation.applied(original))
     try:
         yield
     finally:
@@ -148,6 +151,15 @@ def mutations_of(root: Path, path: str) -> list[Mutation]:
     return found
 
 
+def _compiles(source: str) -> bool:
+    """The `*` of a signature is mutated as if it multiplied. Any import would notice that."""
+    try:
+        compile(source, "mutated", "exec")
+    except SyntaxError:
+        return False
+    return True
+
+
 def choose_mutations(before: Path, after: Path, *, count: int, seed: int) -> list[Mutation]:
     """Choose one mutation in each of some files that are equal in both commits."""
     listed = subprocess.check_output(["git", "ls-files", *SOURCES], cwd=after, text=True).splitlines()
@@ -160,7 +172,9 @@ def choose_mutations(before: Path, after: Path, *, count: int, seed: int) -> lis
         if len(chosen) < count and (candidates := mutations_of(after, path)):
             # By line first: one arithmetic operator has eleven mutations.
             line = chance.choice(sorted({one.line for one in candidates}))
-            chosen.append(chance.choice([one for one in candidates if one.line == line]))
+            mutation = chance.choice([one for one in candidates if one.line == line])
+            if _compiles(mutation.applied((after / path).read_text())):
+                chosen.append(mutation)
     return chosen
 
 
