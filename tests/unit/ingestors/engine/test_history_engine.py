@@ -157,6 +157,15 @@ def test_a_market_that_is_always_answered_emptily_in_part_is_never_believed_to_b
     assert [row.timestamp for row in rows(found)] == [T0 + i * MINUTE_NS for i in range(1_200)]
 
 
+def test_unproven_gaps_of_one_page_stay_missing_and_are_reported_once() -> None:
+    pages = iter([BarsPage(tuple(minute(i) for i in range(10) if i not in (3, 6)))])
+    engine = history(minutes(0, 10))
+    found, end = Script(lambda _: next(pages, BarsPage(()))).play(engine)
+    assert covered(found) == [minutes(0, 3), minutes(4, 6), minutes(7, 10)]
+    assert "the answers do not prove that there is none" in end.message
+    assert engine.counts.unproven == 1
+
+
 def test_a_quiet_market_ends_covered_without_a_flood_of_requests() -> None:
     """A week with trades at its ends only, where minutes without trades have no row."""
     week = 7 * 1_440
@@ -264,7 +273,7 @@ def test_off_grid_rows_take_their_bucket_by_floor_case_16() -> None:
     found, _ = Script(lambda c: BarsPage(tuple(bars))).play(engine)
     assert [row.timestamp for row in rows(found)] == [T0 + i * MINUTE_NS for i in range(5)]
     assert [row.incomplete for row in rows(found)] == [False, True, True, False, True]
-    assert (engine.counts.off_grid, engine.counts.doubled) == (4, 1)
+    assert (engine.counts.off_grid, engine.counts.doubled, engine.counts.outside) == (4, 1, 0)
 
 
 def test_bars_are_rolled_up_by_time_not_by_count_case_7() -> None:

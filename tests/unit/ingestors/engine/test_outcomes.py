@@ -112,3 +112,10 @@ def test_passing_trouble_is_tried_again_with_growing_waits_and_then_given_up() -
     assert waits == sorted(waits)
     assert decisions[-1] == GiveUp("EXCHANGE_ERROR", "x")
     assert policy.judge(CallOutcome(OutcomeKind.BAD_SYMBOL, "y")) == GiveUp("UNKNOWN_SYMBOL", "y")
+
+
+@pytest.mark.parametrize(("kind", "retries"), [(OutcomeKind.UNKNOWN, 1), (OutcomeKind.MAINTENANCE, 9)])
+def test_an_unknown_error_is_retried_once_and_maintenance_for_longer(kind, retries):
+    policy = RetryPolicy(jitter=no_jitter)
+    decisions = [type(policy.judge(CallOutcome(kind, "x"))) for _ in range(retries + 1)]
+    assert decisions == [TryAgain] * retries + [GiveUp]

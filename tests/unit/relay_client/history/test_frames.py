@@ -115,6 +115,10 @@ def test_the_notebook_view_escapes_text_and_the_chart_shows_what_is_missing(monk
     axes = bars.plot()
     assert (len(axes.containers[0]), axes.get_legend_handles_labels()[1]) == (12, ["missing"])
     assert all(float(label.get_text()) > 64_000 for label in axes.get_yticklabels())
+    [volumes] = axes.figure.axes[1].containers
+    for candle, volume, bar in zip(axes.containers[0], volumes, bars, strict=True):
+        assert (volume.get_x(), volume.get_width()) == (candle.get_x(), candle.get_width())
+        assert volume.get_height() == pytest.approx(float(bar.volume))
 
 
 @pytest.mark.parametrize("form", ["csv", "parquet", "arrow", "json"])
