@@ -6,6 +6,7 @@ import hashlib
 import os
 import shutil
 import subprocess
+import tempfile
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -64,8 +65,12 @@ class JavaArtifact:
     def _fetch(self, folder: Path) -> None:
         artifact = f"-Dartifact={self.group}:{self.name}:{self.version}"
         folder.mkdir(parents=True, exist_ok=True)
-        copy = ["mvn", "-q", "-B", "dependency:copy", artifact, f"-DoutputDirectory={folder}"]
-        subprocess.run(copy, check=True, timeout=280)
+        # Renamed when it is whole, because another process may be looking for it.
+        with tempfile.TemporaryDirectory(dir=folder) as partial:
+            copy = ["mvn", "-q", "-B", "dependency:copy", artifact, f"-DoutputDirectory={partial}"]
+            subprocess.run(copy, check=True, timeout=280)
+            for jar in Path(partial).iterdir():
+                jar.replace(folder / jar.name)
 
 
 SBE_TOOL = JavaArtifact(

@@ -13,7 +13,6 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from tests.runner.tiers import may_download
 from tests.support.accelerator import accelerator
 from tests.support.aeron_reference import AeronReference
 
@@ -39,10 +38,8 @@ SETUPS = st.tuples(I32, COUNT, st.integers(16, 30), st.integers(0, 2048), st.int
 
 
 @pytest.fixture(scope="module")
-def reference(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[AeronReference]:
-    # Only a long tier may take the time to fetch it.
-    fetch = may_download(request)
-    with AeronReference(tmp_path_factory.mktemp("aeron"), fetch=fetch) as started:
+def reference(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AeronReference]:
+    with AeronReference(tmp_path_factory.mktemp("aeron")) as started:
         yield started
 
 

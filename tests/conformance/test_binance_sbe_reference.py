@@ -9,7 +9,6 @@ import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 
 from ingestors.engine.connections.commands import LiveProtocol
-from tests.runner.tiers import may_download
 from tests.support.accelerator import accelerator
 from tests.support.binance_sbe import SentMessage, binary_values, drawn_messages, json_texts, trades_of
 from tests.support.live import listing
@@ -30,12 +29,9 @@ def schema(recorded_data: Path) -> Path:
 
 
 @pytest.fixture(scope="module")
-def reference(
-    schema: Path, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[SbeReference]:
-    fetch = may_download(request)
+def reference(schema: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[SbeReference]:
     folder = tmp_path_factory.mktemp("sbe")
-    with SbeReference(folder, fetch=fetch) as started:
+    with SbeReference(folder) as started:
         assert started.ask("generate", schema, folder) == ["generated"]
         yield started
 

@@ -13,7 +13,6 @@ import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
-from tests.runner.tiers import may_download
 from tests.support.accelerator import accelerator
 
 accelerator()
@@ -27,10 +26,8 @@ ORDERS = {"little": "<", "big": ">"}
 
 
 @pytest.fixture(scope="module")
-def reference(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[SbeReference]:
-    # Only a long tier may take the time to fetch the tool.
-    fetch = may_download(request)
-    with SbeReference(tmp_path_factory.mktemp("sbe"), fetch=fetch) as started:
+def reference(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SbeReference]:
+    with SbeReference(tmp_path_factory.mktemp("sbe")) as started:
         yield started
 
 

@@ -19,7 +19,7 @@ from tests.support.disks import image_disk
 from tests.support.platform import Platform
 from tests.support.processes import is_alive, wait_until
 
-pytestmark = [pytest.mark.e2e, pytest.mark.soak, pytest.mark.timeout(1_500)]
+pytestmark = [pytest.mark.e2e, pytest.mark.release, pytest.mark.timeout(1_500)]
 TICKER = "BTC/USDT.BINANCE"
 OTHER = "ETH/USDT.BINANCE"
 DISK_MEBIBYTES = 1_024

@@ -14,6 +14,7 @@ import tempfile
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 
 from tests.runner import report
@@ -28,9 +29,11 @@ _RELEASE_LANES_AT_ONCE = 3
 _PROGRESS_EVERY_S = 30
 _COSTLIEST_SHOWN = 25
 _FEED_MARGIN_S = 300
-"""For the long feed's platform to start, and for its checks at the end."""
+"""For the checks at the end of the long feed."""
 _INTERRUPT_AGAIN_S = 90
 """Python ignores a Ctrl-C that meets a finalizer. This is longer than a platform takes to stop."""
+_OPTIONS_WITH_PATHS = ("--ignore", "--ignore-glob", "--deselect")
+_EXIT_ERROR = 1
 _EXIT_NO_TESTS = 5
 _EXITS_OK = (0, _EXIT_NO_TESTS)
 
@@ -65,13 +68,19 @@ class Lane:
         return self.process is not None and self.process.poll() is None
 
     def is_broken(self) -> bool:
-        """A lane that crashes or times out leaves no failed entry, and one that was stopped may have some."""
-        if any(entry.outcome == "failed" for entry in self.entries()):
+        """Whether a lane that has ended fails the run. Only an interrupted one may leave tests unfinished."""
+        entries = self.entries()
+        if self.process is None:
+            return False
+        if any(entry.outcome == "failed" for entry in entries):
             return True
-        return self.process is not None and self.interrupted_s is None and self.process.returncode not in _EXITS_OK
+        if self.interrupted_s is not None:
+            # Python also exits with 1 if it is interrupted while it starts.
+            return bool(entries) and self.process.returncode == _EXIT_ERROR
+        return self.process.returncode not in _EXITS_OK or bool(report.unfinished(entries))
 
     def entries(self) -> list[Entry]:
-        return read_journal(self._journal)
+        return read_journal(self._journal, has_ended=not self.is_running())
 
     def output(self) -> str:
         return self._log.read_text(errors="replace")
@@ -109,7 +118,7 @@ class Run:
         self._progress_due_s = _PROGRESS_EVERY_S
         self._is_stopping = False
         self._is_cancelled = False
-        for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
+        for number in (signal.SIGHUP, signal.SIGINT, signal.SIGPIPE, signal.SIGTERM):
             signal.signal(number, self._cancel)
 
     def add(self, name: str, arguments: Sequence[str]) -> Lane:
@@ -146,13 +155,15 @@ class Run:
         COSTS.parent.mkdir(exist_ok=True)
         COSTS.write_text("\n".join(rows) + "\n")
         say(f"The costliest files, of those in {COSTS}:", *rows[: _COSTLIEST_SHOWN + 1])
-        if self._is_cancelled:
-            return 130
         broken = [lane.name for lane in self._lanes if lane.is_broken()]
-        if not any(entry.outcome for entry in entries):
-            broken.append("the selection, which holds no test")
+        if not any(entry.outcome in ("passed", "failed") for entry in entries):
+            broken.append("the selection, which holds no test that ran to its end")
         say(*(f"FAILED {entry.test}" for entry in entries if entry.outcome == "failed"), report.counts(entries))
-        say(report.totals(entries, self._elapsed_s(), broken))
+        if self._is_cancelled:
+            say(report.totals(entries, self._elapsed_s(), "CANCELLED"))
+            return 130
+        verdict = f"FAILED in {', '.join(broken)}" if broken else "OK"
+        say(report.totals(entries, self._elapsed_s(), verdict))
         return int(bool(broken))
 
     def _step(self) -> bool:
@@ -188,8 +199,16 @@ class Run:
 
 
 def say(*lines: str) -> None:
-    sys.stdout.write("".join(f"{line}\n" for line in lines))
-    sys.stdout.flush()
+    # SIGPIPE cancels the run, which must still end its lanes.
+    with contextlib.suppress(BrokenPipeError):
+        sys.stdout.write("".join(f"{line}\n" for line in lines))
+        sys.stdout.flush()
+
+
+def names_tests(arguments: Sequence[str]) -> bool:
+    """Whether pytest's arguments select tests by their path."""
+    given = [word for before, word in pairwise(["", *arguments]) if before not in _OPTIONS_WITH_PATHS]
+    return any(Path(os.path.realpath(word)).is_relative_to(Path("tests").resolve()) for word in given)
 
 
 def main() -> int:
@@ -198,10 +217,10 @@ def main() -> int:
     parser.add_argument("--minutes", type=float, help="search for so long")
     options, arguments = parser.parse_known_args()
     tiers = options.tiers
-    has_paths = any(argument.startswith("tests/") for argument in arguments)
+    has_paths = names_tests(arguments)
     if has_paths and options.minutes is None:
         tiers = ",".join(USUAL) if set(tiers.split(",")) <= set(USUAL) else tiers
-        os.execv(sys.executable, [sys.executable, "-m", "pytest", f"--tiers={tiers}", *arguments])
+        os.execv(sys.executable, [sys.executable, "-m", "pytest", "-rfEs", f"--tiers={tiers}", *arguments])
     folder = Path(tempfile.mkdtemp(prefix="market-relay-lanes-"))
     try:
         if options.minutes is None:

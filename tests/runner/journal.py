@@ -1,4 +1,4 @@
-"""A pytest plugin: ``--journal FILE`` appends a line of JSON for each test, with its outcome and what it cost."""
+"""A pytest plugin: ``--journal FILE`` appends lines of JSON: the start of each test, then its outcome and cost."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from tests.runner.lane import ROOT_VARIABLE
 
 COLLECTION = "(collection)"
 """Stands for a test in the entry that says how many tests follow, and what it cost to find them."""
+_BEGUN = "begun"
 _MEASURED_FROM_S = 0.2
 """Listing the processes takes milliseconds, so the CPU time of quick tests is booked on a later one of their file."""
 
@@ -37,12 +38,15 @@ class Entry:
         return self.test.partition("::")[0]
 
 
-def read_journal(path: Path) -> list[Entry]:
-    """Return the entries that are written whole."""
+def read_journal(path: Path, *, has_ended: bool) -> list[Entry]:
+    """Return the entries that are written whole. A test during which its pytest has ended counts as failed."""
     if not path.exists():
         return []
     *lines, _ = path.read_text().split("\n")
-    return [Entry(**json.loads(line)) for line in lines]
+    entries = [Entry(**json.loads(line)) for line in lines]
+    if has_ended and entries and entries[-1].outcome == _BEGUN:
+        entries[-1].outcome = "failed"
+    return [entry for entry in entries if entry.outcome != _BEGUN]
 
 
 def tree_cpu_s(root: psutil.Process) -> float:
@@ -87,6 +91,7 @@ class Journal:
         self._entry = Entry(item.nodeid)
         started_s = time.perf_counter()
         try:
+            self._write(Entry(item.nodeid, _BEGUN))
             return (yield)
         except BaseException:
             if self._entry.outcome != "failed":

@@ -1,17 +1,31 @@
-"""Runs one pytest and adopts its orphans, so that their CPU time is counted.
+"""Runs one pytest and adopts its orphans, so that their CPU time is counted and none outlives it.
 
 A job does not wait for its JVM, and a killed process waits for nobody. That time would otherwise go to init.
 """
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import os
 import signal
 import sys
 
+import psutil
+
 ROOT_VARIABLE = "MARKET_RELAY_LANE_PID"
 _PR_SET_CHILD_SUBREAPER = 36
+_STOP_S = 60
+
+
+def _end_descendants() -> None:
+    """After a timeout or a crash no fixture has ended its servers."""
+    for number in (signal.SIGTERM, signal.SIGKILL):
+        left = psutil.Process().children(recursive=True)
+        for process in left:
+            with contextlib.suppress(psutil.Error):
+                process.send_signal(number)
+        psutil.wait_procs(left, _STOP_S)
 
 
 def main(arguments: list[str]) -> int:
@@ -29,6 +43,8 @@ def main(arguments: list[str]) -> int:
     while True:
         pid, status = os.wait()
         if pid == pytest:
+            signal.signal(signal.SIGINT, signal.SIG_IGN)
+            _end_descendants()
             return os.waitstatus_to_exitcode(status)
 
 

@@ -1,11 +1,13 @@
 """Which tier and which lane the tests are in. A key is a folder, a file, a function or a case; the longest counts."""
 
 _TOO_SLOW_FOR_QUICK = (
+    "tests/tidy/test_cases.py",
     "tests/tidy/test_exchange_names.py",
     "tests/tidy/test_generated_docs.py",
     "tests/unit/containers",
     "tests/unit/ingestors/engine/test_book_truth.py",
     "tests/unit/ingestors/engine/test_books.py",
+    "tests/unit/ingestors/engine/test_history_engine.py",
     "tests/unit/ingestors/exchanges/test_protocol_fuzz.py",
     "tests/unit/ingestors/live/test_declared_limits.py",
     "tests/unit/ingestors/live/test_request_limits.py",
@@ -17,6 +19,7 @@ _TOO_SLOW_FOR_QUICK = (
     "tests/unit/relay/test_access.py",
     "tests/unit/relay_accel",
     "tests/unit/relay_client/common/test_arguments.py",
+    "tests/unit/relay_client/engine/test_recorded_feed.py",
     "tests/unit/relay_client/test_typed_subscriptions.py",
     "tests/unit/spark_jobs/bars/test_bars_properties.py",
     "tests/unit/spark_jobs/test_decode.py",
@@ -38,12 +41,6 @@ DEFAULTS = {
     "tests/e2e/embedded/test_books.py": "test",
 }
 """The tier of tests that have no marker."""
-
-PLACED = {
-    "tests/e2e/test_hard_disks.py": "release",
-    "tests/simulation/test_collector.py::test_seeds_that_have_found_a_fault": "release",
-}
-"""Tiers that override a marker."""
 
 LANES = {
     "tests/e2e/test_restart.py": "operations",

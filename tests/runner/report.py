@@ -51,14 +51,21 @@ def covered(entries: Sequence[Entry]) -> list[str]:
     ]
 
 
+def unfinished(entries: Sequence[Entry]) -> dict[str, int]:
+    """Return how many of the selected tests were stopped, and how many never began. Zeros are left out."""
+    stopped = sum(entry.outcome == "stopped" for entry in entries)
+    not_run = sum(entry.selected for entry in entries) - sum("::" in entry.test for entry in entries)
+    return {name: count for name, count in (("stopped", stopped), ("not run", not_run)) if count > 0}
+
+
 def counts(entries: Sequence[Entry]) -> str:
     outcomes = Counter(entry.outcome for entry in entries)
-    return f"{outcomes['passed']} passed, {outcomes['failed']} failed, {outcomes['skipped']} skipped"
+    shown = unfinished(entries) | {name: outcomes[name] for name in ("passed", "failed", "skipped")}
+    return ", ".join(f"{count} {name}" for name, count in shown.items())
 
 
-def totals(entries: Sequence[Entry], elapsed_s: float, broken_lanes: Sequence[str]) -> str:
+def totals(entries: Sequence[Entry], elapsed_s: float, verdict: str) -> str:
     """Return the last line of a run."""
-    verdict = f"FAILED in {', '.join(broken_lanes)}" if broken_lanes else "OK"
     cpu_s = sum(entry.cpu_s for entry in entries)
     line = f"{verdict} after {clock(elapsed_s)}, with {clock(cpu_s)} of CPU: {counts(entries)}"
     reasons = Counter(" ".join(entry.reason.split()) for entry in entries if entry.outcome == "skipped")

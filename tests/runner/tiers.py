@@ -1,6 +1,6 @@
 """A pytest plugin: every test is in one tier, and ``--tiers`` selects them. CONTRIBUTING.md says what each is for.
 
-A test's tier is named by ``PLACED``, or else by its closest marker, or else by ``DEFAULTS``.
+A test's tier is named by its closest marker, or else by ``DEFAULTS``.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.runner.placement import DEFAULTS, PLACED
+from tests.runner.placement import DEFAULTS
 
 TIERS = ("quick", "test", "ci", "release", "soak")
 """``quick`` is the part of ``make test`` that ``make quick`` runs too."""
@@ -33,8 +33,6 @@ def look_up(table: Mapping[str, str], test: str) -> str | None:
 
 def tier_of(item: pytest.Item) -> str:
     """Return a test's tier."""
-    if placed := look_up(PLACED, item.nodeid):
-        return placed
     for node in reversed(item.listchain()):
         marked = {marker.name for marker in node.own_markers if marker.name in MARKED}
         if len(marked) > 1:
@@ -48,13 +46,8 @@ def may_hold(prefix: str, tiers: Collection[str]) -> bool:
     """Whether a path can hold a test of some tiers. Any file can have a marker."""
     if not set(tiers).isdisjoint(MARKED):
         return True
-    inner = [tier for key, tier in (*DEFAULTS.items(), *PLACED.items()) if is_under(key, prefix)]
+    inner = [tier for key, tier in DEFAULTS.items() if is_under(key, prefix)]
     return any(tier in tiers for tier in (look_up(DEFAULTS, prefix), *inner))
-
-
-def may_download(request: pytest.FixtureRequest) -> bool:
-    """Whether the run holds a long tier, and so may take the time to fetch other people's programs."""
-    return any(tier_of(item) not in USUAL for item in request.session.items)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -20,12 +20,11 @@ class JavaReference:
         artifact: on its class path.
         source: of the class Reference, which is compiled here.
         folder: for classes and what it says on standard error.
-        fetch: whether the jar may be fetched.
     """
 
-    def __init__(self, artifact: JavaArtifact, source: Path, folder: Path, *, fetch: bool) -> None:
+    def __init__(self, artifact: JavaArtifact, source: Path, folder: Path) -> None:
         try:
-            class_path = compile_java([source], artifact.jar(fetch=fetch), folder / "reference")
+            class_path = compile_java([source], artifact.jar(fetch=True), folder / "reference")
         except MissingPeerError as missing:
             pytest.skip(str(missing))
         self._log = (folder / "reference.log").open("w")

@@ -7,8 +7,10 @@ import subprocess
 import sys
 from pathlib import Path
 
+import psutil
 import pytest
 
+from tests.runner.__main__ import names_tests
 from tests.support.processes import wait_until
 
 ROOT = Path(__file__).parents[2]
@@ -92,7 +94,7 @@ def test_is_for_later(): assert False
     "text",
     [
         "def test_fails(): assert False",
-        "def test_crashes(): os._exit(1)",
+        "def test_gives_up(): pytest.exit('enough', 0)",
         "import nothing_of_that_name",
         "@pytest.mark.ci\n@pytest.mark.soak\ndef test_has_two_tiers(): pass",
     ],
@@ -101,6 +103,37 @@ def test_a_lane_that_fails_in_any_way_fails_the_run(start, text):
     runner = start("ci", a=text, b="def test_passes(): pass")
     assert runner.communicate()[0].splitlines()[-1].startswith("FAILED in a after")
     assert runner.returncode == 1
+
+
+def test_a_test_that_ends_its_pytest_is_named_and_leaves_no_process(start, tmp_path):
+    crashing = """
+def test_crashes():
+    server = subprocess.Popen([sys.executable, "-c", "import signal; signal.pause()"], start_new_session=True)
+    Path("pid").write_text(str(server.pid))
+    os._exit(0)
+def test_follows(): pass
+"""
+    runner = start("ci", a=crashing)
+    *_, named, counts, _ = runner.communicate()[0].splitlines()
+    assert (named, counts) == ("FAILED suite/test_a.py::test_crashes", "1 not run, 0 passed, 1 failed, 0 skipped")
+    assert runner.returncode == 1
+    assert not psutil.pid_exists(int((tmp_path / "pid").read_text()))
+
+
+def test_a_closed_output_ends_the_lanes(start, tmp_path):
+    runner = start("ci", a=WAITING, b="def test_ends():\n  while not Path('closed').exists(): os.sched_yield()")
+    wait_until((tmp_path / "test_a.begun").exists, what="the waiting test")
+    runner.stdout.close()
+    (tmp_path / "closed").touch()
+    assert runner.wait() != 0
+    assert (tmp_path / "test_a.ended").exists()
+
+
+def test_a_path_selects_tests_however_it_is_written_unless_an_option_excludes_it(monkeypatch):
+    monkeypatch.chdir(ROOT)
+    for path in ("tests", "./tests/tidy", f"{__file__}::test_one"):
+        assert names_tests(["-x", path])
+        assert not names_tests(["--ignore", path, f"--deselect={path}", "-k", "lease"])
 
 
 def test_a_run_without_a_test_fails(start):
@@ -113,15 +146,15 @@ def test_each_lane_ends_its_fixtures_when_the_terminal_says_ctrl_c(start, tmp_pa
     runner = start("ci", a=WAITING, b=WAITING)
     wait_until(lambda: len(list(tmp_path.glob("*.begun"))) == 2, what="both lanes")
     os.killpg(runner.pid, signal.SIGINT)
-    runner.communicate()
+    assert runner.communicate()[0].endswith("2 stopped, 0 passed, 0 failed, 0 skipped\n")
     assert runner.returncode == 130
     assert len(list(tmp_path.glob("*.ended"))) == 2
 
 
-def test_a_search_that_never_ends_is_stopped_without_a_failure(start):
+def test_a_search_that_never_ends_is_stopped_and_does_not_pass(start):
     runner = start("ci", "--minutes=0.03", a=WAITING, b=WAITING)
     said = runner.communicate()[0]
     assert "--shuffle=" in said
     # On a busy machine the time may be up before a test has begun.
     assert "0 passed, 0 failed" in said
-    assert "FAILED in a" not in said
+    assert "FAILED in the selection" in said

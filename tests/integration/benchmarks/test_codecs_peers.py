@@ -16,7 +16,7 @@ CASES = [f"{message} {way}" for message in ("car", "refresh") for way in ("decod
 @pytest.fixture
 def needs_java() -> None:
     try:
-        SBE_TOOL.jar()
+        SBE_TOOL.jar(fetch=True)
         codecs_java.require_jdk()
     except MissingPeerError as missing:
         pytest.skip(str(missing))

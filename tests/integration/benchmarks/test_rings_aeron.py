@@ -45,6 +45,7 @@ def shared(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 def made(folder: Path) -> rings_aeron.AeronPair:
     try:
+        AERON.jar(fetch=True)
         return rings_aeron.AeronPair(folder)
     except MissingPeerError as missing:
         pytest.skip(str(missing))

@@ -15,8 +15,8 @@ SOURCE = Path(__file__).with_name("Reference.java")
 class AeronReference(JavaReference):
     """The process; one for a test run."""
 
-    def __init__(self, folder: Path, *, fetch: bool) -> None:
-        super().__init__(AERON, SOURCE, folder, fetch=fetch)
+    def __init__(self, folder: Path) -> None:
+        super().__init__(AERON, SOURCE, folder)
 
     def written(self, flyweight: str, length: int, values: dict[str, object]) -> bytes:
         """The bytes that a flyweight's setters make of zeros."""

@@ -26,8 +26,8 @@ Row = dict[str, Any]
 class SbeReference(JavaReference):
     """The process; one for all schemas of a test run."""
 
-    def __init__(self, folder: Path, *, fetch: bool) -> None:
-        super().__init__(SBE_TOOL, SOURCE, folder, fetch=fetch)
+    def __init__(self, folder: Path) -> None:
+        super().__init__(SBE_TOOL, SOURCE, folder)
 
     def decoded(self, schema: Path, message: bytes) -> list[str]:
         """Every value of a message as ``name=value``, in its order."""
