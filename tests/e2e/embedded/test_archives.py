@@ -21,6 +21,11 @@ TICKER = "BTC/USDT:USDT.BYBIT"
 MIDNIGHT = (time.time_ns() // DAY_NS - 1) * DAY_NS
 
 
+def is_far_from_midnight():
+    """At midnight the archive publishes the day that holds the last few seconds."""
+    return 10 * SECOND_NS < time.time_ns() % DAY_NS < DAY_NS - 180 * SECOND_NS
+
+
 def market_of(ticker):
     return SimulatedExchange().markets("bybit")[ticker.rpartition(".")[0]]
 
@@ -41,6 +46,7 @@ def test_every_read_of_books_fetches_what_is_missing(platform, tmp_path):
         assert (samples.status, samples.warning, len(samples)) == ("OK", "", 50)
         assert client.fetch_records(TICKER, kind="book", **span).ranges == ()
         assert client.book_updates(TICKER, fetch=True, **span).status == "OK"
+        wait_until(is_far_from_midnight, what="the new day", deadline_s=300)
         with pytest.raises(BookUnavailableError, match="It could not be fetched: NO_DATA: BYBIT's archive should have"):
             client.book(TICKER, at=format_ns(time.time_ns() - SECOND_NS), fetch=True)
         earlier = {"start": format_ns(MIDNIGHT - 115 * SECOND_NS), "end": format_ns(MIDNIGHT - 110 * SECOND_NS)}

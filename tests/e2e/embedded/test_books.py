@@ -5,6 +5,7 @@ import csv
 import json
 import time
 import uuid
+from datetime import timedelta
 from functools import partial
 from itertools import islice
 
@@ -18,6 +19,7 @@ from relay.protocol.times import format_ns
 from relay.protocol.v1.book_pb2 import BookUpdate as Message
 from relay_client import (
     AsyncClient,
+    Bar,
     Book,
     BookUnavailable,
     BookUnavailableError,
@@ -337,6 +339,32 @@ def test_a_perpetual_is_live_stored_and_replayed_in_every_kind(platform):
                 assert value in list(replayed)
 
 
+def test_live_trades_make_a_live_bar_and_are_stored_and_replayed(platform):
+    market = {"exchange": "binance-usdm", "symbols": [PERPETUAL.rpartition(".")[0]]}
+    platform.simulation("/control/drive", market | {"per_second": 5})
+    with platform.client() as client, client.subscribe([PERPETUAL, f"{PERPETUAL}|ohlc:1"], timeout=180) as live:
+        ticks = []
+
+        def whole_bar():
+            one = live.next(timeout=1)
+            if isinstance(one, Tick) and not one.backfill:
+                ticks.append(one)
+            is_whole = isinstance(one, Bar) and one.is_final and not one.incomplete
+            return is_whole and ticks and ticks[0].time < one.start and one
+
+        bar = wait_until(whole_bar, what="a final bar", deadline_s=240, every_s=0)
+        end = bar.start + timedelta(seconds=1)
+        traded = [(one.price, one.amount) for one in ticks if bar.start <= one.time < end]
+        prices, amounts = zip(*traded, strict=True)
+        assert (bar.open, bar.high, bar.low, bar.close) == (prices[0], max(prices), min(prices), prices[-1])
+        assert bar.volume == sum(amounts)
+        span = {"start": bar.start, "end": end}
+        wait_until(lambda: not client.ticks(PERPETUAL, **span).missing, what="the stored trades", deadline_s=180)
+        assert [(one.price, one.amount) for one in client.ticks(PERPETUAL, **span)] == traded
+        with client.replay(PERPETUAL, **span) as replayed:
+            assert [(one.price, one.amount) for one in replayed] == traded
+
+
 def test_books_quotes_routes_and_exports_name_the_unit_and_the_known_range(platform, tmp_path):
     def get(route, **query):
         url = f"http://127.0.0.1:{platform.ports['web']}/api/{route}"
@@ -380,6 +408,8 @@ def test_each_settlement_is_stored_at_its_own_time_with_its_interval(platform):
         hours = client.mark_candles(PERPETUAL, period="1h", start="2025-01-01T00:00Z", end=span["end"], fetch=False)
         assert (len(minutes), minutes.status, len(hours), hours.status) == (60, "OK", 1, "PARTIAL")
         assert (hours[0].high, hours[0].close) == (max(one.high for one in minutes), minutes[-1].close)
+        index = client.index_candles(PERPETUAL, start="2025-01-01T00:00Z", end="2025-01-01T01:00Z", timeout=180)
+        assert ([one.time_ns for one in index], index.status) == ([one.time_ns for one in minutes], "OK")
         fetched = platform.command("data", "fetch", PERPETUAL, "--kind", "openinterest", "--last", "1h", "--json")
         assert json.loads(fetched.stdout)["warning"] == "", fetched.stderr
         assert len(client.open_interest(PERPETUAL, last="2h", fetch=False)) >= 11

@@ -140,3 +140,14 @@ def test_status_says_when_no_raw_messages_are_kept(folder, tables, holds_raw, is
 
 def test_a_small_budget_gets_small_segments(folder):
     assert (segment_bytes(folder, None), segment_bytes(folder, 5_120 * MB)) == (128 * 2**20, 10 * MB)
+
+
+def test_the_reserve_takes_nothing_from_the_budget(folder):
+    held = DataFolder(folder)
+    keeper = BudgetKeeper(folder, lambda: (UpSettings(), {}))
+    keeper.turn(0)
+    before = read_budget(folder).used_bytes
+    (folder / "reserve").write_bytes(bytes(MB))
+    keeper.turn(10)
+    assert read_budget(folder).used_bytes == before
+    held.release()
