@@ -36,7 +36,7 @@ quick: $(READY)  ## the fast unit tests: no Java
 release-check: $(READY) ## the tests that are too long for CI, before a release
 	@$(RUN) release $(ARGS)
 
-check: $(READY)  ## style, types, import layers; changes nothing
+check: $(READY)  ## style, types, import layers, Rust tests; changes nothing
 	@sh tests/check.sh $(BIN)
 
 accelerator: $(READY) ## build the accelerator, for example after installing Rust

@@ -62,9 +62,9 @@ LANES = {
     "tests/security": "libraries",
     "tests/simulation": "simulator",
     "tests": "unit",
-    "tests/unit/ingestors": "engines",
-    "tests/unit/relay_client": "engines",
-    "tests/unit/spark_jobs": "engines",
+    "tests/unit/ingestors": "unit-ingestors",
+    "tests/unit/relay_client": "unit-client",
+    "tests/unit/spark_jobs": "unit-jobs",
 }
 """Each lane is one pytest. They start in this order: first those that wait the most, last those that only compute."""
 

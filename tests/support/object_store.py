@@ -17,7 +17,7 @@ from tests.support.processes import Process, free_port, wait_until
 def running_object_store(folder: Path) -> Iterator[dict[str, str]]:
     """Yield the catalog properties of an account that may write the bucket ``lake``."""
     if shutil.which("versitygw") is None:
-        pytest.skip("versitygw is not installed; docker-compose.yml names its version")
+        pytest.skip("versitygw is not installed (docker-compose.yml names its version)")
     for name in ("objects/lake", "accounts"):
         (folder / name).mkdir(parents=True)
     port = free_port()

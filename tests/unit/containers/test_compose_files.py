@@ -319,7 +319,9 @@ def test_compose_takes_the_files(more, profile):
 
 def test_the_server_override_publishes_only_keyed_ports_and_gives_each_part_its_own_key():
     program = (
-        ["docker", "compose"] if compose_works() else [shutil.which("docker-compose") or pytest.skip("no Compose")]
+        ["docker", "compose"]
+        if compose_works()
+        else [shutil.which("docker-compose") or pytest.skip("no docker compose on this machine")]
     )
     arguments = "-f docker-compose.yml -f docker/compose.server.yml --profile * config --format json"
     merged = json.loads(
