@@ -61,8 +61,7 @@ class TradeMinutes:
             pairs = ((at, ours[at], theirs[at]) for at in starts if at in ours and at in theirs and at not in told)
             differences += (one for pair in pairs for one in _value_differences(*pair))
             differences.sort(key=lambda one: one.time_ns)
-        silence = "no whole minute has all its trades" if covered else NO_CANDLES
-        return Testimony("candles", tuple(whole), tuple(differences), "" if whole else silence)
+        return Testimony("candles", tuple(whole), tuple(differences), "" if whole else _silence(covered, proved))
 
     @cached_property
     def bars(self) -> dict[int, Bar]:
@@ -85,6 +84,15 @@ def whole_minutes(span: Range) -> Range:
     """Return the whole minutes of a range, which may be none."""
     start_ns = align_up_ns(span.start_ns, 60)
     return Range(start_ns, max(start_ns, span.end_ns // MINUTE_NS * MINUTE_NS))
+
+
+def _silence(covered: Sequence[Range], proved: Sequence[Range]) -> str:
+    """Say which side is lacking, when no minute could be compared."""
+    if not covered:
+        return NO_CANDLES
+    if any(map(whole_minutes, proved)):
+        return "the minutes that have all their trades have no settled candles; a new candle settles after some minutes"
+    return "no whole minute has all its trades"
 
 
 def _differences(start_ns: int, ours: Bar | None, theirs: Bar | None) -> Iterator[Difference]:

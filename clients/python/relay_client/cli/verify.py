@@ -96,7 +96,7 @@ def _lines(day: VerifiedDay) -> Iterator[str]:
         if said.difference_count:
             yield f"  {said.witness:<10}differences: {said.difference_count:,}"
         elif said.checked:
-            yield f"  {said.witness:<10}no difference, in {share_text(day, said)}"
+            yield f"  {said.witness:<10}no difference; {share_text(day, said)}"
         else:
             yield f"  {said.witness:<10}not checked: {said.silence}"
         yield from (f"    {one}" for one in said.differences[:_SHOWN_MAX])

@@ -46,7 +46,7 @@ def report_text(days: Sequence[VerifiedDay], *, is_simulated: bool) -> str:
 
 def share_text(day: VerifiedDay, said: Testimony) -> str:
     """Return a witness's share of the time, rounded down, so that 100 % means all."""
-    return f"{int(1_000 * day.share_of(said)) / 10} % of the time"
+    return f"checked {int(1_000 * day.share_of(said)) / 10} % of the time"
 
 
 def _by_exchange(days: Sequence[VerifiedDay]) -> dict[str, list[VerifiedDay]]:
@@ -67,7 +67,7 @@ def _day_lines(day: VerifiedDay) -> Iterator[str]:
             count = said.difference_count
             yield f"  {said.witness:<10}differences: {count:,}, from {minute}: {first.what}{_ratio(first)}"
         elif said.checked:
-            yield f"  {said.witness:<10}no difference, in {share_text(day, said)}"
+            yield f"  {said.witness:<10}no difference; {share_text(day, said)}"
 
 
 def _ratio(difference: Difference) -> str:

@@ -10,6 +10,7 @@ from relay.protocol.kinds.registry import BOOK, GAP, TICK
 from relay.protocol.ranges import Range
 from relay.tables.schema import OHLC_COLUMNS
 from relay.tables.verify import testimony
+from relay.tables.verify.candles import NO_CANDLES, TradeMinutes
 from relay.tables.verify.contracts import LiveValues
 from relay.tables.verify.counts import TradeNumbers
 from relay.tables.verify.testimony import DAY_NS, MINUTE_NS, Difference, Findings
@@ -30,6 +31,20 @@ def bar(volume, quote_volume):
 
 def candles(starts, volume, quote_volume):
     return pa.Table.from_pylist([bar(volume, quote_volume) | {"start": at // 1_000} for at in starts], OHLC_COLUMNS)
+
+
+@pytest.mark.parametrize(
+    ("covered", "proved", "reason"),
+    [
+        ([], [SPAN], NO_CANDLES),
+        ([SPAN], [Range(T0, T0 + 30 * S)], "no whole minute has all its trades"),
+        ([Range(T0 - DAY_NS, T0)], [SPAN], "have no settled candles"),
+    ],
+)
+def test_candles_that_check_nothing_say_which_side_is_lacking(covered, proved, reason):
+    said = TradeMinutes().against(OHLC_COLUMNS.empty_table(), covered=covered, proved=proved, has_exact_values=False)
+    assert not said.checked
+    assert reason in said.silence
 
 
 def test_a_factor_in_three_minutes_is_a_wrong_unit_and_a_candle_that_is_behind_is_not():
