@@ -280,6 +280,11 @@ class Supervisor:
         self._archiving = Child(part, self._folder / "logs" / f"{part.title}.log")
         self._archiving.start(time.monotonic())
 
+    def _reap_archiver(self) -> None:
+        if self._archiving is not None and self._archiving.exit_code() is not None:
+            self._archiving.signal(signal.SIGKILL, group=True)
+            self._archiving = None
+
     def stay(self) -> None:
         """Supervise the parts until :meth:`request_stop`."""
         warned_s = float("-inf")
@@ -287,6 +292,7 @@ class Supervisor:
             self._continue_restart()
             self.poll()
             self._watch_disk()
+            self._reap_archiver()
             for child in self._children:
                 child.rotate_log()
             if (warning := self._budget.warning) and time.monotonic() - warned_s >= _WARN_EVERY_S:

@@ -259,3 +259,15 @@ def test_settings_of_the_shell_that_the_service_will_lack_are_named(tmp_path):
     warning = CliRunner().invoke(service, ["--live", "--data", str(tmp_path)], env=variables).stderr
     assert "RELAY_UP_LIVE" in warning
     assert "RELAY_UP_WEB" not in warning
+
+
+def test_the_writer_of_the_class_archive_leaves_no_zombie(supervisor, tmp_path):
+    supervisor._archiving = Child(_part("archive", "pass"), tmp_path / "logs" / "archive.log")
+    supervisor._archiving.start(0)
+    pid = supervisor._archiving._process.pid
+    with ThreadPoolExecutor() as pool:
+        pool.submit(supervisor.stay)
+        try:
+            wait_until(lambda: not psutil.pid_exists(pid), what="the writer to be reaped")
+        finally:
+            supervisor.request_stop()
