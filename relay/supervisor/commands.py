@@ -382,6 +382,7 @@ def _print_next_steps(settings: UpSettings, console: Console) -> None:
         f"history {tickers[-1]} --last 1d --period 15m --output bars.parquet",
         f"watch {' '.join(tickers)}",
         f"symbols --exchange {settings.exchanges[-1]}",
+        f"record add {tickers[0]} --kind trades,quotes,books",
     ]
     if settings.replay_speed:
         commands = [shlex.join(["watch", settings.replay_ticker, f"{settings.replay_ticker}|depth:5:1000"])]

@@ -47,8 +47,8 @@ def source_options(
     if held == "live":
         return ("--live",)
     raise SettingsError(
-        f"expected --live or --simulated: this unit would record invented prices into {folder}, because a service gets "
-        "no variables of your shell. For real prices: relay service --live --data FOLDER"
+        f"expected --live or --simulated: this unit would record invented prices into {folder}. If you want that, add "
+        "--simulated. For real prices: relay service --live --data FOLDER (a service gets no variables of your shell)"
     )
 
 

@@ -20,5 +20,6 @@ def test_it_suggests_only_exchanges_that_are_served(tmp_path):
     with console.capture() as shown:
         _print_next_steps(UpSettings(data_folder=tmp_path, exchanges=("COINBASE", "OKX")), console)
     assert "watch BTC/USD.COINBASE BTC/USDT.OKX" in shown.get()
+    assert "record add BTC/USD.COINBASE" in shown.get()
     assert "BINANCE" not in shown.get()
     assert "KRAKEN" not in shown.get()
