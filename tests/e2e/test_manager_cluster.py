@@ -12,7 +12,7 @@ from tests.support.platform import Platform
 from tests.support.processes import wait_until
 
 accelerator()
-pytestmark = [pytest.mark.e2e, pytest.mark.release, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900)]
 
 
 def test_ingestor_jobs_and_client_follow_the_leader(tmp_path):
@@ -27,7 +27,8 @@ def test_ingestor_jobs_and_client_follow_the_leader(tmp_path):
             )
         )
 
-    with closing(Platform(tmp_path, "--managers", "3")) as platform, platform.client() as client:
+    arguments = ("--managers", "3", "--event-log", "embedded")
+    with closing(Platform(tmp_path, *arguments)) as platform, platform.client() as client:
         assert bars(1) == 60
         assert "lag (entries)" in platform.command("status", "--all").stdout
         with platform.stopped(wait_until(leaders, what="a leader")[0]):
