@@ -52,7 +52,7 @@ def test_the_platforms_events_are_sentences():
     assert notice_of(
         event(EventType.EVENT_ERROR, loss | {"feeds": 3, "seconds": 42.0, "total_seconds": 90.5})
     ) == Notice(
-        "Recording *.OKX has lost data",
+        "Recording *.OKX has missing data",
         "Between 12:00Z and 12:09Z, A/B.OKX book lacks 42.0 s that no source has. "
         "In all, 3 feeds lack 90.5 s. See `relay record list`.",
         True,

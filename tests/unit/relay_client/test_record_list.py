@@ -49,9 +49,9 @@ def test_json_has_no_completeness():
 
 def test_each_hole_has_its_state_and_a_waiting_one_its_time():
     shown = CliRunner().invoke(command, ["list"], env={"COLUMNS": "200"}).stdout
-    assert "1 waiting for a source, 30 lost unless a source is added" in shown
+    assert "1 waiting for a source, 30 missing unless a source is added" in shown
     assert "01:46:40 to 2001-09-09 01:47:40: waiting for a source until 2001-09-09 02:46 (no file  yet)" in shown
-    assert "and 29 lost unless a source is added" in shown
+    assert "and 29 missing unless a source is added" in shown
     [row] = json.loads(CliRunner().invoke(command, ["list", "--json"]).stdout)
     assert [(one["state"], one["expected"]) for one in row["holes"]] == [
         ("waiting", "2001-09-09T02:46:40Z"),

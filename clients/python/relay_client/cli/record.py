@@ -143,8 +143,8 @@ def remove(tickers: Sequence[str], timeout: int | None, **options: Any) -> None:
 def list_(timeout: int | None, *, as_json: bool, **options: Any) -> None:
     """Show each recording, how complete it is, what is missing, and which of its feeds are waiting.
 
-    Each missing range is being fetched, waiting for a source, or lost unless a source is added. Exit code 1 if a
-    recording has stalled, and 4 if the tables cannot be read just now.
+    Each missing range is being fetched, is waiting for a source, or stays missing unless a source is added. Exit
+    code 1 if a recording has stalled, and 4 if the tables cannot be read just now.
     """
     with open_client(**options) as client:
         entries = client.recordings.list(timeout=timeout)

@@ -114,7 +114,7 @@ def _of_recording(fields: Mapping[str, object]) -> Notice | None:
         body = f"Between {fields['start']} and {fields['end']}, {place} lacks {fields['seconds']} s that no source has."
         if fields["feeds"] != 1:
             body += f" In all, {fields['feeds']} feeds lack {fields['total_seconds']} s."
-        title = f"Recording {fields['incomplete_recording']} has lost data"
+        title = f"Recording {fields['incomplete_recording']} has missing data"
         return Notice.of_text(title, f"{body} See `relay record list`.", is_problem=True)
     if {"recording", "ticker", "reason", "trade_number"} <= fields.keys():
         title = f"Recording {fields['recording']} has a gap"

@@ -21,7 +21,7 @@ _STATES: dict[int, HoleState] = {
     recording_pb2.RecordingHole.WAITING: "waiting",
     recording_pb2.RecordingHole.LOST: "lost",
 }
-_WORDS = {"fetching": "being fetched", "waiting": "waiting for a source", "lost": "lost unless a source is added"}
+_WORDS = {"fetching": "being fetched", "waiting": "waiting for a source", "lost": "missing unless a source is added"}
 
 
 @dataclass(frozen=True, slots=True)
