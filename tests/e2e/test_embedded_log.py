@@ -7,7 +7,7 @@ import pytest
 from relay_client import Tick
 from tests.e2e import test_kill_matrix, test_triggers
 from tests.support.accelerator import accelerator
-from tests.support.kafka import flip_batches
+from tests.support.kafka import overwrite_batches
 from tests.support.platform import Platform
 from tests.support.processes import wait_until
 
@@ -15,8 +15,8 @@ accelerator()
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900)]
 
 
-def damage_a_batch(platform, log_folder):
-    """Flip a bit of trades that the jobs have not read: bars and archive get them all the same, and clients once."""
+def damage_a_batch(platform, log_folder, damage):
+    """Damage trades that the jobs have not read: bars and archive get them all the same, and clients once."""
     ticker, ticks, bars = "DOGE/USDT.BINANCE", [], {}
     with platform.client() as client, client.subscribe([ticker, f"{ticker}|ohlc:1"], timeout=180) as items:
 
@@ -44,7 +44,7 @@ def damage_a_batch(platform, log_folder):
             }
             await_ticks(40)
             for path, size in segments.items():
-                flip_batches(path, size)
+                damage(path, size)
             await_ticks(40)
         start, end = first.time.replace(microsecond=0), ticks[-1].time.replace(microsecond=0)
 
@@ -65,7 +65,7 @@ def test_trades_of_a_damaged_batch_are_fetched_again_on_kafka(tmp_path, monkeypa
     monkeypatch.setenv("RELAY_JOB_DRIVER_TICKS_MAX", "0")
     with closing(Platform(tmp_path / "data", "--event-log", "kafka")) as platform:
         platform.wait_ready()
-        damage_a_batch(platform, "kafka/data")
+        damage_a_batch(platform, "kafka/data", overwrite_batches)
         assert "damaged or lost" in platform.command("status").stdout
 
 
