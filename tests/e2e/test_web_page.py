@@ -10,7 +10,7 @@ from playwright.sync_api import expect
 
 from relay.protocol.times import format_ns
 from relay_client import ClientSettings, EventType, UserEvents, when
-from tests.e2e.conftest import BUSY_TICKERS
+from tests.e2e.conftest import BUSY_RATE, BUSY_TICKERS
 from tests.support.processes import wait_until
 from tests.support.web import candles, drawn, ladder, of_chart, shared_window, until, watched_page
 
@@ -147,6 +147,9 @@ def test_a_killed_gateway_and_web_server_are_shown_and_leave_no_gap(page, platfo
     page.tolerated = ("Failed to load resource", "WebSocket connection to")
     page.goto(f"/markets?ticker={LIVE}")
     expect(page.locator("#feed")).to_have_text("Live")
+    with platform.client() as client:
+        # A feed that dies before its first report leaves a gap without a start time, which the strip cannot place.
+        until(page, lambda: len(client.ticks(LIVE, last="1m")) > 10 * BUSY_RATE, "ten seconds of stored trades")
     with platform.unsupervised():
         platform.kill("gateway")
         platform.kill("ingestor")
