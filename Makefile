@@ -57,7 +57,7 @@ dist:            ## build all wheels into dist/ (the accelerator's where Rust is
 	@sh ./dist.sh "$(PYTHON)" "$(DIST)"
 
 install-test: $(READY) ## install from wheels and from git into empty environments, and start each
-	@$(BIN)/pytest --tiers=release tests/e2e/test_install.py $(ARGS)
+	@$(RUN) release tests/e2e/test_install.py $(ARGS)
 
 wheel: $(READY)  ## build portable wheels of the accelerator into accelerator/dist
 	@sh accelerator/wheel.sh $(BIN)

@@ -33,9 +33,9 @@ _FEED_MARGIN_S = 300
 _INTERRUPT_AGAIN_S = 90
 """Python ignores a Ctrl-C that meets a finalizer. This is longer than a platform takes to stop."""
 _OPTIONS_WITH_PATHS = ("--ignore", "--ignore-glob", "--deselect")
-_EXIT_ERROR = 1
 _EXIT_NO_TESTS = 5
 _EXITS_OK = (0, _EXIT_NO_TESTS)
+_EXITS_INTERRUPTED = (*_EXITS_OK, 2, 128 + signal.SIGINT)
 
 
 @dataclass
@@ -75,8 +75,8 @@ class Lane:
         if any(entry.outcome == "failed" for entry in entries):
             return True
         if self.interrupted_s is not None:
-            # Python also exits with 1 if it is interrupted while it starts.
-            return bool(entries) and self.process.returncode == _EXIT_ERROR
+            # Python ends in several ways if it is interrupted while it starts.
+            return bool(entries) and self.process.returncode not in _EXITS_INTERRUPTED
         return self.process.returncode not in _EXITS_OK or bool(report.unfinished(entries))
 
     def entries(self) -> list[Entry]:
@@ -119,7 +119,9 @@ class Run:
         self._is_stopping = False
         self._is_cancelled = False
         for number in (signal.SIGHUP, signal.SIGINT, signal.SIGPIPE, signal.SIGTERM):
-            signal.signal(number, self._cancel)
+            is_under_nohup = number == signal.SIGHUP and signal.getsignal(number) == signal.SIG_IGN
+            if not is_under_nohup:
+                signal.signal(number, self._cancel)
 
     def add(self, name: str, arguments: Sequence[str]) -> Lane:
         self._lanes.append(Lane(name, [*self._arguments, *arguments], self._folder))
@@ -220,7 +222,7 @@ def main() -> int:
     has_paths = names_tests(arguments)
     if has_paths and options.minutes is None:
         tiers = ",".join(USUAL) if set(tiers.split(",")) <= set(USUAL) else tiers
-        os.execv(sys.executable, [sys.executable, "-m", "pytest", "-rfEs", f"--tiers={tiers}", *arguments])
+        os.execv(sys.executable, [sys.executable, "-m", "tests.runner.lane", "-rfEs", f"--tiers={tiers}", *arguments])
     folder = Path(tempfile.mkdtemp(prefix="market-relay-lanes-"))
     try:
         if options.minutes is None:

@@ -5,7 +5,9 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import sys
 import time
+import traceback
 from collections.abc import Generator
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -93,8 +95,12 @@ class Journal:
         try:
             self._write(Entry(item.nodeid, _BEGUN))
             return (yield)
-        except BaseException:
-            if self._entry.outcome != "failed":
+        except BaseException as stop:
+            failure = _interrupted_failure(stop)
+            if failure is not None:
+                traceback.print_exception(failure, file=sys.__stdout__)
+                self._entry.outcome = "failed"
+            elif self._entry.outcome != "failed":
                 self._entry.outcome = "stopped"
             raise
         finally:
@@ -118,6 +124,14 @@ class Journal:
     def _write(self, entry: Entry) -> None:
         with self._path.open("a") as file:
             file.write(json.dumps(asdict(entry)) + "\n")
+
+
+def _interrupted_failure(stop: BaseException) -> BaseException | None:
+    """Return the failed assertion of a test that was stopped while it cleaned up."""
+    earlier = stop.__context__
+    while earlier is not None and not isinstance(earlier, AssertionError | pytest.fail.Exception):
+        earlier = earlier.__context__
+    return earlier
 
 
 def _reason(report: pytest.TestReport | pytest.CollectReport) -> str:

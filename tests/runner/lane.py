@@ -29,7 +29,7 @@ def _end_descendants() -> None:
 
 
 def main(arguments: list[str]) -> int:
-    """Return pytest's exit code."""
+    """Return pytest's exit code, or 128 and the number of the signal that has ended it."""
     if sys.platform == "linux":
         ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     environment = os.environ | {ROOT_VARIABLE: str(os.getpid())}
@@ -38,14 +38,19 @@ def main(arguments: list[str]) -> int:
     restored = (signal.SIGINT, signal.SIGPIPE)
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
     pytest = os.posix_spawn(sys.executable, command, environment, setsigdef=restored, setsigmask=())
-    signal.signal(signal.SIGINT, lambda number, _: os.kill(pytest, number))
+    if os.getsid(0) == os.getpid():
+        signal.signal(signal.SIGINT, lambda number, _: os.kill(pytest, number))
+    else:
+        # The terminal tells pytest itself, and a second Ctrl-C would cut short how it ends its fixtures.
+        signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGINT])
     while True:
         pid, status = os.wait()
         if pid == pytest:
             signal.signal(signal.SIGINT, signal.SIG_IGN)
             _end_descendants()
-            return os.waitstatus_to_exitcode(status)
+            code = os.waitstatus_to_exitcode(status)
+            return code if code >= 0 else 128 - code
 
 
 if __name__ == "__main__":

@@ -10,7 +10,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.runner.__main__ import names_tests
+from tests.runner.__main__ import Lane, names_tests
 from tests.support.processes import wait_until
 
 ROOT = Path(__file__).parents[2]
@@ -38,6 +38,13 @@ def broker():
 def test_waits(broker):
     Path(__name__ + ".begun").touch()
     signal.pause()
+"""
+CRASHING = """
+def test_crashes():
+    server = subprocess.Popen([sys.executable, "-c", "import signal; signal.pause()"], start_new_session=True)
+    Path("pid").write_text(str(server.pid))
+    os._exit(0)
+def test_follows(): pass
 """
 
 
@@ -106,14 +113,7 @@ def test_a_lane_that_fails_in_any_way_fails_the_run(start, text):
 
 
 def test_a_test_that_ends_its_pytest_is_named_and_leaves_no_process(start, tmp_path):
-    crashing = """
-def test_crashes():
-    server = subprocess.Popen([sys.executable, "-c", "import signal; signal.pause()"], start_new_session=True)
-    Path("pid").write_text(str(server.pid))
-    os._exit(0)
-def test_follows(): pass
-"""
-    runner = start("ci", a=crashing)
+    runner = start("ci", a=CRASHING)
     *_, named, counts, _ = runner.communicate()[0].splitlines()
     assert (named, counts) == ("FAILED suite/test_a.py::test_crashes", "1 not run, 0 passed, 1 failed, 0 skipped")
     assert runner.returncode == 1
@@ -158,3 +158,45 @@ def test_a_search_that_never_ends_is_stopped_and_does_not_pass(start):
     # On a busy machine the time may be up before a test has begun.
     assert "0 passed, 0 failed" in said
     assert "FAILED in the selection" in said
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "def test_fails_and_cleans_up():\n  try: assert False\n  finally: Path('begun').touch(); signal.pause()",
+        "@pytest.fixture\ndef crash():\n  yield\n  os.abort()\n"
+        "def test_waits(crash): Path('begun').touch(); signal.pause()",
+    ],
+)
+def test_a_failure_is_not_hidden_by_an_interrupt(tmp_path, monkeypatch, text):
+    (tmp_path / "pytest.ini").write_text(SETTINGS)
+    (tmp_path / "test_a.py").write_text(f"import os, signal, pytest\nfrom pathlib import Path\n{text}")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PYTHONPATH", str(ROOT))
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    lane = Lane("a", ["test_a.py"], tmp_path)
+    lane.start()
+    wait_until((tmp_path / "begun").exists, what="the test")
+    wait_until(lambda: lane.interrupt() or not lane.is_running(), what="the lane to end")
+    assert lane.is_broken()
+
+
+def test_a_hangup_does_not_end_a_run_under_nohup(start, tmp_path):
+    before = signal.signal(signal.SIGHUP, signal.SIG_IGN)
+    try:
+        waiting = "def test_ends():\n  Path('begun').touch()\n  while not Path('told').exists(): os.sched_yield()"
+        runner = start("ci", a=waiting)
+    finally:
+        signal.signal(signal.SIGHUP, before)
+    wait_until((tmp_path / "begun").exists, what="the test")
+    runner.send_signal(signal.SIGHUP)
+    (tmp_path / "told").touch()
+    assert runner.communicate()[0].splitlines()[-1].startswith("OK after")
+
+
+def test_a_selected_test_that_ends_its_pytest_leaves_no_process(start, tmp_path):
+    (tmp_path / "tests").symlink_to("suite")
+    runner = start("ci", "tests/test_a.py", a=CRASHING.replace("os._exit(0)", "os._exit(1)"))
+    runner.communicate()
+    assert runner.returncode == 1
+    assert not psutil.pid_exists(int((tmp_path / "pid").read_text()))
