@@ -20,6 +20,7 @@ from relay_client.history.tick_flows import read_measured
 from spark_jobs.imports.job import ImportRequest, run_import
 from tests.support.empty_tables import copied_tables
 from tests.support.recordings import TICKER, Life
+from tests.support.seeds import seeds
 
 NUMBER_COLUMNS = TICK.storage.number_columns
 SEEDS = 1_000 if os.environ.get("MARKET_RELAY_RANDOM_EXAMPLES") else 25
@@ -109,7 +110,7 @@ def test_in_memory():
     assert min(seen.values()) > 4 * SEEDS
 
 
-@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 30))])
+@pytest.mark.parametrize("seed", seeds(1, new=28))
 def test_in_iceberg_tables_with_real_imports(seed, tmp_path):
     seen = check(seed, RealTables(tmp_path), seconds=200, every=50, ranges=12)
     assert {is_complete for is_complete, _ in seen} == {True, False}

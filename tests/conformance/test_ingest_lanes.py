@@ -15,6 +15,7 @@ from relay.protocol.topics import snapshot_topic
 from relay.protocol.v1 import book_pb2, market_pb2
 from tests.support import lane_frames
 from tests.support.lane_ingestor import Ingestor
+from tests.support.seeds import seeds
 
 pytest.importorskip("relay_accel._native")
 
@@ -178,7 +179,7 @@ def native_share(ingestor):
     return counted / ingestor.feed.output.emitted
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.soak) for n in range(1, 40))])
+@pytest.mark.parametrize("seed", seeds(0, new=39))
 @pytest.mark.parametrize("name", FEEDS)
 def test_every_combination_publishes_and_logs_the_same(name, seed):
     expected = asyncio.run(play(name, seed, is_native=False, is_batched=False))

@@ -11,6 +11,7 @@ import pytest
 
 from relay.protocol.books import twin
 from relay.protocol.v1.book_pb2 import BookUpdate
+from tests.support.seeds import seeds
 
 try:
     from relay_accel import _books as native
@@ -207,19 +208,19 @@ def mutated(rng, data, alphabet):
 
 
 @needs_native
-@pytest.mark.parametrize("rounds", [6_000, pytest.param(600_000, marks=pytest.mark.soak)])
-def test_both_agree_on_damaged_input(rounds):
-    rng = random.Random(rounds)
-    seeds = [
+@pytest.mark.parametrize("seed", seeds(6_000, new=100))
+def test_both_agree_on_damaged_input(seed):
+    rng = random.Random(seed)
+    samples = [
         b'[["100.50000000","2"],["99","0.00000000"],["12345678.1","7.5"]]',
         b'[["100.50","2"],["99","0","3"],[1.5e2,0.001]]',
         b'[["new",100.5,2],["delete",99,0.0],["sell","7","8"]]',
         b'[{"side":"bid","price_level":"100.5","new_quantity":"2"},{"px":"1e-3","sz":4,"n":true}]',
     ]
     wire = outcome(native, lambda _: None)[2][0]
-    for _ in range(rounds):
+    for _ in range(6_000):
         alphabet = rng.choice([b"0123456789", b"0000.", b'019.eE+-"[]{},: \\an', bytes(range(256))])
-        text, asks = mutated(rng, rng.choice(seeds), alphabet), rng.choice([b"", None])
+        text, asks = mutated(rng, rng.choice(samples), alphabet), rng.choice([b"", None])
         found = outcome(native, lambda levels, t=text, a=asks: (levels.apply_json(t, a, 3), levels.take_changes()))
         try:
             json.loads(text.decode())

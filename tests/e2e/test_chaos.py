@@ -20,6 +20,7 @@ from relay_client import when
 from tests.e2e.conftest import BUSY_RATE, BUSY_SINCE_NS, BUSY_TICKERS
 from tests.support.platform import MINUTE_NS
 from tests.support.processes import wait_until
+from tests.support.seeds import new_seeds
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(3_600)]
 
@@ -142,7 +143,7 @@ def next_boundary_ns():
 
 @pytest.mark.parametrize(
     ("seed", "rounds", "trades_max"),
-    [(1, 1, 80), *(pytest.param(seed, 3, 800, marks=pytest.mark.soak) for seed in (2, 3, 4))],
+    [(1, 1, 80), *(pytest.param(seed, 3, 800, marks=pytest.mark.soak) for seed in new_seeds(3))],
 )
 def test_history_ticks_bars_and_trigger_events_equal_the_exchanges_after_random_failures(
     platform, seed, rounds, trades_max
@@ -163,7 +164,7 @@ def test_history_ticks_bars_and_trigger_events_equal_the_exchanges_after_random_
         )
         start_ns, requests = next_boundary_ns(), []
         for index, fault in enumerate(faults):
-            first_ns = parse_iso_ns("2025-01-01") + (seed * 100 + index) * 60 * MINUTE_NS
+            first_ns = parse_iso_ns("2025-01-01") + (seed % 40 * 100 + index) * 60 * MINUTE_NS
             ticker, span = chance.choice(BUSY_TICKERS), Range(first_ns, first_ns + 30 * MINUTE_NS)
             with failing(platform, *fault):
                 requests.append((ticker, span, platform.submit(ticker, span)))

@@ -13,6 +13,7 @@ from relay.protocol.times import format_ns
 from relay_client import Book, BookUnavailable, BookUnavailableError, BookUpdate, Gap
 from tests.support.platform import Platform
 from tests.support.processes import wait_until
+from tests.support.seeds import new_seeds
 from tests.support.true_exchange import SNAPSHOT_LEVELS, Judge, S, books_of_updates, sides_of
 from tests.support.true_server import TrueServer
 
@@ -150,8 +151,9 @@ def test_nearly_every_second_is_right_without_faults(platform, server):
 
 @pytest.mark.soak
 @pytest.mark.timeout(3_600)
-def test_no_second_is_wrong_in_a_long_mix_of_faults(platform, server):
-    choose = random.Random(1)
+@pytest.mark.parametrize("seed", new_seeds(1))
+def test_no_second_is_wrong_in_a_long_mix_of_faults(platform, server, seed):
+    choose = random.Random(seed)
     kinds = [("half_open",), ("disconnect",), ("stall", 2), ("stall", 8), ("stall", 15), ("lose", "ETHUSDT")]
     kinds += [("lose", "BTCUSDT"), ("misdate", "BTCUSDT", 20), ("misdate", "BTCUSDT", -20), ("jump", "BTCUSDT", 130)]
     judge = judged(platform, server, {second: choose.choice(kinds) for second in range(5, 860, 30)}, 900)

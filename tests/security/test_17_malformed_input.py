@@ -12,10 +12,11 @@ from relay.protocol.registry import Channel, channel_types
 from relay.protocol.v1 import request_pb2, trigger_pb2
 from relay_client import when
 from tests.support.keyed_relay import BTC, submission, tick
+from tests.support.seeds import new_seeds
 
 
-def mutations(bodies, count):
-    chance = random.Random(17)
+def mutations(bodies, count, seed=17):
+    chance = random.Random(seed)
     for _ in range(count):
         body = bytearray(chance.choice(bodies))
         at = chance.randrange(len(body))
@@ -33,10 +34,12 @@ def filled(kind):
 
 
 @pytest.mark.parametrize("channel", Channel)
-@pytest.mark.parametrize("count", [5_000, pytest.param(10**7, marks=[pytest.mark.soak, pytest.mark.timeout(1_800)])])
-def test_a_decoder_returns_a_message_or_its_own_error(channel, count):
+@pytest.mark.parametrize(
+    ("seed", "count"), [(17, 5_000), *(pytest.param(seed, 10**6, marks=pytest.mark.soak) for seed in new_seeds(10))]
+)
+def test_a_decoder_returns_a_message_or_its_own_error(channel, seed, count):
     decoded = 0
-    for frames in mutations([filled(kind) for kind in channel_types(channel).values()], count):
+    for frames in mutations([filled(kind) for kind in channel_types(channel).values()], count, seed):
         with suppress(EnvelopeError):
             decoded += bool(decode(frames, channel))
     assert 0 < decoded < count

@@ -1,7 +1,6 @@
 """Seeded storms of faults: nothing false is called complete, and every wanted feed works again afterwards."""
 
 import os
-import secrets
 import subprocess
 import sys
 
@@ -10,6 +9,7 @@ import pytest
 from tests.simulation.parts import RECORDED_KINDS
 from tests.simulation.scheduler import DAY, MINUTE, SECOND
 from tests.simulation.world import RECOVERY, World
+from tests.support.seeds import new_seeds
 
 SEEDS = (1, 2, 3, 4, 5, 6, 35, 40)
 
@@ -19,13 +19,6 @@ def _storm_and_calm(seed, minutes=5):
         world.storm(minutes * MINUTE)
         world.calm()
     return world
-
-
-def _new_seed():
-    """The seed is printed, so that a failure can be run again with ``MARKET_RELAY_SEED``."""
-    seed = int(os.environ.get("MARKET_RELAY_SEED") or secrets.randbits(32))
-    print(f"MARKET_RELAY_SEED={seed}")  # noqa: T201
-    return seed
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -65,17 +58,17 @@ def test_a_seed_repeats_its_run_in_a_process_that_orders_sets_differently():
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("_", range(200))
-def test_new_seeds(_):
-    _storm_and_calm(_new_seed(), minutes=10)
+@pytest.mark.parametrize("seed", new_seeds(200))
+def test_new_seeds(seed):
+    _storm_and_calm(seed, minutes=10)
 
 
 @pytest.mark.soak
 @pytest.mark.timeout(3_600)
-@pytest.mark.parametrize("_", range(3))
-def test_thirty_storms_in_a_row(_):
+@pytest.mark.parametrize("seed", new_seeds(3))
+def test_thirty_storms_in_a_row(seed):
     """What one storm leaves behind meets the next. The month shows that too, but takes hours."""
-    with World(_new_seed(), slack=SECOND, pace=20).running() as world:
+    with World(seed, slack=SECOND, pace=20).running() as world:
         for _ in range(30):
             world.storm(10 * MINUTE)
             world.calm(10 * MINUTE)
@@ -83,8 +76,9 @@ def test_thirty_storms_in_a_row(_):
 
 @pytest.mark.soak
 @pytest.mark.timeout(12 * 3_600)
-def test_a_month_with_a_storm_every_day():
-    with World(_new_seed(), slack=SECOND, pace=20).running() as world:
+@pytest.mark.parametrize("seed", new_seeds(1))
+def test_a_month_with_a_storm_every_day(seed):
+    with World(seed, slack=SECOND, pace=20).running() as world:
         for day in range(1, 31):
             print("day", day, flush=True)  # noqa: T201
             world.storm(10 * MINUTE)

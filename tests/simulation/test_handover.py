@@ -15,6 +15,7 @@ from tests.simulation.parts import HANDOVER
 from tests.simulation.scheduler import MINUTE, MS, SECOND
 from tests.simulation.steps import delay, run_until, subscribed
 from tests.simulation.world import World
+from tests.support.seeds import new_seeds
 
 
 @contextmanager
@@ -152,13 +153,15 @@ def _with_a_fault(fault, seed):
         world.calm(20 * SECOND)
 
 
-@pytest.mark.parametrize("fault", _FAULTS[:3])
+@pytest.mark.parametrize(
+    "fault", [*_FAULTS[:3], *(pytest.param(one, marks=pytest.mark.release) for one in (*_FAULTS[3:], *_MORE_FAULTS))]
+)
 def test_a_fault_during_the_handover_doubles_nothing_and_hides_nothing(fault):
     _with_a_fault(fault, 2)
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", new_seeds(10))
 @pytest.mark.parametrize("fault", [*_FAULTS, *_MORE_FAULTS])
 def test_each_fault_at_many_moments_of_the_handover(fault, seed):
     _with_a_fault(fault, seed)

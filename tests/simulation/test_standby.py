@@ -11,6 +11,7 @@ from tests.simulation import checks
 from tests.simulation.scheduler import MINUTE, MS, SECOND
 from tests.simulation.steps import assert_nothing_lost, delay, run_until, subscribed
 from tests.simulation.world import World
+from tests.support.seeds import new_seeds
 
 
 def _without_standby(world):
@@ -221,6 +222,6 @@ def test_a_storm_of_faults_leaves_a_true_archive_and_standbys():
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("seed", range(2, 62))
+@pytest.mark.parametrize("seed", new_seeds(60))
 def test_many_storms(seed):
     _storm(seed)

@@ -11,13 +11,15 @@ pub use random::Random;
 
 /// Runs a scenario with each seed, and names the seed that fails.
 ///
-/// `SIM_SEED` selects one seed. `SIM_SCALE` multiplies their number.
+/// `SIM_SEED` selects one seed. `SIM_SCALE` multiplies their number, and `SIM_FIRST` is the first.
 ///
 /// # Panics
 /// When the scenario does.
 pub fn for_each_seed(count: u64, scenario: impl Fn(u64) + std::panic::RefUnwindSafe) {
     let setting = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
-    for seed in setting("SIM_SEED").map_or(0..count * setting("SIM_SCALE").unwrap_or(1), |seed| seed..seed + 1) {
+    let first = setting("SIM_FIRST").unwrap_or(0);
+    let all = first..first + count * setting("SIM_SCALE").unwrap_or(1);
+    for seed in setting("SIM_SEED").map_or(all, |seed| seed..seed + 1) {
         assert!(std::panic::catch_unwind(|| scenario(seed)).is_ok(), "replay with SIM_SEED={seed}");
     }
 }

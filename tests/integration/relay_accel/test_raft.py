@@ -20,6 +20,7 @@ import pytest
 from tests.support.accelerator import accelerator
 from tests.support.manager_cluster import RaftProxy
 from tests.support.processes import free_port, wait_until
+from tests.support.seeds import new_seeds
 
 accel = accelerator()
 raft = import_module("relay_accel.raft")
@@ -273,9 +274,11 @@ def test_the_example(nodes):
 @pytest.mark.soak
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("crate", ["raft", "raft/peers"])
-def test_ten_thousand_seeds_and_clusters_mixed_with_raft_rs(crate):
+@pytest.mark.parametrize("first", new_seeds(1))
+def test_ten_thousand_seeds_and_clusters_mixed_with_raft_rs(crate, first):
     command = [shutil.which("cargo"), "test", "--release", "--locked"]
-    done = subprocess.run(command, cwd=ROOT / "accelerator" / crate, env=os.environ | {"SIM_SCALE": "20"}, check=False)
+    environment = os.environ | {"SIM_SCALE": "20", "SIM_FIRST": str(first)}
+    done = subprocess.run(command, cwd=ROOT / "accelerator" / crate, env=environment, check=False)
     assert done.returncode == 0
 
 

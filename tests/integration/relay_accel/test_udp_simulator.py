@@ -9,7 +9,10 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = [pytest.mark.soak, pytest.mark.skipif(not shutil.which("cargo"), reason="needs cargo")]
+from tests.support.seeds import new_seeds
+
+pytestmark = pytest.mark.skipif(not shutil.which("cargo"), reason="needs cargo")
+SOURCE = Path(__file__).resolve().parents[3] / "accelerator"
 FAULTS = {
     "a retransmission is held off for 10 ms": ("publication/retransmits", "now + hold_off", "now + 10 * MILLISECOND"),
     "NAKs ignore the round trip": ("subscription/congestion", "* 3 / 2", "* 0"),
@@ -58,27 +61,35 @@ FAULTS = {
 
 @pytest.fixture(scope="module")
 def workspace(tmp_path_factory):
-    source, copy = Path(__file__).resolve().parents[3] / "accelerator", tmp_path_factory.mktemp("faults") / "copy"
-    return shutil.copytree(source, copy, ignore=shutil.ignore_patterns("target", "python", "dist"))
+    copy = tmp_path_factory.mktemp("faults") / "copy"
+    return shutil.copytree(SOURCE, copy, ignore=shutil.ignore_patterns("target", "python", "dist"))
 
 
-def simulate(workspace, scale=1):
+def simulate(workspace, scale=1, first=0):
     command = ["cargo", "test", "--locked", "-p", "relay-accel-net", "--test", "nbmq", "--test", "simulation"]
-    environment = os.environ | {"SIM_SCALE": str(scale), "CARGO_TARGET_DIR": str(workspace / "target")}
+    environment = os.environ | {"SIM_SCALE": str(scale), "SIM_FIRST": str(first)}
+    environment["CARGO_TARGET_DIR"] = str(workspace / "target")
     return subprocess.run(command, cwd=workspace, env=environment, capture_output=True, text=True, check=False)
 
 
-def test_ten_thousand_seeds_pass(workspace):
-    done = simulate(workspace, scale=10)
+@pytest.mark.soak
+@pytest.mark.parametrize("first", new_seeds(1))
+def test_ten_thousand_seeds_pass(workspace, first):
+    done = simulate(workspace, scale=10, first=first)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+def test_each_fault_has_one_place_in_the_source():
+    for fault, (module, right, _) in FAULTS.items():
+        assert (SOURCE / "net" / "src" / f"{module}.rs").read_text().count(right) == 1, fault
+
+
+@pytest.mark.soak
 @pytest.mark.parametrize("fault", FAULTS)
 def test_a_fault_that_is_put_into_the_source_is_caught(workspace, fault):
     module, right, wrong = FAULTS[fault]
     file = workspace / "net" / "src" / f"{module}.rs"
     original = file.read_text()
-    assert original.count(right) == 1
     file.write_text(original.replace(right, wrong))
     try:
         assert "test result: FAILED" in simulate(workspace).stdout

@@ -18,12 +18,13 @@ from spark_jobs.run import STREAMING_JOBS
 from spark_jobs.runtime.executors import LocalExecutor, SparkBatch
 from spark_jobs.runtime.records import NO_RECORDS
 from tests.support.lake import contents
+from tests.support.seeds import seeds
 from tests.support.sharded_feeds import FeedLog, check_bars, check_triggers
 from tests.support.stream_jobs import DrivenJob
 from tests.unit.spark_jobs.test_sharding import PAIRS
 
 pytestmark = [pytest.mark.spark, pytest.mark.timeout(600)]
-SEEDS = [5, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(6, 16))]
+SEEDS = seeds(5, new=10)
 
 
 @pytest.mark.parametrize("seed", SEEDS)

@@ -13,6 +13,7 @@ from relay.eventlog.port import TopicSpec, partition_of
 from relay.observability import Counters
 from relay_client.pattern_builder import when
 from spark_jobs.runtime.topic_reader import TopicReader
+from tests.support.seeds import seeds
 from tests.support.sharded_feeds import TICKERS, check_bars, check_triggers
 from tests.unit.spark_jobs.triggers.worlds import patterns
 
@@ -22,7 +23,7 @@ PAIRS = [
 ]
 
 
-@pytest.mark.parametrize("seed", [*range(25), *(pytest.param(n, marks=pytest.mark.soak) for n in range(25, 300))])
+@pytest.mark.parametrize("seed", seeds(*range(25), new=275))
 def test_bars_are_those_of_one_builder(tmp_path, seed):
     check_bars(tmp_path, seed)
 

@@ -14,6 +14,7 @@ from relay.protocol.books.stored import missing_of
 from relay.protocol.ranges import Range
 from relay.protocol.v1.book_pb2 import Quote
 from relay_client import BookUnavailable
+from tests.support.seeds import seeds
 from tests.support.true_exchange import S
 from tests.support.true_world import START_NS, TrueWorld
 
@@ -200,7 +201,7 @@ async def test_the_book_and_the_quote_of_a_market_that_has_ended_end_too(how):
     ]
 
 
-@pytest.mark.parametrize("seed", [2, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(3, 100))])
+@pytest.mark.parametrize("seed", seeds(2, new=97))
 @in_loop
 async def test_nothing_is_wrong_under_any_mix_of_faults(seed):
     choose = random.Random(seed)

@@ -17,6 +17,7 @@ from relay.protocol.books.levels import is_within
 from relay.protocol.v1.book_pb2 import BookUpdate
 from tests.support.book_world import PROTOCOLS, START_NS, TURN_NS, BookWorld, Kept
 from tests.support.books import levels_of, pager, step_levels, stored_books, table_of
+from tests.support.seeds import seeds
 
 S = 10**9
 APIS = list(PROTOCOLS)
@@ -42,7 +43,7 @@ def test_an_undisturbed_book_equals_the_model_at_its_whole_depth(api):
     assert world.counts == {"snapshots": 1}
 
 
-@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 40))])
+@pytest.mark.parametrize("seed", seeds(1, new=38))
 @pytest.mark.parametrize("api", APIS)
 def test_no_book_is_wrong_under_faults_and_all_come_back(api, seed):
     world = BookWorld(api, seed=seed).run(5)

@@ -20,6 +20,7 @@ from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1.book_pb2 import BookUpdate
 from tests.support.book_world import START_NS, BookWorld
 from tests.support.books import levels_of, pager, step_levels, stored_books, table_of
+from tests.support.seeds import seeds
 from tests.unit.ingestors.engine.test_books import check
 
 MS = START_NS // 10**6
@@ -125,7 +126,7 @@ def test_a_book_says_that_it_waits_for_its_snapshot():
     assert all("waiting" in kept.journal.reason for kept in world.run(10).books.values())
 
 
-@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 40))])
+@pytest.mark.parametrize("seed", seeds(1, new=38))
 def test_every_snapshot_of_hyperliquid_replaces_the_book_under_faults(seed):
     world = BookWorld("hyperliquid", ["BTC"], seed=seed).run(5)
     world.fault("double", channel="books", percent=10)
