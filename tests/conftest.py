@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from hypothesis import settings
+from hypothesis import Phase, settings
 
 from tests.support.kafka import RunningKafka
 from tests.support.log_server import RunningLogServer
@@ -22,7 +22,16 @@ pytest_plugins = ["tests.runner.journal", "tests.runner.tiers"]
 # No example is too slow: a busy machine is no fault of the code.
 settings.register_profile("repeatable", derandomize=True, deadline=None)
 settings.register_profile("random", deadline=None)
-settings.load_profile("random" if os.environ.get("MARKET_RELAY_RANDOM_EXAMPLES") else "repeatable")
+# `make soak` interrupts its tests when the time is up, which would hide a failure that is still being shrunk.
+settings.register_profile(
+    "soak", deadline=None, phases=[Phase.explicit, Phase.reuse, Phase.generate], report_multiple_bugs=False
+)
+if "MARKET_RELAY_SOAK_SECONDS" in os.environ:
+    settings.load_profile("soak")
+elif os.environ.get("MARKET_RELAY_RANDOM_EXAMPLES"):
+    settings.load_profile("random")
+else:
+    settings.load_profile("repeatable")
 
 # A developer's own default key must not reach the clients of the tests.
 _CONFIG_HOME = tempfile.TemporaryDirectory()

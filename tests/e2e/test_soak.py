@@ -21,7 +21,7 @@ SOAK_SECONDS = int(os.environ.get("MARKET_RELAY_SOAK_SECONDS", "7200"))
 pytestmark = [pytest.mark.e2e, pytest.mark.spark, pytest.mark.kafka, pytest.mark.timeout(SOAK_SECONDS + 900)]
 
 END_S = time.monotonic() + SOAK_SECONDS
-"""A slow start shortens the feed. Otherwise `make soak` would stop it before its checks."""
+"""A slow start shortens the feed, so that `make soak` ends on time."""
 RATE = 200
 SYMBOL, NATIVE, TICKER = "XRP/ETH", "XRPETH", "XRP/ETH.BINANCE"
 FLAT = ("gateway", "manager", "ingestor")

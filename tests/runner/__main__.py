@@ -19,7 +19,7 @@ from pathlib import Path
 
 from tests.runner import report
 from tests.runner.journal import Entry, read_journal
-from tests.runner.placement import LANES, SOAK_LANES
+from tests.runner.placement import LANES, SOAK_LANES, TIMED_LANE
 from tests.runner.tiers import TIERS, USUAL, is_under, may_hold
 
 COSTS = Path("build/test-costs.tsv")
@@ -116,7 +116,7 @@ class Run:
         self._shown: set[str] = set()
         self._started_s = time.monotonic()
         self._progress_due_s = _PROGRESS_EVERY_S
-        self._is_stopping = False
+        self._is_time_up = False
         self._is_cancelled = False
         for number in (signal.SIGHUP, signal.SIGINT, signal.SIGPIPE, signal.SIGTERM):
             is_under_nohup = number == signal.SIGHUP and signal.getsignal(number) == signal.SIG_IGN
@@ -136,17 +136,18 @@ class Run:
         *others, repeated = lanes
         for name in others:
             self.add(name, lanes[name])
-        while self._elapsed_s() < seconds and not self._is_cancelled:
+        while not self._is_cancelled:
             seed = secrets.randbits(32)
             say(f"{repeated} run in the order of --shuffle={seed}")
             lane = self.add(f"{repeated}-{seed}", [*lanes[repeated], f"--shuffle={seed}"])
             while self._step() and lane.is_running() and self._elapsed_s() < seconds:
                 pass
-            if lane.is_running() or lane.is_broken() or not any(entry.outcome == "passed" for entry in lane.entries()):
+            has_passed = any(entry.outcome == "passed" for entry in lane.entries())
+            if self._elapsed_s() >= seconds or lane.is_broken() or not has_passed:
                 break
         while self._elapsed_s() < seconds and self._step():
             pass
-        self._is_stopping = True
+        self._is_time_up = True
         self.to_the_end()
         say("Covered:", *report.covered(self._entries()))
 
@@ -172,7 +173,7 @@ class Run:
         """Return whether a lane is still running."""
         running = [lane for lane in self._lanes if lane.is_running()]
         for lane in self._lanes:
-            if self._is_stopping:
+            if self._is_cancelled or (self._is_time_up and lane.name != TIMED_LANE):
                 lane.interrupt()
             elif lane.process is None and len(running) < self._lanes_at_once:
                 lane.start()
@@ -190,7 +191,6 @@ class Run:
         return bool(running)
 
     def _cancel(self, *_: object) -> None:
-        self._is_stopping = True
         self._is_cancelled = True
 
     def _elapsed_s(self) -> float:

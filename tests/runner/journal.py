@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import faulthandler
 import json
 import os
 import sys
@@ -20,6 +21,7 @@ from tests.runner.lane import ROOT_VARIABLE
 COLLECTION = "(collection)"
 """Stands for a test in the entry that says how many tests follow, and what it cost to find them."""
 _BEGUN = "begun"
+_EXIT_S = 120.0
 _MEASURED_FROM_S = 0.2
 """Listing the processes takes milliseconds, so the CPU time of quick tests is booked on a later one of their file."""
 
@@ -114,6 +116,11 @@ class Journal:
         if not report.passed and self._entry.outcome != "failed":
             self._entry.outcome = report.outcome
             self._entry.reason = _reason(report)
+
+    @pytest.hookimpl(trylast=True)
+    def pytest_unconfigure(self) -> None:
+        """A thread that a test has left can keep Python from ending. Then print the stacks, and fail."""
+        faulthandler.dump_traceback_later(_EXIT_S, exit=True, file=sys.__stderr__)
 
     def _book(self) -> float:
         # A process that ends while the tree is read can be missed once.

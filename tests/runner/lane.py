@@ -16,6 +16,7 @@ import psutil
 ROOT_VARIABLE = "MARKET_RELAY_LANE_PID"
 _PR_SET_CHILD_SUBREAPER = 36
 _STOP_S = 60
+_STOPS = (signal.SIGINT, signal.SIGTERM)
 
 
 def _end_descendants() -> None:
@@ -36,18 +37,19 @@ def main(arguments: list[str]) -> int:
     command = [sys.executable, "-m", "pytest", *arguments]
     # What a shell starts in the background ignores Ctrl-C, and so would all that it starts.
     restored = (signal.SIGINT, signal.SIGPIPE)
-    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
+    signal.pthread_sigmask(signal.SIG_BLOCK, _STOPS)
     pytest = os.posix_spawn(sys.executable, command, environment, setsigdef=restored, setsigmask=())
     if os.getsid(0) == os.getpid():
         signal.signal(signal.SIGINT, lambda number, _: os.kill(pytest, number))
     else:
         # The terminal tells pytest itself, and a second Ctrl-C would cut short how it ends its fixtures.
         signal.signal(signal.SIGINT, signal.SIG_IGN)
-    signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGINT])
+    signal.signal(signal.SIGTERM, lambda *_: os.kill(pytest, signal.SIGINT))
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, _STOPS)
     while True:
         pid, status = os.wait()
         if pid == pytest:
-            signal.signal(signal.SIGINT, signal.SIG_IGN)
+            signal.pthread_sigmask(signal.SIG_BLOCK, _STOPS)
             _end_descendants()
             code = os.waitstatus_to_exitcode(status)
             return code if code >= 0 else 128 - code

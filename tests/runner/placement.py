@@ -74,3 +74,6 @@ SOAK_LANES = {
     "tests": "seeds",
 }
 """The last one is repeated until the time is up."""
+
+TIMED_LANE = "feed"
+"""It ends by its own clock, and is not interrupted, because its checks come last."""

@@ -15,10 +15,11 @@ from tests.support.processes import wait_until
 
 ROOT = Path(__file__).parents[2]
 PROGRAM = f"""
-import sys
+import os, sys
 sys.path.append({str(ROOT)!r})
 from tests.runner import __main__ as runner
 runner.LANES = runner.SOAK_LANES = {{"suite/test_a.py": "a", "suite": "others"}}
+runner.TIMED_LANE = os.environ.get("TIMED_LANE")
 sys.exit(runner.main())
 """
 SETTINGS = """
@@ -103,6 +104,8 @@ def test_is_for_later(): assert False
         "def test_fails(): assert False",
         "def test_gives_up(): pytest.exit('enough', 0)",
         "import nothing_of_that_name",
+        "import threading, tests.runner.journal as journal\njournal._EXIT_S = 0.1\n"
+        "def test_leaves_a_thread(): threading.Thread(target=threading.Event().wait).start()",
         "@pytest.mark.ci\n@pytest.mark.soak\ndef test_has_two_tiers(): pass",
     ],
 )
@@ -160,6 +163,15 @@ def test_a_search_that_never_ends_is_stopped_and_does_not_pass(start):
     assert "FAILED in the selection" in said
 
 
+def test_a_search_waits_for_the_checks_of_the_lane_that_has_its_own_clock(start, tmp_path, monkeypatch):
+    monkeypatch.setenv("TIMED_LANE", "a")
+    late = "def test_checks_last():\n  while not Path('told').exists(): os.sched_yield()\n  assert False"
+    runner = start("ci", "--minutes=0.01", a=late, b=WAITING)
+    next(line for line in runner.stdout if line.startswith("--- others"))
+    (tmp_path / "told").touch()
+    assert runner.stdout.read().splitlines()[-1].startswith("FAILED in a after")
+
+
 @pytest.mark.parametrize(
     "text",
     [
@@ -200,3 +212,18 @@ def test_a_selected_test_that_ends_its_pytest_leaves_no_process(start, tmp_path)
     runner.communicate()
     assert runner.returncode == 1
     assert not psutil.pid_exists(int((tmp_path / "pid").read_text()))
+
+
+@pytest.mark.parametrize(("send", "number"), [(os.killpg, signal.SIGINT), (os.kill, signal.SIGTERM)])
+def test_a_selected_test_ends_its_fixtures_when_it_is_stopped(tmp_path, send, number):
+    (tmp_path / "pytest.ini").write_text(SETTINGS)
+    (tmp_path / "test_a.py").write_text(f"import signal, pytest\nfrom pathlib import Path\n{WAITING}")
+    environment = os.environ | {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    # A process group within this session, as a shell gives it to a command.
+    with subprocess.Popen(
+        [sys.executable, "-m", "tests.runner.lane"], cwd=tmp_path, env=environment, process_group=0
+    ) as lane:
+        wait_until((tmp_path / "test_a.begun").exists, what="the test")
+        send(lane.pid, number)
+    assert lane.returncode == pytest.ExitCode.INTERRUPTED
+    assert (tmp_path / "test_a.ended").exists()
