@@ -243,15 +243,19 @@ def status(*, config: Path | None, shows_all: bool, as_json: bool, **overrides: 
     disk = None if state is None else disk_state(folder, time.time())
     sizes = {} if state is None else folder_sizes(folder)
     growth = folder_growth(folder, sizes, time.time())
+    is_restarting = state is not None and state.get("is_restarting", False)
     if as_json:
         measured = {"folders": sizes, "folders_bytes_per_day": growth}
         usage = {} if disk is None else {"disk": asdict(disk) | measured | {"warning": disk.warning}}
-        click.echo(json.dumps({"running": state is not None, "data_folder": str(folder), "parts": parts, **usage}))
+        report = {"running": state is not None, "restarting": is_restarting, "data_folder": str(folder)}
+        click.echo(json.dumps({**report, "parts": parts, **usage}))
     elif disk is None:
         click.echo(f"not ok: {_not_running(folder, overrides['data_folder'], config)}")
     else:
         warnings = list(filter(None, (disk.warning, *(text for part in parts for text in part.get("warnings", ())))))
         click.echo(verdict(parts, warnings, is_disk_full=disk.is_full))
+        if is_restarting:
+            click.echo("a restart is replacing the parts one at a time; each is not ready during its turn")
         for warning in warnings:
             click.echo(f"warning: {warning}")
         for table in tables_of(parts, shows_all=shows_all):

@@ -104,13 +104,13 @@ class DataFolder:
         (self.path / STATE_FILE).unlink(missing_ok=True)
         remove_budget(self.path)
 
-    def write_state(self, parts: Sequence[Mapping[str, Any]]) -> None:
+    def write_state(self, parts: Sequence[Mapping[str, Any]], *, is_restarting: bool = False) -> None:
         """Replace the state file.
 
         Raises:
             OSError: the disk is broken, or has been full since the start.
         """
-        state = {"pid": os.getpid(), "restart_level": RESTART_LEVEL, "parts": parts}
+        state = {"pid": os.getpid(), "restart_level": RESTART_LEVEL, "is_restarting": is_restarting, "parts": parts}
         write_padded(self.path / STATE_FILE, json.dumps(state, indent=1), _STATE_BYTES)
 
     def release(self, killed: Sequence[str] = ()) -> None:

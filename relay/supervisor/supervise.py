@@ -210,8 +210,9 @@ class Supervisor:
                 child.start_at_s = child.policy.died(now_s)
                 self._report_disk_error(error, f"{child.part.title} cannot be started")
         if self._is_state_due:
+            parts = [_described(child) for child in self._children]
             try:
-                self._data.write_state([_described(child) for child in self._children])
+                self._data.write_state(parts, is_restarting=self._restart is not None)
             except OSError as error:
                 self._report_disk_error(error, "what relay status shows is out of date")
             else:
@@ -303,6 +304,7 @@ class Supervisor:
         if self._restart is None and (request := next_request(self._folder)) is not None:
             self._request = request
             self._restart = self._restart_steps(request.environment)
+            self._is_state_due = True
         if self._restart is None:
             return
         try:

@@ -14,7 +14,7 @@ from ingestors.live.spill import LogEntry, Spill
 from relay.errors import RelayError, SettingsError
 from relay.observability.disk import read_budget
 from relay.supervisor.children import Child
-from relay.supervisor.commands import restart, service
+from relay.supervisor.commands import restart, service, status
 from relay.supervisor.data_folder import RESTART_LEVEL, STATE_FILE, DataFolder
 from relay.supervisor.ingestors import SPARE, adopt_spills
 from relay.supervisor.layout import Layout
@@ -159,6 +159,22 @@ def test_a_reload_by_systemd_leaves_the_journal_to_the_supervisor(tmp_path, main
         asked = pool.submit(CliRunner().invoke, restart, ["--data", str(tmp_path)], env={"MAINPID": main_pid})
         wait_until(lambda: next_request(tmp_path), what="the request").tell("refused", 2)
     assert (asked.result().exit_code, asked.result().output.count("refused")) == (2, lines)
+
+
+def test_status_says_that_a_restart_is_running_until_it_has_ended(supervisor, tmp_path, monkeypatch):
+    def refused_later(_request, _environment):
+        yield
+        raise SettingsError("expected other settings")
+
+    def says_so():
+        supervisor._continue_restart()
+        supervisor.poll()
+        return "a restart is replacing the parts" in CliRunner().invoke(status, ["--data", str(tmp_path)]).stdout
+
+    monkeypatch.setattr("relay.supervisor.supervise.new_layout", refused_later)
+    assert not says_so()
+    (tmp_path / "run" / "restart-1.request").write_text('{"environment": {}}')
+    assert [says_so(), says_so()] == [True, False]
 
 
 @pytest.mark.parametrize("failing", ["manager", SPARE])

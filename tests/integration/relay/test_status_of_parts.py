@@ -109,7 +109,7 @@ def test_status_opens_with_its_verdict_and_lists_what_works_only_when_asked(tmp_
     for text in ("2 h 5 min; nothing waits", "GOOD", "total"):
         assert text in whole
         assert text not in short
-    assert report.keys() == {"running", "data_folder", "parts", "disk"}
+    assert report.keys() == {"running", "restarting", "data_folder", "parts", "disk"}
     assert report["parts"][0]["queries"] == page["queries"]
 
 

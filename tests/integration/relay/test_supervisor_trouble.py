@@ -70,7 +70,7 @@ def test_a_state_that_cannot_be_written_ends_nothing_and_is_written_later(tmp_pa
     full = OSError(28, "No space left on device")
     write = supervisor._data.write_state
 
-    def fail(parts: object) -> None:
+    def fail(parts: object, **_: object) -> None:
         raise full
 
     monkeypatch.setattr(supervisor._data, "write_state", fail)
