@@ -148,7 +148,7 @@ def test_a_killed_gateway_and_web_server_are_shown_and_leave_no_gap(page, platfo
     page.goto(f"/markets?ticker={LIVE}")
     expect(page.locator("#feed")).to_have_text("Live")
     with platform.client() as client:
-        # A feed that dies before its first report leaves a gap without a start time, which the strip cannot place.
+        # After the feed's first report, so that the gap has a start and is wide enough to be seen.
         until(page, lambda: len(client.ticks(LIVE, last="1m")) > 10 * BUSY_RATE, "ten seconds of stored trades")
     with platform.unsupervised():
         platform.kill("gateway")

@@ -66,9 +66,9 @@ def record_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> API
         """Ranges in which the live feed missed trades that were fetched afterwards."""
         require(Role.READ, ticker=query.ticker)
         span = query.span()
-        gaps = union(
-            Range(gap.from_ns, gap.to_ns + 1) for gap in await client.filled_gaps(span["ticker"]) if gap.from_ns
-        )
+        filled = await client.filled_gaps(span["ticker"])
+        # A feed that died before its first report leaves a gap without a start time. Only its end can be marked.
+        gaps = union(Range(gap.from_ns or gap.to_ns, gap.to_ns + 1) for gap in filled if gap.to_ns)
         return JSONResponse(plain(list(intersect(Range(span["start"], span["end"]), gaps))))
 
     return router

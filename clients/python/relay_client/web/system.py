@@ -25,6 +25,7 @@ __all__ = ["SystemReport", "add_memory", "read_memory", "read_system", "summariz
 _Health = Literal["ready", "not ready", "no answer"]
 _TIMEOUT_S = 3.0
 _FAILURES_MAX = 100
+_OWN_NAME = "web"
 _PUBLISHED = {"live.ticks", *(f"live.{kind}.messages" for kind in KINDS)}
 
 
@@ -110,6 +111,9 @@ def read_memory(folder: Path) -> dict[str, int]:
 
 def add_memory(report: SystemReport, memory: Mapping[str, int]) -> None:
     """Add the result of :func:`read_memory` to a report."""
+    if _OWN_NAME in memory:
+        # It is not among the status pages, but counts in the total.
+        report.processes.append(_process(_OWN_NAME, {}))
     for process in report.processes:
         process.memory_bytes = memory.get(process.name)
     if memory:

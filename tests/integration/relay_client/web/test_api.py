@@ -14,7 +14,9 @@ import pytest
 from fsspec.implementations.http import HTTPFileSystem
 
 from relay.protocol.times import format_ns
+from relay.protocol.v1.market_pb2 import Gap
 from relay.protocol.v1.request_pb2 import HistoryReadyNotification
+from tests.integration.relay_client.test_stored_ticks import store
 from tests.support.client_world import BTC, minutes
 from tests.support.live_world import BTC_TICK
 from tests.support.processes import wait_until
@@ -43,6 +45,19 @@ def test_every_format_holds_what_the_sdk_returns(world, http):
     documented = http.get("/api/openapi.json").json()["paths"]["/api/history"]["get"]["responses"]["200"]
     schema = documented["content"]["application/json"]["schema"]
     assert (schema["required"], schema["properties"]["rows"]["items"]["required"]) == ([*answer], [*answer["rows"][0]])
+
+
+def test_a_filled_gap_is_marked_as_repaired_and_one_without_a_start_at_its_end(world, http):
+    def filled(first, **times):
+        ids = {"from_trade_id": str(first), "to_trade_id": str(first + 1)}
+        return Gap(ticker=BTC, state=Gap.FILLED, **ids, **times)
+
+    first, second, third = (minutes(at, at + 1).start_ns for at in (1, 2, 3))
+    store(world, filled(10, to_time=first), filled(20, from_time=second, to_time=third))
+    assert http.get("/api/repaired", params={"ticker": BTC, **span(0, 5)}).json() == [
+        {"start": format_ns(first), "end": format_ns(first + 1)},
+        {"start": format_ns(second), "end": format_ns(third + 1)},
+    ]
 
 
 def test_a_read_without_fetch_names_what_is_missing_and_a_fetch_reports_progress(world, http):

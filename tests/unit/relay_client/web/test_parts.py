@@ -111,6 +111,13 @@ def test_the_process_of_the_jobs_keeps_its_name_for_programs_and_memory_is_unkno
     assert (report.processes[0].name, report.processes[0].title, report.memory_bytes) == ("history", "jobs", None)
 
 
+def test_the_listed_processes_add_up_to_the_total_memory():
+    report = summarize({"gateway": {}})
+    add_memory(report, {"gateway": 5, "web": 7})
+    assert [(one.title, one.memory_bytes) for one in report.processes] == [("gateway", 5), ("web", 7)]
+    assert report.memory_bytes == 12
+
+
 def test_an_idle_web_server_has_not_loaded_the_large_packages():
     program = "import sys, relay_client.web.server; print({'pyarrow', 'numpy', 'cryptography'} & sys.modules.keys())"
     assert subprocess.run([sys.executable, "-c", program], capture_output=True, check=True).stdout == b"set()\n"
