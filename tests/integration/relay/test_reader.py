@@ -16,6 +16,8 @@ from relay.protocol.v1.read_pb2 import ReadMore, ReadPart, ReadRequest
 from relay.reader import scans
 from relay.tables.catalog import DamagedTableError, storage_errors
 from relay.tables.offsets import SourceOffsets
+from relay.tables.pages import PagedTables
+from relay.tables.read.catalog_file import FollowedCatalog
 from relay.tables.reader import open_tables
 from relay.tables.writer import open_writable_tables
 from relay_client.common import reader_link
@@ -51,6 +53,12 @@ def test_paged_reads_equal_direct_ones(where, monkeypatch):
     monkeypatch.setattr(reader_link, "is_loopback", lambda _: False)  # compressed, as over a network
     with running_reader(where, page_rows=400) as at, remote_tables(at) as remote, closing(open_tables(where)) as direct:
         assert list(everything(remote)) == list(everything(direct))
+
+
+@pytest.mark.parametrize("rows", [1, 400])
+def test_a_page_of_a_sparse_range_ends_after_its_last_bar(where, rows):
+    with closing(PagedTables(FollowedCatalog(where))) as tables:
+        assert len(tables.read_bars(BTC, 60, within=tables.bars_page(BTC, 60, EVER, rows))) == rows
 
 
 def test_a_read_resumes_after_the_reader_restarts(where, monkeypatch):

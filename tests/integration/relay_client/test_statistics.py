@@ -151,6 +151,7 @@ def test_the_command_shows_a_table_or_json(world: GatewayWorld) -> None:
     shown = run_command(("statistics", "BINANCE"), environment=environment)
     assert (shown.returncode, shown.stderr) == (0, "")
     assert "2 markets" in shown.stdout
+    assert "ticker last change % high low volume USD volume trades" in " ".join(shown.stdout.split())
     assert "1234567890.12345678" in shown.stdout
     told = json.loads(
         run_command(("statistics", "BINANCE", "--quote", "usdt", "--json"), environment=environment).stdout

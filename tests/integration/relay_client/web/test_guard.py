@@ -40,6 +40,8 @@ def test_a_refused_websocket_gets_a_status(http):
         pass
     with pytest.raises(InvalidStatus, match="400"), stream(http, *[BTC] * 101):
         pass
+    with stream(http, *[BTC] * 100) as opened:
+        assert opened.recv()
 
 
 def test_large_and_unfinished_requests_are_cut_off(http):

@@ -18,3 +18,5 @@ def test_only_steps_count_and_not_the_time_that_passes(steps_ms, total_ms):
         wall_ns += (7_000 + step_ms) * MS
         steps.take(monotonic_ns, wall_ns)
     assert steps.total_ns == total_ms * MS
+    steps.reset()
+    assert steps.total_ns == 0

@@ -95,6 +95,13 @@ def test_an_endpoint_that_ignores_the_start_raises_no_progress_case_23() -> None
     assert [(b.status, b.is_last, len(b.rows)) for b in found] == [(market_pb2.OHLCBatch.ERROR, True, 0)]
 
 
+def test_an_answer_about_another_time_starts_no_search_for_the_listing() -> None:
+    elsewhere = BarsPage(tuple(minute(i) for i in range(10_000, 10_150)))
+    script = Script(_lying(serving_periods([minute(i) for i in range(500)]), [1], lambda _: elsewhere))
+    found, _ = script.play(history(minutes(0, 400)))
+    assert (covered(found), script.asked_listing) == ([minutes(0, 400)], 0)
+
+
 def test_a_cursor_that_stands_still_ends_the_loop_case_28() -> None:
     """Case 28: the same trades and the same cursor again and again."""
     page = TradesPage((_trade(1, 0),), "5", is_end=False)

@@ -30,6 +30,8 @@ def test_a_lease_stays_with_its_holder_through_a_failover_until_it_expires_or_is
     assert not granted(19, "standby", release=True)
     assert granted(19, "active", "ticks")
     assert not granted(19, "active", *map(str, range(64)))
+    assert not granted(19, "active", "n" * 129)
+    assert granted(19, "active", "n" * 128)
 
 
 def test_the_highest_term_leads_until_it_resigns_or_falls_silent():

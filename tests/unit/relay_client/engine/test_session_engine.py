@@ -488,6 +488,18 @@ def test_a_large_request_waits_for_the_size_limit_although_the_echo_has_overtake
     assert (len(script.take(Send)), len(script.take(Fail))) == (is_sent, not is_sent)
 
 
+@pytest.mark.parametrize(("size", "is_sent"), [(1_024, True), (1_025, False)])
+def test_a_request_that_every_gateway_takes_does_not_wait_for_the_size_limit(size, is_sent):
+    script = Script()
+    query = request_pb2.SymbolQuery(text="A" * (size - 4))
+    assert 1 + query.ByteSize() == size
+    script.commands += script.engine.ask(1, query, deadline_ns=FAR, now_ns=0)
+    [probe] = script.take(Send)
+    script.published(f"PROBE:{probe.message.nonce}", request_pb2.Probe(nonce=probe.message.nonce))
+    script.tick(1)
+    assert len(script.take(Send)) == is_sent
+
+
 def test_a_timeout_names_the_address_of_a_relay_that_is_away():
     script = Script()
     script.engine.ask(1, request_pb2.SymbolQuery(), deadline_ns=SECOND, now_ns=0)
