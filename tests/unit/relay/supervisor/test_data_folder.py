@@ -20,7 +20,8 @@ def test_a_held_folder_tells_the_holders_pid_and_parts_and_a_released_one_nothin
     buffered = DataFolder(tmp_path)
     assert read_state(tmp_path) == {"pid": os.getpid(), "parts": []}
     buffered.write_state([{"name": "gateway"}])
-    assert read_state(tmp_path) == {"pid": os.getpid(), "restart_level": 1, "parts": [{"name": "gateway"}]}
+    own = {"pid": os.getpid(), "restart_level": 1, "is_restarting": False}
+    assert read_state(tmp_path) == own | {"parts": [{"name": "gateway"}]}
     buffered.release()
     assert read_state(tmp_path) is None
 
