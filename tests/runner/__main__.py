@@ -6,6 +6,7 @@ import argparse
 import contextlib
 import os
 import secrets
+import shlex
 import shutil
 import signal
 import subprocess
@@ -114,6 +115,7 @@ class Run:
         self._arguments = arguments
         self._lanes: list[Lane] = []
         self._shown: set[str] = set()
+        self._named_failures: set[str] = set()
         self._started_s = time.monotonic()
         self._progress_due_s = _PROGRESS_EVERY_S
         self._is_time_up = False
@@ -143,7 +145,10 @@ class Run:
             while self._step() and lane.is_running() and self._elapsed_s() < seconds:
                 pass
             has_passed = any(entry.outcome == "passed" for entry in lane.entries())
-            if self._elapsed_s() >= seconds or lane.is_broken() or not has_passed:
+            if self._elapsed_s() >= seconds or not has_passed or self._is_cancelled:
+                break
+            if lane.is_broken():
+                say("No further round starts, because this one has failed.")
                 break
         while self._elapsed_s() < seconds and self._step():
             pass
@@ -157,10 +162,12 @@ class Run:
         rows = ["\t".join(map(str, row)) for row in (report.COST_COLUMNS, *report.costs(entries))]
         COSTS.parent.mkdir(exist_ok=True)
         COSTS.write_text("\n".join(rows) + "\n")
-        say(f"The costliest files, of those in {COSTS}:", *rows[: _COSTLIEST_SHOWN + 1])
         broken = [lane.name for lane in self._lanes if lane.is_broken()]
         if not any(entry.outcome in ("passed", "failed") for entry in entries):
-            broken.append("the selection, which holds no test that ran to its end")
+            say(f"expected a test that runs to its end, found none with {shlex.join(self._arguments)}")
+            broken.append("the selection")
+        if not broken and not self._is_cancelled:
+            say(f"The costliest files, of those in {COSTS}:", *rows[: _COSTLIEST_SHOWN + 1])
         say(*(f"FAILED {entry.test}" for entry in entries if entry.outcome == "failed"), report.counts(entries))
         if self._is_cancelled:
             say(report.totals(entries, self._elapsed_s(), "CANCELLED"))
@@ -180,11 +187,16 @@ class Run:
                 running.append(lane)
             if lane.process and lane not in running and lane.name not in self._shown:
                 self._shown.add(lane.name)
-                if lane.process.returncode != _EXIT_NO_TESTS:
+                was_stopped_at_start = lane.interrupted_s is not None and not lane.entries()
+                if lane.process.returncode != _EXIT_NO_TESTS and not was_stopped_at_start:
                     say(f"--- {lane.name}, after {report.clock(self._elapsed_s())}", lane.output().rstrip())
         if self._elapsed_s() >= self._progress_due_s:
             self._progress_due_s += _PROGRESS_EVERY_S
-            say(report.progress({lane.name: lane.entries() for lane in self._lanes}, self._elapsed_s()))
+            journals = {lane.name: lane.entries() for lane in self._lanes}
+            say(report.progress(journals, self._elapsed_s()))
+            failed = {entry.test for entries in journals.values() for entry in entries if entry.outcome == "failed"}
+            say(*(f"  failed: {test}" for test in sorted(failed - self._named_failures)))
+            self._named_failures = failed
         if running and running[0].process:
             with contextlib.suppress(subprocess.TimeoutExpired):
                 running[0].process.wait(0.5)

@@ -18,6 +18,7 @@ TIERS = ("quick", "test", "ci", "release", "soak")
 MARKED = ("ci", "release", "soak")
 USUAL = ("quick", "test", "ci")
 """What plain ``pytest`` runs."""
+_OTHER_TIERS = pytest.StashKey[list[str]]()
 
 
 def is_under(test: str, prefix: str) -> bool:
@@ -83,6 +84,14 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for item in items:
         (kept if tier_of(item) in wanted else dropped).append(item)
     config.hook.pytest_deselected(items=dropped)
+    if not kept:
+        config.stash[_OTHER_TIERS] = sorted({tier_of(item) for item in dropped})
     if config.option.shuffle is not None:
         random.Random(config.option.shuffle).shuffle(kept)
     items[:] = kept
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    if others := ",".join(config.stash.get(_OTHER_TIERS, [])):
+        wanted = ",".join(_wanted(config))
+        terminalreporter.line(f"expected tests of the tiers {wanted}, found only others; add --tiers={others}")

@@ -2,6 +2,7 @@
 
 import csv
 import os
+import shlex
 import signal
 import subprocess
 import sys
@@ -141,8 +142,29 @@ def test_a_path_selects_tests_however_it_is_written_unless_an_option_excludes_it
 
 def test_a_run_without_a_test_fails(start):
     runner = start("release", a="def test_passes(): pass")
-    assert "holds no test" in runner.communicate()[0]
+    assert "found none with --tiers=release" in runner.communicate()[0]
     assert runner.returncode == 1
+
+
+def test_a_selected_test_of_another_tier_says_how_to_run_it(start, tmp_path):
+    (tmp_path / "tests").symlink_to("suite")
+    runner = start("quick", "tests/test_a.py", a="@pytest.mark.release\ndef test_is_for_later(): pass")
+    assert "found only others; add --tiers=release" in runner.communicate()[0]
+
+
+def test_a_new_seed_that_fails_is_repeated_by_the_printed_command(start, tmp_path):
+    seeded = """
+from tests.support.seeds import seeds
+@pytest.mark.parametrize("seed", seeds(1, new=7))
+def test_sevens(seed): assert seed % 7
+"""
+    said = start("soak", "--minutes=60", "-ptests.support.seeds", b=seeded).communicate()[0]
+    assert "No further round starts" in said
+    [printed] = [line for line in said.splitlines() if line.startswith("MARKET_RELAY_SEED=")]
+    environment = os.environ | {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    command = ["sh", "-c", printed.replace(".venv/bin/pytest", f"{shlex.quote(sys.executable)} -m pytest")]
+    again = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
+    assert again.stdout.splitlines()[-1].startswith("1 failed in")
 
 
 def test_each_lane_ends_its_fixtures_when_the_terminal_says_ctrl_c(start, tmp_path):
