@@ -68,10 +68,13 @@ class TrueMarket:
             sent["depth@100ms"] = head | links | {"b": _texts(bids.items()), "a": _texts(asks.items())}
         return sent
 
-    def hide_loss(self, now_ns):
-        """The connection fails, perhaps before the next message. Then nothing ever shows that a delta was lost."""
-        if self.losses and self.losses[-1][1] is None:
-            self.hidden.append((self.losses[-1][0], now_ns))
+    def hide_loss(self, now_ns, unread):
+        """The connection fails, perhaps before the next message is read. Then nothing shows that a delta was lost."""
+        if not self.losses:
+            return
+        lost_ns, revealed_ns = self.losses[-1]
+        if revealed_ns is None or (self.symbol, self.at(revealed_ns).sequence) in unread:
+            self.hidden.append((lost_ns, now_ns))
 
     def snapshot(self, *, is_dated):
         state = self.states[-1]
@@ -124,6 +127,12 @@ class Link:
     def send(self, message, now_ns):
         self._held.append((now_ns + self._exchange.lag_ns, json.dumps(message, separators=(",", ":"))))
 
+    def unread_deltas(self):
+        """Return the symbol and the sequence of each delta that is still on its way."""
+        frames = (frame for _, frame in (*self._held, *self._sent) if not isinstance(frame, Pong))
+        messages = (json.loads(frame).get("data", {}) for frame in frames)
+        return {(one["s"], one["u"]) for one in messages if "U" in one}
+
     def due(self, now_ns):
         while self._held and self._held[0][0] <= now_ns:
             self._sent.append((now_ns + self._exchange.latency_ns, self._held.popleft()[1]))
@@ -163,8 +172,7 @@ class TrueExchange:
         """The open connections carry nothing for a time, and then all that has waited. New ones work."""
         for link in self.links:
             link.stalled_until_ns = max(link.stalled_until_ns, self.now_ns + int(seconds * S))
-        for market in self.markets.values():
-            market.hide_loss(self.now_ns)
+        self._hide_losses()
 
     def half_open(self):
         self.stall(10**6)
@@ -172,8 +180,7 @@ class TrueExchange:
     def disconnect(self):
         for link in self.links:
             link.is_cut = True
-        for market in self.markets.values():
-            market.hide_loss(self.now_ns)
+        self._hide_losses()
 
     def lag(self, seconds):
         self.lag_ns = int(seconds * S)
@@ -189,6 +196,11 @@ class TrueExchange:
 
     def jump(self, symbol, steps):
         self.markets[symbol].next_faults["jump"] = steps
+
+    def _hide_losses(self):
+        unread = {delta for link in self.links for delta in link.unread_deltas()}
+        for market in self.markets.values():
+            market.hide_loss(self.now_ns, unread)
 
 
 class Judge:
