@@ -1,6 +1,5 @@
 """Seeds of randomized tests: fixed ones for every run, and new ones for `make soak`. Also a pytest plugin."""
 
-import functools
 import os
 import re
 import secrets
@@ -8,21 +7,15 @@ import shlex
 
 import pytest
 
+_FIRST = secrets.randbits(31)
 _drawn = set()
-
-
-@functools.cache
-def _first_new_seed():
-    first = secrets.randbits(31)
-    print(f"new seeds count up from {first}")  # noqa: T201
-    return first
 
 
 def new_seeds(count):
     """Return seeds that differ in each run, or only the one that ``MARKET_RELAY_SEED`` names."""
     if named := os.environ.get("MARKET_RELAY_SEED"):
         return [int(named)]
-    drawn = range(_first_new_seed(), _first_new_seed() + count)
+    drawn = range(_FIRST, _FIRST + count)
     _drawn.update(drawn)
     return list(drawn)
 
@@ -30,6 +23,12 @@ def new_seeds(count):
 def seeds(*fixed, new):
     """Return the parameters of a test, with the new seeds in the tier ``soak``. A test's id names its seed."""
     return [*fixed, *(pytest.param(seed, marks=pytest.mark.soak) for seed in new_seeds(new))]
+
+
+def pytest_report_collectionfinish(items):
+    if _drawn and any(item.get_closest_marker("soak") for item in items):
+        return f"new seeds count up from {_FIRST}"
+    return []
 
 
 def pytest_terminal_summary(terminalreporter):

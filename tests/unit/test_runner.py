@@ -159,6 +159,7 @@ from tests.support.seeds import seeds
 def test_sevens(seed): assert seed % 7
 """
     said = start("soak", "--minutes=60", "-ptests.support.seeds", b=seeded).communicate()[0]
+    assert "new seeds count up from" in said
     assert "No further round starts" in said
     [printed] = [line for line in said.splitlines() if line.startswith("MARKET_RELAY_SEED=")]
     environment = os.environ | {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
