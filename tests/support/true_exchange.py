@@ -68,7 +68,7 @@ class TrueMarket:
             sent["depth@100ms"] = head | links | {"b": _texts(bids.items()), "a": _texts(asks.items())}
         return sent
 
-    def hide_loss(self, now_ns, unread):
+    def hide_loss(self, now_ns, unread=()):
         """The connection fails, perhaps before the next message is read. Then nothing shows that a delta was lost."""
         if not self.losses:
             return
@@ -172,7 +172,8 @@ class TrueExchange:
         """The open connections carry nothing for a time, and then all that has waited. New ones work."""
         for link in self.links:
             link.stalled_until_ns = max(link.stalled_until_ns, self.now_ns + int(seconds * S))
-        self._hide_losses()
+        for market in self.markets.values():
+            market.hide_loss(self.now_ns)
 
     def half_open(self):
         self.stall(10**6)
@@ -180,7 +181,9 @@ class TrueExchange:
     def disconnect(self):
         for link in self.links:
             link.is_cut = True
-        self._hide_losses()
+        unread = {delta for link in self.links for delta in link.unread_deltas()}
+        for market in self.markets.values():
+            market.hide_loss(self.now_ns, unread)
 
     def lag(self, seconds):
         self.lag_ns = int(seconds * S)
@@ -196,11 +199,6 @@ class TrueExchange:
 
     def jump(self, symbol, steps):
         self.markets[symbol].next_faults["jump"] = steps
-
-    def _hide_losses(self):
-        unread = {delta for link in self.links for delta in link.unread_deltas()}
-        for market in self.markets.values():
-            market.hide_loss(self.now_ns, unread)
 
 
 class Judge:
