@@ -21,6 +21,7 @@ sys.path.append({str(ROOT)!r})
 from tests.runner import __main__ as runner
 runner.LANES = runner.SOAK_LANES = {{"suite/test_a.py": "a", "suite": "others"}}
 runner.TIMED_LANE = os.environ.get("TIMED_LANE")
+runner.Run._elapsed_s = lambda _: 60.0 if os.path.exists("minute-over") else 0.0
 sys.exit(runner.main())
 """
 SETTINGS = """
@@ -177,19 +178,22 @@ def test_each_lane_ends_its_fixtures_when_the_terminal_says_ctrl_c(start, tmp_pa
     assert len(list(tmp_path.glob("*.ended"))) == 2
 
 
-def test_a_search_that_never_ends_is_stopped_and_does_not_pass(start):
-    runner = start("ci", "--minutes=0.03", a=WAITING, b=WAITING)
+def test_a_search_that_never_ends_is_stopped_and_does_not_pass(start, tmp_path):
+    runner = start("ci", "--minutes=1", a=WAITING, b=WAITING)
+    wait_until(lambda: len(list(tmp_path.glob("*.begun"))) == 2, what="both lanes")
+    (tmp_path / "minute-over").touch()
     said = runner.communicate()[0]
     assert "--shuffle=" in said
-    # On a busy machine the time may be up before a test has begun.
-    assert "0 passed, 0 failed" in said
+    assert "2 stopped, 0 passed, 0 failed" in said
     assert "FAILED in the selection" in said
 
 
 def test_a_search_waits_for_the_checks_of_the_lane_that_has_its_own_clock(start, tmp_path, monkeypatch):
     monkeypatch.setenv("TIMED_LANE", "a")
     late = "def test_checks_last():\n  while not Path('told').exists(): os.sched_yield()\n  assert False"
-    runner = start("ci", "--minutes=0.01", a=late, b=WAITING)
+    runner = start("ci", "--minutes=1", a=late, b=WAITING)
+    wait_until((tmp_path / "test_b.begun").exists, what="the waiting test")
+    (tmp_path / "minute-over").touch()
     next(line for line in runner.stdout if line.startswith("--- others"))
     (tmp_path / "told").touch()
     assert runner.stdout.read().splitlines()[-1].startswith("FAILED in a after")
