@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
+from contextvars import ContextVar
 from pathlib import Path
-from typing import Any, ClassVar, TypeVar, cast
+from typing import Any, ClassVar, TypeVar
 
 from pydantic import Field, ValidationError, field_validator, model_validator
 from pydantic_core import ErrorDetails
@@ -26,6 +27,8 @@ __all__ = ["ApplicationSettings", "load_settings"]
 
 _OFF = "off"
 """The value of ``shared_memory`` that disables shared memory in every part."""
+_LOADING: ContextVar[tuple[type | None, Path | None]] = ContextVar("loading", default=(None, None))
+"""The model that ``load_settings`` is reading, and its file. pydantic passes no arguments to a model's sources."""
 
 
 class ApplicationSettings(BaseSettings):
@@ -37,7 +40,6 @@ class ApplicationSettings(BaseSettings):
     """
 
     application: ClassVar[str] = ""
-    _toml_file: ClassVar[Path | None] = None
 
     model_config = SettingsConfigDict(
         frozen=True, extra="forbid", env_nested_delimiter="__", use_attribute_docstrings=True
@@ -76,7 +78,8 @@ class ApplicationSettings(BaseSettings):
     ) -> tuple[PydanticBaseSettingsSource, ...]:
         """Order of precedence; no dotenv file is read."""
         del env_settings, dotenv_settings, file_secret_settings
-        table = read_tables(cls._toml_file).get(cls.application, {}) if cls._toml_file else {}
+        model, file = _LOADING.get()
+        table = read_tables(file).get(cls.application, {}) if file and model is cls else {}
         secrets = InitSettingsSource(settings_cls, read_secret_files(settings_cls, table))
         return init_settings, secrets, EnvironmentSource(settings_cls), InitSettingsSource(settings_cls, table)
 
@@ -101,21 +104,20 @@ def load_settings(
     if config_file is not None and model.application not in read_tables(config_file):
         config_file = None
     check_variables(str(model.model_config.get("env_prefix", "")), [*model.model_fields, *file_settings(model)])
-
-    class Bound(model):  # type: ignore[misc, valid-type]
-        _toml_file: ClassVar[Path | None] = config_file
-
     given = {key: value for key, value in (overrides or {}).items() if value is not None}
+    loading = _LOADING.set((model, config_file))
     try:
-        values = Bound(**given)
+        values = model(**given)
     except ValidationError as error:
         lines = [_wrong(model, found) for found in error.errors(include_url=False)]
         # Not chained, because the original error could show a secret.
         raise SettingsError("invalid settings: " + "; ".join(lines)) from None
     except ValueError as error:
         raise SettingsError(f"settings of {model.application} cannot be read: {error}") from error
+    finally:
+        _LOADING.reset(loading)
     remember_secrets(values)
-    return cast(SettingsT, model.model_construct(_fields_set=values.model_fields_set, **dict(values)))
+    return values
 
 
 def _wrong(model: type[ApplicationSettings], error: ErrorDetails) -> str:
