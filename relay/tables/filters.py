@@ -17,6 +17,7 @@ from pyiceberg.expressions import (
     In,
     IsNull,
     LessThan,
+    LessThanOrEqual,
     Or,
 )
 
@@ -33,6 +34,8 @@ __all__ = [
     "exchanges_filter",
     "jobs_filter",
     "markets_filter",
+    "numbers_filter",
+    "overlap_filter",
     "since_filter",
     "spans_filter",
     "spans_of_days_filter",
@@ -136,6 +139,16 @@ def equal_filter(column: str, value: str | int) -> BooleanExpression:
     return EqualTo(column, value)
 
 
+def numbers_filter(column: str, first: int, last: int) -> BooleanExpression:
+    """Rows with a number from ``first`` to ``last`` in a column."""
+    return And(GreaterThanOrEqual(column, first), LessThanOrEqual(column, last))
+
+
+def overlap_filter(within: Range) -> BooleanExpression:
+    """Rows whose time from ``start_ns`` to ``end_ns`` overlaps a range."""
+    return And(GreaterThan("end_ns", within.start_ns), LessThan("start_ns", within.end_ns))
+
+
 def spans_filter(ticker: str, kind: str, within: Range) -> BooleanExpression:
     """Spans of a ticker and kind that touch a range."""
     return spans_of_filter([ticker], kind, within)
@@ -163,9 +176,7 @@ def spans_of_days_filter(source: str, days: Iterable[int]) -> BooleanExpression:
 
 def trade_numbers_filter(ticker: str, first: int, last: int) -> BooleanExpression:
     """Ticks of a ticker with a trade number from ``first`` to ``last``."""
-    return And(
-        EqualTo("ticker", ticker), And(GreaterThanOrEqual("trade_number", first), LessThan("trade_number", last + 1))
-    )
+    return And(EqualTo("ticker", ticker), numbers_filter("trade_number", first, last))
 
 
 def union(filters: Iterable[BooleanExpression]) -> BooleanExpression:

@@ -53,6 +53,7 @@ _UNCHECKED_ROWS_MAX = 100_000
 unknown. Recordings go by their numbers and losses meanwhile, or an upgrade would fetch all stored books again."""
 _ALL_TIME = Range(0, 2**63 - 1)
 _DAY_NS = 86_400 * NANOSECONDS
+_REFUTING = parse("cause IN ('SILENCE', 'SEQUENCE')")
 _LEAD_NS = _DAY_NS
 """Rows from this long before ``since`` are read too, because the last of them proves the time up to the next."""
 
@@ -223,8 +224,7 @@ def _proofs(tables: _Tables, kind: Kind, within: Range, lead_ns: int, *, checked
     checked = Range(max(within.start_ns, checked_ns), within.end_ns)
     matching = And(equal_filter("kind", kind.name), since_filter("end", within.start_ns))
     spans = tables.by_ticker(SPANS_TABLE, matching, SPANS_COLUMNS.names)
-    refuting = parse("cause IN ('SILENCE', 'SEQUENCE')")
-    gaps = tables.by_ticker(GAPS_TABLE, refuting, ("first_number", "cause")) if kind.rule.has_gaps else {}
+    gaps = tables.by_ticker(GAPS_TABLE, _REFUTING, ("first_number", "cause")) if kind.rule.has_gaps else {}
     tallies = tables.tallies(kind.storage.table, within.start_ns, lead_ns, within.end_ns)
     snapshot = tables.snapshot(kind) if kind.rule.rebuilding and tallies else None
     doubts = snapshot.doubts(kind, within) if snapshot else Doubts(within, within)

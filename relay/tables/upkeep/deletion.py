@@ -28,7 +28,7 @@ from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, intersect, subtract, union
 from relay.protocol.recordings import BARS
 from relay.tables.catalog import storage_errors
-from relay.tables.filters import before_filter, equal_filter, since_filter, tickers_filter
+from relay.tables.filters import before_filter, equal_filter, numbers_filter, since_filter, tickers_filter
 from relay.tables.internals import all_rows_match
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.rows.deleted import DELETED_PREFIX, KIND_OF_TABLE, Deletion, deletions, series_name
@@ -262,7 +262,7 @@ def _filter(name: str, deletion: Deletion) -> BooleanExpression:
     elif "time_ns" in columns:
         # The table is partitioned by the coarser column.
         parts += [since_filter("time", deletion.start_ns), before_filter("time", deletion.end_ns + 999)]
-        parts += [parse(f"time_ns >= {deletion.start_ns} AND time_ns < {deletion.end_ns}")]
+        parts += [numbers_filter("time_ns", deletion.start_ns, deletion.end_ns - 1)]
     return And(AlwaysTrue(), AlwaysTrue(), *parts)
 
 

@@ -11,8 +11,7 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 from pyiceberg.catalog import Catalog
-from pyiceberg.expressions import And, BooleanExpression
-from pyiceberg.expressions.parser import parse
+from pyiceberg.expressions import And
 from pyiceberg.io.pyarrow import ArrowScan
 from pyiceberg.manifest import DataFile
 from pyiceberg.table import FileScanTask, Table
@@ -24,7 +23,7 @@ from relay.tables.commits.file_rewrites import file_rows
 from relay.tables.commits.scan_cache import plan_files
 from relay.tables.commits.transaction import commit
 from relay.tables.errors import DamagedFileError
-from relay.tables.filters import equal_filter, tickers_filter
+from relay.tables.filters import equal_filter, overlap_filter, tickers_filter
 from relay.tables.schema import VERDICTS_COLUMNS, VERDICTS_TABLE, fitted
 from relay.tables.storage.data_files import write_files
 from relay.tables.verify.testimony import DAY_NS
@@ -53,7 +52,7 @@ def read_verdicts(
     """
     wanted_names = {*_KEY, *(names or VERDICTS_COLUMNS.names)}
     columns = pa.schema(one for one in VERDICTS_COLUMNS if one.name in wanted_names)
-    matching = _touching(within)
+    matching = overlap_filter(within)
     if "*" not in pattern:
         matching = And(matching, tickers_filter([pattern]))
     if verdict:
@@ -91,7 +90,7 @@ def withdraw_verdicts(
     def attempt(table: Table) -> None:
         old = []
         new = []
-        for task in plan_files(table.scan(_touching(within))):
+        for task in plan_files(table.scan(overlap_filter(within))):
             rows = _readable_rows(table, task)
             if (left := [one for row in rows for one in left_of(row)]) != rows:
                 old.append(task.file)
@@ -101,7 +100,7 @@ def withdraw_verdicts(
 
     with storage_errors("reading market.verdicts"):
         table = open_table(catalog, VERDICTS_TABLE)
-        if table is None or not plan_files(table.scan(_touching(within))):
+        if table is None or not plan_files(table.scan(overlap_filter(within))):
             return
     commit(catalog, VERDICTS_TABLE, attempt)
 
@@ -146,7 +145,7 @@ def _store_day(catalog: Catalog, day: Range, verdicts: Sequence[VerifiedDay]) ->
     """Rewrite the day's files, so that the table needs no compaction."""
 
     def attempt(table: Table) -> None:
-        tasks = plan_files(table.scan(_touching(day)))
+        tasks = plan_files(table.scan(overlap_filter(day)))
         old = file_rows(table, tasks).to_pylist() if tasks else []
         rows = {(row["ticker"], row["kind"], row["start_ns"]): row for row in old}
         for one in verdicts:
@@ -173,7 +172,3 @@ def _readable_rows(table: Table, task: FileScanTask) -> list[dict[str, Any]]:
         return list(file_rows(table, [task]).to_pylist())
     except (DamagedFileError, FileNotFoundError):
         return []
-
-
-def _touching(within: Range) -> BooleanExpression:
-    return parse(f"end_ns > {within.start_ns} AND start_ns < {within.end_ns}")
