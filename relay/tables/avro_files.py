@@ -21,9 +21,11 @@ from pyiceberg.avro.file import MAGIC, META_SCHEMA, SYNC_SIZE, AvroFileHeader
 from pyiceberg.avro.reader import Reader
 from pyiceberg.avro.resolver import construct_reader, construct_writer, resolve_reader, resolve_writer
 from pyiceberg.schema import Schema
+from pyiceberg.typedef import Record
+from pyiceberg.types import StructType
 from pyiceberg.utils.schema_conversion import AvroSchemaConversion
 
-__all__ = ["AvroDecoder", "AvroEncoder", "avro_header"]
+__all__ = ["AvroDecoder", "AvroEncoder", "avro_header", "is_whole_avro", "rewritten_avro"]
 
 _SCHEMA_KEY = "avro.schema"
 _SCHEMAS_MAX = 64
@@ -35,6 +37,13 @@ def avro_header(data: bytes) -> dict[str, str]:
     """Return the keys and values of a file's header."""
     header: AvroFileHeader = _HEADER_READER.read(new_decoder(data))
     return header.meta
+
+
+def is_whole_avro(data: bytes) -> bool:
+    """Return whether an Avro file ends where its header or a block ends."""
+    marker = data[-SYNC_SIZE:]
+    # The header's map ends with a zero byte, then comes the marker that also ends each block.
+    return data.startswith(MAGIC) and any(marker) and b"\0" + marker in data
 
 
 class AvroDecoder:
@@ -56,9 +65,7 @@ class AvroDecoder:
         """
         source = new_decoder(data)
         header: AvroFileHeader = _HEADER_READER.read(source)
-        if _SCHEMA_KEY not in header.meta:
-            raise ValueError("expected a schema in the Avro header, found none")
-        reader = self._reader_of(header.meta[_SCHEMA_KEY])
+        reader = self._reader_of(_schema_text(header.meta))
         codec = header.compression_codec()
         while source.tell() < len(data):
             count = source.read_int()
@@ -97,3 +104,27 @@ class AvroEncoder:
         into_file.write_bytes(DeflateCodec.compress(block.getvalue())[0])
         into_file.write(sync)
         return file.getvalue()
+
+
+def rewritten_avro(data: bytes, change: Callable[[Record, StructType], None]) -> bytes:
+    """Return a file with each record changed in place. Its own schema keeps the fields that only Spark writes."""
+    header = avro_header(data)
+    fields, decoder, encoder = _codecs(_schema_text(header))
+    records = list(decoder.records(data))
+    for record in records:
+        change(record, fields)
+    return encoder.encode(records, header) if records else data
+
+
+@lru_cache(_SCHEMAS_MAX)
+def _codecs(text: str) -> tuple[StructType, AvroDecoder, AvroEncoder]:
+    described = json.loads(text)
+    schema = AvroSchemaConversion().avro_to_iceberg(described)
+    encoder = AvroEncoder(described["name"], file_schema=schema, record_schema=schema)
+    return schema.as_struct(), AvroDecoder(schema, {}, {}), encoder
+
+
+def _schema_text(header: Mapping[str, str]) -> str:
+    if _SCHEMA_KEY not in header:
+        raise ValueError("expected a schema in the Avro header, found none")
+    return header[_SCHEMA_KEY]

@@ -30,6 +30,7 @@ from sqlalchemy.orm import Session
 
 from relay.errors import RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
+from relay.tables.checked_scans import CheckedTable
 from relay.tables.errors import SET_ASIDE_ADVICE, DamagedTableError, unreadable_file
 from relay.tables.internals import LeanTransaction
 from relay.tables.schema import (
@@ -92,7 +93,7 @@ def open_catalog(settings: TableSettings) -> Catalog:
         "uri": settings.catalog_uri,
         "warehouse": settings.warehouse,
         # Replaces connections that a database restart or a firewall has cut.
-        "pool_pre_ping": "true",
+        "pool_pre_ping": "false" if settings.catalog_uri.startswith("sqlite") else "true",
         **_file_access(settings.warehouse),
         **{name: value for name, value in settings.properties.items() if name != "type"},
     }
@@ -227,7 +228,7 @@ def open_table(catalog: Catalog | None, name: str) -> Table | None:
     if catalog is None:
         return None
     try:
-        return catalog.load_table((NAMESPACE, name))
+        return CheckedTable.of(catalog.load_table((NAMESPACE, name)))
     except NoSuchTableError:
         return None
     except DAMAGE as error:

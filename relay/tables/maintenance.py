@@ -12,6 +12,7 @@ from pathlib import Path
 
 from relay.errors import SettingsError
 from relay.tables.catalog import TableSettings, open_catalog, open_table, storage_errors
+from relay.tables.checked_scans import checked_manifests
 from relay.tables.read.damage import FileVerdict, still_damaged
 from relay.tables.schema import COVERAGE_TABLE, SPANS_TABLE, TABLE_COLUMNS
 from relay.tables.upkeep.compaction import (
@@ -216,7 +217,7 @@ class TableMaintenance:
             files = small_files(table, name, closed_before_ns=closed_before_ns, now_ns=now_ns)[0] if is_read else []
             groups = groups_of(files, rules)
             old = expirable_snapshots(table, older_than=snapshots_before, count_max=snapshots_max)
-            manifests = len(snapshot.manifests(table.io)) if snapshot is not None else 0
+            manifests = len(checked_manifests(snapshot, table.io)) if snapshot is not None else 0
         orphans = find_orphans(self._catalog, name, older_than=orphans_before)
         return MaintenancePlan(
             name,

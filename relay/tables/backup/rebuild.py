@@ -16,11 +16,12 @@ from pyiceberg.serializers import FromInputFile
 from pyiceberg.table.snapshots import Snapshot
 
 from relay.errors import SettingsError, StorageError
+from relay.tables.avro_files import is_whole_avro
 from relay.tables.catalog import check_catalog_name, open_sql_catalog, storage_errors
 from relay.tables.schema import NAMESPACE
 from relay.tables.settings import TableSettings, catalog_timeout_s
 from relay.tables.storage.files import is_local, plain_path
-from relay.tables.storage.recovery import DAMAGE, add_table, catalog_rows, files_of, is_whole_avro, point_to
+from relay.tables.storage.recovery import DAMAGE, add_table, catalog_rows, files_of, point_to
 from relay.tables.storage.versions import Version, stored_files, stored_tables, stored_versions, table_location
 
 __all__ = ["Repair", "rebuild_catalog"]

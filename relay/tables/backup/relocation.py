@@ -12,7 +12,6 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from pyiceberg.avro.file import AvroFile, AvroOutputFile
 from pyiceberg.catalog.sql import IcebergTables as CatalogRow
 from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.io import FileIO
@@ -20,6 +19,7 @@ from pyiceberg.typedef import Record
 from pyiceberg.types import StructType
 
 from relay.errors import StorageError
+from relay.tables.avro_files import rewritten_avro
 from relay.tables.catalog import open_catalog, storage_errors
 from relay.tables.schema import NAMESPACE
 from relay.tables.settings import TableSettings
@@ -111,29 +111,21 @@ class MetadataRewriter:
     def _moved(self, location: str) -> str:
         return f"{self._location}/{self._relative(location)}"
 
-    def _avro(self, location: str, move: Callable[[Record, StructType], None]) -> tuple[str, int]:
-        """Copy an Avro file in its own schema, which keeps fields that only Spark writes; return place and size."""
+    def _avro(self, location: str, move: Callable[[Record, StructType], None], size_min: int = 0) -> tuple[str, int]:
+        """Copy an Avro file once; return its new location and size."""
         if location not in self._rewritten:
             path = self._head.parents[1] / self._relative(location)
-            check_avro(path)
-            with AvroFile[Record](SyncedFileIO().new_input(str(path))) as source:
-                records = list(source)
-                schema = source.schema
-                header = source.header.meta
-            for record in records:
-                move(record, schema.as_struct())
+            data = rewritten_avro(check_avro(path, size_min), move)
             target = f"{self._location}/metadata/{uuid.uuid4()}.avro"
-            name = json.loads(header["avro.schema"])["name"]
-            with AvroOutputFile[Record](self._io.new_output(target), schema, name, metadata=header) as output:
-                if records:
-                    output.write_block(records)
-            self._rewritten[location] = target, len(self._io.new_input(target))
+            with self._io.new_output(target).create(overwrite=True) as output:
+                output.write(data)
+            self._rewritten[location] = target, len(data)
         return self._rewritten[location]
 
     def _move_manifest(self, manifest: Record, fields: StructType) -> None:
-        target, size = self._avro(manifest[_index(fields, "manifest_path")], self._move_entry)
-        manifest[_index(fields, "manifest_path")] = target
-        manifest[_index(fields, "manifest_length")] = size
+        path = _index(fields, "manifest_path")
+        length = _index(fields, "manifest_length")
+        manifest[path], manifest[length] = self._avro(manifest[path], self._move_entry, manifest[length])
 
     def _move_entry(self, entry: Record, fields: StructType) -> None:
         file = entry[_index(fields, "data_file")]

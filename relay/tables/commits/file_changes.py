@@ -26,6 +26,7 @@ from pyiceberg.table.refs import MAIN_BRANCH, SnapshotRefType
 from pyiceberg.table.snapshots import Operation, Snapshot, SnapshotSummaryCollector, Summary, update_snapshot_summaries
 from pyiceberg.table.update import AddSnapshotUpdate, AssertRefSnapshotId, SetSnapshotRefUpdate
 
+from relay.tables.checked_scans import checked_entries
 from relay.tables.commits.manifests import (
     FILE_SUMMARIES,
     Calendar,
@@ -36,7 +37,7 @@ from relay.tables.commits.manifests import (
     summaries_in,
     write_manifest,
 )
-from relay.tables.commits.scan_cache import checked_entries, head_manifests
+from relay.tables.commits.scan_cache import head_manifests
 from relay.tables.internals import LeanTransaction, ListWriter, fields_of
 from relay.tables.rows.summaries import FileDoubts, SummarizedFile, rebuilt_kind, source_columns
 from relay.tables.storage.parallel import in_parallel

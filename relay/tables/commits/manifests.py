@@ -25,7 +25,7 @@ from pyiceberg.transforms import DayTransform, MonthTransform
 
 from relay.protocol.ranges import Range
 from relay.tables.avro_files import avro_header
-from relay.tables.commits.scan_cache import whole_avro
+from relay.tables.checked_scans import whole_avro
 from relay.tables.internals import HeaderManifestWriter
 from relay.tables.rows.summaries import (
     SUMMARY_COLUMNS,

@@ -21,24 +21,20 @@ from pyiceberg.table import DataScan, FileScanTask, ManifestGroupPlanner, Table
 from pyiceberg.table.metadata import TableMetadata
 from pyiceberg.table.snapshots import Snapshot
 
-from relay.tables.catalog import DamagedTableError
-from relay.tables.internals import fields_of, listed_manifests, live_entries
+from relay.tables.checked_scans import checked_entries, checked_manifests
+from relay.tables.internals import fields_of
 from relay.tables.schema import fitted
 from relay.tables.storage.file_cache import FileCache
 from relay.tables.storage.files import is_local
 from relay.tables.storage.parallel import in_parallel, prefetch
-from relay.tables.storage.recovery import is_whole_avro
 
 __all__ = [
-    "checked_entries",
-    "checked_manifests",
     "files_in",
     "head_manifests",
     "manifests_of",
     "matching_manifests",
     "plan_files",
     "read_cached",
-    "whole_avro",
 ]
 
 _SNAPSHOTS_MAX = 16
@@ -63,42 +59,16 @@ def _live_entries(manifest: ManifestFile, io: FileIO) -> list[ManifestEntry]:
     return checked_entries(manifest, io)
 
 
-def checked_entries(manifest: ManifestFile, io: FileIO) -> list[ManifestEntry]:
-    """Return the live entries of a manifest that is not truncated."""
-    return live_entries(manifest, whole_avro(io, manifest.manifest_path, size_min=manifest.manifest_length))
-
-
 @cached(LRUCache(_SNAPSHOTS_MAX), key=lambda snapshot, _: snapshot.manifest_list, lock=threading.Lock())
 def manifests_of(snapshot: Snapshot, io: FileIO) -> list[_CachedManifest]:
     """Return the manifests of a snapshot."""
     return [_CachedManifest(*fields_of(manifest)) for manifest in checked_manifests(snapshot, io)]
 
 
-def checked_manifests(snapshot: Snapshot, io: FileIO) -> list[ManifestFile]:
-    """Return a snapshot's manifests without caching, after checking that the manifest list is not truncated."""
-    manifests = listed_manifests(whole_avro(io, snapshot.manifest_list))
-    if not manifests and snapshot.summary and int(snapshot.summary["added-data-files"] or 0):
-        raise _truncated(snapshot.manifest_list)
-    return manifests
-
-
 def head_manifests(table: Table) -> Sequence[ManifestFile]:
     """Return the manifests of a table's current snapshot."""
     snapshot = table.current_snapshot()
     return [] if snapshot is None else manifests_of(snapshot, table.io)
-
-
-def whole_avro(io: FileIO, path: str, *, size_min: int = 0) -> bytes:
-    """Return an Avro file's content, refusing a truncated one, which PyIceberg would read as having fewer entries."""
-    with io.new_input(path).open() as source:
-        data = source.read()
-    if len(data) < size_min or not is_whole_avro(data):
-        raise _truncated(path)
-    return data
-
-
-def _truncated(path: str) -> DamagedTableError:
-    return DamagedTableError(f"a table is damaged: {path} is truncated; restore the table's folder from a backup")
 
 
 def matching_manifests(

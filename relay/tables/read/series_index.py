@@ -15,8 +15,9 @@ from pyiceberg.types import StringType
 
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import INT64_MAX, INT64_MIN
+from relay.tables.checked_scans import checked_entries
 from relay.tables.commits.manifests import Calendar
-from relay.tables.commits.scan_cache import checked_entries, head_manifests
+from relay.tables.commits.scan_cache import head_manifests
 from relay.tables.storage.file_cache import FileCache
 from relay.tables.storage.parallel import in_parallel
 

@@ -16,7 +16,6 @@ from pathlib import Path
 from pyiceberg.catalog.sql import IcebergTables as CatalogRow
 from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.exceptions import NamespaceAlreadyExistsError, ValidationError
-from pyiceberg.manifest import read_manifest_list
 from pyiceberg.table import Table
 from pyiceberg.table.metadata import TableMetadata
 from pyiceberg.table.snapshots import Operation
@@ -24,6 +23,9 @@ from sqlalchemy import delete, insert, select, update
 from sqlalchemy.exc import IntegrityError
 from sqlalchemy.orm import Session
 
+from relay.tables.avro_files import is_whole_avro
+from relay.tables.checked_scans import adds_files
+from relay.tables.internals import listed_manifests, live_entries
 from relay.tables.offsets import has_offsets
 from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, OHLC_TABLE, SERIES_TABLES
 from relay.tables.storage.files import SyncedFileIO, is_local, plain_path, sync_path
@@ -38,7 +40,6 @@ __all__ = [
     "earlier_versions",
     "files_of",
     "is_intact",
-    "is_whole_avro",
     "local_tables",
     "point_to",
     "roll_back",
@@ -51,8 +52,6 @@ DAMAGE = (FileNotFoundError, ValidationError, ValueError, EOFError, zlib.error)
 _LOG = logging.getLogger(__name__)
 _ABSOLUTE = re.compile(r"(file:(//)?)?/[^/]")
 """PyIceberg writes ``file:///path``, Spark ``file:/path``."""
-_AVRO_MAGIC = b"Obj\x01"
-_AVRO_SYNC_BYTES = 16
 
 
 def catalog_rows(catalog: SqlCatalog) -> list[CatalogRow]:
@@ -158,17 +157,12 @@ def is_intact(path: Path, *, newest_only: bool = False) -> bool:
         return False
 
 
-def check_avro(path: Path) -> None:
-    """Raise ValueError for a truncated Avro file: PyIceberg's decoder would read past its end."""
-    if not is_whole_avro(path.read_bytes()):
+def check_avro(path: Path, size_min: int = 0) -> bytes:
+    """Return an Avro file's content, or raise ValueError if it is truncated: the decoder would read past its end."""
+    data = path.read_bytes()
+    if len(data) < size_min or not is_whole_avro(data):
         raise ValueError(f"{path} is truncated")
-
-
-def is_whole_avro(data: bytes) -> bool:
-    """Return whether an Avro file ends where its header or a block ends."""
-    marker = data[-_AVRO_SYNC_BYTES:]
-    # The header's map ends with a zero byte, then comes the marker that also ends each block.
-    return data.startswith(_AVRO_MAGIC) and any(marker) and b"\0" + marker in data
+    return data
 
 
 def sync_newest_commit(table: Table) -> None:
@@ -195,21 +189,19 @@ def files_of(
         return path if folder is None else folder / path.relative_to(_path(metadata.location))
 
     snapshot = metadata.current_snapshot()
-    io = SyncedFileIO()
     if snapshot is None:
         return
     manifest_list = placed(snapshot.manifest_list)
     yield manifest_list, None
-    check_avro(manifest_list)
-    for manifest in read_manifest_list(io.new_input(str(manifest_list))):
+    manifests = listed_manifests(check_avro(manifest_list))
+    if not manifests and adds_files(snapshot):
+        raise ValueError(f"{manifest_list} is truncated")
+    for manifest in manifests:
         if newest_only and manifest.added_snapshot_id != snapshot.snapshot_id:
             continue
         path = placed(manifest.manifest_path)
         yield path, None
-        check_avro(path)
-        # The first field of the record is its path, which has no setter.
-        manifest[0] = str(path)
-        for entry in manifest.fetch_manifest_entry(io):
+        for entry in live_entries(manifest, check_avro(path, manifest.manifest_length)):
             if not newest_only or entry.snapshot_id == snapshot.snapshot_id:
                 yield placed(entry.data_file.file_path), entry.data_file.file_size_in_bytes
 

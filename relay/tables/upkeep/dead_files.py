@@ -13,7 +13,7 @@ from pyiceberg.manifest import ManifestFile
 from pyiceberg.table import Table
 from pyiceberg.table.snapshots import Snapshot
 
-from relay.tables.commits.scan_cache import checked_entries, checked_manifests
+from relay.tables.checked_scans import checked_entries, checked_manifests
 from relay.tables.read.damage import has_come_back
 from relay.tables.storage.files import plain_path
 from relay.tables.storage.parallel import in_parallel

@@ -21,6 +21,7 @@ from pyiceberg.io.pyarrow import PyArrowFileIO
 from pyiceberg.table import Table
 
 from relay.tables.catalog import open_table, storage_errors
+from relay.tables.checked_scans import checked_entries, checked_manifests
 from relay.tables.read.damage import has_come_back
 from relay.tables.storage.files import list_folder, plain_path
 
@@ -50,7 +51,7 @@ def find_orphans(catalog: Catalog, name: str, *, older_than: datetime) -> list[O
         older_than: longer ago than the longest commit takes.
 
     Raises:
-        RetryableError: the table is unavailable.
+        RetryableError: the table is unavailable, or is damaged so that it may name more files than can be read.
     """
     with storage_errors(f"looking for orphans of market.{name}"):
         table = open_table(catalog, name)
@@ -114,12 +115,12 @@ def _named(table: Table) -> Iterator[str]:
     for snapshot in table.metadata.snapshots:
         if snapshot.manifest_list:
             yield snapshot.manifest_list
-        for manifest in snapshot.manifests(table.io):
+        for manifest in checked_manifests(snapshot, table.io):
             if manifest.manifest_path in seen:
                 continue
             seen.add(manifest.manifest_path)
             yield manifest.manifest_path
-            for entry in manifest.fetch_manifest_entry(table.io, discard_deleted=True):
+            for entry in checked_entries(manifest, table.io):
                 yield entry.data_file.file_path
 
 

@@ -32,8 +32,9 @@ from relay.protocol.recordings import BARS
 from relay.protocol.times import TIME_NS_MAX
 from relay.protocol.v1.book_pb2 import BookUpdate
 from relay.tables.catalog import storage_errors
+from relay.tables.checked_scans import checked_entries
 from relay.tables.commits.manifests import file_name, summaries_in
-from relay.tables.commits.scan_cache import checked_entries, head_manifests
+from relay.tables.commits.scan_cache import head_manifests
 from relay.tables.read.damage import FileVerdict, set_aside_folder, verdict_of, verdicts_of
 from relay.tables.read.series_index import indexed_files
 from relay.tables.rows.deleted import KIND_OF_TABLE

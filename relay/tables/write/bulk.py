@@ -11,7 +11,6 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyiceberg.catalog.noop import NoopCatalog
 from pyiceberg.expressions import And, BooleanExpression
-from pyiceberg.expressions.parser import parse
 from pyiceberg.io import FileIO, load_file_io
 from pyiceberg.manifest import DataFile
 from pyiceberg.table import DataScan, Table
@@ -19,11 +18,13 @@ from pyiceberg.table.metadata import TableMetadata
 
 from relay.protocol.ranges import Range
 from relay.tables.catalog import TableSettings, ensure_tables, open_catalog, storage_errors
+from relay.tables.checked_scans import CheckedScan
 from relay.tables.commits.file_changes import FileChange
 from relay.tables.commits.file_rewrites import without
 from relay.tables.commits.transaction import commit
 from relay.tables.filters import (
     bars_filter,
+    numbers_filter,
     stated_spans_filter,
     tickers_filter,
     ticks_filter,
@@ -70,15 +71,15 @@ class SeriesView:
         """Return the rows in a range, and the ticks with a trade number between two bounds wherever they are."""
         more = [] if or_numbers is None else [trade_numbers_filter(self.ticker, *or_numbers)]
         with storage_errors(f"reading market.{self.name}"):
-            rows = DataScan(self.metadata, self._io(), union([self.matching([span]), *more])).to_arrow()
+            rows = CheckedScan(self.metadata, self._io(), union([self.matching([span]), *more])).to_arrow()
         return fitted(rows, TABLE_COLUMNS[self.name])
 
     def times_of(self, first: int, last: int) -> pa.ChunkedArray:
         """Return the times of a data kind's rows with a number between two bounds."""
         number = SERIES_TABLES[self.name].number
-        own = And(tickers_filter([self.ticker]), parse(f"{number} >= {first} AND {number} <= {last}"))
+        own = And(tickers_filter([self.ticker]), numbers_filter(number, first, last))
         with storage_errors(f"reading market.{self.name}"):
-            return DataScan(self.metadata, self._io(), own, ("time_ns",)).to_arrow()["time_ns"]
+            return CheckedScan(self.metadata, self._io(), own, ("time_ns",)).to_arrow()["time_ns"]
 
     def snapshot(self) -> SeriesSnapshot:
         """Return the reader of a data kind's table at this version."""
@@ -146,7 +147,7 @@ class BulkWriter:
 
 def _has_changed(view: SeriesView, table: Table, matching: BooleanExpression) -> bool:
     column = "received_ns" if view.name in SERIES_TABLES else "fetched_at_ns"
-    then, now = (DataScan(metadata, table.io, matching, (column,)) for metadata in (view.metadata, table.metadata))
+    then, now = (CheckedScan(metadata, table.io, matching, (column,)) for metadata in (view.metadata, table.metadata))
     if {task.file.file_path for task in then.plan_files()} == {task.file.file_path for task in now.plan_files()}:
         return False
     # Compaction and writes of other series change the files but not these rows.
