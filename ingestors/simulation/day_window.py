@@ -6,13 +6,14 @@ from dataclasses import dataclass
 
 from ingestors.simulation.candle_builder import with_trades
 from ingestors.simulation.grids import FixedGrid
-from ingestors.simulation.records import MarketSource, SimulatedListing, Visible
+from ingestors.simulation.records import Candle, MarketSource, SimulatedListing, Visible
 from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["DAY_NS", "DAY_PLACES", "PERCENT_PLACES", "DayWindow", "day_window"]
 
 DAY_NS = 86_400 * NANOSECONDS
 _MINUTE = FixedGrid(60)
+_HOUR = FixedGrid(3_600)
 DAY_PLACES = 8
 PERCENT_PLACES = 3
 
@@ -41,11 +42,21 @@ class DayWindow:
     last_id: int
 
 
-def day_window(source: MarketSource, *, now_ns: int) -> DayWindow:
-    """Return the window that ends now."""
+def _candles(source: MarketSource, now_ns: int) -> list[Candle]:
+    """Return the window's candles: minutes up to its first whole hour, then hours, which are far fewer."""
     start_ns = _MINUTE.floor_ns(now_ns - DAY_NS)
     visible = Visible(now_ns)
-    rows = source.candles(_MINUTE, start_ns=start_ns, end_ns=now_ns, visible=visible)
+    if not source.fills_empty:
+        # Recorded candles may give hours but no minutes, and so only a part of the window.
+        return source.candles(_MINUTE, start_ns=start_ns, end_ns=now_ns, visible=visible)
+    hour_ns = _HOUR.ceil_ns(start_ns)
+    minutes = source.candles(_MINUTE, start_ns=start_ns, end_ns=hour_ns, visible=visible)
+    return minutes + source.candles(_HOUR, start_ns=hour_ns, end_ns=now_ns, visible=visible)
+
+
+def day_window(source: MarketSource, *, now_ns: int) -> DayWindow:
+    """Return the window that ends now."""
+    rows = _candles(source, now_ns)
     end = source.position_at(now_ns)
     newest = source.trades(end - 1, end)
     last_units = newest[-1].price_units if newest else rows[-1].close_units if rows else 0

@@ -74,6 +74,12 @@ class FixedGrid(_Edges):
         """Return the start ``count`` bars later."""
         return start_ns + count * self.period_seconds * NANOSECONDS
 
+    def edges_ns(self, start_ns: int, end_ns: int) -> list[int]:
+        """Return the starts in [start_ns, end_ns), then the end of the last bar; empty when there is no start."""
+        first_ns = self.ceil_ns(start_ns)
+        period_ns = self.period_seconds * NANOSECONDS
+        return list(range(first_ns, end_ns + period_ns, period_ns)) if first_ns < end_ns else []
+
 
 @dataclass(frozen=True, slots=True)
 class MonthGrid(_Edges):

@@ -18,7 +18,6 @@ from ingestors.simulation.grids import Grid
 from ingestors.simulation.records import BookSource, Candle, SimulatedListing, SimulatedTrade, Visible
 from relay.errors import SettingsError
 from relay.files.options import ReadOptions
-from relay.files.reader import MarketFile
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.scaled import decimals_needed
 from relay.protocol.tickers import Ticker, parse_ticker
@@ -150,6 +149,9 @@ def load_replayed(path: Path, ticker: str, options: ReadOptions | None = None) -
         PeerError: INVALID_TICKER.
     """
     parsed = parse_ticker(ticker)
+    # It loads pyarrow and pandas, which a simulation without a file does not need.
+    from relay.files.reader import MarketFile
+
     file = MarketFile(path, parsed, options)
     rows = file.read().to_pylist()
     if file.plan.kind == "bars":

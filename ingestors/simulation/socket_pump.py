@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from bisect import bisect_right
 from collections.abc import Sequence
 
 from ingestors.simulation.http_server import Clock
@@ -12,8 +13,7 @@ from ingestors.simulation.socket_values import Moment
 
 __all__ = ["SocketPump"]
 
-_TURN_SECONDS = 0.001
-_IDLE_SECONDS = 0.01
+_IDLE_MS = 10
 _BACKED_UP_BYTES = 2**20
 
 
@@ -34,14 +34,14 @@ class SocketPump:
         self._wall_clock = wall_clock
 
     async def run(self) -> None:
-        """Run turns until cancelled: each millisecond around trades, and with no pause in a replay at full speed."""
+        """Run turns until cancelled: in the millisecond of each trade, and with no pause in a replay at full speed."""
         while True:
             is_moving = self._move()
             trades = self.turn()
             if is_moving and trades:
                 await asyncio.sleep(0)
             else:
-                await asyncio.sleep(_TURN_SECONDS if self._is_busy() else _IDLE_SECONDS)
+                await asyncio.sleep(self.pause_ms() / 1000)
 
     def turn(self) -> int:
         """Send what is due and return how many trades there were."""
@@ -54,12 +54,17 @@ class SocketPump:
             # A long step takes seconds, and an ingestor withholds its books if its pings go unanswered.
             await asyncio.sleep(0)
 
-    def _is_busy(self) -> bool:
-        """Return whether a long pause would delay a trade. A thousand empty turns a second cost a tenth of a core."""
+    def pause_ms(self) -> int:
+        """Return how long no trade is due. A thousand empty turns a second would cost a tenth of a core."""
         if self.replay is not None:
-            return any(hub.is_subscribed for hub in self.hubs)
-        until_ns = self._clock() + int((_IDLE_SECONDS + _TURN_SECONDS) * 1e9)
-        return any(hub.has_trade_before(until_ns) for hub in self.hubs if hub.clients)
+            return 1 if any(hub.is_subscribed for hub in self.hubs) else _IDLE_MS
+        now_ns = self._clock()
+        due = [hub for hub in self.hubs if hub.clients and hub.has_trade_before(now_ns + _IDLE_MS * 10**6)]
+
+        def has_trade_within(ms: int) -> bool:
+            return any(hub.has_trade_before(now_ns + ms * 10**6) for hub in due)
+
+        return bisect_right(range(_IDLE_MS), 0, lo=1, key=has_trade_within)
 
     def _move(self) -> bool:
         if self.replay is None or not self.replay.is_running:

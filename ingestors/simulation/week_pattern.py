@@ -7,6 +7,7 @@ trade: only the price anchor and the size factor change from week to week.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import lru_cache
 from hashlib import blake2b
 
 import numpy as np
@@ -22,6 +23,7 @@ MINUTE_NS = 60 * 10**9
 WEEK_MINUTES = 10_080
 _MILLISECOND_NS = 10**6
 _SPREAD = 3
+_WEEKS_MAX = 64
 
 
 def purpose_key(seed: int, symbol: str, purpose: str) -> int:
@@ -71,8 +73,9 @@ class WeekPattern:
         return int(self.first[-1])
 
 
+@lru_cache(_WEEKS_MAX)
 def week_pattern(market: ModelMarket, *, seed: int, symbol: str) -> WeekPattern:
-    """Return the week of a market."""
+    """Return the week of a market. All exchanges that list it share the arrays."""
 
     def random(purpose: str, numbers: Integers, bound: int) -> Integers:
         return draw(purpose_key(seed, symbol, purpose), numbers, bound)
@@ -122,8 +125,9 @@ def week_pattern(market: ModelMarket, *, seed: int, symbol: str) -> WeekPattern:
 
 
 def _offsets(drawn_ns: Integers, minute_of: Integers) -> Integers:
-    order = np.lexsort((drawn_ns, minute_of))
-    return drawn_ns[order]
+    """Return the times within their minutes, ascending in each."""
+    starts_ns = minute_of * MINUTE_NS
+    return np.sort(starts_ns + drawn_ns) - starts_ns
 
 
 def _pair_up(offset_ns: Integers, minute_of: Integers, chosen: npt.NDArray[np.bool_]) -> None:

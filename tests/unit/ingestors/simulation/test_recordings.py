@@ -23,8 +23,9 @@ SECOND_NS = 10**9
 
 
 def rows_of(recording: ReplayedMarket, period_seconds: int) -> list[tuple[int, ...]]:
+    start_ns = recording.listing.listed_ns - 86_400 * SECOND_NS
     candles = recording.candles(
-        FixedGrid(period_seconds), start_ns=0, end_ns=recording.end_ns, visible=Visible(recording.end_ns)
+        FixedGrid(period_seconds), start_ns=start_ns, end_ns=recording.end_ns, visible=Visible(recording.end_ns)
     )
     price, size = recording.listing.price_decimals, recording.listing.size_decimals
     return [
