@@ -2,11 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import sys
+from collections.abc import Callable, Mapping
+from functools import cache
+from typing import TYPE_CHECKING
 
 from relay.errors import SettingsError
 
-__all__ = ["with_plugins"]
+if TYPE_CHECKING:
+    from importlib.metadata import EntryPoints
+
+__all__ = ["entry_points_of", "with_plugins"]
+
+
+def entry_points_of(group: str) -> EntryPoints:
+    """Return a group's entry points. The installed packages are searched once for all groups."""
+    return _selector(tuple(sys.path))(group=group)
+
+
+@cache
+def _selector(_search_path: tuple[str, ...]) -> Callable[..., EntryPoints]:
+    from importlib.metadata import entry_points
+
+    return entry_points().select
 
 
 def with_plugins(group: str, built_in: Mapping[str, str]) -> dict[str, str]:
@@ -15,10 +33,8 @@ def with_plugins(group: str, built_in: Mapping[str, str]) -> dict[str, str]:
     Raises:
         SettingsError: a name is registered twice.
     """
-    from importlib.metadata import entry_points
-
     lines = dict(built_in)
-    for entry in sorted(entry_points(group=group), key=lambda entry: entry.name):
+    for entry in sorted(entry_points_of(group), key=lambda entry: entry.name):
         if lines.setdefault(entry.name, entry.value) != entry.value:
             raise SettingsError(
                 f"expected one entry for {entry.name} in {group}, found {lines[entry.name]} and {entry.value}; "

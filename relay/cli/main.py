@@ -7,7 +7,7 @@ import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
-from importlib.metadata import EntryPoint, entry_points
+from importlib.metadata import EntryPoint
 from pathlib import Path
 
 import click
@@ -18,6 +18,7 @@ from relay.cli.overview import MAIN_COMMANDS, OVERVIEW
 from relay.cli.suggestions import SuggestingGroup
 from relay.errors import AccessError, PeerError, RelayError, RetryableError, SettingsError
 from relay.observability.garbage import importing
+from relay.plugins import entry_points_of
 from relay.protocol.codes import ErrorCode
 
 __all__ = ["SHOWS_ALL", "main", "root"]
@@ -173,7 +174,7 @@ def _exit_code(error: RelayError) -> int:
 
 
 def _points() -> dict[str, EntryPoint]:
-    return {point.name: point for point in entry_points(group=_GROUP)}
+    return {point.name: point for point in entry_points_of(_GROUP)}
 
 
 def _broken(name: str, error: ImportError) -> click.Command:

@@ -10,12 +10,12 @@ import zipfile
 import zlib
 from collections.abc import Callable, Iterable
 from decimal import Decimal
-from importlib.metadata import entry_points
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
 from relay.errors import SettingsError
 from relay.files.content import FileContent
+from relay.plugins import entry_points_of
 from relay.protocol.ranges import Range
 
 __all__ = [
@@ -101,7 +101,7 @@ def exchange_of(url: str, names: Iterable[str]) -> str:
 
 def read_captures(paths: Iterable[Path], options: CaptureOptions, sink: CaptureSink) -> None:
     """Read captures into a sink. The adapters are in a higher layer, so they are loaded through an entry point."""
-    read: ReadCapture = entry_points(group="relay.readers")["captures"].load()
+    read: ReadCapture = entry_points_of("relay.readers")["captures"].load()
     read(paths, options, sink)
 
 

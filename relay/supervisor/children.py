@@ -32,6 +32,8 @@ _START_ATTEMPTS = 2
 _OOM_SCORE_MAX = 1_000
 _OOM_SCORES = {"reader": 900, "web": 900, "archive": 900, "history": 500}
 """Short of memory, the kernel kills what serves reads first, then the jobs, which catch up, and the recording last."""
+_DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+"""A token must not travel through the environment's proxy."""
 
 
 class Child:
@@ -190,8 +192,7 @@ def get_json(url: str, token: str = "", *, timeout_s: float = 2) -> dict[str, An
     request = urllib.request.Request(url)  # noqa: S310 - our own http address
     if token:
         request.add_unredirected_header("Authorization", f"Bearer {token}")
-    # The token must not travel through the environment's proxy.
-    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=timeout_s) as answer:
+    with _DIRECT.open(request, timeout=timeout_s) as answer:
         found = json.load(answer)
     return found if isinstance(found, dict) else {}
 

@@ -10,7 +10,6 @@ import subprocess
 import time
 from contextlib import closing, suppress
 from dataclasses import asdict
-from importlib.metadata import entry_points
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
@@ -28,6 +27,7 @@ from relay.files.captures import captured_tickers, is_capture
 from relay.files.options import ReadOptions, read_options
 from relay.observability.console import table_console
 from relay.observability.disk import disk_state, folder_growth, folder_sizes
+from relay.plugins import entry_points_of
 from relay.protocol.periods import align_down_ns
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.times import format_ns, parse_iso_ns
@@ -236,7 +236,7 @@ def status(*, config: Path | None, shows_all: bool, as_json: bool, **overrides: 
     folder = settings.data_folder.resolve()
     state = read_state(folder)
     if state is None and settings.data_folder == DEFAULT_FOLDER and overrides.get("data_folder") is None:
-        for point in entry_points(group="relay.status"):
+        for point in entry_points_of("relay.status"):
             if (code := point.load()(config, as_json=as_json)) is not None:
                 raise SystemExit(code)
     parts = [] if state is None else describe_parts(state.get("parts", []), status_token(settings))

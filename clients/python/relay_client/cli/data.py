@@ -5,13 +5,13 @@ from __future__ import annotations
 import json
 import math
 from collections import Counter, defaultdict
-from importlib.metadata import entry_points
 from typing import Any
 
 import click
 
 from relay.cli.suggestions import SuggestingGroup
 from relay.errors import RelayError
+from relay.plugins import entry_points_of
 from relay.protocol.periods import format_period
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
@@ -38,10 +38,10 @@ class _DataGroup(SuggestingGroup):
     """Also has the commands of the server's packages, where those are installed."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        return sorted([*super().list_commands(ctx), *entry_points(group=_GROUP).names])
+        return sorted([*super().list_commands(ctx), *entry_points_of(_GROUP).names])
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        added = (point.load() for point in entry_points(group=_GROUP, name=cmd_name))
+        added = (point.load() for point in entry_points_of(_GROUP).select(name=cmd_name))
         return super().get_command(ctx, cmd_name) or next(added, None)
 
 
