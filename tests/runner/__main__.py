@@ -20,7 +20,7 @@ from pathlib import Path
 
 from tests.runner import report
 from tests.runner.journal import Entry, read_journal
-from tests.runner.placement import LANES, SOAK_LANES, TIMED_LANE
+from tests.runner.placement import LANES, PLATFORM_LANES, SOAK_LANES, TIMED_LANE
 from tests.runner.tiers import TIERS, USUAL, is_under, may_hold
 
 COSTS = Path("build/test-costs.tsv")
@@ -46,6 +46,7 @@ class Lane:
     name: str
     arguments: list[str]
     folder: Path
+    takes_turns: bool = False
     process: subprocess.Popen[bytes] | None = None
     interrupted_s: float | None = None
 
@@ -125,8 +126,8 @@ class Run:
             if not is_under_nohup:
                 signal.signal(number, self._cancel)
 
-    def add(self, name: str, arguments: Sequence[str]) -> Lane:
-        self._lanes.append(Lane(name, [*self._arguments, *arguments], self._folder))
+    def add(self, name: str, arguments: Sequence[str], *, takes_turns: bool = False) -> Lane:
+        self._lanes.append(Lane(name, [*self._arguments, *arguments], self._folder, takes_turns))
         return self._lanes[-1]
 
     def to_the_end(self) -> None:
@@ -182,7 +183,7 @@ class Run:
         for lane in self._lanes:
             if self._is_cancelled or (self._is_time_up and lane.name != TIMED_LANE):
                 lane.interrupt()
-            elif lane.process is None and len(running) < self._lanes_at_once:
+            elif lane.process is None and self._has_room(lane, running):
                 lane.start()
                 running.append(lane)
             if lane.process and lane not in running and lane.name not in self._shown:
@@ -201,6 +202,11 @@ class Run:
             with contextlib.suppress(subprocess.TimeoutExpired):
                 running[0].process.wait(0.5)
         return bool(running)
+
+    def _has_room(self, lane: Lane, running: Sequence[Lane]) -> bool:
+        if lane.takes_turns and any(other.takes_turns for other in running):
+            return False
+        return len(running) < self._lanes_at_once
 
     def _cancel(self, *_: object) -> None:
         self._is_cancelled = True
@@ -243,7 +249,7 @@ def main() -> int:
             run = Run(folder, [f"--tiers={tiers}", *arguments], lanes_at_once)
             for name, selection in selections(LANES).items():
                 if any(may_hold(prefix, wanted) for prefix, lane in LANES.items() if lane == name):
-                    run.add(name, selection)
+                    run.add(name, selection, takes_turns=name in PLATFORM_LANES and "release" not in wanted)
             run.to_the_end()
         else:
             seconds = options.minutes * 60

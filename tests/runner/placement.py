@@ -48,6 +48,8 @@ LANES = {
     "tests/e2e/test_hard_disks.py": "operations",
     "tests/e2e": "shared-platform",
     "tests/integration": "parts",
+    "tests/integration/ingestors": "feeds",
+    "tests/integration/live": "feeds",
     "tests/integration/spark_jobs": "spark",
     "tests/e2e/embedded": "own-platforms",
     "tests/e2e/test_embedded_log.py": "own-platforms",
@@ -67,6 +69,9 @@ LANES = {
     "tests/unit/spark_jobs": "unit-jobs",
 }
 """Each lane is one pytest. They start in this order: first those that wait the most, last those that only compute."""
+
+PLATFORM_LANES = ("operations", "shared-platform", "own-platforms")
+"""They take turns. A platform uses CPU for as long as it is up, and two at once keep each other up for longer."""
 
 SOAK_LANES = {
     "tests/e2e/test_soak.py": "feed",

@@ -14,31 +14,12 @@ import sys
 import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from pkgutil import resolve_name
 
-__all__ = ["ForkedRelay", "preload_tables", "run_forked"]
+__all__ = ["ForkedRelay", "run_forked"]
 
-_PRELOAD = [
-    "relay.cli.gateway",
-    "relay.config",
-    "relay.gateway.process",
-    "relay.gateway.settings",
-    "relay.observability",
-]
-_PRELOAD_TABLES = [
-    "pandas",
-    "relay.supervisor.commands",
-    "relay.tables.reader",
-    "relay.tables.storage.sql_catalog",
-    "relay_client.cli",
-    "spark_jobs.imports.job",
-]
 _CONTEXT = multiprocessing.get_context("forkserver")
-_CONTEXT.set_forkserver_preload(_PRELOAD)
-
-
-def preload_tables() -> None:
-    """Also import what commands need to read and write tables, if nothing has been forked yet. It takes seconds."""
-    _CONTEXT.set_forkserver_preload([*_PRELOAD, *_PRELOAD_TABLES])
+_CONTEXT.set_forkserver_preload(["tests.support.preloaded"])
 
 
 def run_forked(
@@ -53,15 +34,26 @@ def run_forked(
 
 
 class ForkedRelay:
-    """A `relay` command with its output in a file; the same methods as ``Process``."""
+    """A `relay` command with its output in a file; the same methods as ``Process``.
+
+    Args:
+        main: another program, as ``module:function``.
+    """
 
     def __init__(
-        self, arguments: Sequence[str], *, log: Path, environment: Mapping[str, str], errors: Path | None = None
+        self,
+        arguments: Sequence[str],
+        *,
+        log: Path,
+        environment: Mapping[str, str] | None = None,
+        errors: Path | None = None,
+        main: str = "relay.cli:main",
     ) -> None:
         self.log = log
+        log.touch()
         outputs = str(log), str(errors or log)
-        everything = {**os.environ, **environment}
-        self._child = _CONTEXT.Process(target=_run, args=(list(arguments), outputs, everything), daemon=True)
+        everything = {**os.environ, **(environment or {})}
+        self._child = _CONTEXT.Process(target=_run, args=(main, list(arguments), outputs, everything), daemon=True)
         self._child.start()
 
     @property
@@ -97,7 +89,7 @@ class ForkedRelay:
         return "\n".join(self.log.read_text(errors="replace").splitlines()[-30:])
 
 
-def _run(arguments: list[str], outputs: tuple[str, str], environment: dict[str, str]) -> None:
+def _run(main: str, arguments: list[str], outputs: tuple[str, str], environment: dict[str, str]) -> None:
     """In the child."""
     os.setsid()
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
@@ -106,6 +98,4 @@ def _run(arguments: list[str], outputs: tuple[str, str], environment: dict[str, 
     os.environ.clear()
     os.environ.update(environment)
     sys.argv = ["relay", *arguments]
-    from relay.cli import main
-
-    main()
+    resolve_name(main)()

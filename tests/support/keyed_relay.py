@@ -20,7 +20,7 @@ from relay.transport.curve import client_options
 from relay_client import Client
 from tests.support.forked import ForkedRelay
 from tests.support.keys import Keys
-from tests.support.processes import Process, free_port, wait_until
+from tests.support.processes import free_port, wait_until
 from tests.support.tables import MemoryTables
 
 BTC, ETH = "BTC/USDT.BINANCE", "ETH/USD.KRAKEN"
@@ -57,7 +57,7 @@ class KeyedRelay:
             "status_port": self.ports["manager_status"],
             "keys_folder": str(self.keys.path),
         }
-        self.manager = Process([sys.executable, "-m", __name__, json.dumps(settings)], log=folder / "m.log")
+        self.manager = ForkedRelay([json.dumps(settings)], log=folder / "m.log", main=f"{__name__}:manager_main")
         names = (*_GATEWAY, "manager_request", "manager_publish")
         environment = {f"RELAY_GATEWAY_{name.upper()}_ENDPOINT": self.address(name) for name in names}
         environment |= {"RELAY_GATEWAY_STATUS_PORT": str(self.ports["status"]), "RELAY_KEYS": str(self.keys.path)}
@@ -185,7 +185,7 @@ class KeyedRelay:
             assert "Traceback" not in process.log.read_text(), process.tail()
 
 
-if __name__ == "__main__":
+def manager_main():
     tables = MemoryTables()
     tables.commit_markets(market_pb2.Market(market_id=one, exchange_id=one.rpartition(".")[2]) for one in (BTC, ETH))
     run_manager(ManagerSettings(**json.loads(sys.argv[1])), open_tables=lambda: tables)

@@ -6,14 +6,13 @@ import json
 import select
 import socket
 import socketserver
-import sys
 import threading
 from contextlib import suppress
 from pathlib import Path
 
 from relay.supervisor.children import get_json
 from tests.support.forked import ForkedRelay
-from tests.support.processes import Process, free_port, wait_until
+from tests.support.processes import free_port, wait_until
 
 __all__ = ["ManagerCluster", "RaftProxy"]
 
@@ -85,7 +84,7 @@ class ManagerCluster:
             }
             for n, proxy in enumerate(self._proxies)
         ]
-        self.processes: dict[int, Process] = {}
+        self.processes: dict[int, ForkedRelay] = {}
         self.ports = {name: free_port() for name in ("request", "subscribe", "fast_path")}
         endpoints = {name: f"tcp://127.0.0.1:{port}" for name, port in self.ports.items()}
         endpoints |= {f"manager_{name}": self.endpoints(name) for name in ("request", "publish")}
@@ -100,10 +99,8 @@ class ManagerCluster:
     def start(self, n: int) -> None:
         path = self.folder / f"{n}.json"
         path.write_text(json.dumps(self.settings[n]))
-        self.processes[n] = Process(
-            [sys.executable, "-m", "tests.support.manager_process", str(path), str(self.tables)],
-            log=self.folder / f"{n}.log",
-            environment={"PYTHONPATH": str(Path(__file__).parents[2])},
+        self.processes[n] = ForkedRelay(
+            [str(path), str(self.tables)], log=self.folder / f"{n}.log", main="tests.support.manager_process:main"
         )
 
     def command(self, n: int, *arguments: str, **changes: object) -> ForkedRelay:

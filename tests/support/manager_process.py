@@ -1,6 +1,6 @@
 """A real manager process for tests: tables out of a file, and a kill after a chosen commit.
 
-``python -m tests.support.manager_process SETTINGS.json TABLES.jsonl [AddRequest|SaveJob|EndJob]``
+Its arguments are ``SETTINGS.json TABLES.jsonl [AddRequest|SaveJob|EndJob]``
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ def die_after_committing(kind: str) -> None:
     SqliteJobStore.commit = commit_and_die  # type: ignore[method-assign]
 
 
-if __name__ == "__main__":
+def main() -> None:
     settings_path, tables_path, *kill = sys.argv[1:]
     for name in kill:
         die_after_committing(name)

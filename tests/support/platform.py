@@ -27,7 +27,7 @@ from relay.supervisor.settings import Ports
 from relay.tables import TableSettings
 from relay.tables.reader import LakeTables, open_tables
 from relay_client import Client, ClientSettings
-from tests.support.forked import preload_tables, run_forked
+from tests.support.forked import run_forked
 from tests.support.processes import Process, free_port, wait_until
 
 __all__ = ["MINUTE_NS", "RELAY", "Platform"]
@@ -48,7 +48,6 @@ class Platform:
     """
 
     def __init__(self, folder: Path, *arguments: str, cluster_port: int = 0, is_demo: bool = False) -> None:
-        preload_tables()
         self.folder, self.arguments = folder, arguments
         folder.mkdir(parents=True, exist_ok=True)
         if not is_demo and not any(folder.iterdir()):
@@ -95,7 +94,9 @@ class Platform:
 
         def ready() -> bool:
             assert self.process.returncode is None, self.process.tail()
-            return bool(self.parts()) and all(self.is_ready(name) for name in self.parts())
+            parts = self.parts()
+            # The jobs take longest, and each question costs the part that answers it.
+            return bool(parts) and all(map(self.is_ready, sorted(parts, key=lambda name: name != "history")))
 
         wait_until(ready, what="every part to be ready", deadline_s=480, every_s=0.2)
 

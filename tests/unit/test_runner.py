@@ -21,6 +21,7 @@ sys.path.append({str(ROOT)!r})
 from tests.runner import __main__ as runner
 runner.LANES = runner.SOAK_LANES = {{"suite/test_a.py": "a", "suite": "others"}}
 runner.TIMED_LANE = os.environ.get("TIMED_LANE")
+runner.PLATFORM_LANES = os.environ.get("PLATFORM_LANES", "").split()
 runner.Run._elapsed_s = lambda _: 60.0 if os.path.exists("minute-over") else 0.0
 sys.exit(runner.main())
 """
@@ -123,6 +124,17 @@ def test_a_test_that_ends_its_pytest_is_named_and_leaves_no_process(start, tmp_p
     assert (named, counts) == ("FAILED suite/test_a.py::test_crashes", "1 not run, 0 passed, 1 failed, 0 skipped")
     assert runner.returncode == 1
     assert not psutil.pid_exists(int((tmp_path / "pid").read_text()))
+
+
+def test_a_lane_with_platforms_starts_when_the_other_has_ended(start, monkeypatch):
+    monkeypatch.setenv("PLATFORM_LANES", "a others")
+    alone = """
+import psutil
+def test_is_alone():
+    lane = psutil.Process().parent()
+    assert lane.parent().children() == [lane]
+"""
+    assert "2 passed, 0 failed" in start("ci", a=alone, b=alone).communicate()[0]
 
 
 def test_a_closed_output_ends_the_lanes(start, tmp_path):

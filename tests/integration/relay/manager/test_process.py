@@ -16,6 +16,7 @@ import pytest
 from relay.errors import StorageError
 from relay.manager.engine.commands import AddRequest, SaveRealtime
 from relay.protocol.v1 import request_pb2, work_pb2
+from tests.support.forked import ForkedRelay
 from tests.support.manager import BTC, Endpoints, Ingestor, ManagerThread, Relay, asked_range, history
 from tests.support.processes import Process, free_port, wait_until
 from tests.support.store_memory import MemoryJobStore
@@ -46,15 +47,15 @@ class ManagerProcess:
             "reconcile_seconds": 1,
             "offer_repeat_seconds": 1,
         }
-        self.started: list[Process] = []
+        self.started: list[ForkedRelay] = []
 
-    def start(self, *kill: str) -> Process:
+    def start(self, *kill: str) -> ForkedRelay:
         path = self.folder / "settings.json"
         path.write_text(json.dumps(self.settings))
-        process = Process(
-            [sys.executable, "-m", "tests.support.manager_process", str(path), str(self.tables), *kill],
+        process = ForkedRelay(
+            [str(path), str(self.tables), *kill],
             log=self.folder / "manager.log",
-            environment={"PYTHONPATH": str(REPOSITORY)},
+            main="tests.support.manager_process:main",
         )
         self.started.append(process)
         return process
@@ -75,7 +76,7 @@ def process(tmp_path: Path) -> Iterator[ManagerProcess]:
         started.kill()
 
 
-def wait_for_death(process: Process) -> None:
+def wait_for_death(process: Process | ForkedRelay) -> None:
     wait_until(lambda: process.returncode == -signal.SIGKILL, what=f"the kill\n{process.tail()}")
 
 
