@@ -27,6 +27,10 @@ def released(request, tmp_path_factory):
         patch.setenv("RELAY_MANAGER_RETENTION_DAYS", "3650")
         if expected.recordings:
             patch.setenv("RELAY_UP_EXCHANGES", "BINANCE,KRAKEN,COINBASE,OKX,BYBIT")
+        if request.param == NEWEST:
+            # Its recordings would fetch all trades since it was written, which are more each day.
+            patch.setenv("RELAY_INGESTOR_HISTORICAL_SLOTS", "{}")
+            patch.setenv("RELAY_INGESTOR_OTHER_HISTORICAL_SLOTS", "0")
         # With another seed, rows that were lost and fetched again differ from the stored ones.
         platform = Platform(folder, "--seed", "8", *arguments, cluster_port=5600 if arguments else 0)
     try:

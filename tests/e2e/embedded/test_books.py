@@ -233,13 +233,16 @@ def test_the_reader_serves_the_same_books(platform):
 
 
 def test_a_trigger_fires_when_the_mid_crosses_a_level(platform):
+    # At the model's own rate, a mid price can stand still for minutes.
+    ticker = "SOL/USDT.BINANCE"
+    platform.simulation("/control/drive", {"exchange": "binance", "symbols": ["SOL/USDT"], "per_second": 4})
     with platform.client() as client:
 
         def crossed():
-            """The model is known in advance. A trigger that starts too late for its level is replaced."""
-            times = [time.time_ns() + seconds * SECOND_NS for seconds in range(4, 14)]
-            mids = [sum(side[0][0] for side in model_levels(BINANCE, at, 1)) / 2 for at in times]
-            trigger = client.triggers.register(when(BINANCE).mid.crosses((min(mids) + max(mids)) / 2))
+            """A trigger whose level the price has left behind is replaced."""
+            with client.subscribe(ticker, of=Tick) as ticks:
+                level = sum(ticks.next(timeout=240).price for _ in range(4)) / 4
+            trigger = client.triggers.register(when(ticker).mid.crosses(level))
             try:
                 return client.triggers.events(trigger).next(timeout=25)
             finally:
