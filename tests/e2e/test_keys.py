@@ -1,4 +1,4 @@
-"""`relay up` with keys, from `relay keys init` to a revocation."""
+"""`relay up` with keys, from `relay keys init` to a revocation, and with three managers."""
 
 import json
 import subprocess
@@ -16,6 +16,24 @@ from tests.support.platform import RELAY, Platform
 from tests.support.processes import wait_until
 
 HOST = "127.0.0.2"
+
+
+def check_that_ingestor_jobs_and_client_follow_the_leader(platform, client):
+    def leaders():
+        parts = json.loads(platform.command("status", "--json").stdout)["parts"]
+        return [part["name"] for part in parts if part.get("cluster", {}).get("role") == "leader"]
+
+    def check_fetch(day):
+        bars = client.history(BTC, start=f"{day}T00:00Z", end=f"{day}T01:00Z", period="1m")
+        assert len(bars) == 60
+        assert bars.requests
+
+    assert "lag (entries)" in platform.command("status", "--all").stdout
+    with platform.stopped(wait_until(leaders, what="a leader")[0]):
+        check_fetch("2024-03-02")
+    platform.kill(wait_until(leaders, what="a leader")[0])
+    check_fetch("2024-03-03")
+    platform.wait_ready()
 
 
 @pytest.mark.e2e
@@ -41,8 +59,8 @@ def test_a_user_with_only_a_key_file(tmp_path, arguments):
                 client.history(ETH, last="1h")
             status = json.loads(platform.command("status", "--json").stdout)["parts"]
             assert any("queries" in part for part in status)
-            for leader in (part for part in status if part.get("cluster", {}).get("role") == "leader"):
-                platform.kill(leader["name"])
+            if "--managers" in arguments:
+                check_that_ingestor_jobs_and_client_follow_the_leader(platform, client)
             ticks = client.subscribe(BTC)
             assert ticks.next(timeout=120).ticker == BTC
             trigger = client.triggers.register(when(BTC).moves("0.0001", in_last="1m"), one_shot=True, notify=True)
