@@ -21,6 +21,8 @@ OPENED = tuple(
     for word in ("--add-opens", f"java.base/{package}=ALL-UNNAMED")
 )
 """Options of ``java`` without which Agrona's buffers do not start."""
+_SHORT_RUN = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
+"""Maven and the compiler end before Java's optimizing compiler pays."""
 
 
 class MissingPeerError(RuntimeError):
@@ -68,7 +70,8 @@ class JavaArtifact:
         # Renamed when it is whole, because another process may be looking for it.
         with tempfile.TemporaryDirectory(dir=folder) as partial:
             copy = ["mvn", "-q", "-B", "dependency:copy", artifact, f"-DoutputDirectory={partial}"]
-            subprocess.run(copy, check=True, timeout=280)
+            environment = {"MAVEN_OPTS": " ".join(_SHORT_RUN), **os.environ}
+            subprocess.run(copy, env=environment, check=True, timeout=280)
             for jar in Path(partial).iterdir():
                 jar.replace(folder / jar.name)
 
@@ -103,5 +106,6 @@ def compile_java(sources: Sequence[Path], jar: Path, classes: Path) -> str:
     """
     require_jdk()
     classes.mkdir()
-    subprocess.run(["javac", "-nowarn", "-d", classes, "-cp", jar, *sources], check=True, timeout=120)
+    options = [f"-J{option}" for option in _SHORT_RUN]
+    subprocess.run(["javac", *options, "-nowarn", "-d", classes, "-cp", jar, *sources], check=True, timeout=120)
     return f"{jar}{os.pathsep}{classes}"

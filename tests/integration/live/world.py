@@ -26,9 +26,9 @@ from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1 import market_pb2
 from relay.tables import TableSettings
 from relay.tables.offsets import SourceOffsets
-from relay.tables.writer import open_writable_tables
 from relay_client import Client, ClientSettings, Gap, Loss, Tick
 from spark_jobs.history.decode import decode_records
+from tests.support.empty_tables import copied_tables
 from tests.support.forked import ForkedRelay
 from tests.support.kafka import RunningKafka
 from tests.support.processes import free_port, wait_until
@@ -301,4 +301,4 @@ def _store_markets(settings: TableSettings, tickers: Iterable[str]) -> None:
     decoded = decode_records(records, seen_at_us=0)
     assert len(decoded.markets) == len(values)
     reached = SourceOffsets("history", "cluster", "topic", {0: len(values)})
-    open_writable_tables(settings).merge_markets(decoded.markets, reached=reached, batch_id=1)
+    copied_tables(settings).merge_markets(decoded.markets, reached=reached, batch_id=1)

@@ -158,6 +158,24 @@ def test_the_table_missing_has_a_row_for_each_hole(client):
     assert list(zip(*found.to_pydict().values(), strict=True)) == holes
 
 
+@pytest.fixture(scope="module")
+def database(world):
+    """DuckDB with all rows of the tables."""
+    import duckdb
+
+    database = duckdb.connect()
+    database.execute("SET TimeZone = 'UTC'")
+    with open_catalog(world.tables) as catalog:
+        for name in ("ticks", "quotes"):
+            rows = open_table(catalog, name).scan().to_arrow()
+            narrow = [
+                one.with_type(pa.decimal128(38, 8)) if pa.types.is_decimal(one.type) else one for one in rows.schema
+            ]
+            database.register(name, rows.cast(pa.schema(narrow)))
+    yield database
+    database.close()
+
+
 @pytest.mark.parametrize(
     "query",
     [
@@ -179,19 +197,9 @@ def test_the_table_missing_has_a_row_for_each_hole(client):
         "SET threads = 1; SELECT sum(amount) FROM ticks",
     ],
 )
-def test_a_query_gives_what_duckdb_gives_on_all_rows(world, client, query):
-    import duckdb
-
-    database = duckdb.connect()
-    database.execute("SET TimeZone = 'UTC'")
-    with open_catalog(world.tables) as catalog:
-        for name in ("ticks", "quotes"):
-            rows = open_table(catalog, name).scan().to_arrow()
-            narrow = [
-                one.with_type(pa.decimal128(38, 8)) if pa.types.is_decimal(one.type) else one for one in rows.schema
-            ]
-            database.register(name, rows.cast(pa.schema(narrow)))
+def test_a_query_gives_what_duckdb_gives_on_all_rows(database, client, query):
     expected = database.sql(query).to_arrow_table().to_pylist()
+    database.execute("RESET threads")
     assert client.sql(query).to_pylist() == [pytest.approx(row) if "avg" in query else row for row in expected]
 
 

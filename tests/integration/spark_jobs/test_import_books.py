@@ -18,6 +18,7 @@ from spark_jobs import cli
 from spark_jobs.deletion.cli import command as delete_command
 from spark_jobs.imports.cli import command
 from tests.support.books import expected_books, levels_of, stored_books
+from tests.support.empty_tables import copied_tables
 from tests.support.lake import lake_in
 
 BTC, T0_US, ALWAYS = "BTC/USDT.BINANCE", 1_750_003_190_000_000, Range(0, 2**62)
@@ -28,6 +29,7 @@ HEAD = "exchange,symbol,timestamp,local_timestamp"
 class Lake:
     def __init__(self, folder):
         self.folder, self.settings = folder, lake_in(folder)
+        copied_tables(self.settings)
         job = {"catalog_uri": self.settings.catalog_uri, "warehouse": self.settings.warehouse}
         (folder / "relay.toml").write_text(tomlkit.dumps({"job": job}))
 

@@ -10,6 +10,8 @@ import runpy
 import shutil
 import subprocess
 import sys
+from copy import deepcopy
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -54,6 +56,7 @@ PUBLISHED = {
     "objects": {"7070"},
     "web": {"5500"},
 }
+_parsed = cache(safe_load)
 
 
 def compose(**variables: str) -> dict[str, Any]:
@@ -61,7 +64,7 @@ def compose(**variables: str) -> dict[str, Any]:
     text = (ROOT / "docker-compose.yml").read_text()
     filled = re.sub(r"\$\{(\w+):-([^}]*)\}", lambda match: variables.get(match[1], match[2]), text)
     assert "${" not in filled, "every variable needs a default"
-    return safe_load(filled)
+    return deepcopy(_parsed(filled))
 
 
 def services() -> list[Any]:
