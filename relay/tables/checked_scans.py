@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from pyiceberg.io import FileIO
-from pyiceberg.manifest import ManifestEntry, ManifestFile
+from pyiceberg.manifest import ManifestContent, ManifestEntry, ManifestFile
 from pyiceberg.table import DataScan, FileScanTask, ManifestGroupPlanner, Table
 from pyiceberg.table.snapshots import Snapshot
 
@@ -14,7 +14,15 @@ from relay.tables.avro_files import is_whole_avro
 from relay.tables.errors import DamagedTableError
 from relay.tables.internals import fields_of, listed_manifests, live_entries
 
-__all__ = ["CheckedScan", "CheckedTable", "adds_files", "checked_entries", "checked_manifests", "whole_avro"]
+__all__ = [
+    "CheckedScan",
+    "CheckedTable",
+    "check_all_listed",
+    "checked_entries",
+    "checked_manifests",
+    "counted_files",
+    "whole_avro",
+]
 
 
 class CheckedTable(Table):
@@ -56,14 +64,27 @@ def checked_entries(manifest: ManifestFile, io: FileIO) -> list[ManifestEntry]:
 def checked_manifests(snapshot: Snapshot, io: FileIO) -> list[ManifestFile]:
     """Return a snapshot's manifests without caching, after checking that the manifest list is not truncated."""
     manifests = listed_manifests(whole_avro(io, snapshot.manifest_list))
-    if not manifests and adds_files(snapshot):
+    if not manifests and counted_files(snapshot):
         raise _truncated(snapshot.manifest_list)
     return manifests
 
 
-def adds_files(snapshot: Snapshot) -> bool:
-    """Return whether a snapshot must have a manifest. Iceberg records no size for the list of them."""
-    return snapshot.summary is not None and int(snapshot.summary["added-data-files"] or 0) > 0
+def check_all_listed(snapshot: Snapshot, manifests: Iterable[ManifestFile]) -> None:
+    """Refuse a list with fewer files than its snapshot counts. Spark writes a long list in several blocks.
+
+    Reads do not ask this: the count is a running total, so one writer's mistake would make a table unreadable.
+    """
+    data = [one for one in manifests if one.content == ManifestContent.DATA]
+    counts = [count for one in data for count in (one.added_files_count, one.existing_files_count)]
+    if None not in counts and sum(count or 0 for count in counts) < counted_files(snapshot):
+        raise _truncated(snapshot.manifest_list)
+
+
+def counted_files(snapshot: Snapshot) -> int:
+    """Return how many data files a snapshot has by its summary. Iceberg records no size for a manifest list."""
+    if snapshot.summary is None:
+        return 0
+    return max(int(snapshot.summary[name] or 0) for name in ("added-data-files", "total-data-files"))
 
 
 def whole_avro(io: FileIO, path: str, *, size_min: int = 0) -> bytes:

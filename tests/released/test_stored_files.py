@@ -6,6 +6,8 @@ import pytest
 
 from relay.manager.store_sqlite import SqliteJobStore
 from relay.tables.backup.relocation import relocate_tables
+from relay.tables.catalog import open_catalog
+from relay.tables.checked_scans import check_all_listed, checked_manifests
 from tests.released.folders import FOLDERS, TABLE_CHECKS, unpack
 from tests.support.client_world import ready_world
 from tests.support.lake import lake_in
@@ -15,6 +17,11 @@ from tests.support.lake import lake_in
 def test_the_tables_hold_what_the_release_read(name, tmp_path):
     folder, expected = unpack(name, tmp_path)
     relocate_tables(lake_in(folder / "lake"))
+    with open_catalog(lake_in(folder / "lake")) as catalog:
+        # Otherwise maintenance would call the table damaged.
+        for table in map(catalog.load_table, catalog.list_tables("market")):
+            for snapshot in table.snapshots():
+                check_all_listed(snapshot, checked_manifests(snapshot, table.io))
     with ready_world(folder / "lake") as world, world.client() as client:
         for check in TABLE_CHECKS:
             check(client, expected)

@@ -16,8 +16,9 @@ from pyiceberg.serializers import FromInputFile
 from pyiceberg.table.snapshots import Snapshot
 
 from relay.errors import SettingsError, StorageError
-from relay.tables.avro_files import is_whole_avro
 from relay.tables.catalog import check_catalog_name, open_sql_catalog, storage_errors
+from relay.tables.checked_scans import checked_entries, checked_manifests
+from relay.tables.errors import DamagedTableError
 from relay.tables.schema import NAMESPACE
 from relay.tables.settings import TableSettings, catalog_timeout_s
 from relay.tables.storage.files import is_local, plain_path
@@ -108,20 +109,17 @@ def _is_whole(io: FileIO, version: Version, sizes: dict[str, int]) -> bool:
             files = files_of(metadata, newest_only=False, folder=folder)
             return all(size in (None, sizes.get(str(file))) for file, size in files)
         return _has_its_objects(io, metadata.current_snapshot(), sizes)
-    except DAMAGE:
+    except (*DAMAGE, DamagedTableError):
         return False
 
 
 def _has_its_objects(io: FileIO, snapshot: Snapshot | None, sizes: dict[str, int]) -> bool:
     if snapshot is None:
         return True
-    with io.new_input(snapshot.manifest_list).open() as manifest_list:
-        if not is_whole_avro(manifest_list.read()):
-            return False
-    for manifest in snapshot.manifests(io):
+    for manifest in checked_manifests(snapshot, io):
         if sizes.get(plain_path(manifest.manifest_path)) != manifest.manifest_length:
             return False
-        files = [entry.data_file for entry in manifest.fetch_manifest_entry(io)]
+        files = [entry.data_file for entry in checked_entries(manifest, io)]
         if any(sizes.get(plain_path(file.file_path)) != file.file_size_in_bytes for file in files):
             return False
     return True

@@ -24,7 +24,7 @@ from sqlalchemy.exc import IntegrityError
 from sqlalchemy.orm import Session
 
 from relay.tables.avro_files import is_whole_avro
-from relay.tables.checked_scans import adds_files
+from relay.tables.checked_scans import counted_files
 from relay.tables.internals import listed_manifests, live_entries
 from relay.tables.offsets import has_offsets
 from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, OHLC_TABLE, SERIES_TABLES
@@ -194,7 +194,7 @@ def files_of(
     manifest_list = placed(snapshot.manifest_list)
     yield manifest_list, None
     manifests = listed_manifests(check_avro(manifest_list))
-    if not manifests and adds_files(snapshot):
+    if not manifests and counted_files(snapshot):
         raise ValueError(f"{manifest_list} is truncated")
     for manifest in manifests:
         if newest_only and manifest.added_snapshot_id != snapshot.snapshot_id:

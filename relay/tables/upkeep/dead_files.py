@@ -13,7 +13,7 @@ from pyiceberg.manifest import ManifestFile
 from pyiceberg.table import Table
 from pyiceberg.table.snapshots import Snapshot
 
-from relay.tables.checked_scans import checked_entries, checked_manifests
+from relay.tables.checked_scans import check_all_listed, checked_entries, checked_manifests
 from relay.tables.read.damage import has_come_back
 from relay.tables.storage.files import plain_path
 from relay.tables.storage.parallel import in_parallel
@@ -101,7 +101,9 @@ class DeadFiles:
     def _manifests(self, table: Table, snapshots: Sequence[Snapshot]) -> list[list[ManifestFile]]:
         unread = [one for one in snapshots if one.manifest_list not in self._lists]
         found = in_parallel(lambda one: checked_manifests(one, table.io), unread, location=table.location())
-        self._lists.update(zip((one.manifest_list for one in unread), found, strict=True))
+        for snapshot, manifests in zip(unread, found, strict=True):
+            check_all_listed(snapshot, manifests)
+            self._lists[snapshot.manifest_list] = manifests
         return [self._lists[one.manifest_list] for one in snapshots]
 
     def _named(self, table: Table, snapshots: Sequence[Snapshot], skipped: set[str]) -> dict[str, str]:

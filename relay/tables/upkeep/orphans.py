@@ -21,7 +21,7 @@ from pyiceberg.io.pyarrow import PyArrowFileIO
 from pyiceberg.table import Table
 
 from relay.tables.catalog import open_table, storage_errors
-from relay.tables.checked_scans import checked_entries, checked_manifests
+from relay.tables.checked_scans import check_all_listed, checked_entries, checked_manifests
 from relay.tables.read.damage import has_come_back
 from relay.tables.storage.files import list_folder, plain_path
 
@@ -115,7 +115,9 @@ def _named(table: Table) -> Iterator[str]:
     for snapshot in table.metadata.snapshots:
         if snapshot.manifest_list:
             yield snapshot.manifest_list
-        for manifest in checked_manifests(snapshot, table.io):
+        manifests = checked_manifests(snapshot, table.io)
+        check_all_listed(snapshot, manifests)
+        for manifest in manifests:
             if manifest.manifest_path in seen:
                 continue
             seen.add(manifest.manifest_path)

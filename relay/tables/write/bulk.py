@@ -18,7 +18,7 @@ from pyiceberg.table.metadata import TableMetadata
 
 from relay.protocol.ranges import Range
 from relay.tables.catalog import TableSettings, ensure_tables, open_catalog, storage_errors
-from relay.tables.checked_scans import CheckedScan
+from relay.tables.checked_scans import CheckedScan, CheckedTable
 from relay.tables.commits.file_changes import FileChange
 from relay.tables.commits.file_rewrites import without
 from relay.tables.commits.transaction import commit
@@ -83,7 +83,9 @@ class SeriesView:
 
     def snapshot(self) -> SeriesSnapshot:
         """Return the reader of a data kind's table at this version."""
-        table = Table((NAMESPACE, self.name), self.metadata, self.metadata.location, self._io(), NoopCatalog("view"))
+        table = CheckedTable(
+            (NAMESPACE, self.name), self.metadata, self.metadata.location, self._io(), NoopCatalog("view")
+        )
         return SeriesSnapshot(table, SERIES_TABLES[self.name])
 
     def write(self, rows: pa.Table) -> list[DataFile]:

@@ -16,7 +16,6 @@ import pyarrow.parquet as pq
 from pyiceberg.catalog.noop import NoopCatalog
 from pyiceberg.io import FileIO, load_file_io
 from pyiceberg.manifest import DataFile
-from pyiceberg.table import Table
 from pyiceberg.table.metadata import TableMetadata
 
 from relay.protocol.kinds.registry import KINDS
@@ -25,6 +24,7 @@ from relay.protocol.ranges import Range
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.times import TIME_NS_MAX
 from relay.tables.catalog import storage_errors
+from relay.tables.checked_scans import CheckedTable
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.rows.deleted import KIND_OF_TABLE, admitted
 from relay.tables.schema import SERIES_TABLES, TABLE_COLUMNS, TICKS_TABLE, fitted
@@ -78,7 +78,7 @@ class SeriesFileWriter:
     def snapshot(self, storage: Storage) -> SeriesSnapshot:
         """Return a reader of this version of the table."""
         io = load_file_io(self.properties, self.metadata.location)
-        return SeriesSnapshot(Table((self.name,), self.metadata, "", io, NoopCatalog("none")), storage)
+        return SeriesSnapshot(CheckedTable((self.name,), self.metadata, "", io, NoopCatalog("none")), storage)
 
     def write(self, rows: pa.Table, *, late_before_ns: int = 0) -> SeriesFiles:
         """Write the rows that the table does not hold, each once.

@@ -1,14 +1,19 @@
-"""A manifest or manifest list that has lost its end is an error. It never reads as a table with fewer files."""
+"""A manifest or manifest list that has lost its end is an error, and not a table with fewer files."""
 
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 
 import pytest
 
 from relay.errors import StorageError
 from relay.tables.backup.relocation import relocate_tables
 from relay.tables.catalog import existing_table, open_catalog
+from relay.tables.checked_scans import checked_manifests
+from relay.tables.commits.file_changes import FileChange
 from relay.tables.errors import DamagedTableError
+from relay.tables.internals import ListWriter
 from relay.tables.schema import OHLC_TABLE
+from relay.tables.storage.files import plain_path
 from relay.tables.upkeep.orphans import find_orphans
 from tests.integration.relay.tables.test_compaction import HISTORY
 from tests.support.empty_tables import copied_tables
@@ -32,13 +37,19 @@ def harm(request):
     return request.param
 
 
-@pytest.fixture(params=["list", "manifest"])
+@pytest.fixture(params=["list", "list of a commit without files", "manifest"])
 def damaged(request, harm, tmp_path):
     folder = tmp_path / "lake"
     folder.mkdir()
     copied_tables(lake_in(folder)).merge_bars(bars(range(3)), reached=HISTORY, batch_id=0)
-    is_list = request.param == "list"
-    [path] = [one for one in folder.rglob("*.avro") if one.name.startswith("snap-") == is_list]
+    with open_catalog(lake_in(folder)) as catalog:
+        table = existing_table(catalog, OHLC_TABLE)
+        if request.param == "list of a commit without files":
+            FileChange([], []).commit(table, {})
+            assert len(table.snapshots()) == 2
+    snapshot = table.current_snapshot()
+    [manifest] = checked_manifests(snapshot, table.io)
+    path = Path(plain_path(manifest.manifest_path if request.param == "manifest" else snapshot.manifest_list))
     path.write_bytes(harm(path.read_bytes()))
     return folder
 
@@ -57,3 +68,18 @@ def test_a_moved_folder_is_refused(damaged, tmp_path):
     moved = damaged.rename(tmp_path / "moved")
     with pytest.raises(StorageError, match="incomplete"):
         relocate_tables(lake_in(moved))
+
+
+def test_no_file_is_an_orphan_while_a_list_lacks_some_of_its_manifests(tmp_path):
+    tables = copied_tables(lake_in(tmp_path))
+    for number in range(2):
+        tables.merge_bars(bars([number]), reached=HISTORY, batch_id=number)
+    with open_catalog(lake_in(tmp_path)) as catalog:
+        table = existing_table(catalog, OHLC_TABLE)
+        head = table.current_snapshot()
+        first, _ = checked_manifests(head, table.io)
+        output = table.io.new_output(head.manifest_list)
+        with ListWriter(output, head.snapshot_id, head.parent_snapshot_id, head.sequence_number, "deflate") as writer:
+            writer.add_manifests([first])
+        with pytest.raises(DamagedTableError, match="truncated"):
+            find_orphans(catalog, OHLC_TABLE, older_than=datetime.now(UTC) + timedelta(days=1))
