@@ -17,11 +17,15 @@ class VerdictNote:
 
     Attributes:
         differences: a line for each of the first days that have begun to differ.
-        summary: one line on the newest finished day; empty until all of it is verified.
+        summary: one line on the newest finished day; empty until all of it is verified. It begins with the date.
+        conventions: a line for each probable convention of an exchange's candles that is new or has grown.
+        failures: a line for each market that could not be verified, while the others were.
     """
 
     differences: tuple[str, ...] = ()
     summary: str = ""
+    conventions: tuple[str, ...] = ()
+    failures: tuple[str, ...] = ()
 
 
 def write_note(checkpoints: Path, note: VerdictNote) -> None:
@@ -36,6 +40,11 @@ def read_note(checkpoints: Path) -> VerdictNote:
     """Return the note; an empty one if it is absent or damaged."""
     try:
         fields = json.loads((checkpoints / _NAME).read_text())
-        return VerdictNote(tuple(map(str, fields["differences"])), str(fields["summary"]))
+        return VerdictNote(
+            differences=tuple(map(str, fields["differences"])),
+            summary=str(fields["summary"]),
+            conventions=tuple(map(str, fields.get("conventions", ()))),
+            failures=tuple(map(str, fields.get("failures", ()))),
+        )
     except (OSError, ValueError, LookupError, TypeError):
         return VerdictNote()
