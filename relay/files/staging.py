@@ -58,7 +58,8 @@ class Staging:
         spans: of each input file, widened to whole seconds because a stored tick's time may be finer than the file's.
     """
 
-    def __init__(self, files: FileSystem, folder: str, key: str = "time") -> None:
+    def __init__(self, files: FileSystem, folder: str, key: str = "time", *, chunk_bytes: int = CHUNK_BYTES) -> None:
+        self._chunk_bytes = chunk_bytes
         self._files = files
         self._folder = folder
         self._key = key
@@ -76,7 +77,7 @@ class Staging:
         self._pending.append(rows)
         self._pending_rows += len(rows)
         self.pending_bytes += rows.nbytes
-        if self._pending_rows >= CHUNK_ROWS or self.pending_bytes >= CHUNK_BYTES:
+        if self._pending_rows >= CHUNK_ROWS or self.pending_bytes >= self._chunk_bytes:
             self.flush()
 
     def flush(self) -> None:
@@ -112,7 +113,7 @@ class Staging:
     def _write(self, rows: pa.Table) -> None:
         rows = rows.sort_by(self._key)
         path = f"{self._folder}/{len(self._runs)}.parquet"
-        chunk_rows = min(CHUNK_ROWS, CHUNK_BYTES * len(rows) // rows.nbytes)
+        chunk_rows = min(CHUNK_ROWS, self._chunk_bytes * len(rows) // rows.nbytes)
         step = max(1, chunk_rows // _SAMPLES_PER_CHUNK)
         times = rows[self._key].to_numpy()
         pq.write_table(rows, path, 4 * step, filesystem=self._files, use_dictionary=False, write_statistics=[self._key])

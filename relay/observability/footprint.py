@@ -1,11 +1,11 @@
-"""Keeps a long-running part from loading what it never uses."""
+"""Keeps a long-running part from loading what it never uses, and from holding memory that it has freed."""
 
 from __future__ import annotations
 
 import sys
 import threading
 
-__all__ = ["keep_pandas_out"]
+__all__ = ["keep_pandas_out", "release_freed_memory"]
 
 
 class _NoPandas:
@@ -17,6 +17,14 @@ class _NoPandas:
     def find_spec(self, name: str, *_: object) -> None:
         if name == "pandas" and threading.get_ident() == self._thread:
             raise ModuleNotFoundError(name, name=name)
+
+
+def release_freed_memory() -> None:
+    """Return to the system what pyarrow's allocator keeps of freed rows, if pyarrow is loaded."""
+    # Another thread may be in the middle of importing it.
+    pool_of = getattr(sys.modules.get("pyarrow"), "default_memory_pool", None)
+    if pool_of is not None:
+        pool_of().release_unused()
 
 
 def keep_pandas_out() -> None:

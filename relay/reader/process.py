@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, closing
+from math import inf
 
 import structlog
 
@@ -15,7 +16,7 @@ from relay.access.redaction import redact
 from relay.access.table import CLIENT_ROLES, Caller
 from relay.errors import RelayError
 from relay.observability import StatusServer, is_orphaned, new_counters
-from relay.observability.footprint import keep_pandas_out
+from relay.observability.footprint import keep_pandas_out, release_freed_memory
 from relay.protocol.envelope import EnvelopeLimits, decode, encode
 from relay.protocol.registry import Channel
 from relay.protocol.v1.read_pb2 import ReadMore, ReadPart, ReadRequest
@@ -33,6 +34,8 @@ _log = structlog.get_logger(__name__)
 _LIMITS = EnvelopeLimits(frames_max=3)
 _RULES = PortRules("reader", CLIENT_ROLES)
 """Any client may connect, so that one without the role `read` can be told so."""
+_IDLE_S = 2.0
+"""After so long without a read, freed memory is released. Between pages it would only be taken again."""
 _Page = tuple[ReadPart, list[memoryview]]
 
 
@@ -67,6 +70,7 @@ class ReaderServer:
 
     def run(self, parent_pid: int | None = None) -> None:
         poller = Poller([self._socket, self._waker.fileno()])
+        busy_s = inf
         while not self.stopping.is_set() and not is_orphaned(parent_pid):
             poller.wait(200)
             self._waker.drain()
@@ -75,6 +79,11 @@ class ReaderServer:
                     break
                 self._on_message(received)
             self._advance()
+            if self._scans or len(self._queue):
+                busy_s = time.monotonic()
+            elif time.monotonic() - busy_s >= _IDLE_S:
+                busy_s = inf
+                release_freed_memory()
 
     def status(self) -> dict[str, object]:
         return {"ready": True, "part": "reader", **self._authenticator.status()}

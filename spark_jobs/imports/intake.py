@@ -74,7 +74,8 @@ class Intake:
         proved: by ticker and kind, the time of which raw messages have every row.
     """
 
-    def __init__(self, writer: BulkWriter | None) -> None:
+    def __init__(self, writer: BulkWriter | None, *, chunk_bytes: int = CHUNK_BYTES) -> None:
+        self._chunk_bytes = chunk_bytes
         if writer is None:
             self._files = pa.fs.LocalFileSystem()
             self._folder = tempfile.mkdtemp(prefix="relay-import-")
@@ -200,13 +201,13 @@ class Intake:
         self._series_of(ticker, kind).add(self._reading[ticker, kind], rows)
         # A capture may hold hundreds of markets at once.
         stagings = [one.staging for one in self._series.values()]
-        if sum(one.pending_bytes for one in stagings) > CHUNK_BYTES:
+        if sum(one.pending_bytes for one in stagings) > self._chunk_bytes:
             max(stagings, key=lambda one: one.pending_bytes).flush()
 
     def _series_of(self, ticker: str, kind: str) -> StagedSeries:
         if (ticker, kind) not in self._series:
             key = "time" if kind in ROW_COLUMNS else "time_ns"
-            staging = Staging(self._files, f"{self._folder}/{len(self._series)}", key)
+            staging = Staging(self._files, f"{self._folder}/{len(self._series)}", key, chunk_bytes=self._chunk_bytes)
             self._series[ticker, kind] = StagedSeries(ticker, kind, staging)
         return self._series[ticker, kind]
 

@@ -40,6 +40,8 @@ from spark_jobs.imports.resolve import REPLACED
 __all__ = ["RawRequest", "import_raw", "parsed_again", "save_capture"]
 
 _PAGE_ROWS = 16_384
+_COMPARED_BYTES = 8 << 20
+"""Of a chunk that is only compared, which takes several times its size. No file is made of it, so it may be small."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +104,10 @@ def parsed_again(request: RawRequest, tables: TableSettings) -> Iterator[Intake]
     Raises:
         SettingsError: there are no such messages.
     """
-    with tempfile.TemporaryDirectory(prefix="relay-raw-") as folder, closing(Intake(None)) as intake:
+    with (
+        tempfile.TemporaryDirectory(prefix="relay-raw-") as folder,
+        closing(Intake(None, chunk_bytes=_COMPARED_BYTES)) as intake,
+    ):
         selection = _selection(request, tables, is_trusted=True)
         intake.read(_extracted(request.folder, selection, Path(folder, "raw"), tables))
         yield intake

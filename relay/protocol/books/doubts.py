@@ -22,6 +22,7 @@ from relay.protocol.books.validity import CROSSED_NS, is_crossed, shows_loss
 from relay.protocol.books.withdrawals import is_raised, is_update
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, union
+from relay.protocol.row_bytes import RowBytes
 
 __all__ = ["doubts_of", "is_fresh"]
 
@@ -29,6 +30,7 @@ _FRESH_MICROSECONDS = 500_000
 _REACH_NS = CROSSED_NS + 2 * NANOSECONDS
 """Missing time begins at most this long after the row that shows its cause."""
 _PAGE_ROWS = 32_768
+_PAGE_BYTES = 8 << 20
 _PLAYED_COLUMNS = [
     *("time_ns", "kind", "part", "price_decimals", "amount_decimals"),
     *("bid_prices", "bid_amounts", "ask_prices", "ask_amounts"),
@@ -100,13 +102,13 @@ def _is_doubtful(rows: pa.Table, is_linked: Any, wholes: Any) -> Any:
 def _ends_of_seconds(rows: pa.Table, runs: Any, is_playable: Any) -> Iterator[_Second]:
     """Play the rows that follow a whole book of their run. All runs share the pages, as a sink's file has hundreds."""
     levels = PriceLevels(0, 0)
-    for at in range(0, len(rows), _PAGE_ROWS):
-        mask = is_playable[at : at + _PAGE_ROWS]
+    for part in RowBytes(rows).slices(rows_max=_PAGE_ROWS, bytes_max=_PAGE_BYTES):
+        mask = is_playable[part]
         if not mask.any():
             continue
-        page = rows.slice(at, _PAGE_ROWS).select(_PLAYED_COLUMNS)
+        page = rows[part].select(_PLAYED_COLUMNS)
         page = (page if mask.all() else page.filter(mask)).combine_chunks()
-        page_runs = runs[at : at + _PAGE_ROWS][mask]
+        page_runs = runs[part][mask]
         times = page["time_ns"].to_numpy()
         starts = np.append(0, np.flatnonzero(np.diff(times // NANOSECONDS) | np.diff(page_runs)) + 1)
         ends = np.append(starts[1:], len(page))

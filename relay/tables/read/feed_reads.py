@@ -20,6 +20,7 @@ from relay.tables.read.damage import FileVerdict, check_range
 from relay.tables.read.inventory import inventory, proved_of
 from relay.tables.read.missing import evidence_in, missing
 from relay.tables.read.series_snapshot import SeriesSnapshot
+from relay.tables.read.summary_reads import holds_ticker
 from relay.tables.rows.deleted import deletions
 from relay.tables.rows.imported import ImportMark, import_marks
 from relay.tables.schema import (
@@ -47,7 +48,7 @@ class FeedReads:
         """Return whether a table holds any row of a ticker."""
         with storage_errors(f"reading market.{name}"):
             table = open_table(self._catalog.current(), name)
-            return table is not None and len(table.scan(tickers_filter([ticker]), ("ticker",), limit=1).to_arrow()) > 0
+            return table is not None and holds_ticker(table, ticker)
 
     def is_stored(self, ticker: str) -> bool:
         """Return whether any table holds a row of a ticker."""

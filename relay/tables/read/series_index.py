@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import heapq
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import lru_cache, partial
+from itertools import accumulate
+from math import inf
 from typing import NamedTuple
 
 from cachetools import cached
@@ -16,14 +19,17 @@ from pyiceberg.types import StringType
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import INT64_MAX, INT64_MIN
 from relay.tables.checked_scans import checked_entries
-from relay.tables.commits.manifests import Calendar
+from relay.tables.commits.manifests import Calendar, live_count
 from relay.tables.commits.scan_cache import head_manifests
 from relay.tables.storage.file_cache import FileCache
+from relay.tables.storage.files import is_local
 from relay.tables.storage.parallel import in_parallel
 
-__all__ = ["IndexedFile", "files_of", "indexed_files", "may_touch"]
+__all__ = ["IndexedFile", "files_in_turn", "files_of", "indexed_files", "may_touch"]
 
-_FILES_MAX = 100_000
+_FILES_MAX = 20_000
+"""About 12 MiB."""
+_FILES_AT_ONCE = 4_000
 _DAY_NS = 86_400 * 10**9
 
 
@@ -51,10 +57,38 @@ class IndexedFile(NamedTuple):
 
 def indexed_files(table: Table, ticker: str | None, within: Range) -> list[IndexedFile]:
     """Return the files that may hold rows of a range, and of a ticker or any, ascending by their first time."""
+    return sorted(files_in_turn(table, ticker, within))
+
+
+def files_in_turn(table: Table, ticker: str | None, within: Range, sign: int = 1) -> Iterator[IndexedFile]:
+    """Yield the same files by first time, or for ``sign`` -1 back from the last.
+
+    A manifest is read when its days come, so the first page of a year costs what that of a day does.
+    """
+
+    def distance(manifest: ManifestFile) -> int:
+        days = _time_of(table, manifest)
+        return days.start_ns if sign > 0 else -days.end_ns
+
     head = head_manifests(table) if within else ()
-    manifests = [one for one in head if one.content == ManifestContent.DATA and may_touch(table, one, within)]
-    listed = in_parallel(partial(files_of, table), manifests, location=table.location())
-    return sorted(file for files in listed for file in files if file.may_hold(ticker, within))
+    unread = [one for one in head if one.content == ManifestContent.DATA and may_touch(table, one, within)]
+    unread.sort(key=distance)
+    waiting: list[tuple[int, IndexedFile]] = []
+    while unread:
+        count = 1 if is_local(table.location()) else _at_once(unread)
+        for files in in_parallel(partial(files_of, table), unread[:count], location=table.location()):
+            for file in files:
+                if file.may_hold(ticker, within):
+                    heapq.heappush(waiting, (file.first_ns if sign > 0 else -file.last_ns, file))
+        del unread[:count]
+        next_distance = distance(unread[0]) if unread else inf
+        while waiting and waiting[0][0] < next_distance:
+            yield heapq.heappop(waiting)[1]
+
+
+def _at_once(manifests: Sequence[ManifestFile]) -> int:
+    """Return how many of the next manifests to fetch together from an object store."""
+    return max(1, sum(total <= _FILES_AT_ONCE for total in accumulate(map(live_count, manifests))))
 
 
 @lru_cache(4_096)
@@ -71,13 +105,18 @@ def _partitions(table: Table, manifest: ManifestFile, column: str, kind: type) -
 
 def may_touch(table: Table, manifest: ManifestFile, within: Range) -> bool:
     """Return whether the days of a manifest reach a range."""
+    days = _time_of(table, manifest)
+    return days.start_ns < within.end_ns and days.end_ns > within.start_ns
+
+
+def _time_of(table: Table, manifest: ManifestFile) -> Range:
     calendar = Calendar.of(
         next(spec for spec in table.metadata.partition_specs if spec.spec_id == manifest.partition_spec_id)
     )
     if not isinstance(calendar.transform, DayTransform):
-        return True
+        return Range(INT64_MIN, INT64_MAX + 1)
     days = calendar.units_of(manifest)
-    return days.start * _DAY_NS < within.end_ns and days.stop * _DAY_NS > within.start_ns
+    return Range(days.start * _DAY_NS, days.stop * _DAY_NS)
 
 
 @cached(

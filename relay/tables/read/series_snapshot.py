@@ -25,12 +25,12 @@ from relay.tables.catalog import storage_errors
 from relay.tables.commits.scan_cache import manifests_of
 from relay.tables.read.doubts import Doubts, doubts_near
 from relay.tables.read.rows_before import Times, lone_groups, page_before, places_before, times_until
-from relay.tables.read.series_index import IndexedFile, indexed_files
+from relay.tables.read.series_index import IndexedFile, files_in_turn, indexed_files
 from relay.tables.schema import fitted
 from relay.tables.storage.checked_reads import check_local_file
 from relay.tables.storage.files import is_local, plain_path
 from relay.tables.storage.parallel import REQUESTS_MAX, in_parallel, read_each
-from relay.tables.storage.row_groups import RowGroup, row_groups
+from relay.tables.storage.row_groups import RowGroup, Width, row_groups
 
 __all__ = ["SeriesSnapshot"]
 
@@ -38,6 +38,10 @@ T = TypeVar("T")
 _NEIGHBORS = 16
 """More than one, because trade times can be slightly out of the order of their ids."""
 _PAGE_ROWS = 32_768
+_PAGE_BYTES = 48 << 20
+_LIST_PAGE_BYTES = 12 << 20
+"""Of a page with levels, which its reader copies and still holds while it reads the next."""
+_BATCHES_A_PAGE = 8
 _GROUPS_AT_ONCE = 64
 _ROWS_AHEAD = 8_000_000
 
@@ -64,7 +68,7 @@ class SeriesSnapshot:
     def locations(self, ticker: str, within: Range) -> set[str]:
         """Return the files that may hold a ticker's rows of a range."""
         with storage_errors(self._what):
-            return {file.path for file in indexed_files(self._table, ticker, within)} if self._table else set()
+            return {file.path for file in files_in_turn(self._table, ticker, within)} if self._table else set()
 
     def plain_files(self, wanted: Sequence[tuple[str | None, Range]]) -> list[str]:
         """Return the paths of the files that may hold rows of some ranges, each of a ticker or of any.
@@ -76,7 +80,7 @@ class SeriesSnapshot:
         with storage_errors(self._what):
             if table is None or self._has_deletes:
                 return []
-            found = {file.path: None for ticker, span in wanted for file in indexed_files(table, ticker, span)}
+            found = {file.path: None for ticker, span in wanted for file in files_in_turn(table, ticker, span)}
         is_plain = all(is_local(location) and location.endswith(".parquet") for location in found)
         paths = [plain_path(location) for location in found] if is_plain else []
         with storage_errors(self._what):
@@ -107,22 +111,37 @@ class SeriesSnapshot:
         return rows.take(np.lexsort((rows[self._storage.number].to_numpy(), rows["time_ns"].to_numpy(), ranks)))
 
     def page(self, ticker: str, within: Range, rows: int, columns: pa.Schema | None = None) -> tuple[pa.Table, int]:
-        """Return about the first ``rows`` rows, and the time up to which they reach. No row group is split."""
+        """Return about the first ``rows`` rows, or fewer if they are wide, and the time up to which they reach.
+
+        Only a row group that is far larger than a page is split. Rows of one time stay together.
+        """
+        columns = columns or self._storage.columns
+        width = Width.of(columns)
+        bytes_max = _LIST_PAGE_BYTES if width.item_bytes else _PAGE_BYTES
         taken = list[RowGroup]()
-        count = 0
+        batch_rows: dict[tuple[str, int], int] = {}
+        count = size = 0
         end_ns = within.end_ns
         with storage_errors(self._what):
             for group in self.groups(ticker, within):
-                if count and count + group.rows > rows and group.first_ns > within.start_ns:
-                    end_ns = group.first_ns
+                own_size = group.decoded_bytes(width)
+                is_full = count > 0 and (count + group.rows > rows or size + own_size > bytes_max)
+                if group.first_ns >= end_ns or (is_full and group.first_ns > within.start_ns):
+                    end_ns = min(end_ns, group.first_ns)
                     break
                 taken.append(group)
+                if own_size > 2 * bytes_max and group.footer is not None:
+                    fitting = group.rows * bytes_max // own_size
+                    end_ns = self._reach(group, ticker, Range(within.start_ns, end_ns), fitting)
+                    batch_rows[group.path, group.index] = max(1, fitting // _BATCHES_A_PAGE)
                 # A group that spans many pages must not keep them all small.
-                count += group.rows if group.first_ns >= within.start_ns else 0
-            return self._sorted(taken, ticker, Range(within.start_ns, end_ns), columns or self._storage.columns), end_ns
+                if group.first_ns >= within.start_ns:
+                    count += group.rows
+                    size += own_size
+            return self._sorted(taken, ticker, Range(within.start_ns, end_ns), columns, batch_rows), end_ns
 
     def pages_of(self, ticker: str) -> Callable[[Range, pa.Schema | None], tuple[pa.Table, int]]:
-        """Return a reader of a ticker's pages, which are small enough for all columns of books."""
+        """Return a reader of a ticker's pages."""
         return lambda within, columns: self.page(ticker, within, _PAGE_ROWS * (8 if columns else 1), columns)
 
     def before(self, ticker: str, within: Range, times: Times, rows: int, columns: pa.Schema) -> tuple[pa.Table, int]:
@@ -198,7 +217,9 @@ class SeriesSnapshot:
             return set()
         with storage_errors(self._what):
             for span in union(within for _, within in wanted):
-                for file in reversed(indexed_files(self._table, None, span)):
+                for file in files_in_turn(self._table, None, span, -1):
+                    if not waiting:
+                        break
                     if asked := [one for one in waiting if file.may_hold(*one)]:
                         waiting -= self._held_by(self._groups_of(self._table, file), asked)
         return set(wanted) - waiting
@@ -214,14 +235,19 @@ class SeriesSnapshot:
         if self._table is None:
             return
         waiting: list[tuple[int, str, int, RowGroup]] = []
-        files = sorted(indexed_files(self._table, ticker, within), key=lambda file: _distance(file, sign))
-        opened = 0
-        for place, file in enumerate(files):
+        files = files_in_turn(self._table, ticker, within, sign)
+        ahead_max = 1 if is_local(self._table.location()) else REQUESTS_MAX
+        ahead = list(islice(files, ahead_max))
+        place = opened = 0
+        while ahead:
+            file = ahead[0]
             while waiting and waiting[0][0] <= _distance(file, sign):
                 yield heapq.heappop(waiting)[-1]
             if place == opened:
-                opened += _at_once(files[place : place + (max(1, place) if is_searching else REQUESTS_MAX)])
-                self._open(self._table, files[place:opened])
+                opened += _at_once(ahead[: max(1, place)] if is_searching else ahead)
+                self._open(self._table, ahead[: opened - place])
+            ahead = [*ahead[1:], *islice(files, 1)]
+            place += 1
             for group in self._groups_of(self._table, file):
                 if _may_hold(group, ticker, within):
                     heapq.heappush(waiting, (_distance(group, sign), group.path, group.index, group))
@@ -242,6 +268,26 @@ class SeriesSnapshot:
             start, end = times.searchsorted([within.start_ns, min(within.end_ns, 2**63 - 1)]).tolist()
             return rows.slice(start, end - start)
         return rows.filter((times >= within.start_ns) & (times < within.end_ns))
+
+    def _reach(self, group: RowGroup, ticker: str, within: Range, rows: int) -> int:
+        """Return the time up to which a group has about so many of a range's rows."""
+        times = self.rows_of(group, ticker, within, self._storage.number_columns)["time_ns"].to_numpy()
+        return int(np.partition(times, rows)[rows]) + 1 if len(times) > rows else within.end_ns
+
+    def _part_of(self, group: RowGroup, ticker: str, within: Range, columns: pa.Schema, batch_rows: int) -> pa.Table:
+        """Return what :meth:`rows_of` does, without ever holding the group's other rows."""
+        if self._table is None:
+            return columns.empty_table()
+        read = columns if "ticker" in columns.names else columns.append(self._storage.columns.field("ticker"))
+        parts = [columns.empty_table()]
+        for rows in group.batches(self._table.io, read, batch_rows):
+            times = rows["time_ns"].to_numpy()
+            is_own = pc.equal(rows["ticker"], ticker).to_numpy()
+            is_later = is_own & (times >= within.end_ns)
+            parts.append(rows.select(columns.names).filter(is_own & ~is_later & (times >= within.start_ns)))
+            if group.is_ordered and is_later.any():
+                break
+        return pa.concat_tables(parts)
 
     def _groups_of_any(self, tickers: Sequence[str], within: Range) -> list[RowGroup]:
         if (table := self._table) is None:
@@ -309,15 +355,31 @@ class SeriesSnapshot:
     def _tasks(self) -> dict[str, FileScanTask]:
         return {task.file.file_path: task for task in self._table.scan().plan_files()} if self._table else {}
 
-    def _sorted(self, groups: Sequence[RowGroup], ticker: str, within: Range, columns: pa.Schema) -> pa.Table:
-        """Return the groups' rows by time and number. Only row groups that overlap are sorted together."""
+    def _sorted(
+        self,
+        groups: Sequence[RowGroup],
+        ticker: str,
+        within: Range,
+        columns: pa.Schema,
+        batch_rows: Mapping[tuple[str, int], int] | None = None,
+    ) -> pa.Table:
+        """Return the groups' rows by time and number. Only row groups that overlap are sorted together.
+
+        Args:
+            batch_rows: by path and index of the groups that are too large, how many rows to decode at a time.
+        """
         key = ("time_ns", self._storage.number)
         if absent := [self._storage.columns.field(name) for name in key if name not in columns.names]:
-            return self._sorted(groups, ticker, within, pa.schema([*columns, *absent])).select(columns.names)
+            return self._sorted(groups, ticker, within, pa.schema([*columns, *absent]), batch_rows).select(
+                columns.names
+            )
         order = [(name, "ascending") for name in key]
 
         def read(group: RowGroup) -> pa.Table:
-            rows = self.rows_of(group, ticker, within, columns)
+            if batch_rows and (count := batch_rows.get((group.path, group.index))):
+                rows = self._part_of(group, ticker, within, columns, count)
+            else:
+                rows = self.rows_of(group, ticker, within, columns)
             return rows if group.is_ordered or _ascends(rows, key) else rows.sort_by(order)
 
         def key_at(rows: pa.Table, index: int) -> tuple[int, ...]:

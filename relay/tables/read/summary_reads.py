@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 import pyarrow as pa
 import pyarrow.compute as pc
 from cachetools import LRUCache
 from pyiceberg.expressions import AlwaysTrue, And
+from pyiceberg.io.pyarrow import ArrowScan
 from pyiceberg.manifest import ManifestContent, ManifestFile
 from pyiceberg.table import FileScanTask, Table
 
@@ -19,10 +20,12 @@ from relay.tables.commits.manifests import file_name, live_count, summaries_in, 
 from relay.tables.commits.scan_cache import head_manifests, matching_manifests, plan_files
 from relay.tables.filters import before_filter, since_filter, tickers_filter
 from relay.tables.rows.summaries import SUMMARY_COLUMNS, source_columns, summarize, totals_of
+from relay.tables.storage.files import is_local
 from relay.tables.storage.parallel import REQUESTS_MAX, in_parallel, prefetch
 
-__all__ = ["Question", "read_summaries", "summary_of"]
+__all__ = ["Question", "holds_ticker", "read_summaries", "summary_of"]
 
+T = TypeVar("T")
 _KEPT_BYTES_MAX = 64 << 20
 _ENTRY_BYTES = 600
 _KEPT = LRUCache[tuple[str, int], bytes](_KEPT_BYTES_MAX, lambda data: len(data) + _ENTRY_BYTES)
@@ -85,6 +88,29 @@ def summary_of(table: Table, question: Question) -> tuple[pa.Table, pa.Table]:
     summary = question.wanted(pa.concat_tables(parts))
     earlier = summary.filter((pc.field("max_ns") < question.since_ns) & (pc.field("max_ns") >= question.lead_ns))
     return totals_of(summary.filter(pc.field("max_ns") >= question.since_ns)), totals_of(earlier)
+
+
+def holds_ticker(table: Table, ticker: str) -> bool:
+    """Return whether a table has any row of a ticker. Only manifests without totals have their files listed."""
+    scan = table.scan(tickers_filter([ticker]), ("ticker",), limit=1)
+    head = head_manifests(table)
+    if any(one.content != ManifestContent.DATA for one in head):
+        return len(scan.to_arrow()) > 0
+    rows = ArrowScan(table.metadata, table.io, scan.projection(), scan.row_filter, limit=1)
+
+    def holds(manifest: ManifestFile) -> bool:
+        if (totals := totals_in(manifest, table.io)) is not None:
+            return bool(pc.any(pc.equal(totals["ticker"], ticker)).as_py())
+        return len(rows.to_table(plan_files(scan, [manifest]))) > 0
+
+    manifests = [one for one in matching_manifests(table.metadata, head, scan.row_filter) if live_count(one)]
+    return any(_each_manifest(table, manifests, holds))
+
+
+def _each_manifest(table: Table, manifests: Sequence[ManifestFile], read: Callable[[ManifestFile], T]) -> Iterator[T]:
+    step = 1 if is_local(table.location()) else REQUESTS_MAX
+    for at in range(0, len(manifests), step):
+        yield from in_parallel(read, manifests[at : at + step], location=table.location())
 
 
 def read_summaries(table: Table, tasks: Sequence[FileScanTask], *, cut_ns: int = 0) -> Iterator[pa.Table]:

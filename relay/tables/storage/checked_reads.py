@@ -39,6 +39,7 @@ __all__ = [
 
 _FIRST_PAGE_AT = 4
 _BLOCK_BYTES = 8 << 20
+_DECODED_VALUES = 1 << 20
 _CHECKED_AGAIN_BYTES_MAX = 1 << 20
 _CHECKED = TTLCache[str, tuple[int, int]](10_000, ttl=600)
 """The size and time of change of the larger local files that were found sound."""
@@ -281,8 +282,13 @@ def _compare(data: pa.Buffer, checksums: Checksums, extents: range, location: st
 
 
 def _decode(source: pa.NativeFile) -> None:
-    for _ in pq.ParquetFile(source, page_checksum_verification=True, pre_buffer=False).iter_batches(use_threads=False):
-        pass
+    file = pq.ParquetFile(source, page_checksum_verification=True, pre_buffer=False)
+    for index in range(file.num_row_groups):
+        group = file.metadata.row_group(index)
+        values = sum(group.column(place).num_values for place in range(group.num_columns))
+        rows = max(1, _DECODED_VALUES * group.num_rows // max(1, values))
+        for _ in file.iter_batches(rows, [index], use_threads=False):
+            pass
 
 
 def _read(source: pa.NativeFile, start: int, end: int) -> pa.Buffer:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 import uuid
 from collections.abc import Hashable, Iterable, Iterator
-from functools import partial
+from functools import cache, partial
 from itertools import pairwise
 from typing import Any, NamedTuple
 
@@ -24,6 +24,7 @@ from pyiceberg.table.metadata import TableMetadata
 from pyiceberg.transforms import DayTransform
 from pyiceberg.typedef import Record
 
+from relay.protocol.row_bytes import RowBytes
 from relay.tables.internals import parquet_options, partitions_of
 from relay.tables.rows.summaries import SummarizedFile, file_doubts, source_columns, summarize
 from relay.tables.schema import SERIES_TABLES, STORED_TIME, fitted
@@ -250,19 +251,22 @@ def _layout(rows: pa.Table) -> tuple[list[int], bool]:
     starts = [0, *(np.flatnonzero(changes) + 1).tolist()]
     is_grouped = len(starts) == 1 or len(pc.unique(tickers.take(starts))) == len(starts)
     ascends = (times[1:] >= times[:-1]) & (numbers[1:] > numbers[:-1])
-    step = max(1, min(_GROUP_ROWS, _GROUP_BYTES * len(rows) // rows.nbytes))
-    return sorted({*_cuts([*starts, len(rows)], times, step)}), is_grouped and bool((changes | ascends).all())
+    cuts = _cuts([*starts, len(rows)], times, RowBytes(rows))
+    return sorted(set(cuts)), is_grouped and bool((changes | ascends).all())
 
 
-def _cuts(starts: list[int], times: np.ndarray, step: int) -> Iterator[int]:
+def _cuts(starts: list[int], times: np.ndarray, sizes: RowBytes) -> Iterator[int]:
+    """Go by each row's own bytes. By their mean, a busy book among quiet ones would get row groups of any size."""
+    full_at = cache(partial(sizes.end_of, rows_max=_GROUP_ROWS, bytes_max=_GROUP_BYTES))
+    overfull_at = cache(partial(sizes.end_of, rows_max=_GROUP_ROWS * 5 // 4, bytes_max=_GROUP_BYTES * 5 // 4))
     cut = 0
     for start, end in pairwise(starts):
-        if end - start >= _OWN_GROUP_ROWS or start - cut >= min(step, _OWN_GROUP_ROWS):
+        if max(end - start, start - cut) >= _OWN_GROUP_ROWS or end > overfull_at(cut):
             cut = start
         yield cut
-        while end - cut > step + step // 4:
-            cut = max(cut + step, start)
+        while end > overfull_at(cut):
+            full = full_at(cut)
             # Pages end between timestamps, so a timestamp in two row groups would have one of them read twice.
-            cut += int(np.argmax(times[cut : cut + step // 4 + 1] != times[cut - 1]))
+            cut = full + int(np.argmax(times[full : overfull_at(cut) + 1] != times[full - 1]))
             yield cut
     yield starts[-1]

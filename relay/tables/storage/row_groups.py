@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
 
@@ -17,6 +17,8 @@ from pyiceberg.io.pyarrow import PyArrowFileIO
 
 from relay.protocol.evidence import Run
 from relay.protocol.kinds.storage import STORED_NUMBER
+from relay.protocol.row_bytes import value_bytes
+from relay.tables.schema import fitted
 from relay.tables.storage.checked_reads import CheckedStream, naming, read_extents, read_tail, unchecked
 from relay.tables.storage.checksums import Checksums, chunk_start
 from relay.tables.storage.data_files import ORDERED_KEY
@@ -24,7 +26,7 @@ from relay.tables.storage.decimal_pages import may_be_one_page, read_decimal_pag
 from relay.tables.storage.file_cache import FileCache
 from relay.tables.storage.files import is_local
 
-__all__ = ["RowGroup", "row_groups"]
+__all__ = ["RowGroup", "Width", "row_groups"]
 
 Indices = npt.NDArray[np.int64]
 Choose = Callable[[npt.NDArray[np.int64]], Indices]
@@ -39,12 +41,27 @@ _CONSTANT_TYPES = frozenset(kind.id for kind in (pa.string(), pa.int32(), pa.int
 
 
 @dataclass(frozen=True, slots=True)
+class Width:
+    """What some columns take in memory: for each row, and by name for each item of a list."""
+
+    row_bytes: int
+    item_bytes: Mapping[str, int]
+
+    @classmethod
+    def of(cls, columns: pa.Schema) -> Width:
+        types = dict(zip(columns.names, columns.types, strict=True))
+        items = {name: value_bytes(kind.value_type) for name, kind in types.items() if pa.types.is_list(kind)}
+        return cls(sum(map(value_bytes, types.values())), items)
+
+
+@dataclass(frozen=True, slots=True)
 class RowGroup:
     """Bounds are inclusive. Without a ``footer`` it is a whole file that only PyIceberg can read.
 
     Attributes:
         run: all its rows, if the statistics prove that they are one run of one ticker.
         numbers: the places of the columns that the file holds as stored numbers.
+        lists: the places of the items of the columns that are lists.
     """
 
     path: str
@@ -60,11 +77,33 @@ class RowGroup:
     places: Mapping[str, int | None] | None = None
     numbers: Mapping[str, int] | None = None
     checksums: Checksums | None = None
+    lists: Mapping[str, int] | None = None
 
     @property
     def ticker(self) -> str | None:
         """The ticker of all its rows, if they have the same."""
         return self.tickers[0] if self.tickers and self.tickers[0] == self.tickers[1] else None
+
+    def decoded_bytes(self, width: Width) -> int:
+        """Return about what some of its columns take in memory."""
+        size = self.rows * width.row_bytes
+        if self.footer is None or not self.lists or not width.item_bytes:
+            return size
+        group = self.footer.row_group(self.index)
+        for name, place in self.lists.items():
+            size += group.column(place).num_values * width.item_bytes.get(name, 0)
+        return size
+
+    def batches(self, io: FileIO, columns: pa.Schema, rows: int) -> Iterator[pa.Table]:
+        """Yield all rows, decoding so many at a time."""
+        names = [name for name in columns.names if name in (self.places or ())]
+        with naming(self.path), self._open(io) as stored:
+            source = self._checked(stored, columns)
+            file = pq.ParquetFile(
+                source, metadata=self.footer, pre_buffer=False, page_checksum_verification=self.checksums is None
+            )
+            for batch in file.iter_batches(rows, [self.index], names, use_threads=False):
+                yield fitted(pa.table(batch), columns)
 
     def read(self, io: FileIO, columns: pa.Schema, choose: Choose | None = None) -> pa.Table:
         """Return all rows, or those that are chosen by their ``time_ns``. Columns of one value are not decoded."""
@@ -180,7 +219,8 @@ def row_groups(io: FileIO, path: str, number: str, ids: tuple[tuple[str, int], .
     places = {name: leaves.get(name) for name in stored}
     numbers = {field.name: leaves[field.name] for field in fields if field.type == STORED_NUMBER}
     is_ordered = ORDERED_KEY in (footer.metadata or {})
-    checksums = tail.checksums
+    lists = {path[0]: place for place, path in enumerate(file.reader.column_paths) if len(path) > 1}
+    of_file = places, numbers, tail.checksums, lists
     groups = []
     for index in range(footer.num_row_groups):
         group = footer.row_group(index)
@@ -192,7 +232,5 @@ def row_groups(io: FileIO, path: str, number: str, ids: tuple[tuple[str, int], .
         is_run = is_ordered and tickers[0] == tickers[1] and first >= 0 and last - first + 1 == rows
         run = Run(first, last, *times) if is_run else None
         share = tail.file_size * rows / footer.num_rows
-        groups.append(
-            RowGroup(path, rows, share, *times, tickers, run, is_ordered, footer, index, places, numbers, checksums)
-        )
+        groups.append(RowGroup(path, rows, share, *times, tickers, run, is_ordered, footer, index, *of_file))
     return groups

@@ -27,8 +27,6 @@ if TYPE_CHECKING:
 __all__ = ["PAGE_ROWS", "MarketReads", "WitnessTables"]
 
 PAGE_ROWS = 250_000
-_WIDE_ROWS_MAX = 32_768
-"""Of books with their levels."""
 
 
 class WitnessTables(Protocol):
@@ -101,10 +99,9 @@ class MarketReads:
         return QuoteSources(lookup, ExchangeClock(self.reader(TICK), books), books)
 
     def _page(self, kind: Kind, within: Range, columns: pa.Schema | None) -> tuple[pa.Table, int]:
-        rows = min(PAGE_ROWS, _WIDE_ROWS_MAX) if kind is BOOK and columns is None else PAGE_ROWS
         if (snapshot := self._snapshot(kind)) is None:
-            return self.tables.read_page(kind, self.ticker, within=within, rows=rows, columns=columns)
-        return snapshot.page(self.ticker, within, rows, columns)
+            return self.tables.read_page(kind, self.ticker, within=within, rows=PAGE_ROWS, columns=columns)
+        return snapshot.page(self.ticker, within, PAGE_ROWS, columns)
 
     def _quotes_before(self, within: Range, times: Times, names: Sequence[str]) -> tuple[pa.Table, int]:
         if (snapshot := self._snapshot(QUOTE)) is not None:

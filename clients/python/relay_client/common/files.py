@@ -15,13 +15,15 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from relay.errors import StorageError
+from relay.protocol.row_bytes import bounded_parts
 from relay_client.common.csv_text import csv_header, csv_lines
 
 __all__ = ["STANDARD_OUTPUT", "batch_writer", "encoded", "whole_file", "write_batches", "write_table"]
 
 STANDARD_OUTPUT = Path("-")
 _TEXT_ROWS = 8_192
-"""Rows that become text at once."""
+_TEXT_BYTES = 2 << 20
+"""What becomes text at once."""
 Rows: TypeAlias = pa.Table | pa.RecordBatch
 
 
@@ -34,8 +36,9 @@ def batch_writer(file: Any, schema: pa.Schema, container: str) -> Iterator[Calla
     elif container == "csv":
 
         def write(rows: Rows) -> None:
-            for batch in pa.table(rows).to_batches(_TEXT_ROWS):
-                file.write(csv_lines(batch.columns))
+            for part in bounded_parts([pa.table(rows)], rows_max=_TEXT_ROWS, bytes_max=_TEXT_BYTES):
+                for batch in part.to_batches():
+                    file.write(csv_lines(batch.columns))
 
         file.write(csv_header(schema.names))
         yield write
@@ -64,13 +67,14 @@ def write_table(rows: pa.Table, path: Path) -> None:
         write(rows)
 
 
-def encoded(rows: pa.Table, container: str) -> Iterator[bytes]:
-    """Yield a file's bytes in parts, for a response."""
+def encoded(pages: Iterator[pa.Table], container: str) -> Iterator[bytes]:
+    """Yield the bytes of a file of one or more pages in parts, for a response."""
     file = _Pipe()
-    step = _TEXT_ROWS if container == "csv" else 16 * _TEXT_ROWS
-    with batch_writer(file, rows.schema, container) as write:
-        for start in range(0, len(rows), step):
-            write(rows.slice(start, step))
+    factor = 1 if container == "csv" else 16
+    first = next(pages)
+    with batch_writer(file, first.schema, container) as write:
+        for part in bounded_parts(chain([first], pages), rows_max=factor * _TEXT_ROWS, bytes_max=factor * _TEXT_BYTES):
+            write(part)
             yield file.take()
     yield file.take()
 

@@ -20,6 +20,7 @@ from starlette.exceptions import HTTPException
 from relay.access.admin import Admin
 from relay.access.folder import KeysFolder
 from relay.errors import RelayError
+from relay.observability.footprint import release_freed_memory
 from relay_client.async_client import AsyncClient
 from relay_client.web.data_routes import data_routes
 from relay_client.web.guard import Guard
@@ -39,6 +40,7 @@ from relay_client.web.user_routes import user_routes
 __all__ = ["create_app"]
 
 _STATIC = Path(__file__).with_name("static")
+_RELEASE_SECONDS = 5
 
 
 def create_app(client: AsyncClient, settings: WebSettings) -> FastAPI:
@@ -54,7 +56,7 @@ def create_app(client: AsyncClient, settings: WebSettings) -> FastAPI:
     @asynccontextmanager
     async def lifespan(_: FastAPI) -> AsyncIterator[None]:
         async with client, http:
-            tasks = [asyncio.create_task(monitor.run())]
+            tasks = [asyncio.create_task(monitor.run()), asyncio.create_task(_release_memory())]
             if keys:
                 tasks.append(asyncio.create_task(_maintain(keys)))
             yield
@@ -100,6 +102,12 @@ def create_app(client: AsyncClient, settings: WebSettings) -> FastAPI:
     if origins := settings.cors_origins:
         app.add_middleware(CORSMiddleware, allow_origins=origins, allow_methods=["*"], allow_headers=["Authorization"])
     return app
+
+
+async def _release_memory() -> None:
+    while True:
+        await asyncio.sleep(_RELEASE_SECONDS)
+        await asyncio.to_thread(release_freed_memory)
 
 
 async def _maintain(keys: KeysFolder) -> None:

@@ -1,6 +1,6 @@
 """Endpoints for order books and quotes."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Annotated, Any
 
 from fastapi import APIRouter, Query
@@ -10,19 +10,22 @@ from pydantic import BaseModel, ConfigDict, Field
 from relay.access.table import Role
 from relay.protocol.books.levels import LEVELS_MAX
 from relay.protocol.kinds.quote.value import QUOTE_NUMBERS
-from relay.protocol.kinds.registry import KINDS
+from relay.protocol.kinds.registry import KINDS, QUOTE
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.time_arguments import checked_every
 from relay_client.async_client import AsyncClient
 from relay_client.common.arguments import checked_ticker
+from relay_client.common.flow import run_async
 from relay_client.common.times import parse_time_ns
 from relay_client.history.book_flows import SAMPLE_DEPTH_MAX
 from relay_client.values.book import BookUnavailableError
-from relay_client.web.encoding import Format, table_response, unit_summary
+from relay_client.web.encoding import Format, pages_response
 from relay_client.web.problems import ApiError, parameter
-from relay_client.web.queries import TicksQuery, file_name, iso_text, stored_count
+from relay_client.web.queries import TicksQuery, file_name, iso_text, range_of, stored_count
 from relay_client.web.rights import require
 from relay_client.web.schemas import BOOK, RECORDS
+from relay_client.web.spool import Spool
+from relay_client.web.stored_rows import spool_records, spool_samples, spool_updates
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -32,6 +35,8 @@ __all__ = ["book_routes"]
 _SECONDS_MAX = 86_400
 _LEVELS_PER_UPDATE = 20
 """The updates are counted before they are read, and each becomes about this many rows."""
+_EXPANDED_BYTES = 512 << 10
+"""Of the updates that become rows at once. A level takes ten times as much as a row of its own."""
 
 
 class BookQuery(BaseModel):
@@ -72,11 +77,15 @@ def book_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> APIRo
         """The best levels of the stored book at regular times of up to one day; null where it is not known."""
         span = _span(query)
         with parameter("every"):
-            count = (span["end"] - span["start"]) // checked_every(query.every)
+            every_ns = checked_every(query.every)
+        count = (span["end"] - span["start"]) // every_ns
         query.check_size(count * query.depth, rows_max(query.format), "samples times depth")
         with parameter("ticker"):
-            found = await client.book_samples(**span, every=query.every, depth=query.depth)
-        return await _response(client, query, file_name(span, "book samples"), found, found.to_arrow())
+            reading = spool_samples(
+                client._context, span["ticker"], range_of(span), every_ns=every_ns, depth=query.depth
+            )
+            found = await run_async(reading)
+        return pages_response(found.pages, query.format, name=file_name(span, "book samples"), summary=found.summary)
 
     @router.get("/book-updates", responses=RECORDS)
     async def updates(query: Annotated[TicksQuery, Query()]) -> Response:
@@ -85,20 +94,20 @@ def book_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> APIRo
         with parameter("ticker"):
             stored = await stored_count(client, KINDS["book"], span)
             query.check_size(stored, rows_max(query.format) // _LEVELS_PER_UPDATE, "updates")
-            found = await client.book_updates(**span)
-        return await _response(
-            client, query, file_name(span, "book updates"), found, found.to_arrow().drop_columns(["time"])
-        )
+            found = await run_async(spool_updates(client._context, span["ticker"], range_of(span)))
+        pages = _level_pages(found.pages)
+        return pages_response(pages, query.format, name=file_name(span, "book updates"), summary=found.summary)
 
     @router.get("/quotes", responses=RECORDS)
     async def quotes(query: Annotated[TicksQuery, Query()]) -> Response:
         """Stored best bids and asks of up to one day."""
         span = _span(query)
         with parameter("ticker"):
-            query.check_size((await client.completeness(**span, kind="quote")).stored, rows_max(query.format), "quotes")
-            found = await client.quotes(**span)
-        rows = found.to_arrow().select(["ticker", "time_ns", *QUOTE_NUMBERS, "sequence"])
-        return await _response(client, query, file_name(span, "quotes"), found, rows)
+            report = await client.completeness(**span, kind=QUOTE.name)
+            query.check_size(report.stored, rows_max(query.format), "quotes")
+            found = await run_async(spool_records(client._context, QUOTE, report, range_of(span)))
+        pages = (page.select(["ticker", "time_ns", *QUOTE_NUMBERS, "sequence"]) for page in found.pages)
+        return pages_response(pages, query.format, name=file_name(span, "quotes"), summary=found.summary)
 
     return router
 
@@ -110,7 +119,10 @@ def _span(query: TicksQuery) -> dict[str, Any]:
     return span
 
 
-async def _response(client: AsyncClient, query: TicksQuery, name: str, found: Any, rows: "pa.Table") -> Response:
-    summary = {"status": found.status, "missing": found.missing, "is_simulated": found.is_simulated}
-    summary |= unit_summary(await client.amount_unit(found.ticker))
-    return table_response(rows, query.format, name=name, summary=summary)
+def _level_pages(updates: Spool) -> Iterator["pa.Table"]:
+    from relay.protocol.books.updates import level_table
+    from relay.protocol.row_bytes import bounded_parts
+
+    parts = bounded_parts(updates, rows_max=updates.rows, bytes_max=_EXPANDED_BYTES) if updates.rows else updates
+    for part in parts:
+        yield level_table(part).drop_columns(["time"])

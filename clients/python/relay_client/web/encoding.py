@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import fields, is_dataclass
 from datetime import datetime
 from decimal import Decimal
+from itertools import chain
 from typing import TYPE_CHECKING, Any, Literal
 from urllib.parse import quote
 
@@ -26,7 +27,16 @@ from relay_client.values.tick import Tick
 if TYPE_CHECKING:
     import pyarrow as pa
 
-__all__ = ["MEDIA_TYPES", "Format", "plain", "safe_name", "simulated_header", "table_response", "unit_summary"]
+__all__ = [
+    "MEDIA_TYPES",
+    "Format",
+    "pages_response",
+    "plain",
+    "safe_name",
+    "simulated_header",
+    "table_response",
+    "unit_summary",
+]
 
 Format = Literal["json", "csv", "arrow", "parquet"]
 MEDIA_TYPES = {
@@ -37,7 +47,9 @@ MEDIA_TYPES = {
 }
 _TICK_FIELDS = ("ticker", "trade_id", "time_ns", "price", "amount", "quote_amount", "taker_buy", "backfill")
 _TEXT_BATCH_ROWS = 500
-_ARROW_BATCH_ROWS = 8_192
+_TEXT_BATCH_BYTES = 256 << 10
+_ARROW_BATCH_ROWS = 32_768
+_ARROW_BATCH_BYTES = 4 << 20
 
 
 def plain(value: Any) -> Any:
@@ -87,8 +99,15 @@ def safe_name(name: str, form: Format) -> str:
 
 def table_response(rows: pa.Table, form: Format, *, name: str, summary: Mapping[str, Any]) -> StreamingResponse:
     """Stream a table. JSON has the summary beside ``rows``; Arrow and Parquet have it in the schema's metadata."""
+    return pages_response([rows], form, name=name, summary=summary)
+
+
+def pages_response(
+    pages: Iterable[pa.Table], form: Format, *, name: str, summary: Mapping[str, Any]
+) -> StreamingResponse:
+    """Stream one or more pages as one table. They are taken one at a time, on a thread."""
     head = json.dumps(plain(summary))
-    rows = rows.replace_schema_metadata({"market_relay": head})
+    rows = (page.replace_schema_metadata({"market_relay": head}) for page in pages)
     headers = {
         "Relay-Status": str(summary["status"]),
         **simulated_header(is_simulated=bool(summary.get("is_simulated"))),
@@ -104,25 +123,23 @@ def table_response(rows: pa.Table, form: Format, *, name: str, summary: Mapping[
     return StreamingResponse(body, media_type=MEDIA_TYPES[form], headers=headers)
 
 
-def _batches(rows: pa.Table) -> Iterator[list[dict[str, Any]]]:
-    return (batch.to_pylist() for batch in rows.to_batches(_TEXT_BATCH_ROWS) if len(batch))
+def _json(pages: Iterable[pa.Table], head: str) -> Iterator[str]:
+    from relay.protocol.row_bytes import bounded_parts
 
-
-def _json(rows: pa.Table, head: str) -> Iterator[str]:
     yield head[:-1] + ', "rows": ['
-    for index, batch in enumerate(_batches(rows)):
-        yield ("," if index else "") + json.dumps(plain(batch))[1:-1]
+    for index, part in enumerate(bounded_parts(pages, rows_max=_TEXT_BATCH_ROWS, bytes_max=_TEXT_BATCH_BYTES)):
+        yield ("," if index else "") + json.dumps(plain(part.to_pylist()))[1:-1]
     yield "]}"
 
 
-def _file(rows: pa.Table, container: str) -> Iterator[bytes | str]:
+def _file(pages: Iterator[pa.Table], container: str) -> Iterator[bytes | str]:
     """A generator, so that the server runs all of it on a thread."""
     from relay_client.common.files import encoded
 
     if container == "csv":
-        yield from (lines.decode() for lines in encoded(_with_iso_times(rows), container))
+        yield from (lines.decode() for lines in encoded(map(_with_iso_times, pages), container))
     else:
-        yield from encoded(rows, container)
+        yield from encoded(pages, container)
 
 
 def _with_iso_times(rows: pa.Table) -> pa.Table:
@@ -140,9 +157,12 @@ def _with_iso_times(rows: pa.Table) -> pa.Table:
     return rows
 
 
-async def _arrow(rows: pa.Table) -> AsyncIterator[memoryview]:
-    """A batch is only copied, so this runs in the event loop."""
-    yield memoryview(rows.schema.serialize())
-    for batch in rows.to_batches(_ARROW_BATCH_ROWS):
-        yield memoryview(batch.serialize())
+def _arrow(pages: Iterator[pa.Table]) -> Iterator[memoryview]:
+    from relay.protocol.row_bytes import bounded_parts
+
+    first = next(pages)
+    yield memoryview(first.schema.serialize())
+    for part in bounded_parts(chain([first], pages), rows_max=_ARROW_BATCH_ROWS, bytes_max=_ARROW_BATCH_BYTES):
+        for batch in part.combine_chunks().to_batches():
+            yield memoryview(batch.serialize())
     yield memoryview(b"\xff\xff\xff\xff\x00\x00\x00\x00")  # the format's end-of-stream marker

@@ -31,6 +31,7 @@ __all__ = [
     "TicksQuery",
     "file_name",
     "iso_text",
+    "range_of",
     "stored_count",
 ]
 
@@ -163,7 +164,11 @@ class BarsQuery(BarSpan):
     fetch: bool = Field(True, description="Fetch missing ranges from the exchange first")
 
 
+def range_of(span: dict[str, Any]) -> Range:
+    """Return the range of :meth:`SpanQuery.span`."""
+    return Range(span["start"], span["end"])
+
+
 async def stored_count(client: AsyncClient, kind: Kind, span: dict[str, Any]) -> int:
     """Return how many rows the range of :meth:`span` has, so that too many are refused before any is read."""
-    within = Range(span["start"], span["end"])
-    return await run_async(read_count(client._context, kind, span["ticker"], within, timeout_s=None))
+    return await run_async(read_count(client._context, kind, span["ticker"], range_of(span), timeout_s=None))

@@ -1,0 +1,119 @@
+"""Reads the stored rows of a response page by page, so that its memory does not follow its range."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.registry import BOOK
+from relay.protocol.ranges import Range, subtract, union
+from relay_client.common.flow import Flow, call
+from relay_client.connection.context import ClientContext
+from relay_client.history.book_flows import open_book_rows
+from relay_client.history.lasting_proofs import Proof
+from relay_client.history.outcome import RequestStatus
+from relay_client.history.record_pages import RecordPages
+from relay_client.history.units import read_unit
+from relay_client.market_flows import check_readable, has_simulated_rows
+from relay_client.values.completeness import Completeness
+from relay_client.web.encoding import unit_summary
+from relay_client.web.spool import Spool
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+__all__ = ["StoredRows", "spool_records", "spool_samples", "spool_updates"]
+
+_PAGE_ROWS = 65_536
+_SAMPLED_LEVELS = 100_000
+_SAMPLES_MAX = 10_000
+
+
+@dataclass(frozen=True, slots=True)
+class StoredRows:
+    """The pages of a response, and what it says about them."""
+
+    pages: Spool
+    summary: dict[str, Any]
+
+
+def spool_records(context: ClientContext, kind: Kind, report: Completeness, span: Range) -> Flow[StoredRows]:
+    """Read what ``records`` does, given the range's report."""
+    ticker = report.ticker
+    reply = yield from context.located(timeout_s=None)
+    imported: list[bool] = []
+
+    def pages() -> Iterator[pa.Table]:
+        for page in RecordPages(context, reply, kind).each(ticker, span, rows=_PAGE_ROWS):
+            imported.append("imported_from" in page.column_names and not page["imported_from"].null_count)
+            yield page
+
+    spool = yield from call(lambda: Spool(pages(), kind.storage.columns))
+    lost: list[Range] = []
+    if spool.rows != report.stored:
+        proof = Proof(context, reply, kind, ticker, subtract(report.span, report.missing_ranges))
+        lost = yield from call(lambda: proof.lost(span))
+    status = RequestStatus.PARTIAL if spool.rows else RequestStatus.NOT_FOUND
+    if report.is_complete and not lost:
+        status = RequestStatus.OK
+    summary = yield from _summary(context, ticker, status, union([*report.missing_ranges, *lost]))
+    if imported and all(imported):
+        summary["is_simulated"] = False
+    return StoredRows(spool, summary)
+
+
+def spool_updates(context: ClientContext, ticker: str, span: Range) -> Flow[StoredRows]:
+    """Read what ``book_updates`` does, with one row for each update."""
+    from relay.protocol.books.updates import update_pages
+
+    ticker, read = yield from open_book_rows(context, ticker, span, None)
+    proved: list[Range] = []
+
+    def pages() -> Iterator[pa.Table]:
+        for updates, known, _ in update_pages(read, span):
+            proved.extend(known)
+            yield updates
+
+    spool = yield from call(lambda: Spool(pages(), BOOK.storage.columns))
+    return (yield from _of_book(context, ticker, span, spool, subtract(span, proved)))
+
+
+def spool_samples(context: ClientContext, ticker: str, span: Range, *, every_ns: int, depth: int) -> Flow[StoredRows]:
+    """Read what ``book_samples`` does."""
+    from relay.protocol.books.samples import grid_of, sample_table, sample_tables
+
+    ticker, read = yield from open_book_rows(context, ticker, span, None)
+    times = grid_of(span, every_ns)
+    unknown: list[Range] = []
+
+    def pages() -> Iterator[pa.Table]:
+        for page in sample_tables(read, ticker, times, depth, None, rows=min(_SAMPLES_MAX, _SAMPLED_LEVELS // depth)):
+            invalid = page["time_ns"].to_numpy()[~page["is_valid"].to_numpy()].tolist()
+            unknown.extend(union(Range(time_ns, min(time_ns + every_ns, span.end_ns)) for time_ns in invalid))
+            yield page
+
+    spool = yield from call(lambda: Spool(pages(), sample_table(read, ticker, (), depth).schema))
+    missing = union(unknown)
+    if missing == [Range(times.start, span.end_ns)]:
+        missing = [span]
+    return (yield from _of_book(context, ticker, span, spool, missing))
+
+
+def _of_book(context: ClientContext, ticker: str, span: Range, spool: Spool, missing: list[Range]) -> Flow[StoredRows]:
+    status = RequestStatus.PARTIAL if missing else RequestStatus.OK
+    if missing == [span]:
+        status = RequestStatus.NOT_FOUND
+    if missing == [span] or not spool.rows:
+        yield from check_readable(context, ticker, timeout_s=None)
+    summary = yield from _summary(context, ticker, status, missing)
+    return StoredRows(spool, summary)
+
+
+def _summary(
+    context: ClientContext, ticker: str, status: RequestStatus, missing: Sequence[Range]
+) -> Flow[dict[str, Any]]:
+    is_simulated = yield from has_simulated_rows(context, ticker, None)
+    unit = yield from read_unit(context, ticker, timeout_s=None)
+    return {"status": status, "missing": missing, "is_simulated": is_simulated, **unit_summary(unit)}

@@ -1,0 +1,59 @@
+"""The memory that rows take. A count says little about it: an update of a book has one level or ten thousand."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+import pyarrow.compute as pc
+
+__all__ = ["RowBytes", "bounded_parts", "value_bytes"]
+
+_TEXT_BYTES = 16
+"""The mean of a series' texts, with their offsets: a ticker, a short word, or null."""
+_OFFSET_BYTES = 4
+
+
+def value_bytes(kind: pa.DataType) -> int:
+    """Return about what one value takes; of a list, without its items."""
+    if pa.types.is_primitive(kind) or pa.types.is_decimal(kind):
+        return max(1, int(kind.bit_width) // 8)
+    return _OFFSET_BYTES if pa.types.is_nested(kind) else _TEXT_BYTES
+
+
+def bounded_parts(pages: Iterable[pa.Table], *, rows_max: int, bytes_max: int) -> Iterator[pa.Table]:
+    """Yield the rows of some tables in parts that keep to both bounds, unless a single row does not."""
+    for page in pages:
+        for part in RowBytes(page).slices(rows_max=rows_max, bytes_max=bytes_max):
+            yield page[part]
+
+
+class RowBytes:
+    """Tells how many consecutive rows of a table fit into some bytes."""
+
+    def __init__(self, rows: pa.Table) -> None:
+        sizes = np.zeros(len(rows), np.int64)
+        flat_bytes = 0
+        for column in rows.columns:
+            if pa.types.is_list(column.type) or pa.types.is_large_list(column.type):
+                lengths = pc.list_value_length(column).fill_null(0).to_numpy()
+                sizes += _OFFSET_BYTES + lengths * value_bytes(column.type.value_type)
+            else:
+                flat_bytes += column.nbytes
+        sizes += flat_bytes // max(1, len(rows))
+        self._before: npt.NDArray[np.int64] = np.append(0, sizes.cumsum())
+
+    def end_of(self, start: int, *, rows_max: int, bytes_max: int) -> int:
+        """Return the end of the rows from an index on that keep to both bounds. The first row always counts."""
+        fitting = int(self._before.searchsorted(self._before[start] + bytes_max, "right")) - 1
+        return max(start + 1, min(start + rows_max, fitting))
+
+    def slices(self, *, rows_max: int, bytes_max: int) -> Iterator[slice]:
+        """Divide all rows by :meth:`end_of`."""
+        start = 0
+        while start < len(self._before) - 1:
+            end = self.end_of(start, rows_max=rows_max, bytes_max=bytes_max)
+            yield slice(start, end)
+            start = end
