@@ -13,13 +13,13 @@ from pathlib import Path
 from relay.errors import SettingsError
 from relay.tables.catalog import TableSettings, open_catalog, open_table, storage_errors
 from relay.tables.checked_scans import checked_manifests
+from relay.tables.commits.windows import windows_of
 from relay.tables.read.damage import FileVerdict, still_damaged
 from relay.tables.schema import COVERAGE_TABLE, SPANS_TABLE, TABLE_COLUMNS
 from relay.tables.upkeep.compaction import (
     COMPACTED_TABLES,
     Compacted,
     CompactionRules,
-    Window,
     compact,
     groups_of,
     small_files,
@@ -29,6 +29,7 @@ from relay.tables.upkeep.expiry import expirable_snapshots, expire_snapshots
 from relay.tables.upkeep.old_days import rewrite_old_days
 from relay.tables.upkeep.orphans import find_orphans, remove_orphans
 from relay.tables.upkeep.reclaim import reclaim, release_pinned
+from relay.tables.upkeep.settled import SettledWindows
 from relay.tables.upkeep.tidying import merge_coverage, merge_spans, tidy_manifests
 
 __all__ = [
@@ -37,6 +38,7 @@ __all__ = [
     "CompactionRules",
     "MaintenancePlan",
     "RemovedFiles",
+    "SettledWindows",
     "TableMaintenance",
     "checked_names",
 ]
@@ -81,16 +83,18 @@ class TableMaintenance:
 
     Args:
         journals: a folder for the lists of dead files, so that they outlast this object.
+        settled: what earlier runs have found without work.
 
     Raises:
         RetryableError: the catalog does not answer.
     """
 
-    def __init__(self, settings: TableSettings, *, journals: Path | None = None) -> None:
+    def __init__(
+        self, settings: TableSettings, *, journals: Path | None = None, settled: SettledWindows | None = None
+    ) -> None:
         self._catalog = open_catalog(settings)
         self._seen: dict[str, str] = {}
-        self._settled = defaultdict[str, set[Window]](set)
-        self._rewritten = defaultdict[str, set[Window]](set)
+        self._settled = settled or SettledWindows()
         self._damaged = defaultdict[str, set[str]](set)
         self._spans_merged_on: int | None = None
         self._journals = journals
@@ -116,7 +120,7 @@ class TableMaintenance:
             closed_before_ns=closed_before_ns,
             stopping=stopping,
             now_ns=now_ns,
-            settled=self._settled[name],
+            settled=self._settled,
             skipped=self._damaged[name],
         )
         self._damaged[name] |= done.damaged
@@ -136,7 +140,7 @@ class TableMaintenance:
             rules,
             closed_before_ns=closed_before_ns,
             stopping=stopping,
-            settled=self._rewritten[name],
+            settled=self._settled,
             skipped=self._damaged[name],
         )
         self._damaged[name] |= done.damaged
@@ -159,13 +163,15 @@ class TableMaintenance:
         day = now_ns // (86_400 * 10**9)
         if name != SPANS_TABLE or self._spans_merged_on == day:
             return 0
-        saved = merge_spans(self._catalog, now_ns=now_ns)
+        saved = merge_spans(self._catalog, now_ns=now_ns, settled=self._settled)
         self._spans_merged_on = day
         return saved
 
     def tidy_manifests(self, name: str, *, closed_before_ns: int, stopping: threading.Event) -> int:
         """See :func:`relay.tables.upkeep.tidying.tidy_manifests`."""
-        return tidy_manifests(self._catalog, name, closed_before_ns=closed_before_ns, stopping=stopping)
+        return tidy_manifests(
+            self._catalog, name, closed_before_ns=closed_before_ns, stopping=stopping, settled=self._settled
+        )
 
     def expire(
         self, name: str, *, older_than: datetime, count_max: int, at_least: int = 1, now: datetime | None = None
@@ -192,7 +198,7 @@ class TableMaintenance:
 
     def remove_orphans(self, name: str, *, older_than: datetime) -> RemovedFiles:
         """Remove what no snapshot names; see :func:`relay.tables.upkeep.orphans.find_orphans`."""
-        found = find_orphans(self._catalog, name, older_than=older_than)
+        found = find_orphans(self._catalog, name, older_than=older_than, settled=self._settled)
         files = remove_orphans(self._catalog, name, found)
         return RemovedFiles(files, sum(orphan.size_bytes for orphan in found) if files else 0)
 
@@ -213,17 +219,22 @@ class TableMaintenance:
             if table is None:
                 return None
             snapshot = table.current_snapshot()
-            is_read = snapshot is not None and name in COMPACTED_TABLES
-            files = small_files(table, name, closed_before_ns=closed_before_ns, now_ns=now_ns)[0] if is_read else []
-            groups = groups_of(files, rules)
+            windows = windows_of(table) if name in COMPACTED_TABLES else []
+            file_count = 0
+            group_sizes: list[int] = []
+            for window in windows:
+                found = small_files(table, window, closed_before_ns=closed_before_ns, now_ns=now_ns)
+                files = [file for file, _ in found]
+                file_count += len(files)
+                group_sizes += map(len, groups_of(files, rules))
             old = expirable_snapshots(table, older_than=snapshots_before, count_max=snapshots_max)
             manifests = len(checked_manifests(snapshot, table.io)) if snapshot is not None else 0
         orphans = find_orphans(self._catalog, name, older_than=orphans_before)
         return MaintenancePlan(
             name,
-            files=len(files),
-            small_files=sum(map(len, groups)),
-            files_after=len(groups),
+            files=file_count,
+            small_files=sum(group_sizes),
+            files_after=len(group_sizes),
             snapshots=len(table.metadata.snapshots),
             snapshots_old=len(old),
             manifests=manifests,

@@ -22,7 +22,14 @@ from relay.observability import Counters
 from relay.observability.room import Need, has_room
 from relay.protocol.periods import NANOSECONDS
 from relay.tables.errors import DamagedFileError
-from relay.tables.maintenance import Compacted, CompactionRules, MaintenancePlan, TableMaintenance, checked_names
+from relay.tables.maintenance import (
+    Compacted,
+    CompactionRules,
+    MaintenancePlan,
+    SettledWindows,
+    TableMaintenance,
+    checked_names,
+)
 from relay.tables.upkeep.deletion import TableDeleter
 from spark_jobs.deletion.promises import ask_recordings
 from spark_jobs.deletion.retention import expire_rows
@@ -65,13 +72,12 @@ class MaintenanceRunner:
         settings: JobSettings,
         counters: Counters,
         *,
-        open_lake: Callable[[], TableMaintenance] | None = None,
         now: Callable[[], datetime] = lambda: datetime.now(UTC),
     ) -> None:
         self._settings = settings
         self._counters = counters
         self._now = now
-        self._open_lake = open_lake or (lambda: TableMaintenance(settings.tables(), journals=_journals_of(settings)))
+        self._settled = SettledWindows(_journal(settings, "settled.json"))
         self._lake: TableMaintenance | None = None
         self._held: list[str] = []
         self._damaged: dict[str, list[str]] = {}
@@ -262,10 +268,11 @@ class MaintenanceRunner:
 
     def _opened(self) -> TableMaintenance:
         if self._lake is None:
-            self._lake = self._open_lake()
+            journals = _journal(self._settings, "dead-files")
+            self._lake = TableMaintenance(self._settings.tables(), journals=journals, settled=self._settled)
         return self._lake
 
 
-def _journals_of(settings: JobSettings) -> Path | None:
-    """Checkpoints on an object store have no place for the lists of dead files."""
-    return None if "://" in settings.checkpoint_folder else Path(settings.checkpoint_folder, "dead-files")
+def _journal(settings: JobSettings, name: str) -> Path | None:
+    """Checkpoints on an object store have no place for what maintenance notes between its runs."""
+    return None if "://" in settings.checkpoint_folder else Path(settings.checkpoint_folder, name)

@@ -2,7 +2,7 @@
 
 ::
 
-    files of the head ─► groups (pure) ─► each group read, sorted, written ─► one commit that swaps old for new
+    files of a window ─► groups (pure) ─► each group read, sorted, written ─► one commit that swaps old for new
                                                                               │ another head   → the swap again on it
                                                                               └ a file is gone → its group is given up
 
@@ -15,11 +15,10 @@ from __future__ import annotations
 import logging
 import threading
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -27,7 +26,7 @@ from pyiceberg.catalog import Catalog
 from pyiceberg.conversions import from_bytes
 from pyiceberg.exceptions import CommitFailedException
 from pyiceberg.io import FileIO, InputFile, OutputFile
-from pyiceberg.manifest import DataFile, ManifestFile
+from pyiceberg.manifest import DataFile
 from pyiceberg.table import FileScanTask, Table
 from pyiceberg.types import PrimitiveType
 
@@ -36,8 +35,8 @@ from relay.tables.catalog import existing_table, open_table, storage_errors
 from relay.tables.commits.file_changes import FileChange, FilesGoneError
 from relay.tables.commits.file_rewrites import scanned
 from relay.tables.commits.manifests import Calendar
-from relay.tables.commits.scan_cache import files_in, head_manifests
 from relay.tables.commits.transaction import TableBusyError, commit
+from relay.tables.commits.windows import Window, each_file, windows_of
 from relay.tables.errors import DamagedFileError
 from relay.tables.offsets import carried_offsets
 from relay.tables.read.damage import verdicts_of
@@ -52,24 +51,27 @@ from relay.tables.schema import (
 )
 from relay.tables.storage.data_files import shared_spec, write_files
 from relay.tables.storage.files import is_local
+from relay.tables.upkeep.settled import SettledWindows
 
 __all__ = [
     "COMPACTED_TABLES",
     "Compacted",
     "CompactionRules",
     "SmallFile",
-    "Window",
     "compact",
+    "due_groups",
     "groups_of",
     "merge_groups",
     "small_files",
-    "windows_of",
 ]
 
 _LOG = logging.getLogger(__name__)
 _LOG.addHandler(logging.NullHandler())
 _DAY_NS = 86_400 * NANOSECONDS
 _HOUR_US = 3_600 * 10**6
+_STEP = "compaction"
+_VALUES_A_ROW = 32
+"""No table has more columns. So many numbers in a book's lists take about the memory of another table's row."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +111,8 @@ class CompactionRules:
         target_file_bytes: of the old files that one new file is made of, together.
         small_file_bytes: files below this are small.
         small_files_min: fewer small files of a partition are left as they are.
-        rows_max: of one new file; what is held in memory. A file of half as many rows is not small.
+        rows_max: of one new file; what is held in memory. A file of half as many rows is not small. Rows
+            with long lists count as several, so that this bounds the bytes.
         files_per_commit_max: old files that one commit replaces.
         old_bytes_max: of the files of old days that one run rewrites.
     """
@@ -134,6 +137,10 @@ class SmallFile:
     files_min: int | None = None
     """Overrides the rules' minimum number of files to merge in its partition. With 1, the file is always rewritten."""
 
+    def is_candidate(self, rules: CompactionRules) -> bool:
+        """Return whether it may become part of a group."""
+        return self.files_min == 1 or (self.size_bytes < rules.small_file_bytes and 2 * self.rows < rules.rows_max)
+
 
 @dataclass(slots=True)
 class Compacted:
@@ -152,11 +159,11 @@ def groups_of(files: Iterable[SmallFile], rules: CompactionRules) -> list[list[S
     """Return which files are merged, each group into one new file; pure.
 
     Args:
-        files: of one table, all of them, in any order.
+        files: of whole partitions of one table, in any order.
     """
     partitions: defaultdict[str, list[SmallFile]] = defaultdict(list)
     for file in files:
-        if file.files_min == 1 or (file.size_bytes < rules.small_file_bytes and 2 * file.rows < rules.rows_max):
+        if file.is_candidate(rules):
             partitions[file.partition].append(file)
     groups: list[list[SmallFile]] = []
     for name in sorted(partitions):
@@ -177,16 +184,24 @@ def groups_of(files: Iterable[SmallFile], rules: CompactionRules) -> list[list[S
     return [group for group in groups if len(group) > 1 or group[0].files_min == 1]
 
 
+def due_groups(
+    files: Iterable[tuple[SmallFile, FileScanTask]], rules: CompactionRules, skipped: Collection[str]
+) -> tuple[list[list[FileScanTask]], bool]:
+    """Return the groups among :func:`small_files`, the oldest first, and whether there is no work, now or later.
+
+    Args:
+        skipped: the locations of files that are known to be damaged. They may be restored.
+    """
+    tasks = {file: task for file, task in files if file.is_candidate(rules)}
+    sound = [file for file in tasks if file.path not in skipped]
+    groups = sorted(groups_of(sound, rules), key=lambda group: group[0].place)
+    return [[tasks[file] for file in group] for group in groups], not groups and len(sound) == len(tasks)
+
+
 def small_files(
-    table: Table,
-    name: str,
-    *,
-    closed_before_ns: int,
-    now_ns: int = 0,
-    manifests: Sequence[ManifestFile] | None = None,
-    skipped: Collection[str] = (),
-) -> tuple[list[SmallFile], dict[str, FileScanTask]]:
-    """Return the files of a table's head that may be compacted, and how each is read.
+    table: Table, window: Window, *, closed_before_ns: int, now_ns: int = 0
+) -> Iterator[tuple[SmallFile, FileScanTask]]:
+    """Yield the files of a window that may be compacted, and how each is read.
 
     Left out are files of an older partitioning, those with delete files, and on a local disk those of the running
     hour, unless they are shared. In an object store each file costs a reader a request, so there that hour is merged
@@ -196,21 +211,17 @@ def small_files(
         table: at its head.
         closed_before_ns: days that end before this time, nanoseconds since the epoch, do not grow any more.
         now_ns: of the other days, each hour counts as a partition of its own.
-        manifests: look only at these.
-        skipped: the locations of files that are known to be damaged.
     """
-    layout = _LAYOUTS[name]
-    found: list[SmallFile] = []
-    tasks: dict[str, FileScanTask] = {}
+    layout = _LAYOUTS[window.table]
     column = table.schema().find_field(layout.grouped_by)
     kind = column.field_type
     shared = shared_spec(table.metadata) if layout.is_by_day else None
     is_eager = shared is not None and not is_local(table.location())
-    for task in files_in(table, manifests):
+    for task in each_file(table, window.manifests):
         file = task.file
         is_shared = shared is not None and file.spec_id == shared.spec_id
         is_current = is_shared or file.spec_id == table.metadata.default_spec_id
-        if task.delete_files or not is_current or file.file_path in skipped:
+        if task.delete_files or not is_current:
             continue
         lowest = (file.lower_bounds or {}).get(column.field_id)
         place = int(from_bytes(kind, lowest)) if lowest is not None and isinstance(kind, PrimitiveType) else 0
@@ -224,9 +235,8 @@ def small_files(
         files_min = None
         if (is_eager or is_shared) and not is_running:
             files_min = 1 if is_shared else 2
-        tasks[file.file_path] = task
-        found.append(SmallFile(file.file_path, partition, place, file.record_count, file.file_size_in_bytes, files_min))
-    return found, tasks
+        rows = max(file.record_count, sum((file.value_counts or {}).values()) // _VALUES_A_ROW)
+        yield SmallFile(file.file_path, partition, place, rows, file.file_size_in_bytes, files_min), task
 
 
 def compact(
@@ -237,13 +247,14 @@ def compact(
     closed_before_ns: int,
     stopping: threading.Event,
     now_ns: int = 0,
-    settled: set[Window] | None = None,
+    settled: SettledWindows | None = None,
     skipped: Collection[str] = (),
 ) -> Compacted:
-    """Compact a table as it is now; files that come meanwhile wait for the next time.
+    """Compact a table window by window; files that come meanwhile wait for the next time.
 
     Args:
-        closed_before_ns, now_ns, skipped: see :func:`small_files`.
+        closed_before_ns, now_ns: see :func:`small_files`.
+        skipped: see :func:`due_groups`.
         stopping: when it is set, what is not committed is given up.
         settled: the caller keeps this from run to run, so that past time without work is not looked at again.
 
@@ -251,56 +262,26 @@ def compact(
         RetryableError: the table is unavailable; what has been committed stays.
     """
     done = Compacted()
+    settled = settled or SettledWindows()
     with storage_errors(f"compacting market.{name}"):
-        # The second pass merges the pieces that shared files were split into with their partitions.
-        for _ in range(2):
-            table = open_table(catalog, name)
-            if table is None or table.current_snapshot() is None:
-                break
-            windows = windows_of(table, closed_before_ns)
-            known = set() if settled is None else settled
-            known.intersection_update(windows)
-            manifests = [one for window in windows if window not in known for one in window.manifests]
-            left_out = {*skipped, *done.damaged}
-            files, tasks = small_files(
-                table, name, closed_before_ns=closed_before_ns, now_ns=now_ns, manifests=manifests, skipped=left_out
-            )
-            groups = [[tasks[file.path] for file in group] for group in groups_of(files, rules)]
-            known.update(_idle(table, windows, groups))
-            merge_groups(catalog, table, groups, rules, done, stopping)
-            if all(group[0].file.spec_id == table.metadata.default_spec_id for group in groups):
-                break
+        if (table := open_table(catalog, name)) is None:
+            return done
+        for listed in windows_of(table, closed_before_ns):
+            if stopping.is_set() or settled.has(_STEP, listed, rules):
+                continue
+            # The second pass merges the pieces that shared files were split into with their partitions.
+            for _ in range(2):
+                window = listed.at(table)
+                files = small_files(table, window, closed_before_ns=closed_before_ns, now_ns=now_ns)
+                groups, is_idle = due_groups(files, rules, {*skipped, *done.damaged})
+                if is_idle:
+                    settled.add(_STEP, window, rules)
+                if groups:
+                    merge_groups(catalog, table, groups, rules, done, stopping)
+                    table = existing_table(catalog, name)
+                if all(group[0].file.spec_id == table.metadata.default_spec_id for group in groups):
+                    break
     return done
-
-
-class Window(NamedTuple):
-    """The manifests of some days, and whether those have ended."""
-
-    number: int | None
-    manifests: frozenset[ManifestFile]
-    is_closed: bool
-
-
-def windows_of(table: Table, closed_before_ns: int) -> list[Window]:
-    """Group the manifests by window. If one spans several, as other engines write them, the table is one window."""
-    calendars = {spec_id: Calendar.of(spec) for spec_id, spec in table.specs().items()}
-    found = defaultdict[int | None, list[ManifestFile]](list)
-    for manifest in head_manifests(table):
-        found[calendars[manifest.partition_spec_id].window_of(manifest)].append(manifest)
-    calendar = calendars[table.metadata.default_spec_id]
-    if None in found or calendar.place is None:
-        return [Window(None, frozenset(head_manifests(table)), is_closed=False)]
-    return [
-        Window(number, frozenset(manifests), calendar.end_ns(number or 0) <= closed_before_ns)
-        for number, manifests in found.items()
-    ]
-
-
-def _idle(table: Table, windows: Iterable[Window], groups: Sequence[Sequence[FileScanTask]]) -> list[Window]:
-    """Return the windows in which there is no work until their manifests change."""
-    calendar = Calendar.of(table.spec())
-    busy = {calendar.unit_of(group[0].file) // calendar.width for group in groups}
-    return [window for window in windows if window.is_closed and window.number not in busy]
 
 
 def merge_groups(
@@ -459,8 +440,11 @@ def _swap(change: FileChange, done: Compacted, table: Table) -> None:
 
 def _still_there(catalog: Catalog, name: str, swaps: list[_Swap], done: Compacted) -> list[_Swap]:
     """Return the swaps whose old files are all in the head; the others are given up."""
-    table = open_table(catalog, name)
-    live = {task.file.file_path for task in table.scan().plan_files()} if table is not None else set()
+    table = existing_table(catalog, name)
+    calendar = Calendar.of(table.spec())
+    numbers = {None, *(calendar.unit_of(swap.old[0]) // calendar.width for swap in swaps)}
+    manifests = [one for window in windows_of(table) if window.number in numbers for one in window.manifests]
+    live = {task.file.file_path for task in each_file(table, manifests)}
     whole = [swap for swap in swaps if all(old.file_path in live for old in swap.old)]
     _give_up(catalog, name, [swap for swap in swaps if swap not in whole], done)
     return whole

@@ -100,10 +100,15 @@ class DeadFiles:
 
     def _manifests(self, table: Table, snapshots: Sequence[Snapshot]) -> list[list[ManifestFile]]:
         unread = [one for one in snapshots if one.manifest_list not in self._lists]
-        found = in_parallel(lambda one: checked_manifests(one, table.io), unread, location=table.location())
-        for snapshot, manifests in zip(unread, found, strict=True):
+        # Snapshots have nearly all their manifests in common, so each record is kept once.
+        known = {one.manifest_path: one for manifests in self._lists.values() for one in manifests}
+
+        def read(snapshot: Snapshot) -> None:
+            manifests = checked_manifests(snapshot, table.io)
             check_all_listed(snapshot, manifests)
-            self._lists[snapshot.manifest_list] = manifests
+            self._lists[snapshot.manifest_list] = [known.setdefault(one.manifest_path, one) for one in manifests]
+
+        in_parallel(read, unread, location=table.location())
         return [self._lists[one.manifest_list] for one in snapshots]
 
     def _named(self, table: Table, snapshots: Sequence[Snapshot], skipped: set[str]) -> dict[str, str]:
@@ -111,9 +116,11 @@ class DeadFiles:
         manifests = {one.manifest_path: one for found in self._manifests(table, snapshots) for one in found}
         paths = manifests.keys() - skipped
         unread = sorted(paths - self._data_files.keys())
-        entries = in_parallel(lambda one: checked_entries(manifests[one], table.io), unread, location=table.location())
-        for path, own in zip(unread, entries, strict=True):
-            self._data_files[path] = [entry.data_file.file_path for entry in own]
+
+        def read(path: str) -> None:
+            self._data_files[path] = [one.data_file.file_path for one in checked_entries(manifests[path], table.io)]
+
+        in_parallel(read, unread, location=table.location())
         found = {*paths, *(snapshot.manifest_list for snapshot in snapshots)}
         found.update(*(self._data_files[path] for path in paths))
         return {plain_path(location): location for location in found}

@@ -16,6 +16,7 @@ import pyarrow.compute as pc
 from pyiceberg.conversions import from_bytes
 from pyiceberg.expressions import AlwaysTrue, And, BooleanExpression
 from pyiceberg.expressions.parser import parse
+from pyiceberg.io.pyarrow import ArrowScan
 from pyiceberg.manifest import DataFile
 from pyiceberg.table import Table
 from pyiceberg.types import LongType
@@ -28,6 +29,8 @@ from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, intersect, subtract, union
 from relay.protocol.recordings import BARS
 from relay.tables.catalog import storage_errors
+from relay.tables.commits.scan_cache import plan_files
+from relay.tables.commits.windows import Window, each_file, matching_windows, windows_of
 from relay.tables.filters import before_filter, equal_filter, numbers_filter, since_filter, tickers_filter
 from relay.tables.internals import all_rows_match
 from relay.tables.read.series_snapshot import SeriesSnapshot
@@ -148,10 +151,17 @@ class TableDeleter(TableRewriter):
         column, unit = _time_column(name)
         table = self._table(name)
         field = table.schema().find_field(column)
+
+        def times_in(window: Window) -> list[int]:
+            files = (task.file for task in each_file(table, window.manifests))
+            sides = (one for file in files for one in (file.lower_bounds, file.upper_bounds) if one)
+            return [int(from_bytes(LongType(), one[field.field_id])) * unit for one in sides if field.field_id in one]
+
         with storage_errors(f"reading market.{name}"):
-            files = [task.file for task in table.scan().plan_files()]
-        bounds = (one.get(field.field_id) for file in files for one in (file.lower_bounds, file.upper_bounds) if one)
-        times = [int(from_bytes(LongType(), bound)) * unit for bound in bounds if bound is not None]
+            windows = windows_of(table)
+            times: list[int] = []
+            for from_one_end in (windows, windows[:0:-1]):
+                times += next(filter(None, map(times_in, from_one_end)), ())
         return Range(min(times), max(times)) if times else None
 
     def _removals(self, deletion: Deletion, cuts: Callable[[_Series], Sequence[Range]]) -> dict[str, Removal]:
@@ -231,8 +241,12 @@ class TableDeleter(TableRewriter):
     def _batches(self, name: str, deletion: Deletion, columns: Sequence[str]) -> Iterator[pa.Table]:
         schema = pa.schema(map(TABLE_COLUMNS[name].field, columns))
         with storage_errors(f"reading market.{name}"):
-            for batch in self._table(name).scan(_filter(name, deletion), tuple(columns)).to_arrow_batch_reader():
-                yield fitted(pa.table(batch), schema)
+            table = self._table(name)
+            scan = table.scan(_filter(name, deletion), tuple(columns))
+            reader = ArrowScan(table.metadata, table.io, scan.projection(), scan.row_filter)
+            for window in matching_windows(table, scan.row_filter):
+                for batch in reader.to_record_batches(plan_files(scan, window.manifests)):
+                    yield fitted(pa.table(batch), schema)
 
     def _is_gone(self, name: str, deletion: Deletion) -> Callable[[DataFile], bool]:
         if {"start", "time_ns"}.isdisjoint(TABLE_COLUMNS[name].names):

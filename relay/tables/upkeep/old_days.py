@@ -6,7 +6,7 @@ That concerns the files of older releases, imports and other engines, and partit
 from __future__ import annotations
 
 import threading
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 
 from pyiceberg.catalog import Catalog
@@ -14,18 +14,14 @@ from pyiceberg.table import FileScanTask, Table
 
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.commits.manifests import Calendar
+from relay.tables.commits.windows import Window, windows_of
 from relay.tables.storage.data_files import has_compact_name
-from relay.tables.upkeep.compaction import (
-    Compacted,
-    CompactionRules,
-    Window,
-    groups_of,
-    merge_groups,
-    small_files,
-    windows_of,
-)
+from relay.tables.upkeep.compaction import Compacted, CompactionRules, SmallFile, due_groups, merge_groups, small_files
+from relay.tables.upkeep.settled import SettledWindows
 
 __all__ = ["rewrite_old_days"]
+
+_STEP = "old days"
 
 
 def rewrite_old_days(
@@ -35,7 +31,7 @@ def rewrite_old_days(
     *,
     closed_before_ns: int,
     stopping: threading.Event,
-    settled: set[Window],
+    settled: SettledWindows,
     skipped: Collection[str] = (),
 ) -> Compacted:
     """Rewrite about ``rules.old_bytes_max`` of a table's files, the newest first.
@@ -47,17 +43,17 @@ def rewrite_old_days(
         table = open_table(catalog, name)
         if table is None or Calendar.of(table.spec()).place is None:
             return done
-        windows = windows_of(table, closed_before_ns)
-        settled.intersection_update(windows)
         chosen = []
         bytes_left = rules.old_bytes_max
-        for window in sorted(set(windows) - settled, key=lambda one: -(one.number or 0)):
+        for window in windows_of(table, closed_before_ns):
             if bytes_left <= 0 or stopping.is_set():
                 break
-            groups = _groups(table, window, rules, closed_before_ns, skipped)
-            if window.is_closed and not groups and not skipped:
-                settled.add(window)
-            for group in groups:
+            if settled.has(_STEP, window, rules):
+                continue
+            groups, is_idle = due_groups(_finished_files(table, window, rules, closed_before_ns), rules, skipped)
+            if is_idle:
+                settled.add(_STEP, window, rules)
+            for group in reversed(groups):
                 if bytes_left > 0:
                     chosen.append(group)
                     bytes_left -= sum(task.file.file_size_in_bytes for task in group)
@@ -65,20 +61,14 @@ def rewrite_old_days(
     return done
 
 
-def _groups(
-    table: Table, window: Window, rules: CompactionRules, closed_before_ns: int, skipped: Collection[str]
-) -> list[list[FileScanTask]]:
+def _finished_files(
+    table: Table, window: Window, rules: CompactionRules, closed_before_ns: int
+) -> Iterator[tuple[SmallFile, FileScanTask]]:
     calendar = Calendar.of(table.spec())._replace(width=1)
-    files, tasks = small_files(
-        table, table.name()[-1], closed_before_ns=closed_before_ns, manifests=list(window.manifests), skipped=skipped
-    )
-    due = []
-    for file in files:
-        stored = tasks[file.path].file
+    for file, task in small_files(table, window, closed_before_ns=closed_before_ns):
+        stored = task.file
         is_closed = calendar.end_ns(calendar.unit_of(stored)) <= closed_before_ns
         # A file is read whole, which must take no more memory than compaction.
         fits = file.rows <= rules.rows_max and file.size_bytes <= rules.target_file_bytes
         if is_closed and fits and stored.spec_id == table.metadata.default_spec_id:
-            due.append(replace(file, files_min=2 if has_compact_name(file.path) else 1))
-    groups = sorted(groups_of(due, rules), key=lambda group: -group[0].place)
-    return [[tasks[file.path] for file in group] for group in groups]
+            yield replace(file, files_min=2 if has_compact_name(file.path) else 1), task

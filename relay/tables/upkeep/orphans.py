@@ -1,7 +1,8 @@
 """Orphan files: left by killed writers, commits that lost a race, and expired snapshots.
 
 A written file becomes part of a table only when it is committed, so a young file may belong to a running commit, and
-only old files are removed. The files are listed before the table is opened, so that commits made in between are seen.
+only old files are removed. Suspects are looked for window by window. Only if there are any is the table opened again,
+so that commits made in between are seen, and they are compared with all its manifests.
 Another catalog's table may share the folder, which only its metadata files reveal. Its files are never removed.
 """
 
@@ -10,27 +11,33 @@ from __future__ import annotations
 import gzip
 import json
 import logging
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, date, datetime
+from functools import partial
 
-from pyarrow.fs import FileSystem, FileType
+from pyarrow.fs import FileInfo, FileSystem, FileType
 from pyiceberg.catalog import Catalog
 from pyiceberg.io.pyarrow import PyArrowFileIO
+from pyiceberg.manifest import ManifestFile
 from pyiceberg.table import Table
 
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.checked_scans import check_all_listed, checked_entries, checked_manifests
+from relay.tables.commits.manifests import Calendar
+from relay.tables.commits.windows import Window
 from relay.tables.read.damage import has_come_back
-from relay.tables.storage.files import list_folder, plain_path
+from relay.tables.storage.files import is_local, list_folder, plain_path
+from relay.tables.storage.parallel import in_parallel
+from relay.tables.upkeep.settled import SettledWindows
 
 __all__ = ["Orphan", "find_orphans", "remove_orphans"]
 
 _LOG = logging.getLogger(__name__)
 _LOG.addHandler(logging.NullHandler())
-_FOLDERS = ("data", "metadata")
-"""The only subfolders that writers use. Anything else in a table's folder is left alone."""
+_STEP = "orphans"
 _METADATA_SUFFIX = ".metadata.json"
 _GZIP_MAGIC = b"\x1f\x8b"
 
@@ -44,11 +51,14 @@ class Orphan:
     changed_at: datetime
 
 
-def find_orphans(catalog: Catalog, name: str, *, older_than: datetime) -> list[Orphan]:
+def find_orphans(
+    catalog: Catalog, name: str, *, older_than: datetime, settled: SettledWindows | None = None
+) -> list[Orphan]:
     """Return the files of a table that no snapshot names and that were written before a time.
 
     Args:
         older_than: longer ago than the longest commit takes.
+        settled: the caller keeps this from run to run, so that unchanged days are not looked at again.
 
     Raises:
         RetryableError: the table is unavailable, or is damaged so that it may name more files than can be read.
@@ -57,14 +67,18 @@ def find_orphans(catalog: Catalog, name: str, *, older_than: datetime) -> list[O
         table = open_table(catalog, name)
         if table is None or not _is_alone(catalog, table):
             return []
-        listed = list(_files(table))
-        if all(file.changed_at >= older_than for file in listed):
+        suspects = _suspects(table, older_than, settled or SettledWindows())
+        if all(file.changed_at >= older_than for file in suspects):
             return []
         table = open_table(catalog, name)
         if table is None:
             return []
-        named = {plain_path(path) for path in _named(table)}
-        unnamed = _own_files(table, [file for file in listed if file.path not in named])
+        manifests = _all_manifests(table)
+        suspects = _without(suspects, _metadata_files(table, manifests))
+        if not all(map(_is_metadata, (one for one in suspects if one.changed_at < older_than))):
+            # Another engine may have put a file into the folder of another day.
+            suspects = _without(suspects, _data_files(table, manifests))
+        unnamed = _own_files(table, suspects)
         old = (orphan for orphan in unnamed if orphan.changed_at < older_than)
         return [orphan for orphan in old if not has_come_back(table.location(), orphan.path)]
 
@@ -85,15 +99,71 @@ def remove_orphans(catalog: Catalog, name: str, orphans: Sequence[Orphan]) -> in
     return removed
 
 
-def _files(table: Table) -> Iterator[Orphan]:
+def _suspects(table: Table, older_than: datetime, settled: SettledWindows) -> list[Orphan]:
+    """Return the files that may be orphans. Writers use only two subfolders, and anything else is left alone."""
     files = _file_system(table)
     if files is None:
-        return
+        return []
     folder = plain_path(table.location()).rstrip("/")
-    for below in _FOLDERS:
-        for found in list_folder(files, f"{folder}/{below}", is_recursive=True):
-            if found.type is FileType.File and found.mtime is not None:
-                yield Orphan(found.path, found.size or 0, found.mtime.astimezone(UTC))
+    days = _by_window(table, list_folder(files, f"{folder}/data"))
+    others = _files_among(list_folder(files, f"{folder}/metadata", is_recursive=True))
+    others += _files_among(_expanded(table, files, days.pop(None, []), is_recursive=True))
+    calendars = {spec_id: Calendar.of(spec) for spec_id, spec in table.specs().items()}
+    manifests = _all_manifests(table)
+    numbered = [(calendars[one.partition_spec_id].window_of(one), one) for one in manifests]
+    suspects = _without(others, _metadata_files(table, manifests))
+    for number, folders in days.items():
+        own = [one for its_number, one in numbered if its_number == number]
+        window = Window(table.name()[-1], number, own, is_closed=True)
+        # A local folder's time changes with its entries, so its files need not be listed.
+        entries = _expanded(table, files, folders, is_recursive=not is_local(table.location()))
+        state = sorted((one.path, one.mtime_ns) for one in entries)
+        if settled.has(_STEP, window, state):
+            continue
+        if is_local(table.location()):
+            entries = _expanded(table, files, entries, is_recursive=True)
+        if unnamed := _without(_files_among(entries), _data_files(table, own)):
+            suspects += [one for one in unnamed if one.changed_at < older_than]
+        else:
+            settled.add(_STEP, window, state)
+    return suspects
+
+
+def _by_window(table: Table, entries: Iterable[FileInfo]) -> dict[int | None, list[FileInfo]]:
+    """Group the entries of the folder ``data``. Those that are not named after a day have no window."""
+    calendar = Calendar.of(table.spec())
+    found = defaultdict[int | None, list[FileInfo]](list)
+    for entry in entries:
+        number = None
+        with suppress(ValueError):
+            day = date.fromisoformat(entry.base_name.partition("=")[2])
+            number = (day - date(1970, 1, 1)).days // calendar.width
+        found[number].append(entry)
+    return found
+
+
+def _expanded(table: Table, files: FileSystem, entries: Sequence[FileInfo], *, is_recursive: bool) -> list[FileInfo]:
+    """Return some entries with each folder replaced by its own."""
+    folders = [one.path for one in entries if one.type is FileType.Directory]
+    listings = in_parallel(partial(list_folder, files, is_recursive=is_recursive), folders, location=table.location())
+    return [*(one for one in entries if one.type is FileType.File), *(one for listing in listings for one in listing)]
+
+
+def _files_among(entries: Iterable[FileInfo]) -> list[Orphan]:
+    files = (one for one in entries if one.type is FileType.File and one.mtime is not None)
+    return [Orphan(one.path, one.size or 0, one.mtime.astimezone(UTC)) for one in files]
+
+
+def _without(files: Iterable[Orphan], locations: Iterable[str]) -> list[Orphan]:
+    left = {file.path: file for file in files}
+    for location in locations:
+        left.pop(plain_path(location), None)
+    return list(left.values())
+
+
+def _is_metadata(file: Orphan) -> bool:
+    folder, _, name = file.path.rpartition("/")
+    return folder.endswith("/metadata") and name.endswith((".avro", _METADATA_SUFFIX))
 
 
 def _file_system(table: Table) -> FileSystem | None:
@@ -105,25 +175,29 @@ def _file_system(table: Table) -> FileSystem | None:
     return table.io.fs_by_scheme(scheme, netloc)
 
 
-def _named(table: Table) -> Iterator[str]:
-    """Every file that the table's metadata and one of its snapshots name."""
+def _all_manifests(table: Table) -> list[ManifestFile]:
+    """Return the manifests of all snapshots, each once."""
+    found: dict[str, ManifestFile] = {}
+    for snapshot in table.metadata.snapshots:
+        manifests = checked_manifests(snapshot, table.io)
+        check_all_listed(snapshot, manifests)
+        found |= {one.manifest_path: one for one in manifests}
+    return list(found.values())
+
+
+def _data_files(table: Table, manifests: Iterable[ManifestFile]) -> Iterator[str]:
+    for manifest in manifests:
+        for entry in checked_entries(manifest, table.io):
+            yield entry.data_file.file_path
+
+
+def _metadata_files(table: Table, manifests: Iterable[ManifestFile]) -> Iterator[str]:
     yield table.metadata_location
     yield from (entry.metadata_file for entry in table.metadata.metadata_log)
     for statistics in (*table.metadata.statistics, *table.metadata.partition_statistics):
         yield statistics.statistics_path
-    seen: set[str] = set()
-    for snapshot in table.metadata.snapshots:
-        if snapshot.manifest_list:
-            yield snapshot.manifest_list
-        manifests = checked_manifests(snapshot, table.io)
-        check_all_listed(snapshot, manifests)
-        for manifest in manifests:
-            if manifest.manifest_path in seen:
-                continue
-            seen.add(manifest.manifest_path)
-            yield manifest.manifest_path
-            for entry in checked_entries(manifest, table.io):
-                yield entry.data_file.file_path
+    yield from (snapshot.manifest_list for snapshot in table.metadata.snapshots)
+    yield from (manifest.manifest_path for manifest in manifests)
 
 
 def _own_files(table: Table, orphans: Sequence[Orphan]) -> list[Orphan]:

@@ -20,7 +20,8 @@ from relay.tables.commits.file_rewrites import rewritten
 from relay.tables.commits.scan_cache import plan_files
 from relay.tables.commits.transaction import commit
 from relay.tables.commits.turns import take_turn
-from relay.tables.schema import COVERAGE_TABLE, SPANS_TABLE
+from relay.tables.commits.windows import Window, matching_windows
+from relay.tables.schema import COVERAGE_TABLE, SERIES_TABLES, SPANS_TABLE
 from relay.tables.upkeep.dead_files import DeadFiles
 from relay.tables.upkeep.reclaim import reclaim
 from relay.tables.write.bulk import BULK_WRITE_PROPERTY
@@ -68,15 +69,25 @@ class TableRewriter:
         """Remove rows, by table. Nothing is committed to a version of a table for which ``is_due`` is False."""
         # The evidence goes first: rows without it are only unproved, but evidence without rows is false.
         for name in sorted(removals, key=lambda name: name not in (COVERAGE_TABLE, SPANS_TABLE)):
-            self._rewrite(name, removals[name], is_due)
+            for window in self._windows(name, removals[name]):
+                self._rewrite(window, removals[name], is_due)
 
-    def _rewrite(self, name: str, removal: Removal, is_due: Callable[[Table], bool]) -> None:
-        """Remove rows from one table. Files are rewritten before the commit starts, so as not to hold up a busy job."""
+    def _windows(self, name: str, removal: Removal) -> list[Window]:
+        if name not in SERIES_TABLES:
+            # These have few files, and a merge may move a span to another window meanwhile.
+            return [Window(name, None, (), is_closed=False)]
+        with storage_errors(f"removing rows from market.{name}"):
+            return matching_windows(self._table(name), removal.matching)
+
+    def _rewrite(self, window: Window, removal: Removal, is_due: Callable[[Table], bool]) -> None:
+        """Remove rows from a window. Files are rewritten before the commit starts, so as not to hold up a busy job."""
+        name = window.table
         planned = set[str]()
         clean = set[str]()
 
         def plan(table: Table) -> list[FileScanTask]:
-            return [task for task in plan_files(table.scan(removal.matching)) if task.file.file_path not in clean]
+            tasks = plan_files(table.scan(removal.matching), window.at(table).manifests)
+            return [task for task in tasks if task.file.file_path not in clean]
 
         def replace(table: Table, tasks: Sequence[FileScanTask]) -> bool:
             for part in self._parts(tasks, removal):

@@ -27,6 +27,7 @@ from relay.tables.commits.file_rewrites import file_rows
 from relay.tables.commits.manifests import Calendar, file_name, live_count, named, summaries_in, totals_in
 from relay.tables.commits.scan_cache import files_in, head_manifests
 from relay.tables.commits.transaction import commit
+from relay.tables.commits.windows import Window, windows_of
 from relay.tables.errors import DamagedFileError
 from relay.tables.offsets import carried_offsets
 from relay.tables.read.doubts import unchecked_files
@@ -38,6 +39,7 @@ from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, SPANS_TABLE
 from relay.tables.storage.data_files import write_files
 from relay.tables.storage.parallel import prefetch
 from relay.tables.upkeep.file_checks import checked_files
+from relay.tables.upkeep.settled import SettledWindows
 
 __all__ = ["merge_coverage", "merge_spans", "tidy_manifests"]
 
@@ -46,6 +48,8 @@ _LOG.addHandler(logging.NullHandler())
 _JOB_NS = 6 * 3_600 * NANOSECONDS
 """A job that has stored nothing for this long counts as ended. If it has not, it only fetches its range again."""
 _OPEN_SPANS_NS = 2 * 86_400 * NANOSECONDS
+_SPANS_STEP = "spans"
+_MANIFESTS_STEP = "manifests"
 _WORTH_A_COMMIT = 100
 """The fewest rows that a merge must save to be committed."""
 _ROWS_AT_ONCE = 500_000
@@ -84,35 +88,59 @@ def merge_coverage(catalog: Catalog, *, now_ns: int, stopping: threading.Event) 
     return saved
 
 
-def merge_spans(catalog: Catalog, *, now_ns: int) -> int:
+def merge_spans(catalog: Catalog, *, now_ns: int, settled: SettledWindows) -> int:
     """Merge the spans of past days; return by how many rows the table has shrunk."""
+    before_ns = now_ns - _OPEN_SPANS_NS
+    saved = 0
     with storage_errors("merging market.spans"):
-        table = open_table(catalog, SPANS_TABLE)
-        if table is None or not (tasks := files_in(table)):
+        if (table := open_table(catalog, SPANS_TABLE)) is None:
             return 0
-        prefetch(table.io, [task.file.file_path for task in tasks])
-        parts = [file_rows(table, [task]) for task in tasks]
-        rows = pa.concat_tables(parts)
-        is_gone, joined = merged_spans(rows, _runs(catalog), before_ns=now_ns - _OPEN_SPANS_NS)
-        if not is_gone.any():
-            return 0
-        places = np.repeat(np.arange(len(tasks)), [len(part) for part in parts])
-        changed = np.unique(places[is_gone])
-        left = pa.concat_tables([rows.filter(np.isin(places, changed) & ~is_gone), joined])
-        new = write_files(table.metadata, left.sort_by("ticker"), table.io, sources=(tasks[at].file for at in changed))
-        is_committed = _swap(catalog, table, [tasks[place] for place in changed], new)
+        windows = windows_of(table, before_ns)[::-1]
+        is_due = [not settled.has(_SPANS_STEP, window) for window in windows]
+        for place, window in enumerate(windows):
+            # A joined span lies in the window of its end, so a stretch is carried forward from window to window.
+            pair = slice(max(0, place - 1), place + 1)
+            if not any(is_due[pair]):
+                continue
+            tasks = files_in(table, list({one for listed in windows[pair] for one in listed.at(table).manifests}))
+            shrunk = _merge_span_files(catalog, table, tasks, before_ns) if tasks else None
+            if shrunk is None:
+                settled.add(_SPANS_STEP, window)
+            else:
+                saved += shrunk
+                table.refresh()
+    return saved
+
+
+def _merge_span_files(catalog: Catalog, table: Table, tasks: Sequence[FileScanTask], before_ns: int) -> int | None:
+    """Return by how many rows some files have shrunk; None if they have nothing to merge."""
+    prefetch(table.io, [task.file.file_path for task in tasks])
+    parts = [file_rows(table, [task]) for task in tasks]
+    rows = pa.concat_tables(parts)
+    is_gone, joined = merged_spans(rows, _runs_near(catalog, rows), before_ns=before_ns)
+    if not is_gone.any():
+        return None
+    places = np.repeat(np.arange(len(tasks)), [len(part) for part in parts])
+    changed = np.unique(places[is_gone])
+    left = pa.concat_tables([rows.filter(np.isin(places, changed) & ~is_gone), joined])
+    new = write_files(table.metadata, left.sort_by("ticker"), table.io, sources=(tasks[at].file for at in changed))
+    is_committed = _swap(catalog, table, [tasks[place] for place in changed], new)
     return int(is_gone.sum()) - len(joined) if is_committed else 0
 
 
-def _runs(catalog: Catalog) -> pa.Table:
+def _runs_near(catalog: Catalog, spans: pa.Table) -> pa.Table:
+    """Return the stored runs around the ends of the spans that follow a row."""
     parts = []
     for kind in KINDS.values():
         if kind.storage.number:
             totals = SUMMARY_COLUMNS.empty_table()
+            own = spans.filter((pc.field("kind") == kind.name) & pc.field("last_number").is_valid())
             # The spans of a damaged table stay.
             with suppress(DamagedTableError):
-                if (table := open_table(catalog, kind.storage.table)) is not None:
-                    totals, _ = summary_of(table, Question(None, lambda rows: rows, 0, 0))
+                if len(own) and (table := open_table(catalog, kind.storage.table)) is not None:
+                    lead_ns = max(0, pc.min(own["end_ns"]).as_py() - _OPEN_SPANS_NS)
+                    until_ns = pc.max(own["end_ns"]).as_py() + _OPEN_SPANS_NS
+                    totals, _ = summary_of(table, Question(None, lambda rows: rows, 0, lead_ns, until_ns))
             runs = totals.filter(pc.field("first") != NO_RUN)
             parts.append(runs.append_column("kind", pa.repeat(kind.name, len(runs))))
     return pa.concat_tables(parts)
@@ -149,56 +177,98 @@ def _is_committed(catalog: Catalog, table: Table, change: FileChange) -> bool:
     return True
 
 
-def tidy_manifests(catalog: Catalog, name: str, *, closed_before_ns: int, stopping: threading.Event) -> int:
-    """Give each past window one manifest, and each file its summary and doubts; count the replaced manifests."""
-    replaced = 0
+def tidy_manifests(
+    catalog: Catalog,
+    name: str,
+    *,
+    closed_before_ns: int,
+    stopping: threading.Event,
+    settled: SettledWindows | None = None,
+) -> int:
+    """Give each past window full manifests, and each file its summary and doubts; count the replaced manifests."""
+    settled = settled or SettledWindows()
     with storage_errors(f"tidying the manifests of market.{name}"):
         table = open_table(catalog, name)
         if table is None or any(one.content != ManifestContent.DATA for one in head_manifests(table)):
             return 0
-        calendars = {spec_id: Calendar.of(spec) for spec_id, spec in table.specs().items()}
-        for manifest in filter(live_count, head_manifests(table)):
-            if stopping.is_set():
-                return replaced
-            summaries = _missing_summaries(table, manifest)
-            if summaries or calendars[manifest.partition_spec_id].window_of(manifest) is None:
-                change = FileChange(keeps_rows=True, regrouped=[manifest], summaries=summaries)
-                replaced += _is_committed(catalog, table, change)
-        replaced += _check_files(catalog, table.refresh(), stopping)
-        if scattered := _of_past_windows(head_manifests(table), calendars, closed_before_ns):
-            is_committed = _is_committed(catalog, table, FileChange(keeps_rows=True, regrouped=scattered))
-            replaced += len(scattered) if is_committed else 0
-    return replaced
+        tidying = _Tidying(catalog, table, closed_before_ns, stopping)
+        for window in windows_of(table, closed_before_ns):
+            if stopping.is_set() or settled.has(_MANIFESTS_STEP, window):
+                continue
+            if tidying.tidy(window):
+                settled.add(_MANIFESTS_STEP, window.at(table))
+    return tidying.replaced
 
 
-def _check_files(catalog: Catalog, table: Table, stopping: threading.Event) -> int:
-    """Note the doubts of unchecked files, the newest first; return how many manifests were replaced."""
-    if (kind := rebuilt_kind(table.schema().column_names)) is None:
-        return 0
-    replaced = 0
-    rows_left = _CHECKED_ROWS_MAX
-    calendar = Calendar.of(table.spec())
-    for manifest in sorted(filter(live_count, head_manifests(table)), key=lambda one: -calendar.units_of(one).stop):
+class _Tidying:
+    """One run at one table. Each step returns whether it has found work."""
+
+    def __init__(self, catalog: Catalog, table: Table, closed_before_ns: int, stopping: threading.Event) -> None:
+        self._catalog = catalog
+        self._table = table
+        self._closed_before_ns = closed_before_ns
+        self._stopping = stopping
+        self._calendars = {spec_id: Calendar.of(spec) for spec_id, spec in table.specs().items()}
+        self._rows_left = _CHECKED_ROWS_MAX
+        self.replaced = 0
+
+    def tidy(self, window: Window) -> bool:
+        """Return whether a window was tidy already."""
+        has_work = False
+        for step in (self._summarize, self._check_files):
+            for manifest in sorted(window.at(self._table).manifests, key=self._end_of, reverse=True):
+                if self._stopping.is_set():
+                    return False
+                has_work |= step(manifest)
+        for scattered in _of_past_windows(window.at(self._table).manifests, self._calendars, self._closed_before_ns):
+            self._commit(FileChange(keeps_rows=True, regrouped=scattered), len(scattered))
+            has_work = True
+        return not has_work
+
+    def _end_of(self, manifest: ManifestFile) -> int:
+        return self._calendars[manifest.partition_spec_id].units_of(manifest).stop
+
+    def _summarize(self, manifest: ManifestFile) -> bool:
+        tasks = _without_summary(self._table, manifest)
+        summaries = _summaries_of(self._table, tasks)
+        is_wide = self._calendars[manifest.partition_spec_id].window_of(manifest) is None
+        if summaries or is_wide:
+            self._commit(FileChange(keeps_rows=True, regrouped=[manifest], summaries=summaries))
+        return bool(tasks) or is_wide
+
+    def _check_files(self, manifest: ManifestFile) -> bool:
+        """Note the doubts of unchecked files, the newest first."""
+        table = self._table
+        if (kind := rebuilt_kind(table.schema().column_names)) is None:
+            return False
+        if self._rows_left <= 0:
+            return True
         paths = set()
         for file in sorted(unchecked_files(table, manifest), reverse=True):
-            if rows_left > 0:
+            if self._rows_left > 0:
                 paths.add(file.path)
-                rows_left -= file.rows
-        if not paths or stopping.is_set():
-            continue
+                self._rows_left -= file.rows
+        if not paths:
+            return False
         tasks = [task for task in files_in(table, [manifest]) if task.file.file_path in paths]
-        if doubts := checked_files(table, kind, tasks, stopping):
-            replaced += _is_committed(catalog, table, FileChange(keeps_rows=True, regrouped=[manifest], doubts=doubts))
-    if replaced:
-        table.refresh()
-    return replaced
+        if doubts := checked_files(table, kind, tasks, self._stopping):
+            self._commit(FileChange(keeps_rows=True, regrouped=[manifest], doubts=doubts))
+        return True
+
+    def _commit(self, change: FileChange, count: int = 1) -> None:
+        if _is_committed(self._catalog, self._table, change):
+            self.replaced += count
+        self._table.refresh()
 
 
-def _missing_summaries(table: Table, manifest: ManifestFile) -> list[pa.Table]:
+def _without_summary(table: Table, manifest: ManifestFile) -> list[FileScanTask]:
     if not source_columns(table.schema().column_names) or totals_in(manifest, table.io) is not None:
         return []
     known = set(pc.unique(summaries_in(manifest, table.io)["file"]).to_pylist())
-    tasks = [task for task in files_in(table, [manifest]) if file_name(task.file) not in known]
+    return [task for task in files_in(table, [manifest]) if file_name(task.file) not in known]
+
+
+def _summaries_of(table: Table, tasks: Sequence[FileScanTask]) -> list[pa.Table]:
     prefetch(table.io, [task.file.file_path for task in tasks])
     found = []
     for task in tasks:
@@ -212,7 +282,7 @@ def _missing_summaries(table: Table, manifest: ManifestFile) -> list[pa.Table]:
 
 def _of_past_windows(
     manifests: Sequence[ManifestFile], calendars: dict[int, Calendar], closed_before_ns: int
-) -> list[ManifestFile]:
+) -> list[list[ManifestFile]]:
     windows = defaultdict[tuple[int, int], list[ManifestFile]](list)
     for manifest in manifests:
         calendar = calendars[manifest.partition_spec_id]
@@ -220,4 +290,4 @@ def _of_past_windows(
         is_past = calendar.place is not None and window is not None and calendar.end_ns(window) <= closed_before_ns
         if is_past and 0 < live_count(manifest) < FULL_ENTRIES:
             windows[manifest.partition_spec_id, window or 0].append(manifest)
-    return [manifest for alike in windows.values() if len(alike) > 1 for manifest in alike]
+    return [alike for alike in windows.values() if len(alike) > 1]

@@ -1,0 +1,91 @@
+"""Goes through a table's files a part at a time. A decoded entry takes 5 kB, and a year has hundreds of thousands."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+from pyiceberg.expressions import BooleanExpression
+from pyiceberg.manifest import ManifestContent, ManifestFile
+from pyiceberg.table import FileScanTask, Table
+
+from relay.tables.commits.file_changes import FULL_ENTRIES
+from relay.tables.commits.manifests import Calendar, live_count
+from relay.tables.commits.scan_cache import files_in, head_manifests, matching_manifests
+
+__all__ = ["Window", "each_file", "matching_windows", "windows_of"]
+
+
+class Window(NamedTuple):
+    """The manifests of some days of a table, and whether those have ended. Without a number, it is the whole table."""
+
+    table: str
+    number: int | None
+    manifests: Sequence[ManifestFile]
+    is_closed: bool
+
+    def at(self, table: Table) -> Window:
+        """Return the same days in another version of the table."""
+        own = [one for number, one in _numbered(table) if self.number is None or number in (self.number, None)]
+        return self._replace(manifests=own)
+
+
+def windows_of(table: Table, closed_before_ns: int = 0) -> list[Window]:
+    """Return the windows, the newest first.
+
+    There is only one if another engine has written delete files, or a manifest that spans several.
+    """
+    name = table.name()[-1]
+    found = defaultdict[int | None, list[ManifestFile]](list)
+    for number, manifest in _numbered(table):
+        found[number].append(manifest)
+    if None in found:
+        return [Window(name, None, [one for manifests in found.values() for one in manifests], is_closed=False)]
+    calendar = Calendar.of(table.spec())
+    numbers = sorted((number for number in found if number is not None), reverse=True)
+    return [Window(name, number, found[number], calendar.end_ns(number) <= closed_before_ns) for number in numbers]
+
+
+def matching_windows(table: Table, matching: BooleanExpression) -> list[Window]:
+    """Return the windows that may hold matching rows, the oldest first."""
+    found = set(matching_manifests(table.metadata, head_manifests(table), matching))
+    return [window for window in reversed(windows_of(table)) if not found.isdisjoint(window.manifests)]
+
+
+def each_file(table: Table, manifests: Sequence[ManifestFile] | None = None) -> Iterator[FileScanTask]:
+    """Yield the files of some manifests of a table's head, or of all."""
+    head = head_manifests(table)
+    if any(one.content != ManifestContent.DATA for one in head):
+        # Only a plan of the whole table matches another engine's delete files with their data files.
+        yield from files_in(table, manifests)
+        return
+    for batch in _in_batches(head if manifests is None else manifests):
+        yield from files_in(table, batch)
+
+
+def _in_batches(manifests: Iterable[ManifestFile]) -> Iterator[list[ManifestFile]]:
+    """Yield manifests that together list no more files than a full one, to be fetched side by side."""
+    batch: list[ManifestFile] = []
+    count = 0
+    for manifest in manifests:
+        if batch and count + live_count(manifest) > FULL_ENTRIES:
+            yield batch
+            batch = []
+            count = 0
+        batch.append(manifest)
+        count += live_count(manifest)
+    if batch:
+        yield batch
+
+
+def _numbered(table: Table) -> Iterator[tuple[int | None, ManifestFile]]:
+    """Yield each manifest that lists files, with its window if it lies in one of the present partitioning."""
+    calendars = {spec_id: Calendar.of(spec) for spec_id, spec in table.specs().items()}
+    present = calendars[table.metadata.default_spec_id]
+    for manifest in head_manifests(table):
+        if manifest.has_added_files() or manifest.has_existing_files():
+            calendar = calendars[manifest.partition_spec_id]
+            is_alike = calendar.place is not None and type(calendar.transform) is type(present.transform)
+            is_data = manifest.content == ManifestContent.DATA
+            yield calendar.window_of(manifest) if is_alike and is_data else None, manifest

@@ -1,0 +1,64 @@
+"""Remembers the windows in which a step of maintenance has found no work.
+
+A manifest never changes, so the manifest list alone tells whether a window is still as it was (decision 0084).
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from contextlib import suppress
+from pathlib import Path
+
+from relay import __version__
+from relay.tables.commits.windows import Window
+
+__all__ = ["SettledWindows"]
+
+
+class SettledWindows:
+    """Of all tables and steps. ``basis`` is whatever else decides a step's work, with a stable ``repr``.
+
+    Args:
+        journal: a file that carries them over a restart. If it is lost, each window is looked at once more.
+    """
+
+    def __init__(self, journal: Path | None = None) -> None:
+        self._journal = journal
+        self._digests = {} if journal is None else _read(journal)
+
+    def has(self, step: str, window: Window, basis: object = None) -> bool:
+        """Return whether a step can skip a window."""
+        return self._digests.get(_key(step, window)) == _digest(window, basis)
+
+    def add(self, step: str, window: Window, basis: object = None) -> None:
+        """Note that a step has no work in a window. An open one gets work by the mere passing of time."""
+        if window.is_closed:
+            self._digests[_key(step, window)] = _digest(window, basis)
+            self._save()
+
+    def _save(self) -> None:
+        if self._journal is None:
+            return
+        draft = self._journal.with_suffix(".draft")
+        with suppress(OSError):
+            draft.parent.mkdir(parents=True, exist_ok=True)
+            draft.write_text(json.dumps(self._digests))
+            draft.replace(self._journal)
+
+
+def _key(step: str, window: Window) -> str:
+    return f"{window.table}/{window.number}/{step}"
+
+
+def _digest(window: Window, basis: object) -> str:
+    # Another release may find work where this one has none.
+    state = __version__, basis, sorted(one.manifest_path for one in window.manifests)
+    return hashlib.blake2b(repr(state).encode(), digest_size=16).hexdigest()
+
+
+def _read(journal: Path) -> dict[str, str]:
+    try:
+        return dict(json.loads(journal.read_text()))
+    except (OSError, ValueError, TypeError):
+        return {}
