@@ -20,6 +20,7 @@ from relay.reader.released import as_released
 from relay.tables import TableSettings
 from relay.tables.pages import PagedTables
 from relay.tables.read.catalog_file import FollowedCatalog
+from relay.tables.rows.inventories import inventory_table
 from relay.tables.verify.verdicts import testimonies_text
 
 __all__ = ["scan"]
@@ -98,7 +99,7 @@ def _read_page(tables: PagedTables, request: ReadRequest, header: ReadPart, page
             found = tables.inventory(
                 request.text, kind=request.data_kind, since_ns=span.start_ns, allowed=request.allowed
             )
-            rows = _records(found)
+            rows = inventory_table(found)
         case ReadRequest.FILES | ReadRequest.VERDICTS:
             rows, span = _read_checks(tables, request, span)
         case _:

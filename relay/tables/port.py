@@ -6,13 +6,15 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-from relay.protocol.ranges import Range, subtract
+from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
-__all__ = ["CoverageRow", "FeedRange", "PrematureRange", "SeriesRange", "StoredSeries", "TableReader"]
+    from relay.protocol.range_array import RangeArray
+
+__all__ = ["CoverageRow", "FeedRange", "PrematureRange", "SeriesRange", "StoredSeries", "TableReader", "holes_of"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +69,7 @@ class StoredSource:
 
     name: str
     rows: int
-    ranges: tuple[Range, ...]
+    ranges: Sequence[Range]
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,9 +92,9 @@ class StoredSeries:
     span: Range
     rows: int
     size_bytes: int
-    covered: tuple[Range, ...]
-    provisional: tuple[Range, ...] = ()
-    from_ticks: tuple[Range, ...] = ()
+    covered: Sequence[Range]
+    provisional: Sequence[Range] = ()
+    from_ticks: Sequence[Range] = ()
     sources: tuple[StoredSource, ...] = ()
 
     @property
@@ -108,14 +110,20 @@ class StoredSeries:
     @property
     def missing(self) -> list[Range]:
         """The time between the first and the last row that is not in ``covered``, ``provisional`` or ``from_ticks``."""
-        inner = self.inner
-        return subtract(inner, (*self.covered, *self.provisional, *self.from_ticks)) if inner else []
+        return list(holes_of(self))
 
     @property
     def completeness(self) -> float:
         """The share of ``span`` that is not missing, from 0 to 1."""
-        missing_ns = sum(one.end_ns - one.start_ns for one in self.missing)
+        missing_ns = holes_of(self).length_ns
         return 1 - missing_ns / max(1, self.span.end_ns - self.span.start_ns)
+
+
+def holes_of(series: StoredSeries) -> RangeArray:
+    """Return a series' ``missing`` as arrays."""
+    from relay.protocol.range_array import RangeArray
+
+    return RangeArray.of(series.covered, series.provisional, series.from_ticks).holes(series.inner)
 
 
 class SeriesRange(NamedTuple):

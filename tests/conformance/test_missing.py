@@ -21,7 +21,9 @@ from relay.protocol.v1 import recording_pb2
 from relay.tables import TableSettings, inventory, manifests
 from relay.tables.catalog import open_catalog
 from relay.tables.port import FeedRange
+from relay.tables.read import summary_reads
 from relay.tables.read.quote_joins import QuoteJoin
+from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.reader import open_tables
 from relay.tables.rows.deleted import Deletion
 from relay.tables.upkeep.deletion import TableDeleter
@@ -36,6 +38,7 @@ from spark_jobs.batch.shards import Output
 from tests.integration.relay_client.test_commands import relay
 from tests.support.books import table_of
 from tests.support.client_world import ready_world
+from tests.support.lake import lake_in
 from tests.support.reader import running_reader
 from tests.support.web import web_server
 
@@ -296,6 +299,27 @@ def test_a_book_without_a_doubt_is_not_rebuilt(world, monkeypatch, way):
     with world.client(reader_endpoint=world.reader if way == "reader" else "off") as client:
         report = client.completeness("OUTAGE/USD.KRAKEN", kind="book", start=at(0), end=at(60), unit="ns")
         assert list(report.missing_ranges) == client.inventory("OUTAGE/USD.KRAKEN")[0].missing == BOOKS[1].missing
+
+
+def test_summaries_read_no_row_for_ordinary_holes_and_others_only_once(tmp_path, monkeypatch):
+    runs = [(0, 20, LOSS), (25, 30, {"end": LOSS["end"]}), (35, 45, {"end": "the connection ended"}), (50, 60, {})]
+    ordinary = book_case("ORDINARY", runs, [(10, 25), (30, 35), (45, 50)])
+    # A run is numbered by the host's clock if its snapshot has no time.
+    numbers = pa.array(ordinary.rows["number"].to_numpy() + 3_000_000)
+    rows = ordinary.rows.set_column(ordinary.rows.column_names.index("number"), ordinary.rows.field("number"), numbers)
+    crossed = book_case(*SCENARIOS[2])
+    tables = lake_in(tmp_path)
+    writer = BulkWriter(tables)
+    view = writer.view(BOOK.storage.table, "")
+    writer.commit(view, view.write(pa.concat_tables([rows, crossed.rows])))
+    lake = open_tables(tables)
+    check(ordinary, {"calls": lake.missing(BOOK, ordinary.ticker, within=WITHIN)})
+    check(crossed, summaries(lake, crossed))
+    monkeypatch.setattr(SeriesSnapshot, "page", None)
+    for case in (ordinary, crossed):
+        check(case, summaries(lake, case))
+    monkeypatch.setattr(summary_reads, "_RUNS_AT_ONCE", 1)
+    assert [one.missing for one in lake.inventory("*")] == [crossed.missing, ordinary.missing]
 
 
 def view_of(world, kind):

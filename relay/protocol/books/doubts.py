@@ -2,12 +2,14 @@
 
 Each stretch that :mod:`~relay.protocol.books.stored` leaves out of a run touches one of these doubts, so a report needs
 to rebuild the book only there. A doubt too many costs time, and changes no answer.
+
+What the file alone settles is noted too, under the ticker with a suffix, so that an ordinary hole needs no rebuilding.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from operator import itemgetter
 from typing import Any
@@ -24,8 +26,12 @@ from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, union
 from relay.protocol.row_bytes import RowBytes
 
-__all__ = ["doubts_of", "is_fresh"]
+__all__ = ["WHOLE", "WITHDRAWN", "doubts_of", "is_fresh", "without_settled"]
 
+WITHDRAWN = "|withdrawn"
+"""The quiet time between a run's last update and the loss that ends it. The loss stays a doubt, for older readers."""
+WHOLE = "|whole"
+"""Not times but numbers: of the whole books that begin a run of the file, where :func:`is_fresh` does not tell."""
 _FRESH_MICROSECONDS = 500_000
 _REACH_NS = CROSSED_NS + 2 * NANOSECONDS
 """Missing time begins at most this long after the row that shows its cause."""
@@ -46,7 +52,7 @@ def is_fresh(number: Any, time_ns: Any) -> Any:
 
 
 def doubts_of(rows: pa.Table) -> dict[str, list[Range]]:
-    """Return the doubts of each ticker that has any.
+    """Return the doubts of each ticker that has any, and the notes :data:`WITHDRAWN` and :data:`WHOLE`.
 
     Raises:
         ValueError: the levels of a row are not those of a book.
@@ -59,18 +65,57 @@ def doubts_of(rows: pa.Table) -> dict[str, list[Range]]:
     is_linked = (np.diff(codes) == 0) & (np.diff(numbers) == 1)
     times = rows["time_ns"].to_numpy()
     wholes = whole_starts(rows)
-    found = defaultdict[int, list[Range]](list)
-    for index in np.flatnonzero(_is_doubtful(rows, is_linked, wholes)).tolist():
-        found[codes[index]].append(_doubt(int(times[index]), int(times[index])))
+    names = tickers.dictionary.to_pylist()
     runs = np.append(0, np.cumsum(~is_linked))
+    losses = _settled_losses(rows, runs)
+    found = defaultdict[str, list[Range]](list)
+    for index in np.flatnonzero(_is_doubtful(rows, is_linked, wholes)).tolist():
+        if index not in losses:
+            found[names[codes[index]]].append(_doubt(int(times[index]), int(times[index])))
     last_wholes = np.full(len(rows), -1)
     last_wholes[wholes] = wholes
     last_wholes = np.maximum.accumulate(last_wholes)
     is_playable = (last_wholes >= 0) & (runs[last_wholes] == runs)
     run_codes = codes[np.append(True, ~is_linked)]
     for run, doubt in _crossings(_ends_of_seconds(rows, runs, is_playable)):
-        found[run_codes[run]].append(doubt)
-    return {tickers.dictionary[code].as_py(): union(doubts) for code, doubts in found.items() if doubts}
+        found[names[run_codes[run]]].append(doubt)
+    found.update({ticker: union(doubts) for ticker, doubts in found.items()})
+    for index, withdrawn in losses.items():
+        if withdrawn:
+            # Not united with the others, so that it can be taken out again.
+            found[names[codes[index]]].append(_doubt(withdrawn.end_ns - 1, withdrawn.end_ns - 1))
+            found[names[codes[index]] + WITHDRAWN].append(withdrawn)
+    is_unexpected = np.append(True, ~is_linked) & ~is_fresh(numbers, times)
+    for index in wholes[is_unexpected[wholes]].tolist():
+        found[names[codes[index]] + WHOLE].append(Range(int(numbers[index]), int(numbers[index]) + 1))
+    return dict(found)
+
+
+def without_settled(noted: Mapping[str, Sequence[Range]]) -> Iterator[tuple[str, Sequence[Range]]]:
+    """Yield a file's notes without the doubts that its withdrawn time stands for, which are each ticker's last."""
+    for key, ranges in noted.items():
+        yield key, ranges[: len(ranges) - len(noted.get(key + WITHDRAWN, ()))]
+
+
+def _settled_losses(rows: pa.Table, runs: Any) -> dict[int, Range]:
+    """Return by index the time that a loss withdraws, often none, if it ends a run whose last update is here."""
+    is_end = pc.equal(rows["kind"], "INVALID").to_numpy()
+    if not is_end.any():
+        return {}
+    times = rows["time_ns"].to_numpy()
+    is_changed = is_update(rows)
+    is_finished = is_changed & ~rows["more"].to_numpy()
+    is_last = np.append(np.diff(runs) > 0, True)
+    loud = np.flatnonzero(is_changed | is_end)
+    updates = loud[:-1]
+    ends = loud[1:]
+    is_settled = is_end[ends] & is_last[ends] & is_finished[updates] & (runs[updates] == runs[ends])
+    is_settled &= times[ends] >= times[updates]
+    return {
+        end: Range(int(times[update]) + 1, int(times[end]) + 1)
+        for update, end in zip(updates[is_settled].tolist(), ends[is_settled].tolist(), strict=True)
+        if shows_loss(rows["reason"][end].as_py() or "")
+    }
 
 
 def _ordered(codes: Any, numbers: Any) -> Any:

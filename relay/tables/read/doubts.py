@@ -5,23 +5,34 @@ The writer of a file notes its doubts, and they are kept beside its summary. A f
 
 from __future__ import annotations
 
+import threading
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from typing import NamedTuple
 
+import numpy as np
+import numpy.typing as npt
+from cachetools import cached
 from pyiceberg.manifest import ManifestContent, ManifestFile
 from pyiceberg.table import Table
 
+from relay.protocol.books.doubts import WHOLE, WITHDRAWN, without_settled
 from relay.protocol.evidence import REACH_NS
+from relay.protocol.range_array import RangeArray
 from relay.protocol.ranges import Range, union
 from relay.protocol.scaled import INT64_MAX
 from relay.tables.commits.manifests import doubts_in, name_of_path
 from relay.tables.commits.scan_cache import head_manifests
 from relay.tables.read.series_index import IndexedFile, files_of, may_touch
+from relay.tables.storage.file_cache import FileCache
 from relay.tables.storage.parallel import in_parallel
 
 __all__ = ["Doubts", "doubts_near", "unchecked_files"]
+
+_NOTES_BYTES_MAX = 32 << 20
+_KEY_BYTES = 400
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,14 +50,23 @@ class Doubts:
 
     def of(self, ticker: str) -> list[Range]:
         """Return the parts of the range in which a ticker is in doubt, or unchecked."""
-        return self.beside(ticker, self.unchecked_time(ticker))
+        unsettled = self.unsettled(ticker, self.unchecked_time(ticker))
+        return union([*unsettled, *self.withdrawn(ticker).inside(self.within)])
+
+    def withdrawn(self, ticker: str) -> RangeArray:
+        """Return the quiet time that a loss has taken from its run. Only another run can still prove it."""
+        return RangeArray.of(self.noted.get(ticker + WITHDRAWN, ()))
+
+    def whole_numbers(self, ticker: str) -> npt.NDArray[np.int64]:
+        """Return the numbers of some rows with which a whole book begins."""
+        return RangeArray.of(self.noted.get(ticker + WHOLE, ())).starts
 
     def unchecked_time(self, ticker: str, lasting_ns: int = 0) -> list[Range]:
         """Return the time of the unchecked files that may hold a ticker, and so long after each."""
         files = [file for file in self.unchecked if file.may_hold(ticker, self.around)]
         return [Range(file.first_ns - 1, min(file.last_ns + 2 + lasting_ns, INT64_MAX)) for file in files]
 
-    def beside(self, ticker: str, others: Iterable[Range]) -> list[Range]:
+    def unsettled(self, ticker: str, others: Iterable[Range]) -> list[Range]:
         """Return a ticker's noted doubts and others. One outside the range becomes the range's nearest moment."""
         found = []
         for doubt in (*self.noted.get(ticker, ()), *others):
@@ -63,12 +83,11 @@ def doubts_near(table: Table | None, within: Range, lasting_ns: int) -> Doubts:
         return Doubts(within, around)
     head = head_manifests(table)
     manifests = [one for one in head if one.content == ManifestContent.DATA and may_touch(table, one, around)]
-    notes = in_parallel(lambda one: doubts_in(one, table.io), manifests, location=table.location())
-    noted = defaultdict[str, list[Range]](list)
-    for note in filter(None, notes):
-        for of_file in filter(None, note.values()):
-            for ticker, doubts in of_file.items():
-                noted[ticker] += doubts
+    parts = defaultdict[str, list[RangeArray]](list)
+    for notes in in_parallel(partial(_notes_of, table), manifests, location=table.location()):
+        for key, ranges in notes.ranges.items():
+            parts[key].append(ranges)
+    noted = {key: RangeArray.of(*ranges) for key, ranges in parts.items()}
     # Another engine's delete files change what a data file holds.
     listed = unchecked_files if all(one.content == ManifestContent.DATA for one in head) else files_of
     unchecked = in_parallel(partial(listed, table), manifests, location=table.location())
@@ -77,8 +96,35 @@ def doubts_near(table: Table | None, within: Range, lasting_ns: int) -> Doubts:
 
 def unchecked_files(table: Table, manifest: ManifestFile) -> list[IndexedFile]:
     """Return the files of a manifest that have no note of their doubts."""
+    names = _notes_of(table, manifest).unchecked
+    if names is None:
+        return files_of(table, manifest)
+    return [file for file in files_of(table, manifest) if name_of_path(file.path) in names] if names else []
+
+
+class _Notes(NamedTuple):
+    """Those of all files of a manifest, and the names of the unchecked; None if all are."""
+
+    ranges: Mapping[str, RangeArray]
+    unchecked: set[str] | None
+
+    def size_bytes(self) -> int:
+        keys = 1 + len(self.ranges) + len(self.unchecked or ())
+        return keys * _KEY_BYTES + sum(2 * one.starts.nbytes for one in self.ranges.values())
+
+
+@cached(
+    FileCache(_NOTES_BYTES_MAX, _Notes.size_bytes),
+    key=lambda _, manifest: manifest.manifest_path,
+    lock=threading.Lock(),
+)
+def _notes_of(table: Table, manifest: ManifestFile) -> _Notes:
     note = doubts_in(manifest, table.io)
     if note is None:
-        return files_of(table, manifest)
-    names = {name for name, doubts in note.items() if doubts is None}
-    return [file for file in files_of(table, manifest) if name_of_path(file.path) in names] if names else []
+        return _Notes({}, None)
+    found = defaultdict[str, list[Range]](list)
+    for of_file in filter(None, note.values()):
+        for key, ranges in without_settled(of_file):
+            found[key] += ranges
+    unchecked = {name for name, of_file in note.items() if of_file is None}
+    return _Notes({key: RangeArray.of(ranges) for key, ranges in found.items() if ranges}, unchecked)

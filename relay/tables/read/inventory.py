@@ -7,9 +7,10 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from functools import cache, partial
-from itertools import chain
+from itertools import chain, pairwise
 from typing import Any, NamedTuple
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 from pyiceberg.catalog import Catalog
@@ -18,9 +19,10 @@ from pyiceberg.expressions.parser import parse
 
 from relay.protocol.evidence import REACH_NS, Run, SpanSource, spans_of_rows
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import KINDS
+from relay.protocol.kinds.registry import BOOK, KINDS
 from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, intersect, subtract, union
+from relay.protocol.range_array import RangeArray
+from relay.protocol.ranges import Range, union
 from relay.protocol.recordings import BARS
 from relay.protocol.sources import API, FEED
 from relay.protocol.times import TIME_NS_MAX
@@ -28,10 +30,11 @@ from relay.tables.catalog import open_table, storage_errors
 from relay.tables.commits.scan_cache import head_manifests, read_cached
 from relay.tables.filters import equal_filter, since_filter, tickers_filter
 from relay.tables.port import FeedRange, StoredSeries, StoredSource
+from relay.tables.read.book_proofs import RUN_COLUMNS, Runs, proved_book
 from relay.tables.read.doubts import Doubts
 from relay.tables.read.missing import Evidence, proved_time
 from relay.tables.read.series_snapshot import SeriesSnapshot
-from relay.tables.read.summary_reads import Question, summary_of
+from relay.tables.read.summary_reads import Question, summary_parts
 from relay.tables.rows.coverage import SERIES_FIELDS, SeriesCoverage, coverage_by_series
 from relay.tables.rows.source_rows import ONLY_FETCHED
 from relay.tables.rows.summaries import NO_RUN
@@ -51,11 +54,11 @@ __all__ = ["inventory", "proved_of"]
 _UNCHECKED_ROWS_MAX = 100_000
 """More rows of books are not rebuilt until maintenance has checked their files. The inventory calls their time
 unknown. Recordings go by their numbers and losses meanwhile, or an upgrade would fetch all stored books again."""
-_ALL_TIME = Range(0, 2**63 - 1)
 _DAY_NS = 86_400 * NANOSECONDS
 _REFUTING = parse("cause IN ('SILENCE', 'SEQUENCE')")
 _LEAD_NS = _DAY_NS
 """Rows from this long before ``since`` are read too, because the last of them proves the time up to the next."""
+_Columns = dict[str, np.ndarray]
 
 
 @dataclass(slots=True)
@@ -64,20 +67,37 @@ class _Tally:
     size_bytes: int = 0
     first_ns: int = 2**63
     last_ns: int = 0
-    runs: list[Run] = field(default_factory=list)
-    losses_ns: set[int] = field(default_factory=set)
-    by_source: defaultdict[str, list[dict[str, Any]]] = field(default_factory=lambda: defaultdict(list))
+    run_parts: list[Runs] = field(default_factory=list)
+    losses_ns: list[np.ndarray] = field(default_factory=list)
+    by_source: dict[str, tuple[int, RangeArray]] = field(default_factory=dict)
 
-    def sources(self, row_ns: int) -> tuple[StoredSource, ...]:
-        """Return the sources, sorted by name. ``row_ns`` is the time that a row spans."""
-        return tuple(
-            StoredSource(
-                name,
-                sum(part["rows"] for part in parts),
-                tuple(union(Range(part["min_ns"], part["max_ns"] + row_ns) for part in parts)),
-            )
-            for name, parts in sorted(self.by_source.items())
-        )
+    @property
+    def runs(self) -> Runs:
+        return np.concatenate([np.zeros((len(RUN_COLUMNS), 0), np.int64), *self.run_parts], axis=1)
+
+    def run_list(self) -> list[Run]:
+        return list(map(Run, *self.runs[:-1].tolist()))
+
+    def add_runs(self, totals: _Columns) -> None:
+        is_run = totals["first"] != NO_RUN
+        if is_run.any():
+            self.run_parts.append(np.stack([totals[name][is_run] for name in RUN_COLUMNS]))
+
+    def count(self, source: str, totals: _Columns, row_ns: int) -> None:
+        """Add the rows of a source. ``row_ns`` is the time that a row spans."""
+        rows = int(totals["rows"].sum())
+        self.rows += rows
+        self.size_bytes += int(totals["size_bytes"].sum())
+        self.first_ns = min(self.first_ns, int(totals["min_ns"].min()))
+        self.last_ns = max(self.last_ns, int(totals["max_ns"].max()))
+        self.losses_ns.append(totals["loss_ns"][totals["loss_ns"] != 0])
+        rows_before, ranges = self.by_source.get(source, (0, RangeArray()))
+        ranges = RangeArray.of(ranges, RangeArray(totals["min_ns"], totals["max_ns"] + row_ns))
+        self.by_source[source] = rows_before + rows, ranges.united()
+
+    def sources(self) -> tuple[StoredSource, ...]:
+        """Return the sources, sorted by name."""
+        return tuple(StoredSource(name, *self.by_source[name]) for name in sorted(self.by_source))
 
 
 class _Proof(NamedTuple):
@@ -90,7 +110,7 @@ class _Proof(NamedTuple):
 
     ticker: str
     tally: _Tally
-    proved: list[Range]
+    proved: RangeArray
     unchecked: Sequence[Range]
     end_ns: int
 
@@ -124,7 +144,7 @@ def inventory(
 
 def proved_of(catalog: Catalog | None, wanted: Sequence[FeedRange]) -> list[Sequence[Range]]:
     """Return what of each range the evidence rule proves to be stored in full, from summaries and spans."""
-    known: dict[tuple[str, str], list[Range]] = {}
+    known: dict[tuple[str, str], RangeArray] = {}
     for name in {one.kind for one in wanted}:
         own = [one for one in wanted if one.kind == name]
         tickers = {one.ticker for one in own}
@@ -134,7 +154,7 @@ def proved_of(catalog: Catalog | None, wanted: Sequence[FeedRange]) -> list[Sequ
         checked_ns = min(one.within.start_ns for one in own)
         for proof in _proofs(tables, KINDS[name], Range(since_ns, until_ns), REACH_NS, checked_ns=checked_ns):
             known[proof.ticker, name] = proof.proved
-    return [intersect(one.within, known.get((one.ticker, one.kind), ())) for one in wanted]
+    return [list(known.get((one.ticker, one.kind), RangeArray()).inside(one.within)) for one in wanted]
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,8 +189,9 @@ class _Tables:
         return found
 
     def wanted(self, rows: pa.Table) -> pa.Table:
-        tickers = pa.array(filter(self.is_wanted, pc.unique(rows["ticker"]).drop_null().to_pylist()), pa.string())
-        return rows.filter(pc.is_in(rows["ticker"], tickers))
+        present = pc.unique(rows["ticker"])
+        tickers = pa.array(filter(self.is_wanted, present.drop_null().to_pylist()), pa.string())
+        return rows if len(tickers) == len(present) else rows.filter(pc.is_in(rows["ticker"], tickers))
 
     def tallies(
         self, name: str, since_ns: int, lead_ns: int = 0, until_ns: int = TIME_NS_MAX
@@ -181,24 +202,29 @@ class _Tables:
             if table is None:
                 return {}
             question = Question(self.ticker, self.wanted, since_ns, max(0, since_ns - lead_ns), until_ns)
-            counted, earlier = summary_of(table, question)
-        found: defaultdict[tuple[str, int], _Tally] = defaultdict(_Tally)
-        for row in counted.to_pylist():
-            tally = found[row["ticker"], row["period_seconds"]]
-            # Before 0.4.0, the rows of a kind without a feed did not say that they were fetched.
-            is_fetched = row["source"] == FEED and name in ONLY_FETCHED
-            tally.by_source[API if is_fetched else row["source"]].append(row)
-            tally.rows += row["rows"]
-            tally.size_bytes += row["size_bytes"]
-            tally.first_ns = min(tally.first_ns, row["min_ns"])
-            tally.last_ns = max(tally.last_ns, row["max_ns"])
-            if row["loss_ns"]:
-                tally.losses_ns.add(row["loss_ns"])
-        runs = pa.concat_tables([earlier, counted] if lead_ns else [counted]).filter(pc.field("first") != NO_RUN)
-        columns = (runs[column].to_pylist() for column in ("ticker", "period_seconds", *Run._fields))
-        for ticker, period, *run in zip(*columns, strict=True):
-            found[ticker, period].runs.append(Run(*run))
+            found: defaultdict[tuple[str, int], _Tally] = defaultdict(_Tally)
+            for counted, earlier in summary_parts(table, question):
+                for ticker, period, source, totals in _by_series(counted):
+                    # Before 0.4.0, the rows of a kind without a feed did not say that they were fetched.
+                    is_fetched = source == FEED and name in ONLY_FETCHED
+                    found[ticker, period].count(API if is_fetched else source, totals, period * NANOSECONDS or 1)
+                    found[ticker, period].add_runs(totals)
+                for ticker, period, _, totals in _by_series(earlier):
+                    found[ticker, period].add_runs(totals)
         return found
+
+
+def _by_series(totals: pa.Table) -> Iterator[tuple[str, int, str, _Columns]]:
+    """Yield each ticker, period and source with its numbers. In totals, its rows are neighbors."""
+    if not len(totals):
+        return
+    keys = totals.select(["ticker", "period_seconds", "source"])
+    numbers = {name: totals[name].to_numpy() for name in totals.column_names if name not in keys.column_names}
+    is_new = np.logical_or.reduce([pc.not_equal(key[1:], key[:-1]).to_numpy() for key in keys.columns])
+    starts = [0, *(np.flatnonzero(is_new) + 1).tolist()]
+    for key, (start, end) in zip(keys.take(starts).to_pylist(), pairwise([*starts, len(totals)]), strict=True):
+        own = {name: column[start:end] for name, column in numbers.items()}
+        yield key["ticker"], key["period_seconds"], key["source"], own
 
 
 def _bars(tables: _Tables, since_ns: int) -> Iterator[StoredSeries]:
@@ -210,9 +236,9 @@ def _bars(tables: _Tables, since_ns: int) -> Iterator[StoredSeries]:
         period_ns = period * NANOSECONDS
         span = Range(tally.first_ns, tally.last_ns + period_ns)
         provisional = tuple(union(fetch.span for fetch in found.provisional))
-        built = tuple(union(Range(run.first_ns, run.last_ns + period_ns) for run in tally.runs))
+        built = tuple(union(Range(run.first_ns, run.last_ns + period_ns) for run in tally.run_list()))
         known = found.covered, provisional, built
-        yield StoredSeries(ticker, BARS, period, span, tally.rows, tally.size_bytes, *known, tally.sources(period_ns))
+        yield StoredSeries(ticker, BARS, period, span, tally.rows, tally.size_bytes, *known, tally.sources())
 
 
 def _proofs(tables: _Tables, kind: Kind, within: Range, lead_ns: int, *, checked_ns: int = 0) -> Iterator[_Proof]:
@@ -230,27 +256,29 @@ def _proofs(tables: _Tables, kind: Kind, within: Range, lead_ns: int, *, checked
     doubts = snapshot.doubts(kind, within) if snapshot else Doubts(within, within)
     unchecked_rows = min(sum(file.rows for file in doubts.unchecked), sum(tally.rows for tally in tallies.values()))
     for ticker in {*spans, *(ticker for ticker, _ in tallies)}:
-        tally = tallies.get((ticker, 0), _Tally())
-        claims = spans_of_rows(spans[ticker], gaps.get(ticker, ()))
-        read = snapshot.pages_of(ticker) if snapshot else None
-        own = doubts.of(ticker)
+        tally = tallies.pop((ticker, 0), _Tally())
+        others = doubts.unchecked_time(ticker)
         unchecked: list[Range] = []
         if kind.rule.rebuilding and unchecked_rows > _UNCHECKED_ROWS_MAX:
-            own = doubts.beside(ticker, (Range(loss_ns - 1, loss_ns + 1) for loss_ns in tally.losses_ns))
+            others = [Range(loss_ns - 1, loss_ns + 1) for part in tally.losses_ns for loss_ns in part.tolist()]
             unchecked = doubts.unchecked_time(ticker, kind.rule.rebuilding.lasting_ns)
-        proved = proved_time(kind, Evidence(tally.runs, claims, read, own), checked)
+        if kind is BOOK and snapshot:
+            proved = proved_book(snapshot, ticker, tally.runs, doubts, others=others, within=checked)
+        else:
+            claims = spans_of_rows(spans[ticker], gaps.get(ticker, ()))
+            read = snapshot.pages_of(ticker) if snapshot else None
+            evidence = Evidence(tally.run_list(), claims, read, doubts.unsettled(ticker, others))
+            proved = RangeArray.of(proved_time(kind, evidence, checked))
         imported = (row["end_ns"] for row in spans[ticker] if row["source"] == SpanSource.IMPORT)
         end_ns = max(imported, default=0) if kind.rule.rebuilding else 0
-        yield _Proof(ticker, tally, intersect(Range(within.start_ns, 2**63 - 1), proved), unchecked, end_ns)
+        yield _Proof(ticker, tally, proved.inside(Range(within.start_ns, 2**63 - 1)), unchecked, end_ns)
 
 
 def _series(tables: _Tables, kind: Kind, since_ns: int) -> Iterator[StoredSeries]:
     for ticker, tally, proved, unchecked, end_ns in _proofs(tables, kind, Range(since_ns, TIME_NS_MAX), _LEAD_NS):
-        if not (tally.rows or tally.runs):
+        if not (tally.rows or tally.run_parts):
             continue
-        known = tuple(subtract(_ALL_TIME, [*subtract(_ALL_TIME, proved), *unchecked]) if unchecked else proved)
+        known = proved.without(unchecked)
         span = Range(tally.first_ns, max(tally.last_ns + 1, end_ns)) if tally.rows else Range(since_ns, since_ns)
         if tally.rows or known:
-            yield StoredSeries(
-                ticker, kind.name, 0, span, tally.rows, tally.size_bytes, known, sources=tally.sources(1)
-            )
+            yield StoredSeries(ticker, kind.name, 0, span, tally.rows, tally.size_bytes, known, sources=tally.sources())

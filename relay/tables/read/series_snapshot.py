@@ -61,6 +61,11 @@ class SeriesSnapshot:
         return self._table.properties if self._table else {}
 
     @property
+    def table_id(self) -> str:
+        """The same for all versions of a table, and for no other table."""
+        return f"{self._table.location()} {self._table.metadata.table_uuid}" if self._table else ""
+
+    @property
     def field_ids(self) -> Sequence[tuple[str, int]]:
         """The name and the Iceberg id of each column."""
         return self._ids

@@ -6,6 +6,7 @@ import threading
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple, TypeVar
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 from cachetools import LRUCache
@@ -23,11 +24,12 @@ from relay.tables.rows.summaries import SUMMARY_COLUMNS, source_columns, summari
 from relay.tables.storage.files import is_local
 from relay.tables.storage.parallel import REQUESTS_MAX, in_parallel, prefetch
 
-__all__ = ["Question", "holds_ticker", "read_summaries", "summary_of"]
+__all__ = ["Question", "holds_ticker", "read_summaries", "summary_of", "summary_parts"]
 
 T = TypeVar("T")
 _KEPT_BYTES_MAX = 64 << 20
 _ENTRY_BYTES = 600
+_RUNS_AT_ONCE = 65_536
 _KEPT = LRUCache[tuple[str, int], bytes](_KEPT_BYTES_MAX, lambda data: len(data) + _ENTRY_BYTES)
 """Summaries that were made from rows, by file and cut, until maintenance has put them into the manifests.
 
@@ -62,6 +64,32 @@ class _Found(NamedTuple):
 
 def summary_of(table: Table, question: Question) -> tuple[pa.Table, pa.Table]:
     """Return the totals of the rows that count, and of earlier ones."""
+    counted, earlier = zip(*summary_parts(table, question), strict=True)
+    return pa.concat_tables(counted), pa.concat_tables(earlier)
+
+
+def summary_parts(table: Table, question: Question) -> Iterator[tuple[pa.Table, pa.Table]]:
+    """Yield the same for some tickers at a time, because to join runs takes several times their memory."""
+    for part in _by_tickers(_gathered(table, question)):
+        summary = question.wanted(part)
+        times = summary["max_ns"].to_numpy()
+        is_counted = times >= question.since_ns
+        counted = summary if is_counted.all() else summary.filter(is_counted)
+        yield totals_of(counted), totals_of(summary.filter(~is_counted & (times >= question.lead_ns)))
+
+
+def _by_tickers(summary: pa.Table) -> Iterator[pa.Table]:
+    if len(summary) <= _RUNS_AT_ONCE:
+        yield summary
+        return
+    codes = summary["ticker"].dictionary_encode().combine_chunks().indices.to_numpy()
+    turns = (np.bincount(codes).cumsum() // _RUNS_AT_ONCE).astype(np.int32)
+    turn_of_rows = turns[codes]
+    for turn in np.unique(turns):
+        yield summary.filter(turn_of_rows == turn)
+
+
+def _gathered(table: Table, question: Question) -> pa.Table:
     head = head_manifests(table)
     column = "time" if "time_ns" in table.schema().column_names else "start"
     matching = And(
@@ -85,9 +113,7 @@ def summary_of(table: Table, question: Question) -> tuple[pa.Table, pa.Table]:
         unread = plan_files(table.scan(matching))
     parts = [SUMMARY_COLUMNS.empty_table(), *(one.summary for one in found)]
     parts += read_summaries(table, unread, cut_ns=question.since_ns)
-    summary = question.wanted(pa.concat_tables(parts))
-    earlier = summary.filter((pc.field("max_ns") < question.since_ns) & (pc.field("max_ns") >= question.lead_ns))
-    return totals_of(summary.filter(pc.field("max_ns") >= question.since_ns)), totals_of(earlier)
+    return pa.concat_tables(parts)
 
 
 def holds_ticker(table: Table, ticker: str) -> bool:
@@ -163,7 +189,7 @@ def _of_manifest(table: Table, manifest: ManifestFile, question: Question) -> _F
     since_ns = question.since_ns
     totals = totals_in(manifest, table.io)
     if totals is not None and not (since_ns and len(totals.filter(_reaches_across(since_ns)))):
-        return _Found(totals)
+        return _Found(question.wanted(totals) if question.ticker else totals)
     rows = summaries_in(manifest, table.io)
     # A file's rows on the two sides of a time within a day can only be counted by reading them.
     unusable = pa.concat_tables(

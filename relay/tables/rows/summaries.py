@@ -57,7 +57,10 @@ _RUNS_MAX = 2_000
 
 
 FileDoubts = dict[str, list[Range]]
-"""By ticker, where a file's rows may leave time unknown although their numbers have no hole."""
+"""By ticker, where a file's rows may leave time unknown although their numbers have no hole.
+
+Other keys hold what its kind notes besides; see :mod:`relay.protocol.books.doubts`.
+"""
 
 
 class SummarizedFile(DataFile):

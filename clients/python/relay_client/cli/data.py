@@ -15,7 +15,7 @@ from relay.plugins import entry_points_of
 from relay.protocol.periods import format_period
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
-from relay.tables.port import StoredSeries
+from relay.tables.port import StoredSeries, holes_of
 from relay.tables.verify.testimony import DAY_NS
 from relay_client.cli.data_fetch import command as fetch
 from relay_client.cli.options import connection_options, json_option, open_client
@@ -24,6 +24,7 @@ from relay_client.client import Client
 from relay_client.common.arguments import checked_pattern
 from relay_client.common.flow import run
 from relay_client.common.times import from_ns
+from relay_client.history.inventory import read_series
 from relay_client.history.verdicts import read_verdict_words
 
 __all__ = ["command", "percent"]
@@ -68,7 +69,7 @@ def list_(
     --json lists the missing ranges, and the rows and ranges of each source.
     """
     with open_client(**options) as client:
-        found = client.inventory(tickers, kind=kind, since=since, timeout=timeout)
+        found = run(read_series(client._context, tickers, kind=kind, since=since, timeout_s=timeout))
         verdicts = _verdicts(client, tickers, found, timeout)
     if as_json:
         click.echo(json.dumps([_object(one, verdicts[one.ticker, one.kind]) for one in found]))
@@ -119,7 +120,9 @@ def _object(one: StoredSeries, days: dict[int, str]) -> dict[str, object]:
         "size_bytes": one.size_bytes,
         "completeness": one.completeness,
         "missing": ranges_json(tuple(one.missing)),
-        "sources": [{"name": own.name, "rows": own.rows, "ranges": ranges_json(own.ranges)} for own in one.sources],
+        "sources": [
+            {"name": own.name, "rows": own.rows, "ranges": ranges_json(tuple(own.ranges))} for own in one.sources
+        ],
         "verdicts": {format_ns(start_ns)[:10]: verdict for start_ns, verdict in sorted(days.items())},
     }
 
@@ -155,7 +158,7 @@ def _show(found: list[StoredSeries], verdicts: _Verdicts) -> None:
             f"{one.rows:,}",
             decimal(one.size_bytes),
             percent(one.completeness),
-            str(len(one.missing)),
+            str(len(holes_of(one))),
             Text(_sources(one)),
             *([_verified(verdicts[one.ticker, one.kind])] if has_verdicts else []),
         )

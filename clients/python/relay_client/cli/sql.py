@@ -12,6 +12,8 @@ import click
 from relay.errors import SettingsError
 from relay.observability.progress import progress_bar
 from relay_client.cli.options import connection_options, json_option, note_simulation, open_client
+from relay_client.common.flow import run
+from relay_client.history.inventory import read_series
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -55,7 +57,8 @@ def command(
             rows = client.sql(
                 text, tickers=tickers or "*", **span, timeout=timeout, on_progress=lambda share: show(share or 0)
             )
-        note_simulation(client, (one.ticker for pattern in tickers or ["*"] for one in client.inventory(pattern)))
+        stored = (run(read_series(client._context, pattern, timeout_s=None)) for pattern in tickers or ["*"])
+        note_simulation(client, (one.ticker for found in stored for one in found))
     if output is not None:
         batches = rows.to_batches(_BATCH_ROWS) or [pa.RecordBatch.from_pylist([], rows.schema)]
         write_batches(batches, output, "parquet" if output.suffix == ".parquet" else "csv")

@@ -14,8 +14,9 @@ from relay.protocol.kinds.kind import Kind
 from relay.protocol.ranges import Range, from_wire, subtract
 from relay.protocol.v1.market_pb2 import Market
 from relay.protocol.v1.read_pb2 import ReadPart, ReadRequest
-from relay.tables.port import CoverageRow, PrematureRange, StoredSeries, StoredSource, TableReader
+from relay.tables.port import CoverageRow, PrematureRange, StoredSeries, TableReader
 from relay.tables.rows.coverage import ProvisionalFetch, SeriesCoverage, coverage_row
+from relay.tables.rows.inventories import series_in
 from relay.tables.schema import OHLC_KEY, TICKS_COLUMNS, VERDICTS_COLUMNS, fitted
 from relay.tables.verify.testimony import Testimony
 from relay.tables.verify.verdicts import testimonies_of
@@ -145,7 +146,7 @@ class RemoteTables(TableReader):
     def inventory(self, pattern: str, *, kind: str = "", since_ns: int = 0) -> list[StoredSeries]:
         since = Range(since_ns, since_ns)
         rows, _ = self._read("INVENTORY", within=since, text=pattern, data_kind=kind)
-        return list(map(_stored_series, rows.to_pylist()))
+        return series_in(rows)
 
     def files_testimonies(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> list[Testimony]:
         if (rows := self._read_if_served("FILES", within, data_kind=kind.name, tickers=tickers)) is None:
@@ -201,16 +202,6 @@ class RemoteTables(TableReader):
         if within is not None:
             fields |= {"start": max(0, within.start_ns), "end": max(0, within.start_ns, within.end_ns)}
         return self._link.read(ReadRequest(kind=kind, ticker=ticker, takes_new_columns=True, **fields))
-
-
-def _ranges(rows: Sequence[dict[str, int]]) -> tuple[Range, ...]:
-    return tuple(Range(**row) for row in rows)
-
-
-def _stored_series(row: dict[str, Any]) -> StoredSeries:
-    ranges = {name: _ranges(row[name]) for name in ("covered", "provisional", "from_ticks")}
-    sources = tuple(StoredSource(one["name"], one["rows"], _ranges(one["ranges"])) for one in row.get("sources", ()))
-    return StoredSeries(**_with_span(row) | ranges | {"sources": sources})
 
 
 def _with_span(row: dict[str, Any]) -> dict[str, Any]:

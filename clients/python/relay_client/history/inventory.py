@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from relay.protocol.recordings import BARS
@@ -17,7 +18,7 @@ if TYPE_CHECKING:
 
     from relay_client.connection.context import ClientContext
 
-__all__ = ["Inventory", "read_inventory"]
+__all__ = ["Inventory", "read_inventory", "read_series"]
 
 
 class Inventory(list[StoredSeries], Tabular):
@@ -52,6 +53,19 @@ class Inventory(list[StoredSeries], Tabular):
 def read_inventory(
     context: ClientContext, tickers: str, *, kind: str | None, since: TimeLike | None, timeout_s: float | None
 ) -> Flow[Inventory]:
+    """Read the inventory for a user, who gets its ranges as tuples."""
+    found = yield from read_series(context, tickers, kind=kind, since=since, timeout_s=timeout_s)
+    return Inventory(map(_with_tuples, found))
+
+
+def read_series(
+    context: ClientContext,
+    tickers: str,
+    *,
+    kind: str | None = None,
+    since: TimeLike | None = None,
+    timeout_s: float | None,
+) -> Flow[list[StoredSeries]]:
     """Read the inventory; a single ticker that is neither stored nor listed raises UNKNOWN_SYMBOL."""
     context.session.check_usable()
     pattern = checked_pattern(tickers)
@@ -60,4 +74,14 @@ def read_inventory(
     found = yield from context.read(lambda t: t.inventory(pattern, kind=name, since_ns=since_ns), timeout_s=timeout_s)
     if not found and "*" not in pattern:
         yield from check_readable(context, pattern, timeout_s=timeout_s)
-    return Inventory(found)
+    return found
+
+
+def _with_tuples(series: StoredSeries) -> StoredSeries:
+    return replace(
+        series,
+        covered=tuple(series.covered),
+        provisional=tuple(series.provisional),
+        from_ticks=tuple(series.from_ticks),
+        sources=tuple(replace(one, ranges=tuple(one.ranges)) for one in series.sources),
+    )

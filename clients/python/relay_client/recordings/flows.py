@@ -13,7 +13,7 @@ from relay.errors import AccessError, PeerError, SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.registry import KINDS
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, format_period
-from relay.protocol.ranges import Range, intersect
+from relay.protocol.ranges import Range
 from relay.protocol.recordings import BARS, STARTING_NS, checked_recording
 from relay.protocol.v1 import recording_pb2
 from relay.protocol.v1.recording_pb2 import RecordingReply, RecordingRequest
@@ -172,11 +172,13 @@ def _midnight_ns(time_ns: int) -> int:
 
 
 def _share(tickers: Sequence[str], stored: Iterable[StoredSeries], start_ns: int, end_ns: int) -> float | None:
+    from relay.protocol.range_array import RangeArray
+
     if end_ns <= start_ns or not tickers:
         return None
     wanted = set(tickers)
-    parts = (part for one in stored if one.ticker in wanted for part in intersect(Range(start_ns, end_ns), one.covered))
-    return sum(part.end_ns - part.start_ns for part in parts) / (len(wanted) * (end_ns - start_ns))
+    parts = (RangeArray.of(one.covered).inside(Range(start_ns, end_ns)) for one in stored if one.ticker in wanted)
+    return sum(part.length_ns for part in parts) / (len(wanted) * (end_ns - start_ns))
 
 
 def _check_listed(context: ClientContext, entry: recording_pb2.Recording, timeout_s: float | None) -> Flow[None]:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import pyarrow as pa
 
 from relay.protocol.kinds.storage import STORED_TIME
-from relay.protocol.ranges import intersect
+from relay.tables.port import holes_of
 from relay_client.sql.bounds import Bounds
 from relay_client.sql.streams import Scope, stored_series
 
@@ -28,12 +28,12 @@ MISSING_COLUMNS = pa.schema(
 
 def missing_rows(scope: Scope, bounds: Sequence[Bounds]) -> pa.Table:
     """Return the holes between each series' first and last row. ``start`` and ``end`` are rounded outwards."""
-    rows = []
+    parts = [MISSING_COLUMNS.empty_table()]
     for series in stored_series(scope, None, bounds):
         if not any(need.kinds is None or series.kind in need.kinds for need in bounds):
             continue
-        for hole in intersect(scope.span, series.missing):
-            rounded = (hole.start_ns // 1_000, -(-hole.end_ns // 1_000))
-            values = (series.ticker, series.kind, series.period_seconds, *rounded, hole.start_ns, hole.end_ns)
-            rows.append(dict(zip(MISSING_COLUMNS.names, values, strict=True)))
-    return pa.Table.from_pylist(rows, MISSING_COLUMNS)
+        if holes := holes_of(series).inside(scope.span):
+            names = [pa.repeat(value, len(holes)) for value in (series.ticker, series.kind, series.period_seconds)]
+            rounded = (holes.starts // 1_000, -(-holes.ends // 1_000))
+            parts.append(pa.table([*names, *rounded, holes.starts, holes.ends], schema=MISSING_COLUMNS))
+    return pa.concat_tables(parts)

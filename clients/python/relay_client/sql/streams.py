@@ -20,7 +20,7 @@ from relay.tables.read.exchange_clock import ExchangeClock
 from relay.tables.read.quote_joins import ProvedTime
 from relay_client.common.flow import run
 from relay_client.history.exchange_times import CLOCK_COLUMNS, exchange_clock, known_times, with_exchange_times
-from relay_client.history.inventory import read_inventory
+from relay_client.history.inventory import read_series
 from relay_client.history.lasting_proofs import Proof
 from relay_client.history.record_pages import PAGE_ROWS, RecordPages
 from relay_client.history.stored_batches import read_batches
@@ -62,7 +62,7 @@ def stored_series(scope: Scope, kind: str | None, bounds: Sequence[Bounds]) -> l
     found = {
         (one.ticker, one.kind, one.period_seconds): one
         for pattern in scope.patterns
-        for one in run(read_inventory(scope.context, pattern, kind=kind, since=since, timeout_s=scope.timeout_s))
+        for one in run(read_series(scope.context, pattern, kind=kind, since=since, timeout_s=scope.timeout_s))
     }
     return [one for one in found.values() if any(need.allows(one.ticker, one.period_seconds) for need in bounds)]
 

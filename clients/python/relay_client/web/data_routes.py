@@ -19,6 +19,7 @@ from relay_client.common.arguments import checked_kind, checked_period
 from relay_client.common.flow import run_async
 from relay_client.common.times import from_ns
 from relay_client.history.derived import find_derivable
+from relay_client.history.inventory import read_series
 from relay_client.values.recording import RecordingHole, RecordingProblem
 from relay_client.web.code_routes import code_routes
 from relay_client.web.problems import ApiError, parameter
@@ -153,7 +154,8 @@ def _stored_routes(client: AsyncClient) -> APIRouter:
         caller = require(Role.READ)
         now = datetime.now(UTC)
         with parameter("tickers"):
-            found = [one for one in await client.inventory(tickers) if caller.may_use(one.ticker)]
+            stored = await run_async(read_series(client._context, tickers, timeout_s=None))
+        found = [one for one in stored if caller.may_use(one.ticker)]
         if within == "fit":
             within = fitting(found, now.date())
         try:

@@ -2,18 +2,22 @@
 
 import json
 import random
+from collections import defaultdict
 from itertools import pairwise
+from types import SimpleNamespace
 
+import numpy as np
 import pyarrow as pa
 import pytest
 
-from relay.protocol.books.doubts import doubts_of
+from relay.protocol.books.doubts import doubts_of, without_settled
 from relay.protocol.books.journal import CHECKPOINT_NS, BookJournal
 from relay.protocol.books.levels import PriceLevels
 from relay.protocol.books.stored import missing_of
 from relay.protocol.evidence import runs_of
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.ranges import Range
+from relay.tables.read.book_proofs import proved_book
 from relay.tables.read.doubts import Doubts
 from relay.tables.read.missing import Evidence, missing
 from tests.support.books import pager, table_of
@@ -53,21 +57,31 @@ def one_run(chance, time_ns, *, crossing=0.02, steps=(0, 300, 900, 6_000, 40_000
 @pytest.mark.parametrize("seed", range(16))
 def test_however_the_rows_are_divided_into_files(seed):
     chance = random.Random(seed)
+    crossing = 0.02 if seed % 2 else 0
     bodies = []
     end_ns = T0
     for _ in range(3):
-        own, end_ns = one_run(chance, end_ns + chance.choice([-20_000, -1, 1, 30_000]) * MS)
+        own, end_ns = one_run(chance, end_ns + chance.choice([-20_000, -1, 1, 30_000]) * MS, crossing=crossing)
         lost = chance.choice([0, 0, 1, 20])
         bodies += own[lost:]
     rows = table_of(bodies)
     cuts = [0, *sorted(chance.sample(range(1, len(rows)), chance.choice([0, 10, 60]))), len(rows)]
-    noted = [one for start, end in pairwise(cuts) for one in doubts_of(rows[start:end]).get(BTC, ())]
+    notes = [doubts_of(rows[start:end]) for start, end in pairwise(cuts)]
+    noted = defaultdict(list)
+    for key, ranges in (pair for note in notes for pair in without_settled(note)):
+        noted[key] += ranges
+    as_older_readers_see_them = {BTC: [one for note in notes for one in note.get(BTC, ())]}
     read = pager(rows)
+    runs = runs_of(rows, "number")
+    snapshot = SimpleNamespace(table_id=seed, pages_of=lambda _: read)
     for start_ns, until_ns in [(T0, end_ns), *(sorted(chance.sample(range(T0, end_ns), 2)) for _ in range(3))]:
         within = Range(start_ns, until_ns)
-        doubts = Doubts(within, Range(start_ns - CHECKPOINT_NS, 2**62), {BTC: noted}).of(BTC)
-        evidence = Evidence(runs_of(rows, "number"), (), read, doubts)
-        assert missing(BOOK, evidence, within) == missing_of(read, within)
+        expected = missing_of(read, within)
+        for known in (as_older_readers_see_them, noted):
+            doubts = Doubts(within, Range(start_ns - CHECKPOINT_NS, 2**62), known)
+            assert missing(BOOK, Evidence(runs, (), read, doubts.of(BTC)), within) == expected
+        proved = proved_book(snapshot, BTC, np.array([(*run, 0) for run in runs]).T, doubts, others=(), within=within)
+        assert list(proved.holes(within)) == expected
 
 
 def test_rows_in_any_order_have_the_same_doubts_and_a_sound_book_has_none():
@@ -75,7 +89,7 @@ def test_rows_in_any_order_have_the_same_doubts_and_a_sound_book_has_none():
     sound, _ = one_run(random.Random(1), T0, crossing=0, ticker="ETH/USD.KRAKEN")
     rows = table_of([*crossed, *sound[:-1]])
     shuffled = pa.concat_tables([rows, rows[:5]]).take(random.Random(2).sample(range(len(rows) + 5), len(rows) + 5))
-    assert doubts_of(shuffled) == doubts_of(rows) == {BTC: doubts_of(table_of(crossed))[BTC]}
+    assert doubts_of(shuffled) == doubts_of(rows) == doubts_of(table_of(crossed)) != {}
 
 
 def test_updates_that_release_0_3_0_moved_to_one_time_are_a_doubt():

@@ -1,0 +1,86 @@
+"""The proved time of a book with thousands of runs, by the rule of :mod:`~relay.tables.read.missing`.
+
+A run that begins with a whole book, overlaps no other and has no doubt proves its time, less what its writer has
+noted as withdrawn. Only the others are rebuilt, once in each process.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Hashable, Sequence
+
+import numpy as np
+import numpy.typing as npt
+from cachetools import LRUCache
+
+from relay.protocol.books.doubts import is_fresh
+from relay.protocol.evidence import Run
+from relay.protocol.kinds.registry import BOOK
+from relay.protocol.range_array import RangeArray
+from relay.protocol.ranges import Range, intersect
+from relay.tables.read.doubts import Doubts
+from relay.tables.read.missing import Evidence, proved_time
+from relay.tables.read.series_snapshot import SeriesSnapshot
+
+__all__ = ["RUN_COLUMNS", "Runs", "proved_book"]
+
+RUN_COLUMNS = (*Run._fields, "size_bytes")
+Runs = npt.NDArray[np.int64]
+"""A row for each of the :data:`RUN_COLUMNS`, and a column for each run."""
+_REBUILT = LRUCache[Hashable, list[Range]](50_000, lambda proved: len(proved) + 1)
+"""What overlapping runs prove. A change of their rows changes their numbers, times, doubts or bytes, and so the key."""
+_REBUILT_LOCK = threading.Lock()
+
+
+def proved_book(
+    snapshot: SeriesSnapshot, ticker: str, runs: Runs, doubts: Doubts, *, others: Sequence[Range], within: Range
+) -> RangeArray:
+    """Return what :func:`~relay.tables.read.missing.proved_time` does.
+
+    Args:
+        others: doubts beside the noted ones.
+    """
+    runs = _joined(runs)
+    firsts, _, first_ns, last_ns, _ = runs
+    parts = RangeArray(first_ns, last_ns + 1).united()
+    bounds = np.append(first_ns.searchsorted(parts.starts), len(firsts))
+    has_head = is_fresh(firsts, first_ns) | np.isin(firsts, doubts.whole_numbers(ticker))
+    unsettled = RangeArray.of(doubts.unsettled(ticker, others))
+    is_doubted = unsettled.starts.searchsorted(parts.ends) > unsettled.ends.searchsorted(parts.starts, "right")
+    is_plain = (np.diff(bounds) == 1) & has_head[bounds[:-1]] & ~is_doubted
+    withdrawn = doubts.withdrawn(ticker)
+    suspects = RangeArray.of(unsettled, withdrawn).united()
+    rebuilt: list[Range] = []
+    for place in np.flatnonzero(~is_plain).tolist():
+        part = parts[place]
+        own = runs[:, bounds[place] : bounds[place + 1]]
+        near = tuple(suspects.inside(part))
+        key = snapshot.table_id, ticker, own.tobytes(), near, *intersect(within, [part])
+        evidence = Evidence(list(map(Run, *own[:-1].tolist())), (), snapshot.pages_of(ticker), near)
+        rebuilt += _rebuilt(key, evidence, within)
+    return RangeArray.of(parts[is_plain].without(withdrawn), rebuilt).united()
+
+
+def _rebuilt(key: Hashable, evidence: Evidence, within: Range) -> list[Range]:
+    with _REBUILT_LOCK:
+        proved = _REBUILT.get(key)
+    if proved is None:
+        proved = proved_time(BOOK, evidence, within)
+        if len(proved) < _REBUILT.maxsize:
+            with _REBUILT_LOCK:
+                _REBUILT[key] = proved
+    return proved
+
+
+def _joined(runs: Runs) -> Runs:
+    """Return what :func:`~relay.protocol.evidence.joined` does, by time, without runs whose times fall."""
+    if not runs.size:
+        return runs
+    firsts, lasts, first_ns, last_ns, sizes = runs[:, runs[0].argsort(kind="stable")]
+    reach = np.maximum.accumulate(lasts)
+    starts = np.append(0, np.flatnonzero(firsts[1:] - 1 > reach[:-1]) + 1)
+    ends = reach.searchsorted(np.maximum.reduceat(lasts, starts))
+    found = np.stack([firsts[starts], lasts[ends], first_ns[starts], last_ns[ends], np.add.reduceat(sizes, starts)])
+    order = first_ns[starts].argsort(kind="stable")
+    is_rising = first_ns[starts] <= last_ns[ends]
+    return found[:, order[is_rising[order]]]

@@ -1,0 +1,24 @@
+"""Ranges in arrays behave as those in lists."""
+
+import random
+
+from relay.protocol.range_array import RangeArray
+from relay.protocol.ranges import Range, intersect, subtract, union
+
+
+def test_every_operation_agrees_with_that_on_lists():
+    chance = random.Random(1)
+
+    def some(count):
+        starts = (chance.randrange(30) for _ in range(count))
+        return [Range(start, start + chance.randrange(-2, 12)) for start in starts]
+
+    for _ in range(300):
+        ranges = some(chance.randrange(6))
+        whole, *others = some(chance.randrange(1, 4))
+        array = RangeArray.of(ranges)
+        assert array == tuple(ranges)
+        assert list(array.united()) == union(ranges)
+        assert list(array.inside(whole)) == intersect(whole, ranges)
+        assert list(array.holes(whole)) == (subtract(whole, ranges) if whole else [])
+        assert list(array.without(others)) == [part for one in union(ranges) for part in subtract(one, others)]
