@@ -3,17 +3,30 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Sequence
 from typing import Literal, NamedTuple
 
 from ingestors.exchanges.network import without_credentials
 from relay.errors import RelayError, SettingsError
 from relay.protocol.codes import ErrorCode
 
-__all__ = ["REPORT", "Finding", "Findings", "Verdict", "ok", "remedy_of", "unknown", "warning", "wrong"]
+__all__ = [
+    "REPORT",
+    "Finding",
+    "Findings",
+    "Verdict",
+    "ok",
+    "remedy_of",
+    "unknown",
+    "warning",
+    "with_lack_of_evidence",
+    "wrong",
+]
 
 State = Literal["ok", "warning", "unknown", "wrong"]
 REPORT = "run again with --record FILE and report it with that file"
+_PREPARATIONS = ("route", "clock", "markets", "names")
+"""The ends of the names of the checks that read no market data."""
 _REMEDIES: dict[str, str] = {
     ErrorCode.BLOCKED: "use another host or a proxy, if the exchange's terms allow it",
     ErrorCode.BANNED: "stop other programs that ask the exchange from this address, and wait for the ban's end",
@@ -105,6 +118,20 @@ class Findings:
             Finding(self._exchange, name, state, _line(text), remedy)
             for name, (state, text, remedy) in self._verdicts.items()
         ]
+
+
+def with_lack_of_evidence(findings: Sequence[Finding], exchanges: Sequence[str]) -> list[Finding]:
+    """Add a failure for each exchange that has none, although most of its market data could not be checked."""
+    found = list(findings)
+    for exchange in exchanges:
+        own = [one for one in findings if one.exchange == exchange]
+        states = [one.state for one in own if not one.name.endswith(_PREPARATIONS)]
+        known = len(states) - states.count("unknown")
+        if 2 * known <= len(states) and all(one.state != "wrong" for one in own):
+            count = f"{known} of {len(states)}" if known else "none"
+            text = f"expected most checks of its market data to have a result, found {count}"
+            found.append(Finding(exchange, "evidence", *wrong(text, "follow the remedies of its unknown lines")))
+    return found
 
 
 def _line(text: str) -> str:

@@ -8,22 +8,24 @@ from typing import Any, TypeVar
 
 from ingestors.clock import Clock
 from ingestors.doctor.findings import REPORT, Verdict, ok, unknown, warning, wrong
+from ingestors.doctor.minute import judge_minute
 from ingestors.engine.history.rows import PlacedRows, place_rows
 from ingestors.engine.history.trades_reader import TradesWanted
 from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.outcomes import ExchangeError, OutcomeKind
-from ingestors.engine.values import EXACT, FetchedBar, Listing, Trade
+from ingestors.engine.values import FetchedBar, Listing, Trade
 from ingestors.exchanges.exchange import Exchange
 from ingestors.exchanges.past.files.source import FileSource
 from ingestors.exchanges.past.port import PastTask
 from ingestors.exchanges.past.trades import PastSide
 from ingestors.exchanges.trade_paging import LiveFiller
 from ingestors.statistics_fetch import fetch_statistics
+from relay.protocol.candles.conventions import conventions_of
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import KINDS
 from relay.protocol.periods import NANOSECONDS, align_down_ns
 from relay.protocol.ranges import Range
-from relay.protocol.scaled import from_scaled, plain_text
+from relay.protocol.scaled import from_scaled
 from relay.protocol.sources import API
 from relay.protocol.times import format_ns
 from relay.protocol.v1.market_pb2 import PastRows
@@ -38,7 +40,6 @@ _PAST_ROWS = 48
 _MINUTE_NS = 60 * NANOSECONDS
 _PAGES_MAX = 20
 _PAGE_ROWS = 1_000
-_FIELDS = ("open", "high", "low", "close", "volume")
 T = TypeVar("T")
 
 
@@ -169,27 +170,18 @@ class HistoryChecks:
             return unknown("there is no closed candle of a minute with trades")
         span = Range(max(closed), max(closed) + _MINUTE_NS)
         candle = self._bars[max(closed)]
-        is_by_time = self._adapter.capabilities.trades_by_time or filler is None
-        found = await (self._trades_by_id(span, filler) if filler and not is_by_time else self._trades_by_time(span))
+        conventions = conventions_of(str(self._listing.ticker))
+        wider = Range(span.start_ns - conventions.aggregate_ns, span.end_ns)
+        # Only the filler tells block trades apart.
+        is_by_time = self._adapter.capabilities.trades_by_time and not conventions.omits_blocks
+        blocks = set[str]()
+        if filler is None or is_by_time:
+            found = await self._trades_by_time(wider)
+        else:
+            found = await self._trades_by_id(wider, filler, blocks)
         if found is None:
             return unknown(f"the trades of {format_ns(span.start_ns)} are not within {_PAGES_MAX} pages")
-        inside = {int(one.trade_id): one for one in found if span.start_ns <= one.time_ns < span.end_ns}
-        if not inside:
-            return wrong(f"the candle of {format_ns(span.start_ns)} has a volume, but REST shows no trades")
-        prices = [inside[number].price for number in sorted(inside)]
-        volume = EXACT.create_decimal(0)
-        for trade in inside.values():
-            volume = EXACT.add(volume, trade.amount)
-        built = zip(_FIELDS, (prices[0], max(prices), min(prices), prices[-1], volume), strict=True)
-        differences = [
-            f"{name} is {plain_text(getattr(candle, name))} in the candle and {plain_text(value)} by trades"
-            for name, value in built
-            if getattr(candle, name) != value
-        ]
-        if differences:
-            # The candle is still provisional, so a difference proves no fault yet.
-            return warning(f"{format_ns(span.start_ns)}: {'; '.join(differences)}", f"if this repeats, {REPORT}")
-        return ok(f"{len(inside)} trades give the exchange's candle of {format_ns(span.start_ns)}")
+        return judge_minute(span, candle, found, blocks, conventions)
 
     async def _page(self, period: int, until_ns: int) -> PlacedRows:
         end_ns = align_down_ns(until_ns, period)
@@ -210,7 +202,8 @@ class HistoryChecks:
                 return trades
         return None
 
-    async def _trades_by_id(self, span: Range, filler: LiveFiller) -> list[Trade] | None:
+    async def _trades_by_id(self, span: Range, filler: LiveFiller, blocks: set[str]) -> list[Trade] | None:
+        """The ids of block trades are added to ``blocks``."""
         trades: list[Trade] = []
         last = await filler.newest(self._listing) or 0
         for _ in range(_PAGES_MAX):
@@ -220,6 +213,8 @@ class HistoryChecks:
                     price = from_scaled(one.price, one.price_decimals)
                     amount = from_scaled(one.amount, one.amount_decimals)
                     trades.append(Trade(str(one.number), one.time_ns, price, amount, one.taker_buy))
+                    if one.is_block:
+                        blocks.add(str(one.number))
             if first == 1 or any(one.time_ns < span.start_ns for one in trades):
                 return trades
             last = first - 1

@@ -16,7 +16,7 @@ from pydantic import SecretStr
 from ingestors.clock import Clock, system_clock
 from ingestors.doctor.capture import Capture
 from ingestors.doctor.examination import Examination
-from ingestors.doctor.findings import Finding, Findings, wrong
+from ingestors.doctor.findings import Finding, Findings, with_lack_of_evidence, wrong
 from ingestors.exchanges.registry import definition_of
 from ingestors.settings import IngestorSettings
 from relay.config import load_settings
@@ -39,7 +39,9 @@ def check_exchanges(config: Path | None, record: Path | None, up_exchanges: Sequ
     own = settings.exchanges if "exchanges" in settings.model_fields_set or not up_exchanges else ()
     # The findings say all that the adapters would log, and standard output may have to be JSON.
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
-    return uvloop.run(examine(settings, list(dict.fromkeys((*up_exchanges, *own))), record=record, with_segments=True))
+    names = list(dict.fromkeys((*up_exchanges, *own)))
+    findings = uvloop.run(examine(settings, names, record=record, with_segments=True))
+    return with_lack_of_evidence(findings, names)
 
 
 async def examine(

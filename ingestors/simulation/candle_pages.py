@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from ingestors.simulation.candle_builder import flat_candle
+from ingestors.simulation.candle_conventions import opened_at, recounted
 from ingestors.simulation.grids import Grid
 from ingestors.simulation.records import Candle, MarketSource, Visible
+from relay.protocol.candles.conventions import conventions_of
 
 __all__ = ["newest_candles", "oldest_candles", "span_of"]
 
@@ -19,7 +21,15 @@ def span_of(source: MarketSource, grid: Grid, visible: Visible) -> tuple[int, in
 
 
 def oldest_candles(
-    source: MarketSource, grid: Grid, *, start_ns: int, end_ns: int, limit: int, visible: Visible, flat: bool
+    source: MarketSource,
+    grid: Grid,
+    *,
+    start_ns: int,
+    end_ns: int,
+    limit: int,
+    visible: Visible,
+    flat: bool,
+    exchange: str = "",
 ) -> list[Candle]:
     """Return the first ``limit`` candles that start in [start_ns, end_ns), ascending.
 
@@ -30,6 +40,7 @@ def oldest_candles(
         limit: rows at most.
         visible: the instant looked from.
         flat: add rows for bars without trades, where the source knows them to be empty.
+        exchange: whose conventions they follow; without one, they are the exact sums of the trades.
     """
     low_ns, high_ns = span_of(source, grid, visible)
     cursor_ns = max(grid.ceil_ns(start_ns), low_ns)
@@ -37,13 +48,21 @@ def oldest_candles(
     rows: list[Candle] = []
     while cursor_ns < stop_ns and len(rows) < limit:
         next_ns = grid.step_ns(cursor_ns, limit)
-        rows += _rows(source, grid, cursor_ns, min(next_ns, stop_ns), visible, flat)
+        rows += _rows(source, grid, cursor_ns, min(next_ns, stop_ns), visible, flat, exchange)
         cursor_ns = next_ns
     return rows[:limit]
 
 
 def newest_candles(
-    source: MarketSource, grid: Grid, *, start_ns: int, end_ns: int, limit: int, visible: Visible, flat: bool
+    source: MarketSource,
+    grid: Grid,
+    *,
+    start_ns: int,
+    end_ns: int,
+    limit: int,
+    visible: Visible,
+    flat: bool,
+    exchange: str = "",
 ) -> list[Candle]:
     """Return the last ``limit`` candles that start in [start_ns, end_ns), ascending; see :func:`oldest_candles`."""
     low_ns, high_ns = span_of(source, grid, visible)
@@ -52,13 +71,20 @@ def newest_candles(
     rows: list[Candle] = []
     while stop_ns > floor_ns and len(rows) < limit:
         cursor_ns = max(grid.step_ns(grid.floor_ns(stop_ns - 1), 1 - limit), floor_ns)
-        rows = _rows(source, grid, cursor_ns, stop_ns, visible, flat) + rows
+        rows = _rows(source, grid, cursor_ns, stop_ns, visible, flat, exchange) + rows
         stop_ns = cursor_ns
     return rows[-limit:]
 
 
-def _rows(source: MarketSource, grid: Grid, start_ns: int, end_ns: int, visible: Visible, flat: bool) -> list[Candle]:
+def _rows(
+    source: MarketSource, grid: Grid, start_ns: int, end_ns: int, visible: Visible, flat: bool, exchange: str
+) -> list[Candle]:
     rows = source.candles(grid, start_ns=start_ns, end_ns=end_ns, visible=visible)
+    if exchange and not source.listing.is_replayed:
+        rules = conventions_of(f"{source.listing.symbol}.{exchange}")
+        rows = recounted(source, rows, grid.edges_ns(start_ns, end_ns), visible, rules)
+        if rules.opens_at == "previous close":
+            rows = opened_at(_price_before(source, start_ns), rows)
     if not (flat and source.fills_empty):
         return rows
     return _filled(source, rows, grid.edges_ns(start_ns, end_ns)[:-1])

@@ -9,6 +9,7 @@ from functools import partial
 from typing import ClassVar, NamedTuple
 
 from ingestors.simulation.answers import RefusedCall, RestRequest, RestResponse, bent
+from ingestors.simulation.candle_conventions import is_block
 from ingestors.simulation.candle_pages import newest_candles, oldest_candles
 from ingestors.simulation.contract_state import funding_hours, funding_rate, mark_price, next_funding_ns, open_interest
 from ingestors.simulation.day_window import day_window
@@ -54,6 +55,7 @@ class TradeTexts(NamedTuple):
     price: str
     amount: str
     taker_buy: bool
+    is_block: bool = False
 
     @property
     def is_liquidation(self) -> bool:
@@ -93,7 +95,7 @@ def trade_texts(listing: SimulatedListing, trade: SimulatedTrade) -> TradeTexts:
     """Return a trade's fields."""
     price = shortest_text(trade.price_units, listing.price_decimals)
     amount = shortest_text(trade.size_units, listing.size_decimals)
-    return TradeTexts(trade.trade_id, trade.time_ns // MS_NS, price, amount, trade.taker_buy)
+    return TradeTexts(trade.trade_id, trade.time_ns // MS_NS, price, amount, trade.taker_buy, is_block(listing, trade))
 
 
 def feeds_by(
@@ -109,10 +111,12 @@ class PlainRest(ABC):
     Attributes:
         allowance: the weight that an address may use, and in how many seconds.
         is_limited_by_path: each path has the whole allowance.
+        exchange: whose conventions its candles follow, if they are not the exact sums of its trades.
     """
 
     allowance: ClassVar[tuple[int, int]]
     is_limited_by_path: ClassVar[bool] = False
+    exchange: ClassVar[str] = ""
 
     @staticmethod
     @abstractmethod
@@ -165,7 +169,14 @@ class PlainRest(ABC):
         start_ns = span_ms[0] * MS_NS
         end_ns = span_ms[1] * MS_NS
         rows = page(
-            source, FixedGrid(seconds), start_ns=start_ns, end_ns=end_ns, limit=limit, visible=call.visible, flat=True
+            source,
+            FixedGrid(seconds),
+            start_ns=start_ns,
+            end_ns=end_ns,
+            limit=limit,
+            visible=call.visible,
+            flat=True,
+            exchange=self.exchange,
         )
         return [
             _texts(

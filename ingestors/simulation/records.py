@@ -22,6 +22,7 @@ class SimulatedListing:
         halted_ns: when trading stopped for good, else None.
         alias_of: symbol whose book this market shares, else None.
         contract_size: of a recorded contract, if the exchange gives each a size of its own.
+        is_replayed: its rows come from a file, so nothing is made up about them.
     """
 
     symbol: str
@@ -31,6 +32,7 @@ class SimulatedListing:
     halted_ns: int | None = None
     alias_of: str | None = None
     contract_size: Decimal | None = None
+    is_replayed: bool = False
 
     @property
     def base(self) -> str:

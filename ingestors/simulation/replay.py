@@ -196,7 +196,9 @@ def replayed_trades(
     trades = sorted(by_id.values(), key=lambda trade: (trade.time_ns, trade.trade_id))
     times_ns = [*(trade.time_ns for trade in trades), *(book.times_ns if book else ())]
     end_ns = (max(times_ns) // _MINUTE_NS + 1) * _MINUTE_NS  # the minute of the last row counts as complete
-    listing = SimulatedListing(ticker.symbol, price_decimals, size_decimals, min(times_ns), contract_size=contract_size)
+    listing = SimulatedListing(
+        ticker.symbol, price_decimals, size_decimals, min(times_ns), contract_size=contract_size, is_replayed=True
+    )
     return ReplayedMarket(ticker=ticker, listing=listing, end_ns=end_ns, trades=trades, live_ns=live_ns, book=book)
 
 
@@ -210,7 +212,7 @@ def _of_candles(ticker: Ticker, rows: Sequence[dict[str, Any]], period_seconds: 
         )
     price_decimals = decimals("open", "high", "low", "close", "vwap")
     size_decimals = max(decimals("volume", "buy_volume"), decimals("quote_volume", "buy_quote_volume") - price_decimals)
-    listing = SimulatedListing(ticker.symbol, price_decimals, size_decimals, rows[0]["time"])
+    listing = SimulatedListing(ticker.symbol, price_decimals, size_decimals, rows[0]["time"], is_replayed=True)
     # The exchange's clock stops inside a last bar that the file marks as unfinished.
     end_ns = rows[-1]["time"] + period_seconds * NANOSECONDS // (2 if rows[-1]["is_unfinished"] else 1)
     candles = [_candle(row, listing) for row in rows]

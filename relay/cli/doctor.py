@@ -39,7 +39,8 @@ def command(fetch: bool, config: Path | None, as_json: bool, live: bool = False,
 
     With --live, test the real exchanges instead; no platform is needed.
 
-    Exit codes: 0 `relay up` has everything it needs, 1 something is missing or wrong.
+    Exit codes: 0 `relay up` has everything it needs, 1 something is missing or wrong, or --live could check too
+    little.
     """
     if record is not None and not live:
         raise click.UsageError("--record keeps the traffic of --live; add --live")

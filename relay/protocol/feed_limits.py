@@ -8,13 +8,11 @@ from typing import NamedTuple
 
 from relay.protocol.kinds.registry import KINDS
 
-__all__ = ["EXACT_QUOTE_VOLUMES", "FEEDS_MAX", "QUOTES_FROM_BOOKS", "RecordedFeeds", "limit_warnings"]
+__all__ = ["FEEDS_MAX", "QUOTES_FROM_BOOKS", "RecordedFeeds", "limit_warnings"]
 
 FEEDS_MAX = {"HYPERLIQUID": 1_000}
 QUOTES_FROM_BOOKS = frozenset({"COINBASE"})
 """Their quotes are made from the book, and so repeat its faults."""
-EXACT_QUOTE_VOLUMES = frozenset({"BINANCE"})
-"""The quote volume of their candles is the sum of the trades' values. Others may round or estimate it."""
 _REPLACED_MAX = 200
 """The feeds of one connection by default. They are subscribed twice while it is replaced."""
 

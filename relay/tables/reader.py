@@ -48,7 +48,7 @@ from relay.tables.rows.coverage import (
 from relay.tables.rows.deleted import deletions
 from relay.tables.rows.imported import import_marks
 from relay.tables.rows.markets import market_of_row
-from relay.tables.rows.merge import BAR_NUMBERS, differing_bars, fetched_mask, latest_tick_bars, series_spans
+from relay.tables.rows.merge import BAR_NUMBERS, fetched_mask, latest_tick_bars, paired_bars, series_spans
 from relay.tables.schema import (
     COVERAGE_COLUMNS,
     COVERAGE_TABLE,
@@ -64,6 +64,7 @@ from relay.tables.schema import (
     TICK_BARS_TABLE,
     fitted,
 )
+from relay.tables.verify.bar_pairs import disputed_pairs
 from relay.tables.verify.files import files_testimonies
 from relay.tables.verify.stored import read_verdicts
 from relay.tables.verify.testimony import Testimony
@@ -273,8 +274,7 @@ class LakeTables(FeedReads):
         names = [*OHLC_KEY, *BAR_NUMBERS]
         complete = made.filter(pc.invert(made["incomplete"]))
         fetched = stored.filter(fetched_mask(stored))
-        pairs = differing_bars(complete.select(names), fetched.select(names))
-        return pairs.sort_by([(name, "ascending") for name in OHLC_KEY])
+        return disputed_pairs(self, paired_bars(complete.select(names), fetched.select(names)))
 
     def offsets(self, name: str, *, job: str, cluster_id: str, topic_id: str) -> SourceOffsets:
         """Return up to where of a topic a job has stored a table; empty when it has stored nothing of this log.

@@ -8,11 +8,14 @@ from typing import Any, NamedTuple
 import pyarrow as pa
 from pyspark.sql import functions as f
 
+from relay.protocol.candles.comparison import BarPair
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import plain_text
 from relay.tables.filters import stored_time
+from relay.tables.pinned import PinnedTables, open_pinned
 from relay.tables.schema import COVERAGE_TABLE, OHLC_TABLE
+from relay.tables.verify.bar_pairs import disputed_starts
 from spark_jobs.bars.engine.gaps import ENDLESS_NS, GapTimeline
 from spark_jobs.batch.selection import BarSelection
 from spark_jobs.batch.tick_sums import bars_from_ticks
@@ -22,10 +25,10 @@ __all__ = ["DISAGREEMENTS", "VERDICTS", "AuditReport", "audit"]
 DISAGREEMENTS = ("different", "no_ticks", "no_candle")
 VERDICTS = ("equal", *DISAGREEMENTS, "in_gap", "not_fetched")
 _VERDICTS = """
-WITH made AS (SELECT *, struct(open, high, low, close, volume) AS bar FROM {buckets}),
+WITH made AS (SELECT *, struct(open, high, low, close, volume, buy_volume, quote_volume, trades) AS bar FROM {buckets}),
 recorded AS (SELECT ticker, min(start) AS first, max(start) AS last FROM made GROUP BY ticker),
 candles AS (
-  SELECT ticker, start, struct(open, high, low, close, volume) AS bar
+  SELECT ticker, start, struct(open, high, low, close, volume, buy_volume, quote_volume, trades) AS bar
   FROM {ohlc} JOIN recorded USING (ticker)
   WHERE is_fetched IS NOT false AND is_provisional IS NOT true AND start BETWEEN first AND last
 ),
@@ -37,8 +40,7 @@ pairs AS (
 covered AS (SELECT ticker, flatten(collect_list(covered)) AS ranges FROM {coverage} GROUP BY ticker),
 gaps AS (SELECT ticker, collect_list(struct(from_ns, to_ns)) AS spans FROM {gaps} GROUP BY ticker)
 SELECT /*+ BROADCAST(covered, gaps) */ ticker, string(date(start)) AS day, start_ns, ticks, candle,
-  CASE WHEN ticks = candle THEN 'equal'
-       WHEN coalesce(incomplete, exists(spans, g -> g.from_ns < start_ns + :period_ns AND g.to_ns >= start_ns))
+  CASE WHEN coalesce(incomplete, exists(spans, g -> g.from_ns < start_ns + :period_ns AND g.to_ns >= start_ns))
          THEN 'in_gap'
        WHEN ticks IS NULL THEN 'no_ticks'
        WHEN candle IS NOT NULL THEN 'different'
@@ -46,6 +48,8 @@ SELECT /*+ BROADCAST(covered, gaps) */ ticker, string(date(start)) AS day, start
        ELSE 'not_fetched' END AS verdict
 FROM pairs LEFT JOIN covered USING (ticker) LEFT JOIN gaps USING (ticker)
 """
+"""Each bar gets the verdict that applies if it does not agree with its candle."""
+_SHOWN = ("open", "high", "low", "close", "volume")
 _GAPS = pa.schema([("ticker", pa.string()), ("state", pa.string()), ("from_ns", pa.int64()), ("to_ns", pa.int64())])
 
 
@@ -63,8 +67,8 @@ class AuditReport(NamedTuple):
     disagreements: list[dict[str, Any]]
 
 
-def audit(selection: BarSelection, *, limit: int) -> AuditReport:
-    """Compare prices and volume exactly, from each ticker's first to its last selected tick.
+def audit(selection: BarSelection, tables: PinnedTables, *, limit: int) -> AuditReport:
+    """Compare by the rule of ``relay verify``, from each ticker's first to its last selected tick.
 
     Args:
         limit: how many disagreements are listed; all are counted.
@@ -72,7 +76,7 @@ def audit(selection: BarSelection, *, limit: int) -> AuditReport:
     session = selection.session
     (buckets, timelines) = bars_from_ticks(selection)
     gaps = list(_unfilled(timelines, selection.within))
-    verdicts = session.sql(
+    pairs = session.sql(
         _VERDICTS,
         {"period_ns": selection.period_seconds * NANOSECONDS},
         # Read coverage before candles, so that every covered candle is visible.
@@ -80,7 +84,13 @@ def audit(selection: BarSelection, *, limit: int) -> AuditReport:
         ohlc=selection.bars(OHLC_TABLE),
         buckets=buckets.persist(),
         gaps=session.createDataFrame(pa.Table.from_pylist(gaps, _GAPS)),
-    ).persist()
+    )
+    period_seconds = selection.period_seconds
+
+    def compare(rows: pa.Table) -> pa.Table:
+        return _compared(rows, tables, period_seconds)
+
+    verdicts = pairs.groupBy("ticker", "day").applyInArrow(compare, pairs.schema).persist()
     try:
         counts = [f.count_if(f.col("verdict") == verdict).alias(verdict) for verdict in VERDICTS]
         days = sorted(verdicts.groupBy("ticker", "day").agg(*counts).collect())
@@ -107,6 +117,23 @@ def audit(selection: BarSelection, *, limit: int) -> AuditReport:
     )
 
 
+def _compared(rows: pa.Table, tables: PinnedTables, period_seconds: int) -> pa.Table:
+    """Give the verdict ``equal`` to those of one market's bars that agree with their candles."""
+    rows = rows.sort_by("start_ns")
+    bars = rows.to_pylist()
+    pairs = [BarPair(row["start_ns"], row["ticks"], row["candle"]) for row in bars if row["verdict"] in DISAGREEMENTS]
+    disputed = disputed_starts(open_pinned(tables), bars[0]["ticker"], period_seconds, pairs)
+    agreeing = {pair.start_ns for pair in pairs} - disputed
+    # A gap may have hidden no trade of a bar.
+    for row in bars:
+        if row["verdict"] == "in_gap":
+            pair = BarPair(row["start_ns"], row["ticks"], row["candle"])
+            agreeing |= {pair.start_ns} - disputed_starts(None, row["ticker"], period_seconds, [pair])
+    verdicts = ["equal" if row["start_ns"] in agreeing else row["verdict"] for row in bars]
+    place = rows.schema.get_field_index("verdict")
+    return rows.set_column(place, rows.field(place), pa.array(verdicts, rows.field(place).type))
+
+
 def _unfilled(timelines: Mapping[str, GapTimeline], within: Range) -> Iterator[dict[str, Any]]:
     for ticker, timeline in sorted(timelines.items()):
         spans = [(*span, "UNFILLABLE") for span in timeline.lost] + [
@@ -124,4 +151,4 @@ def _time(time_ns: int) -> str | None:
 def _values(bar: Any) -> dict[str, str | None] | None:
     if bar is None:
         return None
-    return {name: None if number is None else plain_text(number) for name, number in bar.asDict().items()}
+    return {name: None if bar[name] is None else plain_text(bar[name]) for name in _SHOWN}

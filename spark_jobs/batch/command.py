@@ -33,12 +33,14 @@ from relay.protocol.time_arguments import checked_every
 from relay.protocol.times import TIME_NS_MAX, format_ns
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.filters import stored_time
-from relay.tables.pinned import pin_tables
+from relay.tables.pinned import open_pinned, pin_tables
 from relay.tables.read.catalog_file import FollowedCatalog
 from relay.tables.read.quote_joins import QuoteJoin
 from relay.tables.reader import open_tables
 from relay.tables.rows.sized_bars import BarMeasure
 from relay.tables.schema import TICKS_TABLE
+from relay.tables.verify.headlines import headline
+from relay.tables.verify.probable_conventions import decided, stored_peers
 from relay.tables.verify.verdicts import VerifiedDay
 from relay.tables.write.bulk import SeriesView, warehouse_properties
 from spark_jobs.batch.audit import audit
@@ -47,7 +49,7 @@ from spark_jobs.batch.rebuild import SolePublisher, rebuild_bars, sole_publisher
 from spark_jobs.batch.research import JoinJob, TradeBarsJob, bar_shards, join_shards, traded_times
 from spark_jobs.batch.selection import BarSelection, check_selected
 from spark_jobs.batch.shards import Counts, Output, totals_of
-from spark_jobs.runtime.session import open_session
+from spark_jobs.runtime.session import java_deaths, open_session
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.verify.daily_files import open_archives
 from spark_jobs.verify.raw_messages import with_raw_messages
@@ -116,7 +118,7 @@ def run_batch_job(name: str, settings: JobSettings, options: BatchOptions) -> in
         try:
             selection = BarSelection(session, settings.catalog_name, *selected)
             if name == "audit":
-                report = audit(selection, limit=options.limit)._asdict()
+                report = audit(selection, pin_tables(settings.tables()), limit=options.limit)._asdict()
             else:
                 counts = rebuild_bars(selection, output=output, store=store.topic if store else None)
                 report = {"bars": [{"ticker": t, **dict.fromkeys(_STATUSES, 0), **one} for t, one in counts.items()]}
@@ -180,9 +182,11 @@ def _run_verify_job(settings: JobSettings, options: BatchOptions) -> int:
             verdicts = list(map(RowWitnesses(settings.tables(), archives).heard, verdicts))
     if options.raw:
         verdicts = with_raw_messages(verdicts, options.raw, settings.tables())
+    verdicts = decided(verdicts, stored_peers(open_pinned(job.tables), verdicts))
     if options.as_json:
         click.echo(json.dumps([one.as_json() for one in verdicts]))
     else:
+        click.echo(headline(verdicts))
         _print({"verdicts": list(map(_verdict_row, verdicts))})
     if not verdicts:
         click.echo("Nothing is stored in this range; see `relay data list`.", err=options.as_json)
@@ -190,7 +194,7 @@ def _run_verify_job(settings: JobSettings, options: BatchOptions) -> int:
         stored, outdated = job.store(verdicts, settings.tables())
         click.echo(f"Stored verdicts on whole, finished days: {stored:,}.", err=options.as_json)
         if outdated:
-            click.echo(f"The files of {outdated:,} more have changed meanwhile; run the job again.", err=True)
+            click.echo(f"The rows of {outdated:,} more have changed meanwhile; run the job again.", err=True)
     return int(any(one.verdict == "differs" for one in verdicts))
 
 
@@ -282,7 +286,8 @@ def _await_stored(store: SolePublisher, count: int, settings: JobSettings, *, is
 def _spark_errors(name: str) -> Iterator[None]:
     """Report a failure in Spark by its reason, without the JVM's stack."""
     try:
-        yield
+        with java_deaths():
+            yield
     except (Py4JJavaError, PySparkException) as error:
         text = error.java_exception.toString() if isinstance(error, Py4JJavaError) else str(error)
         reason = text.strip().partition("\n")[0]

@@ -44,7 +44,7 @@ class HistoryJob(StreamJob[HistoryParameters, Decoded]):
         )
         super().__init__(context, spec, history_step)
         self._tables = tables
-        contradictions = ContradictionLog(context.counters)
+        contradictions = ContradictionLog(context.counters, settings.tables())
         self._driver_writer = DriverBarsWriter(tables, contradictions)
         self._spark_writer = SparkBarsWriter(
             settings.catalog_name, contradictions, tables.import_marks, tables.check_bars

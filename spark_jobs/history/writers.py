@@ -28,7 +28,7 @@ from relay.tables.rows.merge import BAR_NUMBERS
 from relay.tables.schema import NAMESPACE, OHLC_COLUMNS, OHLC_KEY, OHLC_TABLE
 from relay.tables.writer import IcebergTables
 from spark_jobs.history.batch import MicroBatch
-from spark_jobs.history.contradictions import EXAMPLES_MAX, ContradictionLog
+from spark_jobs.history.contradictions import ContradictionLog
 from spark_jobs.history.decode import decode_records
 from spark_jobs.runtime.session import projections
 
@@ -37,6 +37,8 @@ __all__ = ["BarsWriter", "DriverBarsWriter", "SparkBarsWriter"]
 _LOG = logging.getLogger(__name__)
 _VIEW = "incoming_bars"
 _MERGE_TRIES_MAX = 5
+_PAIRS_AT_ONCE = 100_000
+"""About so many differing bars are in the driver's memory."""
 _LOST_RACES = ("iceberg.exceptions.ValidationException", "iceberg.exceptions.CommitFailedException")
 
 
@@ -183,12 +185,10 @@ class SparkBarsWriter:
         ]
         differs = " OR ".join(f"coalesce(made_{name} <> fetched_{name}, false)" for name in BAR_NUMBERS)
         pairs = sides[0].join(sides[1], list(OHLC_KEY)).where(differs).withColumn("is_replaced", f.lit(is_replaced))
-        count = pairs.count()
-        if count:
-            examples = pairs.limit(EXAMPLES_MAX).toArrow()
-            self._contradictions.note(
-                replaced=count if is_replaced else 0, refused=0 if is_replaced else count, examples=examples
-            )
+        parts = -(-pairs.count() // _PAIRS_AT_ONCE)
+        for part in range(parts):
+            some = pairs.where(f.pmod(f.hash("ticker", f.to_date("start")), f.lit(parts)) == part)
+            self._contradictions.note_all(some.toArrow())
 
 
 def _beats(left: str, right: str) -> str:

@@ -4,235 +4,265 @@ from __future__ import annotations
 
 import random
 import time
-from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections import Counter, deque
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
 
+import structlog
+
+from relay.access.redaction import redact
 from relay.errors import RelayError
 from relay.observability.verdict_note import VerdictNote
 from relay.protocol.kinds.registry import KINDS, TICK
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, intersect
-from relay.protocol.sources import FEED
-from relay.protocol.times import format_ns
+from relay.protocol.ranges import Range
 from relay.tables import TableSettings
 from relay.tables.errors import file_named_by
-from relay.tables.reader import LakeTables, open_tables
+from relay.tables.read.catalog_file import FollowedCatalog
+from relay.tables.reader import LakeTables
 from relay.tables.upkeep.set_aside import DamagedFiles
-from relay.tables.verify.candles import NO_CANDLES
-from relay.tables.verify.days import batches_of, verify_days
+from relay.tables.verify import probable_conventions as conventions
+from relay.tables.verify.day_contents import DayContents, day_contents, has_changed, misdated_series, rows_version
+from relay.tables.verify.days import batches_of, check_files, verify_market
 from relay.tables.verify.plan import MarketDay, days_of, plan_days
 from relay.tables.verify.stored import VerdictWriter
-from relay.tables.verify.testimony import DAY_NS
+from relay.tables.verify.testimony import DAY_NS, Testimony
 from relay.tables.verify.verdicts import VerifiedDay
+from spark_jobs.verify import reasons
+from spark_jobs.verify.kills import KillCounts
+from spark_jobs.verify.news import News
 from spark_jobs.verify.row_witnesses import RowWitnesses
 
 __all__ = ["verify_finished_days"]
 
-_LINES_MAX = 20
+_LOG = structlog.get_logger(__name__)
 _TRIES_MAX = 3
 _ROUND_DAYS = 30
-_OLD_DAYS_S = 600
-"""The files of a thirtieth of the older days are checked each night, and those of further ones for so long."""
+"""A day's files are checked again whenever it has become so many days older."""
+_COMMITS_MAX = 200
+"""For one day. Each rewrites the day's verdicts, so beyond so many markets several share a commit."""
 _ROW_WITNESSES_S = 3_600
 _STORE_EVERY_S = 60
-_Known = Mapping[tuple[str, str], VerifiedDay]
-"""A day's stored verdicts, by ticker and kind."""
+_KILLED = "the process was killed twice while it read this market, perhaps for lack of memory"
 
 
 def verify_finished_days(
-    settings: TableSettings, recent: Range, *, tell: Callable[[VerdictNote], None], rows: RowWitnesses | None = None
+    settings: TableSettings,
+    recent: Range,
+    *,
+    tell: Callable[[VerdictNote], None],
+    rows: RowWitnesses | None = None,
+    kills_path: Path | None = None,
 ) -> None:
-    """Verify those of some whole days that are due, and older ones that differ, have changed or are damaged.
+    """Verify those of some whole days that are due, and older ones that have a reason or their turn.
 
     Args:
-        tell: is called whenever a day has begun to differ, and at the end.
+        tell: is called whenever there is news, and at the end.
+        kills_path: the file of :class:`KillCounts`.
 
     Raises:
         RetryableError: the tables are unavailable. What was verified until then is stored.
     """
-    with closing(VerdictWriter(settings)) as writer, closing(open_tables(settings)) as tables:
-        night = _Night(settings, tables, writer, recent, tell)
+    with closing(VerdictWriter(settings)) as writer, closing(FollowedCatalog(settings)) as catalog:
+        night = _Night(settings, catalog, writer, News(tell), KillCounts(kills_path, recent.end_ns))
         days = days_of(recent, [recent])
         for day in days:
-            night.verify(day, is_thorough=True)
-        older = (day for day in writer.days() if day.start_ns < recent.start_ns)
-        until_s = time.monotonic() + _OLD_DAYS_S
-        for turn, day in sorted(((recent.end_ns - day.start_ns) // DAY_NS % _ROUND_DAYS, day) for day in older):
-            night.verify(day, is_thorough=turn == 0 or time.monotonic() < until_s)
+            _Day(night, day).verify(is_recent=True, has_turn=False)
+        for day, is_open in sorted(writer.days().items()):
+            has_turn = (recent.end_ns - day.start_ns) // DAY_NS % _ROUND_DAYS == 0
+            is_older = day.start_ns < recent.start_ns
+            if day.end_ns <= recent.end_ns and (has_turn or (is_open and is_older)):
+                _Day(night, day).verify(is_recent=False, has_turn=has_turn)
         if rows is not None:
             until_s = time.monotonic() + _ROW_WITNESSES_S
             for day in reversed(days):
-                night.compare_rows(day, rows, until_s)
-        tell(VerdictNote(_few(night.lines), _summary(days[-1], list(_stored(tables, days[-1]).values()))))
+                _Day(night, day).compare_rows(rows, until_s)
+        night.news.finish(days[-1], list(_stored(night.tables, days[-1]).values()))
 
 
 class _Night:
-    """One run. It holds the verdicts of one day at a time."""
+    """What the days of one run share."""
 
     def __init__(
-        self,
-        settings: TableSettings,
-        tables: LakeTables,
-        writer: VerdictWriter,
-        recent: Range,
-        tell: Callable[[VerdictNote], None],
+        self, settings: TableSettings, catalog: FollowedCatalog, writer: VerdictWriter, news: News, kills: KillCounts
     ) -> None:
-        self._settings = settings
-        self._tables = tables
-        self._writer = writer
-        self._recent = recent
-        self._tell = tell
-        self._series = tables.inventory("*")
-        self._fed = {one.ticker for one in self._series if any(source.name == FEED for source in one.sources)}
-        self.lines: list[str] = []
+        self.settings = settings
+        self.catalog = catalog
+        self.tables = LakeTables(catalog)
+        self.writer = writer
+        self.news = news
+        self.kills = kills
+        self.misdated = misdated_series(catalog.current(), time.time_ns())
 
-    def verify(self, day: Range, *, is_thorough: bool) -> None:
-        """With ``is_thorough``, the files and the counts of settled verdicts are checked too."""
-        wanted = self._fed if day.start_ns >= self._recent.start_ns else set()
-        while (known := self._stored_or_set_aside(day)) is None:
-            wanted = {one.ticker for one in self._series}
+
+class _Day:
+    """One day's verdicts, and the work on them."""
+
+    def __init__(self, night: _Night, span: Range) -> None:
+        self._night = night
+        self._tables = night.tables
+        self._span = span
+        self._has_lost_verdicts = False
+        self._known = self._read_or_set_aside()
+
+    def verify(self, *, is_recent: bool, has_turn: bool) -> None:
+        """Make the verdicts that are absent or outdated."""
+        known = [one for one in self._known.values() if one.kind in KINDS]
+        is_complete = is_recent or has_turn or self._has_lost_verdicts
+        watched = [one for one in known if has_turn or one.verdict != "agrees"]
+        if not is_complete:
+            watched = [one for one in watched if one.difference_count]
         # The kinds witness each other, so a change of one concerns all.
-        due = {one.ticker for one in known.values() if self._is_open(one)}
-        if is_thorough:
-            due.update(_changed_tickers(self._tables, day, [one for one in known.values() if one.ticker not in due]))
-        series = [one for one in self._series if one.ticker in due or one.ticker in wanted]
-        planned = plan_days(self._tables, series, day, now_ns=time.time_ns())
-        held = {(one.ticker, kind) for one in planned for kind in one.kinds}
-        self._writer.store([VerifiedDay(*key, day, 0, None, ()) for key in known.keys() - held if key[0] in due])
-        due.update(ticker for ticker, _ in held - known.keys())
-        for batch in batches_of([one for one in planned if one.ticker in due]):
-            self._verify_batch(batch, dict(known))
+        due = {one.ticker for one in known if reasons.is_withdrawn(one)}
+        checked = [one for one in watched if one.ticker not in due and (has_turn or reasons.names_a_file(one))]
+        due.update(one.ticker for one in reasons.with_other_files(self._tables, checked))
+        trades_due = {one.ticker for one in watched if reasons.has_other_candles(self._tables, one)}
+        if not (is_complete or due or trades_due):
+            return
+        contents = day_contents(self._night.catalog.current(), self._span)
+        due.update(one.ticker for one in known if reasons.has_other_rows(one, contents))
+        due.update(one.ticker for one in known if one.testimony(reasons.FAILURE))
+        self._verify_markets(self._plan(contents, due, trades_due, is_recent=is_recent))
+        self._decide_conventions()
+        self._correct_words()
 
-    def _verify_batch(self, batch: Sequence[MarketDay], known: dict[tuple[str, str], VerifiedDay]) -> None:
-        """Repeat markets whose files change meanwhile: an import cannot withdraw a verdict before it is stored."""
-        for _ in range(_TRIES_MAX):
-            before = [self._files_of(one) for one in batch]
-            verdicts = list(verify_days(self._tables, batch))
-            self._store(verdicts, known)
-            known |= {_key(one): one for one in verdicts}
-            batch = [one for one, files in zip(batch, before, strict=True) if self._files_of(one) != files]
-            if not batch:
-                return
-        changing = {one.ticker for one in batch}
-        self._writer.store([one.withdrawn(()) for one in verdicts if one.ticker in changing])
-
-    def _files_of(self, day: MarketDay) -> set[str]:
-        snapshots = (self._tables.snapshot(KINDS[kind]) for kind in day.kinds if kind in KINDS)
-        return {location for one in snapshots for location in one.locations(day.ticker, day.span)}
-
-    def compare_rows(self, day: Range, witnesses: RowWitnesses, until_s: float) -> None:
-        """The order is random, so that each market has its turn if the time does not suffice for all."""
-        known = _stored(self._tables, day)
-        heard = []
+    def compare_rows(self, witnesses: RowWitnesses, until_s: float) -> None:
+        """The series take turns in a random order, so that each has its share if the time does not suffice."""
+        kills = self._night.kills
+        verdicts = [one for one in self._known.values() if not kills.is_given_up(one.ticker)]
+        random.shuffle(verdicts)
+        waiting = deque((one.ticker, witnesses.steps(one, until_s=until_s)) for one in verdicts)
+        heard: dict[tuple[str, str], VerifiedDay] = {}
         stored_s = time.monotonic()
-        for before in random.sample(list(known.values()), len(known)):
-            try:
-                after = witnesses.heard(before, until_s=until_s)
-            except RelayError as error:
-                # A damaged file of a neighboring day is named in that day's verdict.
-                if file_named_by(error) is None:
-                    raise
-                continue
-            if after != before:
-                heard.append(after)
-            if time.monotonic() - stored_s > _STORE_EVERY_S:
-                self._store_unless_withdrawn(day, heard, known)
-                heard = []
+        while waiting:
+            ticker, steps = waiting.popleft()
+            with kills.working_on(ticker):
+                verdict = next(steps, None)
+            if verdict is not None:
+                heard[_key(verdict)] = verdict
+                waiting.append((ticker, steps))
+            if heard and (not waiting or time.monotonic() - stored_s > _STORE_EVERY_S):
+                self._store_unless_withdrawn(list(heard.values()))
+                heard = {}
                 stored_s = time.monotonic()
-        self._store_unless_withdrawn(day, heard, known)
 
-    def _store_unless_withdrawn(self, day: Range, verdicts: Sequence[VerifiedDay], known: _Known) -> None:
-        now = _stored(self._tables, day)
-        self._store([one for one in verdicts if now.get(_key(one)) == known[_key(one)]], known)
+    def _plan(self, contents: DayContents, due: set[str], trades_due: set[str], *, is_recent: bool) -> list[MarketDay]:
+        """Return the markets to verify, those last that are most likely to end the process."""
+        night = self._night
+        series = [*night.misdated, *contents.series.values()]
+        planned = plan_days(self._tables, series, self._span, now_ns=time.time_ns())
+        held = {(one.ticker, kind) for one in planned for kind in one.kinds}
+        self._store([VerifiedDay(*key, self._span, 0, None, ()) for key in self._known.keys() - held if key[0] in due])
+        wanted = {ticker for ticker, _ in (held if self._has_lost_verdicts else self._known)}
+        if is_recent:
+            wanted |= contents.fed | {one.ticker for one in night.misdated}
+        due = due | {ticker for ticker, _ in held - self._known.keys() if ticker in wanted}
+        markets = [one for one in planned if one.ticker in due]
+        markets += (replace(one, skipped=one.kinds - {TICK.name}) for one in planned if one.ticker in trades_due - due)
+        sizes = Counter[str]()
+        for one in series:
+            sizes[one.ticker] += one.size_bytes
+        return sorted(markets, key=lambda one: (night.kills.of(one.ticker), sizes[one.ticker]))
 
-    def _store(self, verdicts: Sequence[VerifiedDay], known: _Known) -> None:
-        if news := [one for one in verdicts if one.difference_count and not _has_differed(known.get(_key(one)))]:
-            self.lines += map(_difference_line, news)
-            self._tell(VerdictNote(_few(self.lines)))
-        # Only now, because a stored difference is no news to the next run.
-        self._writer.store(verdicts)
+    def _verify_markets(self, markets: Sequence[MarketDay]) -> None:
+        step = -(-len(markets) // _COMMITS_MAX)
+        for batch in batches_of(markets):
+            try:
+                files = check_files(self._tables, batch)
+            except RelayError:
+                # Each market checks its own files then, and fails alone.
+                files = {}
+            for at in range(0, len(batch), step):
+                self._verify_and_store(batch[at : at + step], files)
 
-    def _is_open(self, verdict: VerifiedDay) -> bool:
-        """What differs gets a second look once a day, since its witness may have been mended."""
-        return verdict.rows is None or (verdict.verdict == "differs" and verdict.verified_at_ns < self._recent.end_ns)
+    def _verify_and_store(self, markets: Sequence[MarketDay], files: Mapping[str, Mapping[str, Testimony]]) -> None:
+        """Repeat markets whose rows change meanwhile: an import cannot withdraw a verdict before it is stored."""
+        catalog = self._night.catalog.current()
+        for _ in range(_TRIES_MAX):
+            keys = [(one.ticker, kind) for one in markets for kind in one.kinds - one.skipped]
+            before = {key: rows_version(catalog, *key, self._span) for key in keys}
+            verdicts = [verdict for one in markets for verdict in self._verdicts_of(one, files.get(one.ticker))]
+            # Differences that cancel raise no alarm until the other markets are known.
+            self._store(list(map(conventions.excused, verdicts)))
+            changed = {one.ticker for one in verdicts if has_changed(catalog, one, before[_key(one)])}
+            if not changed:
+                return
+            markets = [one for one in markets if one.ticker in changed]
+            files = {}
+        self._store([conventions.excused(one).withdrawn(()) for one in verdicts if one.ticker in changed])
 
-    def _stored_or_set_aside(self, day: Range) -> _Known | None:
-        """Return None after setting a damaged file of verdicts aside. They can be made again without an operator."""
+    def _verdicts_of(self, market: MarketDay, files: Mapping[str, Testimony] | None) -> list[VerifiedDay]:
+        if self._night.kills.is_given_up(market.ticker):
+            return self._failed(market, _KILLED)
         try:
-            return _stored(self._tables, day)
+            with self._night.kills.working_on(market.ticker):
+                files = files or check_files(self._tables, [market])[market.ticker]
+                return list(verify_market(self._tables, market, files))
+        except Exception as error:  # noqa: BLE001 - whatever one market's rows cause must not end the night
+            _LOG.exception("market_not_verified", ticker=market.ticker)
+            return self._failed(market, redact(str(error) if isinstance(error, RelayError) else repr(error))[:300])
+
+    def _failed(self, market: MarketDay, reason: str) -> list[VerifiedDay]:
+        """Return verdicts that say why, and that keep the differences which are known."""
+        failure = Testimony(reasons.FAILURE, silence=reason)
+        found = []
+        for kind in sorted(market.kinds - market.skipped):
+            earlier = self._known.get((market.ticker, kind))
+            differing = tuple(one for one in earlier.testimonies if one.difference_count) if earlier else ()
+            found.append(VerifiedDay(market.ticker, kind, self._span, None, None, (*differing, failure)))
+        return found
+
+    def _decide_conventions(self) -> None:
+        known = _stored(self._tables, self._span).values()
+        days = [one for one in known if one.has_probable_convention or conventions.moved_volume(one)]
+        peers = conventions.stored_peers(self._tables, days)
+        days = conventions.decided(days, peers)
+        for convention in conventions.unreported(days, peers):
+            if convention.is_news:
+                self._night.news.of_convention(convention)
+            days = [conventions.noted(one, convention) for one in days]
+        self._store_unless_withdrawn(days)
+
+    def _correct_words(self) -> None:
+        """Store verdicts again to which 0.5.0 gave another word, since lists and SQL read only that column."""
+        rows = self._tables.read_verdicts("*", within=self._span, verdict="agrees").to_pylist()
+        self._store([one for one in map(VerifiedDay.of_row, rows) if one.verdict != "agrees"])
+
+    def _store_unless_withdrawn(self, verdicts: Sequence[VerifiedDay]) -> None:
+        stored = _stored(self._tables, self._span) if verdicts else {}
+        changed = []
+        for one in verdicts:
+            now = stored.get(_key(one))
+            if now and (now.rows, now.digest) == (one.rows, one.digest) and now.testimonies != one.testimonies:
+                changed.append(one)
+        self._store(changed)
+
+    def _store(self, verdicts: Sequence[VerifiedDay]) -> None:
+        self._night.news.of_verdicts(verdicts, self._known)
+        self._night.writer.store(verdicts)
+        # An excused difference that was told before is no news if the excuse fails.
+        self._known |= {_key(one): one for one in verdicts if one.difference_count or not one.has_probable_convention}
+
+    def _read_or_set_aside(self) -> dict[tuple[str, str], VerifiedDay]:
+        """Set damaged files of verdicts aside. They can be made again without an operator."""
+        try:
+            return _stored(self._tables, self._span)
         except RelayError as error:
             if (location := file_named_by(error)) is None:
                 raise
-            with closing(DamagedFiles(self._settings)) as files:
+            with closing(DamagedFiles(self._night.settings)) as files:
                 if not (damaged := files.find([location])):
                     raise
                 files.set_aside(damaged)
-        self.lines.append(f"The verdicts in {location} were damaged or lost, and are made again; check the disk")
-        self._tell(VerdictNote(_few(self.lines)))
-        return None
+        self._night.news.of_damaged_verdicts(location)
+        self._has_lost_verdicts = True
+        return self._read_or_set_aside()
 
 
-def _stored(tables: LakeTables, day: Range) -> _Known:
+def _stored(tables: LakeTables, day: Range) -> dict[tuple[str, str], VerifiedDay]:
     return {_key(one): one for one in map(VerifiedDay.of_row, tables.read_verdicts("*", within=day).to_pylist())}
-
-
-def _changed_tickers(tables: LakeTables, day: Range, verdicts: Sequence[VerifiedDay]) -> Iterator[str]:
-    for kind in {one.kind for one in verdicts}.intersection(KINDS):
-        own = [one for one in verdicts if one.kind == kind]
-        said = tables.files_testimonies(KINDS[kind], [one.ticker for one in own], within=day)
-        for verdict, files in zip(own, said, strict=True):
-            if files.differences or _has_changed(tables, verdict):
-                yield verdict.ticker
-
-
-def _has_changed(tables: LakeTables, verdict: VerifiedDay) -> bool:
-    try:
-        if verdict.kind == TICK.name and _has_other_candles(tables, verdict):
-            return True
-        runs, unnumbered = tables.read_runs(KINDS[verdict.kind], verdict.ticker, within=verdict.span)
-    except RelayError as error:
-        if file_named_by(error) is None:
-            raise
-        return True
-    return verdict.rows != unnumbered + sum(run.last - run.first + 1 for run in runs)
-
-
-def _has_other_candles(tables: LakeTables, verdict: VerifiedDay) -> bool:
-    if any(said.silence == NO_CANDLES for said in verdict.testimonies):
-        return bool(intersect(verdict.span, tables.series_coverage(verdict.ticker, 60, within=verdict.span).covered))
-    # The read checks their files.
-    tables.read_bars(verdict.ticker, 60, within=verdict.span)
-    return any(one.what == "file" for one in verdict.differences)
 
 
 def _key(verdict: VerifiedDay) -> tuple[str, str]:
     return verdict.ticker, verdict.kind
-
-
-def _has_differed(verdict: VerifiedDay | None) -> bool:
-    return verdict is not None and verdict.verdict == "differs"
-
-
-def _difference_line(verdict: VerifiedDay) -> str:
-    more = f" (and {verdict.difference_count - 1:,} more)" if verdict.difference_count > 1 else ""
-    return f"{verdict.ticker} {verdict.kind}: {verdict.differences[0]}{more}"
-
-
-def _few(lines: Sequence[str]) -> tuple[str, ...]:
-    more = ["Further days differ too; `relay data list` shows all"] if len(lines) > _LINES_MAX else []
-    return (*lines[:_LINES_MAX], *more)
-
-
-def _summary(day: Range, verdicts: Sequence[VerifiedDay]) -> str:
-    date = format_ns(day.start_ns)[:10]
-    if not verdicts:
-        return f"{date}: no feed has stored anything"
-    rows = sum(one.rows or 0 for one in verdicts)
-    missing_s = -(-sum(hole.end_ns - hole.start_ns for one in verdicts for hole in one.holes) // NANOSECONDS)
-    holed = sum(bool(one.holes) for one in verdicts)
-    counts = Counter(one.verdict for one in verdicts)
-    verified = ", ".join(f"{name} {counts[name]:,}" for name in ("agrees", "differs", "unchecked"))
-    return (
-        f"{date}: {rows:,} rows in {len(verdicts):,} series; {missing_s:,} s missing in {holed:,} of them; {verified}"
-    )

@@ -5,10 +5,8 @@ They go through the same parser, so they confirm nothing about it, unless it has
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing
-from math import inf
 from pathlib import Path
 
 import numpy as np
@@ -21,7 +19,7 @@ from relay.protocol.evidence import Run, joined, runs_of
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.matching import RECEIPT_LAG_NS
 from relay.protocol.kinds.registry import BOOK, KINDS, TICK
-from relay.protocol.ranges import Range, intersect
+from relay.protocol.ranges import Range, intersect, union
 from relay.tables import TableSettings
 from relay.tables.read.matching import places_in, unequaled_rows
 from relay.tables.reader import open_tables
@@ -32,8 +30,9 @@ from relay.tables.verify.verdicts import RAW, VerifiedDay
 from spark_jobs.imports.intake import StagedSeries
 from spark_jobs.imports.raw import RawRequest, parsed_again
 
-__all__ = ["raw_testimony", "with_raw_messages"]
+__all__ = ["NOT_KEPT", "kept_time", "raw_testimony", "with_raw_messages"]
 
+NOT_KEPT = "no raw messages of the stored time are kept"
 _WINDOW_NS = 60 * MINUTE_NS
 """So much of one feed is unpacked into temporary files at a time."""
 _SCALED = {
@@ -50,21 +49,22 @@ def with_raw_messages(verdicts: Sequence[VerifiedDay], folder: Path, settings: T
     ]
 
 
-def raw_testimony(day: VerifiedDay, folder: Path, settings: TableSettings, *, until_s: float = inf) -> Testimony:
-    """Compare a day hour by hour, until a monotonic time."""
+def kept_time(folder: Path) -> list[Range]:
+    """Return the time of which there may be raw messages."""
+    return union(Range(one.start_ns - FILE_NS_MAX, one.start_ns + 2 * FILE_NS_MAX) for one in raw_files(folder))
+
+
+def raw_testimony(day: VerifiedDay, folder: Path, settings: TableSettings) -> Testimony:
+    """Compare a verdict's span hour by hour."""
     kind = KINDS[day.kind]
-    files = (Range(one.start_ns - FILE_NS_MAX, one.start_ns + 2 * FILE_NS_MAX) for one in raw_files(folder))
-    silence = "no raw messages of the stored time are kept"
-    if not (kept := intersect(day.span, files)):
+    silence = NOT_KEPT
+    if not (kept := intersect(day.span, kept_time(folder))):
         return Testimony(RAW, silence=silence, is_independent=False)
     findings = Findings()
     checked: list[Range] = []
     with closing(open_tables(settings)) as tables:
         proved = common(kept, MarketReads(tables, day.ticker).proved(kind, day.span))
         for window in _windows(day.span, proved):
-            if time.monotonic() >= until_s:
-                silence = "the night's time for raw messages was used up"
-                break
             try:
                 with parsed_again(RawRequest(folder, day.ticker, window, kind.name), settings) as intake:
                     for series in intake.series:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import random
 import shutil
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import closing
-from dataclasses import dataclass
-from functools import partial
+from dataclasses import dataclass, replace
+from functools import cached_property, partial
 from math import inf
 from pathlib import Path
 
@@ -17,23 +18,26 @@ import structlog
 from relay.errors import RelayError
 from relay.protocol.feed_limits import QUOTES_FROM_BOOKS
 from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
+from relay.protocol.ranges import Range, intersect
 from relay.tables import TableSettings
 from relay.tables.folder_source import FolderSource
 from relay.tables.reader import open_tables
 from relay.tables.verify.reads import MarketReads
-from relay.tables.verify.testimony import Testimony
+from relay.tables.verify.testimony import MINUTE_NS, Testimony
 from relay.tables.verify.verdicts import ARCHIVE, RAW, VerifiedDay
 from spark_jobs.verify.daily_files import Archives, archive_testimony
-from spark_jobs.verify.raw_messages import raw_testimony
+from spark_jobs.verify.raw_messages import NOT_KEPT, kept_time, raw_testimony
 
 __all__ = ["RowWitnesses"]
 
 _LOG = structlog.get_logger(__name__)
+_HOUR_NS = 60 * MINUTE_NS
+_NO_TIME = "the night's time for raw messages was used up"
 _FREE_BYTES_MIN = 2 * 10**9
 """Both unpack and sort on the disk, whose last room is for the recording."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class RowWitnesses:
     """The daily files, and the raw messages of trades, quotes and books."""
 
@@ -41,20 +45,51 @@ class RowWitnesses:
     archives: Archives | None = None
     raw_folder: Path | None = None
 
-    def heard(self, day: VerifiedDay, *, until_s: float = inf) -> VerifiedDay:
-        """Add the testimonies of those that have not spoken yet, until a monotonic time."""
-        if not day.rows or time.monotonic() >= until_s:
-            return day
-        spoken = {one.witness: one for one in day.testimonies if one.checked}
+    def heard(self, day: VerifiedDay) -> VerifiedDay:
+        """Add what they have not said yet."""
+        return [day, *self.steps(day)][-1]
+
+    def steps(self, day: VerifiedDay, *, until_s: float = inf) -> Iterator[VerifiedDay]:
+        """Yield the verdict after each hour of raw messages, until a monotonic time. The first has the daily file."""
+        if not day.rows:
+            return
+        if time.monotonic() < until_s:
+            day = self._with_archive(day)
+        if not self.raw_folder or not _has_own_messages(day):
+            yield day
+            return
+        said = day.testimony(RAW) or Testimony(RAW, silence=NOT_KEPT, is_independent=False)
+        for hour in self._unchecked_hours(day.span, said):
+            if time.monotonic() >= until_s:
+                said = said.extended(Testimony(RAW, silence=_NO_TIME, is_independent=False))
+                break
+            ask = partial(raw_testimony, replace(day, span=hour), self.raw_folder, self.settings)
+            later = _asked(day, RAW, ask)
+            # An hour without stored rows must not hide why another could not be checked.
+            if later.silence != NOT_KEPT:
+                said = said.extended(later)
+                yield day.with_testimony(said)
+        yield day.with_testimony(said)
+
+    def _unchecked_hours(self, span: Range, said: Testimony) -> list[Range]:
+        """The order is random, so that a night which is too short samples other hours than the one before."""
+        hours = (Range(at, min(span.end_ns, at + _HOUR_NS)) for at in range(span.start_ns, span.end_ns, _HOUR_NS))
+        left = [hour for hour in hours if intersect(hour, self._kept) and not intersect(hour, said.checked)]
+        return random.sample(left, len(left))
+
+    @cached_property
+    def _kept(self) -> list[Range]:
+        return kept_time(self.raw_folder) if self.raw_folder else []
+
+    def _with_archive(self, day: VerifiedDay) -> VerifiedDay:
+        said = day.testimony(ARCHIVE)
         # The exchange may have mended its file.
-        is_open = ARCHIVE not in spoken or spoken[ARCHIVE].difference_count
-        if self.archives and is_open and self._is_archived(day, self.archives):
-            with closing(open_tables(self.settings)) as tables:
-                reads = MarketReads(tables, day.ticker)
-                day = _asked(day, ARCHIVE, partial(archive_testimony, reads, day.span, self.archives))
-        if self.raw_folder and RAW not in spoken and _has_own_messages(day):
-            day = _asked(day, RAW, partial(raw_testimony, day, self.raw_folder, self.settings, until_s=until_s))
-        return day
+        is_open = said is None or not said.checked or said.difference_count
+        if not (self.archives and is_open and self._is_archived(day, self.archives)):
+            return day
+        with closing(open_tables(self.settings)) as tables:
+            ask = partial(archive_testimony, MarketReads(tables, day.ticker), day.span, self.archives)
+            return day.with_testimony(_asked(day, ARCHIVE, ask))
 
     def _is_archived(self, day: VerifiedDay, archives: Archives) -> bool:
         if day.kind != TICK.name or not archives.serves(day.ticker):
@@ -63,24 +98,24 @@ class RowWitnesses:
         return not source.kind or source.simulates(day.ticker) == archives.is_simulated
 
 
-def _asked(day: VerifiedDay, witness: str, ask: Callable[[], Testimony]) -> VerifiedDay:
-    """Add a testimony. What one witness cannot read must not end the night for all others."""
+def _asked(day: VerifiedDay, witness: str, ask: Callable[[], Testimony]) -> Testimony:
+    """What one witness cannot read must not end the night for all others."""
     folder = tempfile.gettempdir()
     if (free := shutil.disk_usage(folder).free) < _FREE_BYTES_MIN:
         silence = f"expected {_FREE_BYTES_MIN // 10**6:,} MB free in {folder}, found {free // 10**6:,}; make room"
-        return day.with_testimony(Testimony(witness, silence=silence, is_independent=False))
+        return Testimony(witness, silence=silence, is_independent=False)
     try:
-        return day.with_testimony(ask())
-    except RelayError:
-        raise
+        return ask()
+    except RelayError as error:
+        silence = str(error)
     except Exception as error:  # noqa: BLE001 - the adapters parse whatever the exchange has sent
         _LOG.exception("witness_failed", witness=witness, ticker=day.ticker, kind=day.kind)
         silence = f"it failed with {type(error).__name__}; see the log of the jobs"
-        return day.with_testimony(Testimony(witness, silence=silence, is_independent=False))
+    return Testimony(witness, silence=silence, is_independent=False)
 
 
 def _has_own_messages(day: VerifiedDay) -> bool:
     """Each hour of the other states would need all messages since their connection opened."""
     if day.kind == QUOTE.name:
-        return day.ticker.rpartition(".")[2] not in QUOTES_FROM_BOOKS
+        return day.exchange not in QUOTES_FROM_BOOKS
     return day.kind in (TICK.name, BOOK.name)

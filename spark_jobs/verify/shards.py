@@ -7,14 +7,16 @@ from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import dataclass
 
-from relay.protocol.kinds.registry import KINDS
 from relay.protocol.ranges import Range
 from relay.tables import TableSettings
 from relay.tables.catalog import ticker_bucket
 from relay.tables.pinned import PinnedTables, open_pinned
-from relay.tables.reader import LakeTables, open_tables
+from relay.tables.port import StoredSeries
+from relay.tables.read.catalog_file import FollowedCatalog
+from relay.tables.reader import open_tables
+from relay.tables.verify.day_contents import RowsVersion, has_changed, rows_version
 from relay.tables.verify.days import batches_of, verify_days
-from relay.tables.verify.plan import MarketDay, plan_days
+from relay.tables.verify.plan import MarketDay, plan_days, unmatched_error
 from relay.tables.verify.stored import VerdictWriter
 from relay.tables.verify.testimony import DAY_NS
 from relay.tables.verify.verdicts import VerifiedDay
@@ -36,28 +38,28 @@ class VerifyJob:
         return [one.shortened(_LISTED_MAX) for one in verify_days(open_pinned(self.tables), shard)]
 
     def store(self, verdicts: Sequence[VerifiedDay], settings: TableSettings) -> tuple[int, int]:
-        """Store those on whole, finished days. Return how many stand, and how many have been outdated by new files."""
+        """Store those on whole, finished days. Return how many stand, and how many have been outdated by new rows."""
         now_ns = time.time_ns()
         whole = [one for one in verdicts if one.span.start_ns + DAY_NS == one.span.end_ns <= now_ns]
-        pinned = open_pinned(self.tables)
-        with closing(VerdictWriter(settings)) as writer, closing(open_tables(settings)) as tables:
+        with closing(VerdictWriter(settings)) as writer, closing(FollowedCatalog(settings)) as catalog:
             # First, because an import cannot withdraw a verdict before it is stored.
             writer.store(whole)
-            outdated = [one for one in whole if _files_of(tables, one) != _files_of(pinned, one)]
+            outdated = [one for one in whole if has_changed(catalog.current(), one, self._version_of(one))]
             writer.store([one.withdrawn(()) for one in outdated])
         return len(whole) - len(outdated), len(outdated)
 
-
-def _files_of(tables: LakeTables, day: VerifiedDay) -> set[str]:
-    if day.kind not in KINDS:
-        return set()
-    return set(tables.snapshot(KINDS[day.kind]).locations(day.ticker, day.span))
+    def _version_of(self, day: VerifiedDay) -> RowsVersion:
+        return rows_version(self.tables.current(), day.ticker, day.kind, day.span)
 
 
 def verify_shards(settings: TableSettings, patterns: Sequence[str], within: Range) -> list[list[MarketDay]]:
     """Return a task for each day and each bucket of tickers, since those share their files."""
     with closing(open_tables(settings)) as tables:
-        stored = {(one.ticker, one.kind): one for pattern in patterns for one in tables.inventory(pattern)}
+        stored: dict[tuple[str, str], StoredSeries] = {}
+        for pattern in patterns:
+            if not (matching := tables.inventory(pattern)):
+                raise unmatched_error(pattern)
+            stored |= {(one.ticker, one.kind): one for one in matching}
         days = plan_days(tables, stored.values(), within, now_ns=time.time_ns())
     buckets = sorted({ticker_bucket(day.ticker) for day in days})
     own = ([day for day in days if ticker_bucket(day.ticker) == bucket] for bucket in buckets)

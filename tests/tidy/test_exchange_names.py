@@ -16,6 +16,7 @@ EXEMPT = {
         "relay/protocol/tickers.py",
         "relay/protocol/settling.py",
         "relay/protocol/feed_limits.py",
+        "relay/protocol/candles/conventions.py",
         "ingestors/simulation/limits.py",
         "ingestors/simulation/socket_values.py",
     ),

@@ -42,11 +42,12 @@ from relay.tables.internals import LeanTransaction, ListWriter, fields_of
 from relay.tables.rows.summaries import FileDoubts, SummarizedFile, rebuilt_kind, source_columns
 from relay.tables.storage.parallel import in_parallel
 
-__all__ = ["FULL_ENTRIES", "FileChange", "FilesGoneError"]
+__all__ = ["FULL_ENTRIES", "FileChange", "FilesGoneError", "last_removal"]
 
 FULL_ENTRIES = 1_000
 """A manifest with at least this many files is not merged with others."""
 _MERGED_AT_ONCE = 10
+_LAST_REMOVAL = "relay.last-removal"
 
 
 class FilesGoneError(Exception):
@@ -241,11 +242,25 @@ class FileChange:
         if self._removed:
             operation = Operation.OVERWRITE if self._added else Operation.DELETE
         head = table.current_snapshot()
+        removal = str(self._snapshot_id) if self._removed and not self._keeps_rows else last_removal(table)
+        if removal:
+            properties = {**properties, _LAST_REMOVAL: removal}
         counted = update_snapshot_summaries(
             Summary(operation=operation, **self._counts, **properties), head.summary if head else None
         )
         # PyIceberg does not count the totals of a snapshot of this kind.
         return Summary(operation=Operation.REPLACE, **counted.additional_properties) if self._keeps_rows else counted
+
+
+def last_removal(table: Table) -> str:
+    """Return the id of the last snapshot that may have removed rows, or "". Each commit copies it, as that expires."""
+    head = table.current_snapshot()
+    if head is None or head.summary is None:
+        return ""
+    if noted := head.summary.additional_properties.get(_LAST_REMOVAL):
+        return noted
+    # The snapshot may be another engine's.
+    return str(head.snapshot_id) if head.summary.operation in (Operation.OVERWRITE, Operation.DELETE) else ""
 
 
 def _due_for_merging(manifests: Sequence[ManifestFile], calendars: Mapping[int, Calendar]) -> set[ManifestFile]:

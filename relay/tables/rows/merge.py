@@ -30,6 +30,7 @@ __all__ = [
     "latest_bars",
     "latest_rows",
     "latest_tick_bars",
+    "paired_bars",
     "series_spans",
 ]
 
@@ -120,10 +121,14 @@ def contradictions(existing: pa.Table, incoming: pa.Table) -> pa.Table:
     return differing_bars(made, fetched)
 
 
+def paired_bars(made: pa.Table, fetched: pa.Table) -> pa.Table:
+    """Join two sets of bars by key, with their numbers as ``made_…`` and ``fetched_…``."""
+    return _prefixed(made, "made_").join(_prefixed(fetched, "fetched_"), keys=list(OHLC_KEY), join_type="inner")
+
+
 def differing_bars(made: pa.Table, fetched: pa.Table) -> pa.Table:
-    """Join two sets of bars by key and return the pairs whose numbers differ, as ``made_…`` and ``fetched_…``."""
-    sides = [_prefixed(made, "made_"), _prefixed(fetched, "fetched_")]
-    pairs = sides[0].join(sides[1], keys=list(OHLC_KEY), join_type="inner")
+    """Return the pairs whose numbers are not identical. Whether trades contradict a candle is ``disputed_pairs``."""
+    pairs = paired_bars(made, fetched)
     differs = pa.array([False] * len(pairs), pa.bool_())
     for name in BAR_NUMBERS:
         differs = pc.or_(differs, pc.not_equal(pairs[f"made_{name}"], pairs[f"fetched_{name}"]).fill_null(False))

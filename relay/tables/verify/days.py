@@ -15,7 +15,9 @@ import pyarrow as pa
 from relay.config.exchanges import SHARED_SEQUENCES
 from relay.errors import RelayError
 from relay.protocol.books.stored import stretches_of
-from relay.protocol.feed_limits import EXACT_QUOTE_VOLUMES, QUOTES_FROM_BOOKS
+from relay.protocol.candles.comparison import Bar
+from relay.protocol.candles.conventions import conventions_of
+from relay.protocol.feed_limits import QUOTES_FROM_BOOKS
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import BOOK, DERIVATIVE, FUNDING, KINDS, OPEN_INTEREST, QUOTE, TICK
 from relay.protocol.ranges import Range, intersect, subtract, union
@@ -23,25 +25,27 @@ from relay.tables.errors import file_named_by
 from relay.tables.read.exchange_clock import UNKNOWN
 from relay.tables.read.quote_joins import QuoteJoin, QuoteSources, quotes_before
 from relay.tables.rows.digests import Digest, has_digest
+from relay.tables.rows.period_sums import SUMMED_COLUMNS, PeriodSums
 from relay.tables.schema import SERIES_TABLES
 from relay.tables.verify.best_levels import UPDATES_MIN, BestLevels
 from relay.tables.verify.book_tops import SEQUENCED_COLUMNS, quotes_at_sequences, tops_of
-from relay.tables.verify.candles import TradeMinutes
+from relay.tables.verify.candles import candles_testimony, read_candles
 from relay.tables.verify.contracts import LIVE_COLUMNS, LOOK_BACK_NS, LiveValues
 from relay.tables.verify.counts import TradeNumbers
 from relay.tables.verify.late_quotes import LATE_NS_MAX, arrives_later
 from relay.tables.verify.plan import MarketDay
 from relay.tables.verify.reads import MarketReads, WitnessTables
-from relay.tables.verify.testimony import Difference, Testimony
+from relay.tables.verify.testimony import MINUTE_NS, Difference, Testimony, length_ns
 from relay.tables.verify.units import DayVolume, against_candles, against_day_volume
-from relay.tables.verify.verdicts import VerifiedDay
+from relay.tables.verify.verdicts import CANDLES, VerifiedDay
 from relay.tables.verify.votes import Ballot, vote_on_clock, vote_on_spread, vote_on_trades, voters_of
 from relay.tables.verify.whole_books import WholeBooks
 
-__all__ = ["batches_of", "verify_days"]
+__all__ = ["batches_of", "check_files", "verify_days", "verify_market"]
 
 _JOIN = QuoteJoin(with_quote=True, markouts={})
 _MARKETS_AT_ONCE = 100
+_NEIGHBORS_NS = 5 * MINUTE_NS
 _BOOK_HEADS = ("time_ns", "received_ns", "fetched_from", "kind")
 
 
@@ -60,22 +64,34 @@ def verify_days(
     Args:
         volumes: by ticker, the exchange's present 24 h volume.
     """
+    files = check_files(tables, batch)
+    for day in batch:
+        yield from verify_market(tables, day, files[day.ticker], (volumes or {}).get(day.ticker))
+
+
+def check_files(tables: WitnessTables, batch: Sequence[MarketDay]) -> dict[str, dict[str, Testimony]]:
+    """Return the testimonies of a batch's files, by ticker and kind."""
     files: dict[str, dict[str, Testimony]] = {day.ticker: {} for day in batch}
     for kind in KINDS.values():
-        if tickers := [day.ticker for day in batch if kind.name in day.kinds]:
+        if tickers := [day.ticker for day in batch if kind.name in day.kinds - day.skipped]:
             said = tables.files_testimonies(kind, tickers, within=batch[0].span)
             for ticker, one in zip(tickers, said, strict=True):
                 files[ticker][kind.name] = one
-    for day in batch:
-        hearing = partial(_Hearing, tables, day, files[day.ticker], (volumes or {}).get(day.ticker))
-        first = hearing()
-        for kind in (one for one in KINDS.values() if one.name in day.kinds):
-            verified = first.verified(kind)
-            if _has_failed_to_read(verified):
-                # Maintenance may have replaced a file of the version that was read.
-                first = hearing()
-                verified = first.verified(kind)
-            yield verified
+    return files
+
+
+def verify_market(
+    tables: WitnessTables, day: MarketDay, files: Mapping[str, Testimony], volume: DayVolume | None = None
+) -> Iterator[VerifiedDay]:
+    """Yield one market's verdicts, given its part of :func:`check_files`."""
+    hearing = _Hearing(tables, day, files, volume)
+    for kind in (one for one in KINDS.values() if one.name in files):
+        verified = hearing.verified(kind)
+        if _has_failed_to_read(verified):
+            # Maintenance may have replaced a file of the version that was read.
+            hearing = _Hearing(tables, day, files, volume)
+            verified = hearing.verified(kind)
+        yield verified
 
 
 class _Hearing:
@@ -105,6 +121,7 @@ class _Hearing:
         proved = self._reads.proved(kind, self._span)
         count = 0
         times = []
+        minutes = set[int]()
         digest = Digest(kind.name) if has_digest(kind) else None
         clock = Ballot("clock", "time", is_independent=False)
         on_page, own_witnesses = self._witnesses_of(kind, proved)
@@ -114,12 +131,14 @@ class _Hearing:
             if digest:
                 digest.add(kind, page)
             voters = voters_of(page)
+            minutes.update(np.unique(voters["time_ns"].to_numpy() // MINUTE_NS).tolist())
             vote_on_clock(voters, clock)
             on_page(page, voters)
         said = [self._files[kind.name], *([] if kind.no_feed else [self._clock(kind, clock)]), *own_witnesses()]
         # Rows that were imported without ids prove no time.
         stored = proved or ([Range(times[0], times[-1] + 1)] if times else [])
-        limited = tuple(one.limited_to(stored) for one in said)
+        stored_ns = _stored_ns(stored, minutes)
+        limited = tuple(replace(one.limited_to(stored), stored_ns=stored_ns) for one in said)
         holes = self._holes(kind, proved) if proved else ()
         text = str(digest) if digest else None
         return VerifiedDay(self._day.ticker, kind.name, self._span, count, text, limited, holes)
@@ -142,7 +161,7 @@ class _Hearing:
     ) -> tuple[Callable[[pa.Table, pa.Table], None], Callable[[], list[Testimony]]]:
         """Return what takes each page and its voters, and what then returns the testimonies of the kind's own."""
         if kind is TICK:
-            trades = _Trades()
+            trades = _Trades(self._day.ticker)
             return trades.add, partial(self._of_trades, trades, proved)
         if kind is QUOTE:
             spread = Ballot("spread", "quote", is_independent=False)
@@ -154,18 +173,34 @@ class _Hearing:
     def _of_trades(self, trades: _Trades, proved: Sequence[Range]) -> list[Testimony]:
         gaps = self._reads.tables.read_gaps(self._day.ticker)
         said = [trades.numbers.testimony(self._span, gaps, proved=proved, now_ns=time.time_ns())]
-        said += self._heard("candles", partial(self._by_candles, trades.minutes, proved))
+        bars = trades.minutes.bars()
+        said += self._heard(CANDLES, partial(self._by_candles, trades.minutes, bars, proved))
         if self._volume is not None:
-            said.append(against_day_volume(self._day.ticker, trades.minutes.bars, self._volume, self._span))
+            said.append(against_day_volume(self._day.ticker, bars, self._volume, self._span))
         return [*said, *self._heard("quotes", partial(self._trades_by_quotes, trades.voters), QUOTE, BOOK)]
 
-    def _by_candles(self, minutes: TradeMinutes, proved: Sequence[Range]) -> list[Testimony]:
-        # In this order, because candles are stored before their coverage.
-        covered = union(self._reads.tables.series_coverage(self._day.ticker, 60, within=self._span).covered)
-        candles = self._reads.tables.read_bars(self._day.ticker, 60, within=self._span)
-        is_exact = self._day.ticker.rpartition(".")[2] in EXACT_QUOTE_VOLUMES
-        by_settled = minutes.against(candles, covered=covered, proved=proved, has_exact_values=is_exact)
-        return [by_settled, against_candles(minutes.bars, candles, proved)]
+    def _by_candles(self, minutes: PeriodSums, bars: Mapping[int, Bar], proved: Sequence[Range]) -> list[Testimony]:
+        candles = read_candles(self._reads.tables, self._day.ticker, self._span)
+        said = candles_testimony(minutes, candles, proved, self._span)
+        if said.differences or (candles.covered and minutes.conventions.aggregate_ns):
+            said = self._with_neighboring_minutes(minutes, proved) or said
+        return [replace(said, basis=candles.fingerprint()), against_candles(bars, candles.rows, proved)]
+
+    def _with_neighboring_minutes(self, minutes: PeriodSums, proved: Sequence[Range]) -> Testimony | None:
+        """Compare beyond both ends of the span, since volume also moves across midnight."""
+        wider = Range(max(0, self._span.start_ns - _NEIGHBORS_NS), self._span.end_ns + _NEIGHBORS_NS)
+        try:
+            for margin in subtract(wider, [self._span]):
+                proved = union([*proved, *self._reads.proved(TICK, margin)])
+                for page in self._reads.pages(TICK, margin, SUMMED_COLUMNS):
+                    minutes.add(page)
+            candles = read_candles(self._reads.tables, self._day.ticker, wider)
+        except RelayError as error:
+            # A damaged file of a neighboring day is named in that day's verdict.
+            if file_named_by(error) is None:
+                raise
+            return None
+        return candles_testimony(minutes, candles, proved, self._span)
 
     def _trades_by_quotes(self, voters: Sequence[pa.Table]) -> list[Testimony]:
         sides = Ballot("sides", "side", is_independent=True)
@@ -278,15 +313,21 @@ class _Hearing:
 class _Trades:
     """What is kept of the pages of trades."""
 
-    def __init__(self) -> None:
+    def __init__(self, ticker: str) -> None:
         self.numbers = TradeNumbers()
-        self.minutes = TradeMinutes()
+        self.minutes = PeriodSums(60, conventions_of(ticker))
         self.voters: list[pa.Table] = []
 
     def add(self, page: pa.Table, voters: pa.Table) -> None:
         self.numbers.add(page)
         self.minutes.add(page)
         self.voters.append(voters.select(["time_ns", "price", "taker_buy"]))
+
+
+def _stored_ns(proved: Sequence[Range], minutes: set[int]) -> int:
+    """Add the minutes that have rows but no proved time, so that one checked hour cannot vouch for them."""
+    touched = {at for one in proved for at in range(one.start_ns // MINUTE_NS, one.end_ns // MINUTE_NS + 1)}
+    return length_ns(proved) + len(minutes - touched) * MINUTE_NS
 
 
 def _unread(witness: str, error: RelayError, span: Range) -> Testimony:

@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
+from relay.errors import PeerError
+from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.registry import KINDS
 from relay.protocol.ranges import Range, intersect, subtract, union
 from relay.protocol.sources import FEED
@@ -16,7 +18,7 @@ from relay.tables.port import StoredSeries
 from relay.tables.verify.reads import MarketReads, WitnessTables
 from relay.tables.verify.testimony import DAY_NS, Difference
 
-__all__ = ["MarketDay", "days_of", "plan_days"]
+__all__ = ["MarketDay", "days_of", "plan_days", "plausible_time", "unmatched_error"]
 
 _FIRST_FEED_NS = 1_262_304_000 * 10**9
 """2010. Milliseconds that are read as microseconds give 1970."""
@@ -30,6 +32,7 @@ class MarketDay:
         kinds: those that have rows in it.
         misdated: by kind, a row that a feed received in this time and dated far outside it.
         extents: by kind, the time from the series' first row to its last, on whatever days.
+        skipped: kinds that only serve as witnesses, because their verdicts stand.
     """
 
     ticker: str
@@ -37,6 +40,7 @@ class MarketDay:
     kinds: frozenset[str]
     misdated: Mapping[str, Difference] = field(default_factory=dict)
     extents: Mapping[str, Range] = field(default_factory=dict)
+    skipped: frozenset[str] = frozenset()
 
 
 def plan_days(tables: WitnessTables, stored: Iterable[StoredSeries], span: Range, *, now_ns: int) -> list[MarketDay]:
@@ -66,9 +70,20 @@ def days_of(span: Range, stored: Iterable[Range]) -> list[Range]:
     return [day for at in sorted(starts) for day in intersect(span, [Range(at, at + DAY_NS)])]
 
 
+def unmatched_error(pattern: str) -> PeerError:
+    """Return the error for a pattern of which nothing is stored."""
+    text = f"expected {pattern} to match a stored ticker, found none; `relay data list` shows what is stored"
+    return PeerError(text, code=ErrorCode.UNKNOWN_SYMBOL)
+
+
+def plausible_time(now_ns: int) -> Range:
+    """Return the time outside of which a feed's row is misdated."""
+    return Range(_FIRST_FEED_NS, now_ns + DAY_NS)
+
+
 def _misdated(tables: WitnessTables, series: StoredSeries, span: Range, now_ns: int) -> Iterator[Difference]:
     """Yield rows that a feed received in the span with a time in a wrong unit. No read of the span would meet them."""
-    plausible = Range(_FIRST_FEED_NS, now_ns + DAY_NS)
+    plausible = plausible_time(now_ns)
     fed = (one for source in series.sources if source.name == FEED for one in source.ranges)
     reads = MarketReads(tables, series.ticker)
     for wrong in (part for one in fed for part in subtract(one, [plausible])):

@@ -124,16 +124,19 @@ class VerdictWriter:
         hull = Range(ranges[0].start_ns, ranges[-1].end_ns)
         withdraw_verdicts(self._catalog, hull, lambda *series: ranges if series == (ticker, kind) else ())
 
-    def days(self) -> set[Range]:
-        """Return the days that have verdicts. No data file is read."""
+    def days(self) -> dict[Range, bool]:
+        """Return the days that have verdicts, and whether any of those differs, is withdrawn or cannot be read."""
+        days: dict[Range, bool] = {}
         with storage_errors("reading market.verdicts"):
             table = existing_table(self._catalog, VERDICTS_TABLE)
-            files = [task.file for task in plan_files(table.scan())]
-        field_id = table.schema().find_field("start_ns").field_id
-        days = set[Range]()
-        for file in files:
-            first, last = (int.from_bytes(one[field_id], "little") for one in (file.lower_bounds, file.upper_bounds))
-            days.update(Range(at, at + DAY_NS) for at in range(first, last + 1, DAY_NS))
+            field_id = table.schema().find_field("start_ns").field_id
+            for task in plan_files(table.scan()):
+                first = int.from_bytes(task.file.lower_bounds[field_id], "little")
+                last = int.from_bytes(task.file.upper_bounds[field_id], "little")
+                is_open = _has_open_verdicts(table, task)
+                for at in range(first, last + 1, DAY_NS):
+                    day = Range(at, at + DAY_NS)
+                    days[day] = is_open or days.get(day, False)
         return days
 
     def close(self) -> None:
@@ -164,6 +167,14 @@ def _written(table: Table, rows: Sequence[dict[str, Any]]) -> list[DataFile]:
     if not rows:
         return []
     return write_files(table.metadata, pa.Table.from_pylist(rows, VERDICTS_COLUMNS).sort_by("ticker"), table.io)
+
+
+def _has_open_verdicts(table: Table, task: FileScanTask) -> bool:
+    try:
+        rows = file_rows(table, [task], ("verdict", "rows"))
+    except (DamagedFileError, FileNotFoundError):
+        return True
+    return rows["rows"].null_count > 0 or "differs" in pc.unique(rows["verdict"]).to_pylist()
 
 
 def _readable_rows(table: Table, task: FileScanTask) -> list[dict[str, Any]]:

@@ -10,7 +10,17 @@ from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, subtract, union
 from relay.protocol.times import format_ns
 
-__all__ = ["DAY_NS", "MINUTE_NS", "Difference", "Findings", "Testimony", "common", "minute_of"]
+__all__ = [
+    "DAY_NS",
+    "MINUTE_NS",
+    "Difference",
+    "Findings",
+    "MovedVolume",
+    "Testimony",
+    "common",
+    "length_ns",
+    "minute_of",
+]
 
 MINUTE_NS = 60 * NANOSECONDS
 DAY_NS = 1_440 * MINUTE_NS
@@ -38,6 +48,20 @@ class Difference:
 
 
 @dataclass(frozen=True, slots=True)
+class MovedVolume:
+    """Volume that the candles count in a neighboring minute.
+
+    Attributes:
+        share, is_proved: see :class:`~relay.protocol.candles.cancelling.Cancellation`.
+        reported_share: the size in the last notice of the exchange's convention; 0 until a night has decided on it.
+    """
+
+    share: float
+    is_proved: bool
+    reported_share: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
 class Testimony:
     """One witness's account of a market, a data kind and a day.
 
@@ -47,6 +71,10 @@ class Testimony:
         is_independent: it came from the exchange by another way. Other witnesses can find a fault, but confirm nothing.
         unlisted: how many more differences there are.
         disputed: time that differs beyond the minutes of the listed differences.
+        stored_ns: the length of the stored time that it was asked about, or 0 if that was not noted.
+        basis: a fingerprint of the witness's own data, which tells whether it is worth asking again.
+        moved: is set if all differences cancel over neighboring minutes.
+        excused: its account before its differences were put down to a probable convention.
     """
 
     witness: str
@@ -56,11 +84,15 @@ class Testimony:
     is_independent: bool = True
     unlisted: int = 0
     disputed: tuple[Range, ...] = ()
+    stored_ns: int = 0
+    basis: str = ""
+    moved: MovedVolume | None = None
+    excused: Testimony | None = None
 
     @property
     def checked_ns(self) -> int:
         """The length of ``checked``."""
-        return sum(one.end_ns - one.start_ns for one in self.checked)
+        return length_ns(self.checked)
 
     @property
     def difference_count(self) -> int:
@@ -94,6 +126,12 @@ class Testimony:
         disputed = tuple(union([*self.disputed, *left.disputed]))
         return replace(self, differences=listed, unlisted=self.unlisted + left.unlisted, disputed=disputed)
 
+    def extended(self, later: Testimony) -> Testimony:
+        """Add its account of other time."""
+        both = later.with_differences_of(self.shortened(_LISTED_MAX))
+        checked = tuple(union([*self.checked, *later.checked]))
+        return replace(both, checked=checked, silence="" if checked else later.silence)
+
     def shortened(self, listed_max: int) -> Testimony:
         """Return it with only its first differences listed."""
         listed = self.differences[:listed_max]
@@ -108,6 +146,8 @@ class Testimony:
     @classmethod
     def of_dict(cls, fields: Mapping[str, Any]) -> Testimony:
         """Reverse :meth:`as_dict`. Fields of a later release are ignored."""
+        moved = fields.get("moved")
+        excused = fields.get("excused")
         return cls(
             fields["witness"],
             tuple(Range(one["start_ns"], one["end_ns"]) for one in fields["checked"]),
@@ -116,6 +156,10 @@ class Testimony:
             fields["is_independent"],
             fields["unlisted"],
             tuple(Range(one["start_ns"], one["end_ns"]) for one in fields["disputed"]),
+            fields.get("stored_ns", 0),
+            fields.get("basis", ""),
+            MovedVolume(*(moved[name] for name in MovedVolume.__slots__)) if moved else None,
+            cls.of_dict(excused) if excused else None,
         )
 
 
@@ -149,6 +193,11 @@ def minute_of(time_ns: int) -> Range:
     """Return the minute in which a time lies."""
     start_ns = time_ns // MINUTE_NS * MINUTE_NS
     return Range(start_ns, start_ns + MINUTE_NS)
+
+
+def length_ns(ranges: Iterable[Range]) -> int:
+    """Return the length of some time. Overlaps count once."""
+    return sum(one.end_ns - one.start_ns for one in union(ranges))
 
 
 def common(some: Iterable[Range], others: Iterable[Range]) -> list[Range]:

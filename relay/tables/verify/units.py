@@ -12,12 +12,13 @@ from typing import Any
 
 import pyarrow as pa
 
+from relay.protocol.candles.comparison import Bar
 from relay.protocol.contracts import AmountUnit
 from relay.protocol.ranges import Range, union
 from relay.protocol.scaled import plain_text
 from relay.protocol.tickers import parse_ticker
 from relay.tables.rows.merge import fetched_mask
-from relay.tables.verify.candles import Bar, by_start, whole_minutes
+from relay.tables.verify.candles import by_start, whole_minutes
 from relay.tables.verify.testimony import DAY_NS, MINUTE_NS, Difference, Testimony
 
 __all__ = ["DayVolume", "against_candles", "against_day_volume"]

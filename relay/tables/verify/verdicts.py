@@ -9,12 +9,15 @@ from typing import Any, Literal
 
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.times import format_ns
-from relay.tables.verify.testimony import Difference, Testimony
+from relay.tables.verify.testimony import Difference, Testimony, length_ns
 
-__all__ = ["ARCHIVE", "RAW", "VerifiedDay", "testimonies_of", "testimonies_text"]
+__all__ = ["ARCHIVE", "CANDLES", "RAW", "VerifiedDay", "testimonies_of", "testimonies_text"]
 
 ARCHIVE = "archive"
+CANDLES = "candles"
 RAW = "raw"
+_OF_VALUES = (ARCHIVE, CANDLES, "book", "quotes")
+"""These compare times, prices and amounts. The other witnesses only find what is far off."""
 _RECALLED = ARCHIVE, RAW
 _STORED_DIFFERENCES_MAX = 100
 
@@ -42,10 +45,40 @@ class VerifiedDay:
 
     @property
     def verdict(self) -> Literal["agrees", "differs", "unchecked"]:
-        """Rows agree if no witness differs, and an independent one has spoken, if only for a minute."""
+        """Rows agree if no witness differs, and witnesses of values have checked most of the stored time."""
         if self.difference_count:
             return "differs"
-        return "agrees" if self.confirmed_share else "unchecked"
+        return "agrees" if self.witnessed_share > 1 / 2 and not self.has_probable_convention else "unchecked"
+
+    @property
+    def exchange(self) -> str:
+        """The last part of the ticker."""
+        return self.ticker.rpartition(".")[2]
+
+    @property
+    def has_probable_convention(self) -> bool:
+        """Whether its candles differ in a way that is probably a convention of the exchange."""
+        return any(one.excused for one in self.testimonies)
+
+    @property
+    def stored_ns(self) -> int:
+        """The length of the stored time; that of the span if the rows could not be read."""
+        if self.rows is None:
+            return length_ns([self.span])
+        # Verdicts of 0.5.0 did not note it, but their witness of files has checked that time.
+        checked_ns = length_ns(span for one in self.testimonies for span in one.checked)
+        return max([checked_ns, *(one.stored_ns for one in self.testimonies)])
+
+    @property
+    def witnessed_ns(self) -> int:
+        """The length of the time whose values an independent witness has checked."""
+        witnesses = (one for one in self.testimonies if one.is_independent and one.witness in _OF_VALUES)
+        return length_ns(span for one in witnesses for span in one.checked)
+
+    @property
+    def witnessed_share(self) -> float:
+        """The share of the stored time whose values an independent witness has checked, from 0 to 1."""
+        return self.witnessed_ns / max(1, self.stored_ns)
 
     @property
     def differences(self) -> list[Difference]:
@@ -64,16 +97,21 @@ class VerifiedDay:
 
     @property
     def confirmed_share(self) -> float:
-        """The largest share of the time that an independent witness has checked, from 0 to 1."""
+        """The largest share of the span that any independent witness has checked, from 0 to 1."""
         return max((self.share_of(one) for one in self.testimonies if one.is_independent), default=0.0)
 
     def share_of(self, testimony: Testimony) -> float:
         """Return the share of the time that a witness has checked."""
         return testimony.checked_ns / (self.span.end_ns - self.span.start_ns)
 
+    def testimony(self, witness: str) -> Testimony | None:
+        """Return a witness's account, if it was asked."""
+        return next((one for one in self.testimonies if one.witness == witness), None)
+
     def with_testimony(self, said: Testimony) -> VerifiedDay:
         """Return it with a witness's account in place of its earlier one."""
-        return replace(self, testimonies=(*(one for one in self.testimonies if one.witness != said.witness), said))
+        by_witness = {one.witness: one for one in (*self.testimonies, said)}
+        return replace(self, testimonies=tuple(by_witness.values()))
 
     def recalling(self, earlier: VerifiedDay | None) -> VerifiedDay:
         """Add what raw messages and daily files have said. A difference outlives its witness, and other rows."""
@@ -127,6 +165,8 @@ class VerifiedDay:
             "digest": self.digest,
             "missing": [{"start": format_ns(one.start_ns), "end": format_ns(one.end_ns)} for one in self.holes],
             "witnesses": witnesses,
+            "witnessed_share": self.witnessed_share,
+            "has_probable_convention": self.has_probable_convention,
         }
 
     def as_row(self) -> dict[str, Any]:

@@ -11,7 +11,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from relay.errors import SettingsError
+from relay.errors import PeerError, SettingsError
 from relay.observability import Counters
 from relay.observability.verdict_note import VerdictNote, read_note, write_note
 from relay.protocol.ranges import Range
@@ -102,10 +102,8 @@ def test_each_day_and_kind_has_a_verdict_and_the_digest_of_its_rows(client):
     days = client.checks.verify(SOUND, **SPAN)
     midnight_ns = FIRST_DAY_NS + DAY
     spans = Range(START_NS, midnight_ns), Range(midnight_ns, SPAN["end"])
-    # Nothing but their own spread and clock speaks of quotes without a book.
-    verdicts = [
-        (span, kind, verdict) for span in spans for kind, verdict in (("tick", "agrees"), ("quote", "unchecked"))
-    ]
+    # Trades without candles and quotes without a book have no witness of values.
+    verdicts = [(span, kind, "unchecked") for span in spans for kind in ("tick", "quote")]
     assert [(day.span, day.kind, day.verdict) for day in days] == verdicts
     for day in days:
         rows = client.records(SOUND, kind=day.kind, start=day.span.start_ns, end=day.span.end_ns, unit="ns")
@@ -124,6 +122,8 @@ def test_each_fault_of_an_adapter_is_found_by_its_witness(client):
 def test_a_range_without_rows_is_unchecked_and_bad_arguments_are_refused(client):
     [day] = client.checks.verify(SOUND, start="2001-01-01", end="2001-02-01")
     assert (day.verdict, day.rows) == ("unchecked", 0)
+    with pytest.raises(PeerError, match=r"TYPO/\* to match a stored ticker"):
+        client.checks.verify([SOUND, "TYPO/*"], **SPAN)
     for tickers in ([], "BTC"):
         with pytest.raises(SettingsError):
             client.checks.verify(tickers)
@@ -213,15 +213,20 @@ def test_an_older_reader_leaves_the_files_unchecked_and_has_no_verdicts(world, m
     monkeypatch.setattr(process, "check_read", older)
     with world.client(reader_endpoint=world.reader) as client:
         day = client.checks.verify(SOUND, **SPAN)[0]
-        assert (day.verdict, day.testimonies[0].silence) == ("agrees", "the reader is too old; upgrade it")
+        assert (day.verdict, day.testimonies[0].silence) == ("unchecked", "the reader is too old; upgrade it")
         assert client.checks.verdicts() == []
 
 
 def test_the_report_tells_what_differs_without_prices_or_paths(world, tmp_path):
     done = relay(world, "verify", "S*/USDT.BINANCE", "--start=2020-01-01", f"--report={tmp_path / 'report.txt'}")
-    assert (done.returncode, "BINANCE: differs" in done.stdout) == (5, True)
+    assert (done.returncode, "BINANCE: agrees 0, differs 8, unchecked 8; values checked in 0.0 %" in done.stdout) == (
+        5,
+        True,
+    )
+    opening = done.stdout.partition("\n\n")[0].splitlines()
+    assert [line.partition("/")[0] for line in opening] == ["SCALE", "SIDES", "SPREAD", "SOUND"]
     report = (tmp_path / "report.txt").read_text()
-    assert "differs:     tick prices, tick sides, quote spread" in report
+    assert "differs:       tick prices, tick sides, quote spread" in report
     assert not {str(one["price"]) for one in MARKETS[0].trades}.intersection(re.findall(r"\d+\.\d+(?! %)", report))
     assert "file:" not in report
 
@@ -231,7 +236,7 @@ def test_fetch_asks_for_the_candles_of_the_traded_time_and_goes_on_without_them(
     done = relay(world, "verify", SOUND, "--start=2020-01-01", "--fetch")
     asked = {(one.ticker, one.period_seconds, one.start_time) for one in world.manager.submits}
     assert asked == {(SOUND, 60, START_NS + MINUTE)}
-    assert (done.returncode, "EXCHANGE_ERROR" in done.stderr, "BINANCE: agrees" in done.stdout) == (0, True, True)
+    assert (done.returncode, "EXCHANGE_ERROR" in done.stderr, "differs 0" in done.stdout) == (0, True, True)
 
 
 @pytest.mark.release
@@ -245,7 +250,7 @@ def test_maintenance_verifies_once_a_day_in_a_process_of_its_own_and_leaves_a_no
     with closing(DailyVerification(settings, counters, now_s=0)) as daily:
         wait_until(lambda: daily.poll(now_s) or counters.snapshot(), what="the verification to end", deadline_s=800)
     assert counters.snapshot() == {"maintenance.verifications": 1}
-    assert read_note(tmp_path).summary.endswith("agrees 1, differs 0, unchecked 1")
+    assert "agrees 0, differs 0, unchecked 2" in read_note(tmp_path).summary
 
 
 def test_finished_days_get_a_stored_verdict_that_is_listed_and_warns_until_they_are_mended(tmp_path, monkeypatch):
@@ -265,7 +270,7 @@ def test_finished_days_get_a_stored_verdict_that_is_listed_and_warns_until_they_
         verify_finished_days(world.tables, days, tell=notes.append)
         note = notes[-1]
         assert [line.split(":")[0] for line in note.differences] == [f"{SOUND} tick"] * 2
-        assert note.summary.endswith("360 rows in 2 series; 0 s missing in 0 of them; agrees 0, differs 1, unchecked 1")
+        assert "360 rows in 2 series; 0 s missing in 0 of them; agrees 0, differs 1, unchecked 1;" in note.summary
 
         with running_reader(world.tables) as reader, world.client(reader_endpoint=reader) as client:
             fresh = client.checks.verify(SOUND, start=days.start_ns, end=days.end_ns, unit="ns")
@@ -314,14 +319,15 @@ def agreed(tmp_path):
 
 
 @pytest.mark.parametrize("table", ["ticks", "ohlc"])
-def test_later_damage_to_an_old_day_is_named_until_the_file_is_back(agreed, table):
+def test_later_damage_to_an_old_day_is_named_at_its_turn_and_until_the_file_is_back(agreed, table):
     path = min(stored_paths(agreed.tables, table))
     sound = path.read_bytes()
     flip(path)
-    assert path.name in after_a_night(agreed.tables, 20)[0]
+    assert after_a_night(agreed.tables, 27) == ()
+    assert path.name in after_a_night(agreed.tables, 28)[0]
     assert on_trades(agreed.tables)[0] == "differs"
     path.write_bytes(sound)
-    after_a_night(agreed.tables, 21)
+    after_a_night(agreed.tables, 29)
     assert on_trades(agreed.tables) == ["agrees", "agrees"]
 
 
@@ -352,16 +358,16 @@ def test_rows_that_are_replaced_while_they_are_verified_do_not_agree(agreed, tmp
     changed = [row | {"amount": row["amount"] + 1} for row in rows.to_pylist()]
     pq.write_table(pa.Table.from_pylist(changed, rows.schema), tmp_path / "tick.parquet")
     imports = [ImportRequest([tmp_path / "tick.parquet"], parse_ticker(SOUND), replace=True)]
-    verify_days = finished_days.verify_days
+    verify_market = finished_days.verify_market
 
-    def verify_and_replace(tables, batch):
-        yield from verify_days(tables, batch)
+    def verify_and_replace(*arguments):
+        yield from verify_market(*arguments)
         if imports:
             run_import(imports.pop(), agreed.tables)
 
     with closing(VerdictWriter(agreed.tables)) as writer:
         writer.withdraw(SOUND, "tick", [Range(FIRST_DAY_NS, FIRST_DAY_NS + DAY)])
-    monkeypatch.setattr(finished_days, "verify_days", verify_and_replace)
+    monkeypatch.setattr(finished_days, "verify_market", verify_and_replace)
     monkeypatch.setattr(finished_days, "_TRIES_MAX", tries)
     after_a_night(agreed.tables, 20)
     assert on_trades(agreed.tables) == [verdict, "agrees"]

@@ -14,8 +14,9 @@ import click
 from relay.access.redaction import printable
 from relay.errors import SettingsError
 from relay.protocol.ranges import describe
+from relay.tables.verify.headlines import percent_text
 from relay_client.cli.options import connection_options, json_option, open_client
-from relay_client.cli.verify_summary import exchange_lines, report_text, share_text
+from relay_client.cli.verify_summary import exchange_lines, market_lines, report_text, share_text
 from relay_client.history.checks import verified_span
 
 if TYPE_CHECKING:
@@ -25,6 +26,12 @@ __all__ = ["command"]
 
 EXIT_DIFFERS = 5
 _SHOWN_MAX = 5
+_NEEDED = {
+    "tick": "to agree, most of it needs settled candles (--fetch, or record with --bars 1m)",
+    "quote": "to agree, most of it needs the book as a witness",
+    "book": "to agree, most of it needs the quotes as a witness",
+}
+_NO_WITNESS = "this data kind has no exact witness"
 
 
 @click.command("verify")
@@ -61,7 +68,7 @@ def command(
     relay verify
     relay verify --last 10m --fetch --report first-contact.txt
 
-    Exit codes: 0 nothing differs; 2 wrong arguments; 3 unknown ticker; 4 try again; 5 something differs.
+    Exit codes: 0 nothing differs; 2 wrong arguments; 3 no such ticker; 4 try again; 5 something differs.
     """
     span = verified_span(start=start, end=end, last=last, unit=None, now_ns=time.time_ns())
     if sys.stderr.isatty():
@@ -76,7 +83,8 @@ def command(
     if as_json:
         click.echo(json.dumps([day.as_json() for day in days]))
     else:
-        click.echo(printable("\n".join([*(line for day in days for line in _lines(day)), "", *exchange_lines(days)])))
+        details = (line for day in days for line in _lines(day))
+        click.echo(printable("\n".join([*market_lines(days), "", *details, "", *exchange_lines(days)])))
     if report is not None:
         try:
             report.write_text(report_text(days, is_simulated=is_simulated), encoding="utf-8")
@@ -90,6 +98,9 @@ def _lines(day: VerifiedDay) -> Iterator[str]:
     rows = "" if day.rows is None else f", {day.rows:,} rows"
     digest = f", digest {day.digest}" if day.digest else ""
     yield f"{day.ticker} {day.kind} {day.span}: {day.verdict}{rows}{digest}"
+    if day.verdict == "unchecked" and day.rows and not day.has_probable_convention:
+        share = percent_text(day.witnessed_ns, day.stored_ns)
+        yield f"  values    checked in {share} of the stored time; {_NEEDED.get(day.kind, _NO_WITNESS)}"
     if day.holes:
         yield f"  missing   {describe(day.holes)}"
     for said in day.testimonies:

@@ -10,12 +10,24 @@ from decimal import Decimal, InvalidOperation
 
 from relay import __version__
 from relay.protocol.times import format_ns
+from relay.tables.verify.headlines import headline, percent_text
 from relay.tables.verify.testimony import Difference, Testimony, minute_of
 from relay.tables.verify.verdicts import VerifiedDay
 
-__all__ = ["exchange_lines", "report_text", "share_text"]
+__all__ = ["exchange_lines", "market_lines", "report_text", "share_text"]
 
 _DAYS_SHOWN_MAX = 10
+
+
+def market_lines(days: Sequence[VerifiedDay]) -> Iterator[str]:
+    """Yield one line for each market, those that differ first. Each data kind and day counts once."""
+    markets: dict[str, list[VerifiedDay]] = {}
+    for day in sorted(days, key=lambda one: (one.verdict != "differs", one.ticker)):
+        markets.setdefault(day.ticker, []).append(day)
+    width = max(map(len, markets), default=0)
+    for ticker, own in markets.items():
+        is_empty = all(day.rows == 0 and not day.difference_count for day in own)
+        yield f"{ticker:<{width}}  {'unchecked: no rows in this range' if is_empty else headline(own)}"
 
 
 def exchange_lines(days: Sequence[VerifiedDay]) -> Iterator[str]:
@@ -25,11 +37,10 @@ def exchange_lines(days: Sequence[VerifiedDay]) -> Iterator[str]:
         differing = {name: None for name, said in heard if said.difference_count}
         agreeing = {name: None for name, said in heard if said.checked and name not in differing}
         silent = {name: None for name, _ in heard if name not in differing and name not in agreeing}
-        verdicts = {day.verdict for day in own}
-        yield f"{exchange}: {next(one for one in ('differs', 'agrees', 'unchecked') if one in verdicts)}"
-        for title, names in (("differs", differing), ("agrees", agreeing), ("not checked", silent)):
+        yield f"{exchange}: {headline(own)}"
+        for title, names in (("differs", differing), ("no difference", agreeing), ("not checked", silent)):
             if names:
-                yield f"  {title + ':':<13}{', '.join(names)}"
+                yield f"  {title + ':':<15}{', '.join(names)}"
 
 
 def report_text(days: Sequence[VerifiedDay], *, is_simulated: bool) -> str:
@@ -45,15 +56,15 @@ def report_text(days: Sequence[VerifiedDay], *, is_simulated: bool) -> str:
 
 
 def share_text(day: VerifiedDay, said: Testimony) -> str:
-    """Return a witness's share of the time, rounded down, so that 100 % means all."""
-    return f"checked {int(1_000 * day.share_of(said)) / 10} % of the time"
+    """Return a witness's share of the stored time."""
+    return f"checked {percent_text(said.checked_ns, day.stored_ns)} of the stored time"
 
 
 def _by_exchange(days: Sequence[VerifiedDay]) -> dict[str, list[VerifiedDay]]:
     found: dict[str, list[VerifiedDay]] = {}
     for day in days:
         if day.rows != 0 or day.difference_count:
-            found.setdefault(day.ticker.rpartition(".")[2], []).append(day)
+            found.setdefault(day.exchange, []).append(day)
     return dict(sorted(found.items()))
 
 

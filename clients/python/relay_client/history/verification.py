@@ -11,7 +11,8 @@ from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range, intersect
 from relay.tables.port import StoredSeries
 from relay.tables.verify.days import batches_of, verify_days
-from relay.tables.verify.plan import MarketDay, plan_days
+from relay.tables.verify.plan import MarketDay, plan_days, unmatched_error
+from relay.tables.verify.probable_conventions import decided, stored_peers
 from relay.tables.verify.reads import WitnessTables
 from relay.tables.verify.testimony import DAY_NS, Testimony
 from relay.tables.verify.units import DayVolume
@@ -35,12 +36,18 @@ _DAY_CANDLES_NS = DAY_NS + 2 * 3_600 * 10**9
 def verify(
     context: ClientContext, patterns: Sequence[str], span: Range, *, fetch: bool, timeout_s: float | None
 ) -> Flow[Verification]:
-    """Verify each day of a range in which a ticker has rows. A ticker or a pattern without any is unchecked."""
+    """Verify each day of a range in which a ticker has rows. One with rows only at other times is unchecked.
+
+    Raises:
+        PeerError: UNKNOWN_SYMBOL; a pattern matches nothing that is stored.
+    """
     days: dict[tuple[Range, str], MarketDay] = {}
     traded: dict[str, StoredSeries] = {}
     found = []
     for pattern in patterns:
         stored = yield from read_inventory(context, pattern, kind=None, since=None, timeout_s=timeout_s)
+        if not stored and "*" in pattern:
+            raise unmatched_error(pattern)
         traded |= {one.ticker: one for one in stored if one.kind == TICK.name}
         plan = partial(plan_days, stored=stored, span=span, now_ns=time.time_ns())
         planned = yield from context.read(plan, timeout_s=timeout_s)
@@ -53,7 +60,8 @@ def verify(
             yield from fetcher.fetch(series, span)
     for batch in batches_of([days[key] for key in sorted(days)]):
         found += yield from context.read(partial(_verified, batch=batch, fetcher=fetcher), timeout_s=timeout_s)
-    verification = Verification(sorted(found, key=lambda one: (one.ticker, one.span)))
+    peers = yield from context.read(partial(stored_peers, days=found), timeout_s=timeout_s)
+    verification = Verification(sorted(decided(found, peers), key=lambda one: (one.ticker, one.span)))
     verification.warnings = tuple(fetcher.warnings)
     return verification
 

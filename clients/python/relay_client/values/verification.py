@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from relay.tables.verify.headlines import headline
 from relay.tables.verify.verdicts import VerifiedDay
 from relay_client.common.frames import Tabular
 from relay_client.common.times import from_ns
@@ -47,12 +48,12 @@ class Verification(list[VerifiedDay], Tabular):
                 "first_difference": pa.array([str(own[0]) if own else None for own in differences], pa.string()),
                 "rows": pa.array([one.rows for one in self], pa.int64()),
                 "digest": pa.array([one.digest for one in self], pa.string()),
+                "witnessed_share": pa.array([one.witnessed_share for one in self], pa.float64()),
             }
         )
 
     def _caption(self) -> str:
-        verdicts = [one.verdict for one in self]
-        return ", ".join(f"{name}: {verdicts.count(name):,}" for name in ("agrees", "differs", "unchecked"))
+        return headline(self)
 
     def _index(self) -> list[str]:
         return ["ticker", "kind", "start"]

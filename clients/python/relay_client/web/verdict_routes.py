@@ -45,7 +45,10 @@ class VerdictsQuery(BaseModel):
 
 
 class DayVerdict(BaseModel):
-    """`confirmed_share` is the share of the UTC day that an independent witness has checked."""
+    """`confirmed_share` is the share of the UTC day that an independent witness has checked.
+
+    `witnessed_share` is the share of the stored time whose values one has checked. `agrees` needs more than half.
+    """
 
     ticker: str
     kind: str
@@ -53,6 +56,8 @@ class DayVerdict(BaseModel):
     verdict: _Verdict
     confirmed_share: float
     difference_count: int
+    witnessed_share: float
+    has_probable_convention: bool
 
 
 class ListedDifference(BaseModel):
@@ -99,6 +104,8 @@ def _day_verdict(day: VerifiedDay) -> DayVerdict:
         verdict=day.verdict,
         confirmed_share=day.confirmed_share,
         difference_count=day.difference_count,
+        witnessed_share=day.witnessed_share,
+        has_probable_convention=day.has_probable_convention,
     )
 
 

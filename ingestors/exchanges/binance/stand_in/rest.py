@@ -234,7 +234,16 @@ def _candles(call: RestRequest, source: MarketSource, grid: Grid) -> list[Candle
     visible = call.visible
     end_ns = visible.until_ns if bounds.end_ns is None else bounds.end_ns + 1
     choose = newest_candles if bounds.start_ns is None else oldest_candles
-    return choose(source, grid, start_ns=bounds.start_ns or 0, end_ns=end_ns, limit=limit, visible=visible, flat=True)
+    return choose(
+        source,
+        grid,
+        start_ns=bounds.start_ns or 0,
+        end_ns=end_ns,
+        limit=limit,
+        visible=visible,
+        flat=True,
+        exchange="BINANCE",
+    )
 
 
 def _from_id(call: RestRequest, source: MarketSource, offset: int = 0) -> int | None:

@@ -23,6 +23,7 @@ class BybitRest(PlainRest):
     """Simulates Bybit's REST API."""
 
     name = "bybit"
+    exchange = "BYBIT"
     allowance = (600, 5)
     _banned_until_ns = 0
 
@@ -155,7 +156,7 @@ class BybitRest(PlainRest):
                 "size": one.amount,
                 "side": "Buy" if one.taker_buy else "Sell",
                 "time": str(one.time_ms),
-                "isBlockTrade": False,
+                "isBlockTrade": one.is_block,
                 "seq": str(sequence_of(one.number)),
             }
             for one in reversed(self._trades(source, call, count))

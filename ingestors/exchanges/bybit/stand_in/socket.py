@@ -76,7 +76,7 @@ class BybitSession(ChannelSession):
         symbol = feed.name.partition("/")[2]
         rows = [
             {"T": one.time_ms, "s": symbol, "S": "Buy" if one.taker_buy else "Sell", "v": one.amount, "p": one.price}
-            | {"i": trade_id(own, one.number), "BT": False, "seq": sequence_of(one.number)}
+            | {"i": trade_id(own, one.number), "BT": one.is_block, "seq": sequence_of(one.number)}
             for one in trades
         ]
         head = {"topic": f"publicTrade.{symbol}", "type": "snapshot", "ts": moment.now_ns // MS_NS}

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+import msgspec
+
 from ingestors.exchanges.coinbase.stand_in.payloads import coinbase_day
 from ingestors.simulation.answers import Handler, RefusedCall, RestRequest, RestResponse, bent, json_answer
 from ingestors.simulation.books.stream import best_texts
+from ingestors.simulation.candle_conventions import float_volume
 from ingestors.simulation.candle_pages import newest_candles
 from ingestors.simulation.day_window import day_window
 from ingestors.simulation.grids import FixedGrid
@@ -175,10 +178,11 @@ def _integer(call: RestRequest, name: str, *, default: int) -> int:
 def _candle_row(row: Candle, listing: SimulatedListing) -> list[object]:
     """Return time, LOW, HIGH, OPEN, CLOSE, volume."""
     prices = (row.low_units, row.high_units, row.open_units, row.close_units)
+    noisy = float_volume(listing, row)
     return [
         row.start_ns // NANOSECONDS,
         *(json_number(price, listing.price_decimals) for price in prices),
-        json_number(row.volume_units, listing.size_decimals),
+        msgspec.Raw(noisy.encode()) if noisy else json_number(row.volume_units, listing.size_decimals),
     ]
 
 

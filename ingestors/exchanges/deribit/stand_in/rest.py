@@ -24,6 +24,8 @@ def trade_row(name: str, trade: TradeTexts) -> dict[str, object]:
     """Return a trade as REST and the socket write it."""
     row: dict[str, object] = {"trade_seq": trade.number, "trade_id": str(sequence_of(trade.number))}
     row |= {"timestamp": trade.time_ms, "price": _bare(trade.price), "instrument_name": name}
+    if trade.is_block:
+        row["block_trade_id"] = f"BLOCK-{trade.number}"
     return row | {"direction": "buy" if trade.taker_buy else "sell", "amount": _bare(trade.amount)}
 
 
@@ -31,6 +33,7 @@ class DeribitRest(PlainRest):
     """Simulates Deribit's REST API."""
 
     name = "deribit"
+    exchange = "DERIBIT"
     allowance = (120, 5)
 
     @staticmethod

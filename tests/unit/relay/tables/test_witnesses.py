@@ -6,11 +6,13 @@ import pyarrow as pa
 import pytest
 
 from relay.protocol.books.stored import stretches_of
+from relay.protocol.candles.conventions import CandleConventions
 from relay.protocol.kinds.registry import BOOK, GAP, TICK
 from relay.protocol.ranges import Range
+from relay.tables.rows.period_sums import PeriodSums
 from relay.tables.schema import OHLC_COLUMNS
 from relay.tables.verify import testimony
-from relay.tables.verify.candles import NO_CANDLES, TradeMinutes
+from relay.tables.verify.candles import NO_CANDLES, StoredCandles, candles_testimony
 from relay.tables.verify.contracts import LiveValues
 from relay.tables.verify.counts import TradeNumbers
 from relay.tables.verify.testimony import DAY_NS, MINUTE_NS, Difference, Findings
@@ -42,7 +44,8 @@ def candles(starts, volume, quote_volume):
     ],
 )
 def test_candles_that_check_nothing_say_which_side_is_lacking(covered, proved, reason):
-    said = TradeMinutes().against(OHLC_COLUMNS.empty_table(), covered=covered, proved=proved, has_exact_values=False)
+    stored = StoredCandles(OHLC_COLUMNS.empty_table(), covered)
+    said = candles_testimony(PeriodSums(60, CandleConventions()), stored, proved, SPAN)
     assert not said.checked
     assert reason in said.silence
 

@@ -33,6 +33,7 @@ interface Inventory { within: string; columns: string[]; count: number; rows: nu
 interface Spans { count: number; spans: (TimeRange & { state: SpanState; sources: string[]; expected: string | null; reason: string })[] }
 interface DayVerdict {
   ticker: string; kind: string; day: string; verdict: "agrees" | "differs" | "unchecked"; confirmed_share: number; difference_count: number;
+  witnessed_share: number; has_probable_convention: boolean;
 }
 interface Difference { ticker: string; kind: string; time: string; witness: string; what: string; stored: string; witnessed: string }
 interface Recording {

@@ -62,8 +62,9 @@ export class Verdicts {
     if (count) return { mark: mark("differs"), words: `differs from a witness, with ${counted(count)}` };
     const own = days.find(({ day }) => day === name);
     if (!own) return undefined;
-    const share = own.confirmed_share < 0.01 ? "under 1" : Math.floor(own.confirmed_share * 100);
-    const words = own.verdict === "agrees" ? `agrees with its witnesses, who checked ${share}% of the day` : "no witness could check it";
+    const checked = `values checked in ${Math.floor(own.witnessed_share * 100)}% of the stored time`;
+    const reason = own.has_probable_convention ? "its candles differ, probably by the exchange's convention" : checked;
+    const words = `${own.verdict}; ${reason}`;
     return { mark: mark(own.verdict), words };
   }
 }

@@ -159,7 +159,7 @@ def is_long(last, first):
 def test_one_click_leads_from_the_calendar_to_missing_time_and_to_a_difference(page):
     first_day = format_ns(START_NS)[:10]
     page.goto(f"/data?tickers=eth/usdt&within={first_day[:7]}")
-    agreeing = f"trades, {format_ns(MIDNIGHT_NS)[:10]}: .*agrees with its witnesses, who checked 100%"
+    agreeing = f"trades, {format_ns(MIDNIGHT_NS)[:10]}: .*agrees; values checked in 100%"
     expect(page.get_by_role("button", name=re.compile(agreeing))).to_have_text("✓")
     expect(page.get_by_role("button", name=f"quotes, {first_day}")).to_have_text("")
     expect(page.locator("#difference-list")).to_contain_text("volume: stored <b>1")

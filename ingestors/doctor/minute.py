@@ -1,0 +1,58 @@
+"""Compares one minute of an exchange's trades with its candle."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Sequence
+from functools import reduce
+
+from ingestors.doctor.findings import REPORT, Verdict, ok, warning, wrong
+from ingestors.engine.values import EXACT, FetchedBar, Trade
+from relay.protocol.candles.comparison import Bar, BarPair, ClosingTrade, TradeDetails, mismatches
+from relay.protocol.candles.conventions import CandleConventions
+from relay.protocol.ranges import Range
+from relay.protocol.scaled import plain_text
+from relay.protocol.times import format_ns
+
+__all__ = ["judge_minute"]
+
+_FIELDS = ("open", "high", "low", "close", "volume")
+
+
+def judge_minute(
+    span: Range, candle: FetchedBar, trades: Sequence[Trade], blocks: Container[str], conventions: CandleConventions
+) -> Verdict:
+    """Take trades in any order, from ``aggregate_ns`` before the minute. ``blocks`` has the ids of block trades."""
+    by_number = {int(one.trade_id): one for one in trades}
+    ordered = [by_number[number] for number in sorted(by_number)]
+    inside = [one for one in ordered if span.start_ns <= one.time_ns < span.end_ns]
+    period_ns = span.end_ns - span.start_ns
+    details = TradeDetails(without_blocks={span.start_ns: _bar([one for one in inside if one.trade_id not in blocks])})
+    if conventions.aggregate_ns:
+        before = [one for one in ordered if one.time_ns < span.start_ns]
+        details.closing[span.start_ns - period_ns] = _closing(before, conventions.aggregate_ns)
+        details.closing[span.start_ns] = _closing(inside, conventions.aggregate_ns)
+    pair = BarPair(span.start_ns, _bar(inside), {name: getattr(candle, name) for name in _FIELDS})
+    minute = format_ns(span.start_ns)
+    if not (found := mismatches([pair], period_ns, conventions, details)):
+        return ok(f"{len(inside)} trades give the exchange's candle of {minute}")
+    if not inside:
+        return wrong(f"the candle of {minute} has a volume, but REST shows no trades")
+    texts = (
+        f"{name} is {plain_text(stated)} in the candle and {plain_text(made)} by trades"
+        for _, name, made, stated in found
+    )
+    # The candle is still provisional, so a difference proves no fault yet.
+    return warning(f"{minute}: {'; '.join(texts)}", f"if this repeats, {REPORT}")
+
+
+def _bar(trades: Sequence[Trade]) -> Bar | None:
+    if not trades:
+        return None
+    prices = [one.price for one in trades]
+    volume = reduce(EXACT.add, (one.amount for one in trades))
+    return dict(zip(_FIELDS, (prices[0], max(prices), min(prices), prices[-1], volume), strict=True))
+
+
+def _closing(trades: Sequence[Trade], aggregate_ns: int) -> list[ClosingTrade]:
+    last = (one for one in trades if one.time_ns >= trades[-1].time_ns - aggregate_ns)
+    return [ClosingTrade(one.time_ns, one.price, one.amount, one.taker_buy) for one in last]

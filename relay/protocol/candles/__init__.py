@@ -1,0 +1,1 @@
+"""How exchanges make their candles, and the comparison of trades with them."""

@@ -1,0 +1,155 @@
+"""Tells whether the differences between trades and candles cancel over neighboring minutes.
+
+They do if the exchange counts some trades in another minute than that of their time. Lost or altered trades do not.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from decimal import Decimal, localcontext
+from itertools import accumulate
+from statistics import mean, median
+from typing import NamedTuple
+
+from relay.protocol.candles.comparison import DIGITS, FLOAT_ERROR, Bar, BarPair, Mismatch
+from relay.protocol.periods import NANOSECONDS
+
+__all__ = ["Cancellation", "cancellation_of"]
+
+_MINUTE_NS = 60 * NANOSECONDS
+_EQUAL_MINUTES_MAX = 2
+"""Between two differences that cancel. A minute looks equal if it passes on as much as it has taken over."""
+_TREND_MINUTES_MIN = 6
+_SHIFTS = (-3, -2, -1, 1, 2, 3)
+
+
+class Cancellation(NamedTuple):
+    """The differences of one market, none of which contradicts a convention.
+
+    Attributes:
+        share: of the volume, which the candles count in a neighboring minute.
+        is_proved: some were seen to cancel. Otherwise all lie next to time that could not be compared.
+    """
+
+    share: Decimal
+    is_proved: bool
+
+
+def cancellation_of(pairs: Sequence[BarPair], found: Sequence[Mismatch]) -> Cancellation | None:
+    """Return None unless all mismatches of some ascending minutes can cancel."""
+    minutes = {pair.start_ns: pair for pair in pairs}
+    unexplained = {one.start_ns for one in found}
+    with localcontext(prec=DIGITS):
+        if not found or _is_shifted(minutes) or not all(_has_near_prices(minutes, at) for at in unexplained):
+            return None
+        moved = Decimal(0)
+        is_proved = False
+        for run in _runs(minutes):
+            starts = range(run[0].start_ns, run[-1].start_ns + 1, _MINUTE_NS)
+            if unexplained.isdisjoint(starts):
+                continue
+            is_cancelled = _is_cancelled(run)
+            if not is_cancelled and not (_is_at_an_edge(minutes, run) and _has_no_trend(run)):
+                return None
+            is_proved |= is_cancelled or len(run) >= _TREND_MINUTES_MIN
+            moved += sum(abs(_excess(pair)) for pair in run) / Decimal(2)
+            unexplained.difference_update(starts)
+        volume = sum(max(_volume(pair.made), _volume(pair.candle)) for pair in pairs)
+        return None if unexplained else Cancellation(moved / volume, is_proved)
+
+
+def _runs(minutes: dict[int, BarPair]) -> Iterator[list[BarPair]]:
+    """Yield groups of neighboring minutes whose volumes differ."""
+    run: list[BarPair] = []
+    for pair in minutes.values():
+        if _is_cancelled([pair]):
+            continue
+        if run and not _continues(minutes, run, pair):
+            yield run
+            run = []
+        run.append(pair)
+    if run:
+        yield run
+
+
+def _continues(minutes: dict[int, BarPair], run: Sequence[BarPair], pair: BarPair) -> bool:
+    between = range(run[-1].start_ns + _MINUTE_NS, pair.start_ns, _MINUTE_NS)
+    if not between:
+        return True
+    if len(between) > _EQUAL_MINUTES_MAX or not all(at in minutes for at in between):
+        return False
+    return not _is_cancelled(run)
+
+
+def _is_cancelled(run: Sequence[BarPair]) -> bool:
+    tolerance = sum(_volume(pair.candle) for pair in run) * FLOAT_ERROR
+    return all(abs(sum(_excess(pair, name) for pair in run)) <= tolerance for name in _shared_volumes(run))
+
+
+def _shared_volumes(run: Sequence[BarPair]) -> list[str]:
+    sides = [[pair.made for pair in run if pair.made], [pair.candle for pair in run if pair.candle]]
+    has_sides = all(bars and all(bar.get("buy_volume") is not None for bar in bars) for bars in sides)
+    return ["volume", "buy_volume"] if has_sides else ["volume"]
+
+
+def _is_at_an_edge(minutes: dict[int, BarPair], run: Sequence[BarPair]) -> bool:
+    return run[0].start_ns - _MINUTE_NS not in minutes or run[-1].start_ns + _MINUTE_NS not in minutes
+
+
+def _has_no_trend(run: Sequence[BarPair]) -> bool:
+    """Test a run whose sum is not known, as in a market so busy that every minute differs.
+
+    The running sum of moved volume stays about as large as one difference, while that of a loss keeps growing.
+    """
+    if len(run) < _TREND_MINUTES_MIN:
+        return True
+    third = len(run) // 3
+    for name in _shared_volumes(run):
+        excesses = [_excess(pair, name) for pair in run]
+        sizes = [abs(one) for one in excesses]
+        sums = list(accumulate(excesses))
+        trend = abs(median(sums[-third:]) - median(sums[:third]))
+        usual = max(mean(sizes[:third]), mean(sizes[-third:]))
+        if trend > 2 * usual or (sums[-1] and abs(sums[-1]) == sum(sizes)):
+            return False
+        # Only what crosses the run's two ends has no counterpart of its own size.
+        if abs(sums[-1]) > sizes[0] + sizes[-1] + 2 * sorted(sizes)[-2]:
+            return False
+    return True
+
+
+def _has_near_prices(minutes: dict[int, BarPair], start_ns: int) -> bool:
+    """Return whether each side's extremes lie within those that the other has in this minute and its neighbors."""
+    near = [minutes[at] for at in (start_ns - _MINUTE_NS, start_ns, start_ns + _MINUTE_NS) if at in minutes]
+    if len(near) < 3:
+        return True
+    _, made, candle = near[1]
+    stated = [pair.candle[name] for pair in near if pair.candle for name in ("high", "low")]
+    traded = [pair.made[name] for pair in near if pair.made for name in ("high", "low")]
+    if candle is not None:
+        traded.append(candle["open"])
+    return _lies_within(made, stated) and _lies_within(candle, traded)
+
+
+def _lies_within(bar: Bar | None, prices: Sequence[Decimal]) -> bool:
+    return bar is None or (bool(prices) and min(prices) <= bar["low"] and bar["high"] <= max(prices))
+
+
+def _is_shifted(minutes: dict[int, BarPair]) -> bool:
+    """Return whether most trades are off by whole minutes. That cancels too, but it is a wrong clock."""
+    traded = [pair for pair in minutes.values() if pair.made]
+    differing = [pair for pair in traded if _excess(pair)]
+    for shift in _SHIFTS:
+        shifted = ((pair, minutes.get(pair.start_ns + shift * _MINUTE_NS)) for pair in differing)
+        equal = sum(other is not None and _volume(pair.made) == _volume(other.candle) for pair, other in shifted)
+        if 2 * equal > len(traded):
+            return True
+    return False
+
+
+def _excess(pair: BarPair, name: str = "volume") -> Decimal:
+    return _volume(pair.made, name) - _volume(pair.candle, name)
+
+
+def _volume(bar: Bar | None, name: str = "volume") -> Decimal:
+    return (bar or {}).get(name) or Decimal(0)

@@ -1,0 +1,76 @@
+"""Sums one market's stored trades by period, with the details that a comparison with candles needs."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import numpy as np
+import pyarrow as pa
+
+from relay.protocol.candles.comparison import Bar, ClosingTrade, TradeDetails
+from relay.protocol.candles.conventions import CandleConventions
+from relay.protocol.periods import NANOSECONDS, origin_seconds
+from relay.tables.rows.trade_sums import TRADE_COLUMNS, joined_sums, run_starts, stored_bars, trade_sums
+
+__all__ = ["SUMMED_COLUMNS", "PeriodSums"]
+
+SUMMED_COLUMNS = (*TRADE_COLUMNS, "is_block")
+
+
+class PeriodSums:
+    """Takes pages of trades. They must not overlap, and may come in any order."""
+
+    def __init__(self, period_seconds: int, conventions: CandleConventions) -> None:
+        self.conventions = conventions
+        self._period_ns = period_seconds * NANOSECONDS
+        self._origin_ns = origin_seconds(period_seconds) * NANOSECONDS
+        self._sums: list[pa.Table] = []
+        self._sums_without_blocks: list[pa.Table] = []
+        self._block_starts = set[int]()
+        self._closing: dict[int, list[ClosingTrade]] = {}
+
+    def add(self, trades: pa.Table) -> None:
+        """Add a page that is not empty."""
+        starts = self._starts(trades["time_ns"])
+        sums = trade_sums(trades, run_starts(starts))
+        self._sums.append(sums)
+        if self.conventions.aggregate_ns:
+            self._add_closing(trades, starts, sums)
+        if self.conventions.omits_blocks:
+            self._add_without_blocks(trades, starts, sums)
+
+    def bars(self) -> dict[int, Bar]:
+        """Return the bars by their start, ascending."""
+        return self._bars(self._sums)
+
+    def details(self) -> TradeDetails:
+        """Return what the market's conventions need."""
+        bars = self._bars(self._sums_without_blocks) if self._block_starts else {}
+        return TradeDetails(self._closing, {at: bars.get(at) for at in self._block_starts})
+
+    def _add_closing(self, trades: pa.Table, starts: np.ndarray, sums: pa.Table) -> None:
+        lasts_ns = sums["last_ns"].to_numpy().repeat(sums["trades"].to_numpy())
+        is_closing = trades["time_ns"].to_numpy() >= lasts_ns - self.conventions.aggregate_ns
+        rows = trades.select(ClosingTrade._fields).filter(is_closing).to_pylist()
+        for start_ns, row in zip(starts[is_closing].tolist(), rows, strict=True):
+            self._closing.setdefault(start_ns, []).append(ClosingTrade(**row))
+
+    def _add_without_blocks(self, trades: pa.Table, starts: np.ndarray, sums: pa.Table) -> None:
+        is_block = trades["is_block"].fill_null(fill_value=False).to_numpy()
+        self._block_starts.update(starts[is_block].tolist())
+        if not is_block.any():
+            self._sums_without_blocks.append(sums)
+        elif not is_block.all():
+            self._sums_without_blocks.append(trade_sums(trades.filter(~is_block), run_starts(starts[~is_block])))
+
+    def _bars(self, parts: Sequence[pa.Table]) -> dict[int, Bar]:
+        if not parts:
+            return {}
+        sums = pa.concat_tables(parts).sort_by("first_ns")
+        sums = joined_sums(sums, run_starts(self._starts(sums["first_ns"])))
+        starts = self._starts(sums["first_ns"]).tolist()
+        return dict(zip(starts, pa.table(stored_bars(sums)).to_pylist(), strict=True))
+
+    def _starts(self, times: pa.ChunkedArray) -> np.ndarray:
+        times_ns = np.asarray(times.to_numpy())
+        return times_ns - (times_ns - self._origin_ns) % self._period_ns

@@ -1,0 +1,23 @@
+"""The counts and shares with which every summary of verdicts begins."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+
+from relay.tables.verify.verdicts import VerifiedDay
+
+__all__ = ["headline", "percent_text"]
+
+
+def headline(days: Sequence[VerifiedDay]) -> str:
+    """Return how many have each verdict, and how much of their stored time a witness of values has checked."""
+    counts = Counter(one.verdict for one in days)
+    verdicts = ", ".join(f"{name} {counts[name]:,}" for name in ("agrees", "differs", "unchecked"))
+    share = percent_text(sum(one.witnessed_ns for one in days), sum(one.stored_ns for one in days))
+    return f"{verdicts}; values checked in {share} of the stored time"
+
+
+def percent_text(part: int, whole: int) -> str:
+    """Return a share rounded down, so that 100 % means all."""
+    return f"{min(1_000, 1_000 * part // max(1, whole)) / 10} %"

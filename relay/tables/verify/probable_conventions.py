@@ -1,0 +1,133 @@
+"""Recognizes a convention of an exchange's candles that is not declared, by its recurrence in several markets."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from statistics import median
+from typing import NamedTuple
+
+import pyarrow.compute as pc
+
+from relay.errors import RelayError
+from relay.protocol.ranges import Range
+from relay.tables.verify.reads import WitnessTables
+from relay.tables.verify.testimony import DAY_NS, MovedVolume, Testimony
+from relay.tables.verify.verdicts import CANDLES, VerifiedDay
+
+__all__ = ["Convention", "decided", "excused", "moved_volume", "noted", "stored_peers", "unreported"]
+
+_MARKETS_MIN = 5
+_LOOK_BACK_NS = 7 * DAY_NS
+"""A quiet market does not show the convention on every day."""
+_GROWTH = 2
+_LISTED_MAX = 100
+
+
+class Convention(NamedTuple):
+    """A probable convention on one day. The shares are medians of the markets' moved volume."""
+
+    exchange: str
+    markets: int
+    share: float
+    reported_share: float
+
+    @property
+    def is_news(self) -> bool:
+        """Whether it is new, or has grown since the last notice."""
+        return self.share > _GROWTH * self.reported_share
+
+    def __str__(self) -> str:
+        grown = f" (up from {_percent(self.reported_share)})" if self.reported_share else ""
+        return (
+            f"{self.exchange}: in {self.markets:,} markets, the candles count about {_percent(self.share)}{grown} of "
+            "the volume in a neighboring minute. The differences cancel, so this is probably a convention of the "
+            "exchange; these trades stay unchecked"
+        )
+
+
+def moved_volume(day: VerifiedDay) -> MovedVolume | None:
+    """Return it if only the candles differ, and their differences cancel."""
+    said = day.testimony(CANDLES)
+    if said is None or day.rows is None or day.difference_count > said.difference_count:
+        return None
+    return said.moved
+
+
+def stored_peers(tables: WitnessTables, days: Iterable[VerifiedDay]) -> list[VerifiedDay]:
+    """Return the stored verdicts that bear on :func:`decided`. Usually nothing has to be read."""
+    starts = {one.span.start_ns // DAY_NS * DAY_NS for one in days if moved_volume(one)}
+    found: list[VerifiedDay] = []
+    for at in sorted({at for last in starts for at in range(max(0, last - _LOOK_BACK_NS), last + 1, DAY_NS)}):
+        # Without readable verdicts, a convention must show in the markets at hand.
+        with suppress(RelayError):
+            rows = tables.read_verdicts("*", within=Range(at, at + DAY_NS)).filter(pc.field("kind") == "tick")
+            found += filter(moved_volume, map(VerifiedDay.of_row, rows.to_pylist()))
+    return found
+
+
+def decided(days: Sequence[VerifiedDay], peers: Sequence[VerifiedDay]) -> list[VerifiedDay]:
+    """Excuse the cancelling differences that enough markets of their exchange share, and no others."""
+    markets: dict[tuple[str, int], set[str]] = {}
+    for one in (*days, *peers):
+        moved = moved_volume(one)
+        if moved is not None and moved.is_proved:
+            for later in range(_LOOK_BACK_NS // DAY_NS + 1):
+                markets.setdefault((one.exchange, one.span.start_ns // DAY_NS + later), set()).add(one.ticker)
+    found = []
+    for day in days:
+        sharing = markets.get((day.exchange, day.span.start_ns // DAY_NS), ())
+        moved = moved_volume(day)
+        is_convention = moved is not None and (len(sharing) >= _MARKETS_MIN or moved.reported_share > 0)
+        found.append(excused(day) if is_convention else _unexcused(day))
+    return found
+
+
+def excused(day: VerifiedDay) -> VerifiedDay:
+    """Return a day whose differences cancel as unchecked, and any other as it is."""
+    said = day.testimony(CANDLES)
+    moved = moved_volume(day)
+    if said is None or moved is None or said.excused:
+        return day
+    silence = f"{_percent(moved.share)} of the volume is in a neighboring candle, probably by the exchange's convention"
+    kept = said.shortened(_LISTED_MAX)
+    return day.with_testimony(Testimony(CANDLES, silence=silence, basis=said.basis, moved=moved, excused=kept))
+
+
+def unreported(days: Sequence[VerifiedDay], peers: Sequence[VerifiedDay]) -> list[Convention]:
+    """Return the conventions of one day's decided verdicts that have not been :func:`noted`."""
+    found = []
+    for exchange in sorted({one.exchange for one in days if one.has_probable_convention}):
+        own = _moved_at(exchange, days)
+        if all(one.reported_share for one in own):
+            continue
+        earlier = _moved_at(exchange, peers)
+        reported = max(one.reported_share for one in (*own, *earlier))
+        # The share of a few quiet markets varies too much to show growth.
+        measured = own if len(own) >= _MARKETS_MIN else [*own, *earlier]
+        tickers = {one.ticker for one in (*days, *peers) if one.exchange == exchange and moved_volume(one)}
+        found.append(Convention(exchange, len(tickers), median(one.share for one in measured), reported))
+    return found
+
+
+def noted(day: VerifiedDay, convention: Convention) -> VerifiedDay:
+    """Return a verdict with the size that the user knows of, which later nights compare theirs with."""
+    said = day.testimony(CANDLES)
+    if said is None or said.moved is None or not said.excused or day.exchange != convention.exchange:
+        return day
+    share = convention.share if convention.is_news else convention.reported_share
+    return day.with_testimony(replace(said, moved=replace(said.moved, reported_share=share)))
+
+
+def _unexcused(day: VerifiedDay) -> VerifiedDay:
+    said = day.testimony(CANDLES)
+    return day.with_testimony(said.excused) if said and said.excused else day
+
+
+def _moved_at(exchange: str, days: Iterable[VerifiedDay]) -> list[MovedVolume]:
+    return list(filter(None, (moved_volume(one) for one in days if one.exchange == exchange)))
+
+
+def _percent(share: float) -> str:
+    return f"{100 * share:.2g} %"

@@ -1,0 +1,96 @@
+"""What a night tells the notifier."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+
+from relay.observability.verdict_note import VerdictNote
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range
+from relay.protocol.times import format_ns
+from relay.tables.verify.headlines import headline, percent_text
+from relay.tables.verify.probable_conventions import Convention
+from relay.tables.verify.testimony import length_ns
+from relay.tables.verify.verdicts import RAW, VerifiedDay
+from spark_jobs.verify.reasons import FAILURE
+
+__all__ = ["News"]
+
+_LINES_MAX = 20
+
+
+class News:
+    """Collects the lines of one run, and tells all of them whenever there is a new one."""
+
+    def __init__(self, tell: Callable[[VerdictNote], None]) -> None:
+        self._tell = tell
+        self._differences: list[str] = []
+        self._conventions: list[str] = []
+        self._failures: list[str] = []
+
+    def of_verdicts(self, verdicts: Sequence[VerifiedDay], known: Mapping[tuple[str, str], VerifiedDay]) -> None:
+        """Tell what has begun to differ or to fail. Call it before storing them, after which they are no news."""
+        told = self._note()
+        for one in verdicts:
+            earlier = known.get((one.ticker, one.kind))
+            if _differing_witnesses(one) - _differing_witnesses(earlier):
+                self._differences.append(_difference_line(one, earlier))
+            failure = one.testimony(FAILURE)
+            if failure and not (earlier and earlier.testimony(FAILURE)):
+                self._failures.append(f"{one.ticker} was not verified for {_date(one.span)}: {failure.silence}")
+        if self._note() != told:
+            self._tell(self._note())
+
+    def of_convention(self, convention: Convention) -> None:
+        """Tell of a probable convention."""
+        self._conventions.append(str(convention))
+        self._tell(self._note())
+
+    def of_damaged_verdicts(self, location: str) -> None:
+        """Tell that a file of verdicts was set aside."""
+        self._differences.append(f"The verdicts in {location} were damaged or lost, and are made again; check the disk")
+        self._tell(self._note())
+
+    def finish(self, day: Range, verdicts: Sequence[VerifiedDay]) -> None:
+        """Tell the daily line."""
+        self._tell(self._note(_summary(day, verdicts)))
+
+    def _note(self, summary: str = "") -> VerdictNote:
+        differences = _few(self._differences, "Further days differ too; `relay data list` shows all")
+        failures = _few(self._failures, "Further markets were not verified either; see the log of the jobs")
+        return VerdictNote(differences, summary, tuple(self._conventions), failures)
+
+
+def _differing_witnesses(verdict: VerifiedDay | None) -> set[str]:
+    return {one.witness for one in verdict.testimonies if one.difference_count} if verdict else set()
+
+
+def _difference_line(verdict: VerifiedDay, earlier: VerifiedDay | None) -> str:
+    told = _differing_witnesses(earlier)
+    new = [one for said in verdict.testimonies if said.witness not in told for one in said.differences]
+    first = min(new, key=lambda one: one.time_ns, default=_date(verdict.span))
+    more = f" (and {verdict.difference_count - 1:,} more)" if verdict.difference_count > 1 else ""
+    return f"{verdict.ticker} {verdict.kind}: {first}{more}"
+
+
+def _few(lines: Sequence[str], more: str) -> tuple[str, ...]:
+    distinct = tuple(dict.fromkeys(lines))
+    return (*distinct[:_LINES_MAX], more) if len(distinct) > _LINES_MAX else distinct
+
+
+def _summary(day: Range, verdicts: Sequence[VerifiedDay]) -> str:
+    if not verdicts:
+        return f"{_date(day)}: no feed has stored anything"
+    rows = sum(one.rows or 0 for one in verdicts)
+    missing_s = -(-sum(length_ns(one.holes) for one in verdicts) // NANOSECONDS)
+    holed = sum(bool(one.holes) for one in verdicts)
+    line = f"{_date(day)}: {rows:,} rows in {len(verdicts):,} series; {missing_s:,} s missing in {holed:,} of them"
+    line += f"; {headline(verdicts)}"
+    if raw := [said for one in verdicts for said in one.testimonies if said.witness == RAW]:
+        stored_ns = sum(one.stored_ns for one in verdicts if one.testimony(RAW))
+        line += f", raw messages in {percent_text(sum(said.checked_ns for said in raw), stored_ns)}"
+    return line
+
+
+def _date(day: Range) -> str:
+    return format_ns(day.start_ns).partition("T")[0]
