@@ -33,7 +33,7 @@ from spark_jobs.runtime.head_start import HeadStart
 from spark_jobs.runtime.notifier import ManagerNotifier
 from spark_jobs.runtime.priority import give_way
 from spark_jobs.runtime.query import JobQuery
-from spark_jobs.runtime.session import open_session
+from spark_jobs.runtime.session import java_deaths, open_session
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.stream_job import JobContext, StreamJob
 from spark_jobs.runtime.supervised_query import SupervisedQuery
@@ -72,7 +72,7 @@ def run_jobs(settings: JobSettings, names: Sequence[str], *, stopping: threading
     """
     counters, shared = new_counters("jobs", shared_memory=settings.shared_memory)
     state: dict[str, object] = {"ready": False, "jobs": list(names)}
-    with ExitStack() as opened:
+    with java_deaths(), ExitStack() as opened:
         if shared is not None:
             opened.callback(shared.close)
         for number in (signal.SIGTERM, signal.SIGINT):

@@ -151,6 +151,10 @@ def main() -> None:
         # The reader has closed the pipe. Redirect stdout so that the flush at exit does not fail too.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         sys.exit(EXIT_FAILED)
+    except ConnectionError as error:
+        text = f"a connection has failed: {error.strerror or error}; see whether the other process still runs"
+        click.echo(f"relay: {printable(redact(text))} [{ErrorCode.UNAVAILABLE}]", err=True)
+        sys.exit(EXIT_FAILED)
     except (OSError, UnicodeError) as error:
         click.echo(f"relay: {printable(_of_the_machine(error))} [{ErrorCode.STORAGE}]", err=True)
         sys.exit(EXIT_FAILED)

@@ -140,12 +140,13 @@ def _import(
         def runner_for(rows: int) -> ChunkRunner:
             if settings is None or not (rows >= _SPARK_FROM_ROWS if spark is None else spark):
                 return run_here
-            from spark_jobs.runtime.session import open_session
+            from spark_jobs.runtime.session import java_deaths, open_session
 
             # The job needs none of Iceberg's jars, and Spark prints a stack trace for an extension that is missing.
             plain = {"spark_properties": {"spark.sql.extensions": "", **settings.spark_properties}}
             with spark_output_hidden():
                 session = open_session(settings.model_copy(update=plain), name="market-relay-import")
+            stack.enter_context(java_deaths())
             stack.callback(session.stop)
             return partial(run_on_executors, session)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -10,15 +11,18 @@ from contextlib import contextmanager
 import pyspark
 from pyspark.sql import SparkSession
 
-from relay.errors import SettingsError
+from relay.errors import RetryableError, SettingsError
+from relay.observability.exit_codes import how_ended
 from relay.supervisor.class_archive import archive_options
 from relay.supervisor.java import find_java
 from spark_jobs.runtime.catalog import spark_catalog_properties
 from spark_jobs.runtime.settings import JobSettings
 
-__all__ = ["check_spark", "open_session", "projections"]
+__all__ = ["check_spark", "java_deaths", "open_session", "projections"]
 
 _SPARK = "4.1"
+_JAVA_EXIT_S = 1
+"""A dying process closes its sockets before its exit code is known."""
 _PROJECTIONS = "spark.sql.codegen.factoryMode"
 _COMPILERS = {
     # With C1 alone, Java keeps only 48 MiB of code. Spark needs more, so its methods would be compiled over and over.
@@ -107,6 +111,30 @@ def open_session(settings: JobSettings, *, name: str, archiving: bool = False, i
     session: SparkSession = builder.getOrCreate()
     session.sparkContext.setLogLevel("WARN")
     return session
+
+
+@contextmanager
+def java_deaths() -> Iterator[None]:
+    """Name the death of Java as the cause of an error in a block. PySpark reports only a refused connection.
+
+    Raises:
+        RetryableError: the block has failed, and Java has ended.
+    """
+    try:
+        yield
+    except Exception as error:
+        if (code := _java_exit_code()) is None:
+            raise
+        raise RetryableError(f"Spark's Java process {how_ended(code)}") from error
+
+
+def _java_exit_code() -> int | None:
+    """Return None while Java runs, and under spark-submit, where it is the parent."""
+    java: subprocess.Popen[bytes] | None = getattr(pyspark.SparkContext._gateway, "proc", None)
+    try:
+        return None if java is None else java.wait(_JAVA_EXIT_S)
+    except subprocess.TimeoutExpired:
+        return None
 
 
 @contextmanager

@@ -59,6 +59,7 @@ def test_a_part_that_is_not_installed_is_told_with_what_to_install(monkeypatch, 
 @pytest.mark.parametrize(
     ("error", "told"),
     [
+        (ConnectionRefusedError(111, "Connection refused"), "a connection has failed: Connection refused"),
         (PermissionError(13, "Permission denied", "/x"), "/x does not allow it: Permission denied"),
         (OSError(28, "No space left on device"), "No space left on device"),
         (OSError("odd"), "odd"),
