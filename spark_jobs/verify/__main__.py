@@ -8,6 +8,7 @@ import shutil
 import sys
 import tempfile
 from contextlib import ExitStack
+from dataclasses import asdict
 from pathlib import Path
 
 _NICE = 10
@@ -15,7 +16,7 @@ _NICE = 10
 
 
 def main() -> int:
-    """Return the exit code."""
+    """Return the exit code. The reason for a failure goes to the standard output."""
     # Before the imports, which take seconds and start threads.
     os.nice(_NICE)
     import structlog
@@ -36,23 +37,29 @@ def main() -> int:
 
     def tell(note: VerdictNote) -> None:
         if note.summary:
-            log.info("days_verified", summary=note.summary, differences=list(note.differences))
+            log.info("days_verified", **asdict(note))
         if "://" not in order["checkpoints"]:
             write_note(Path(order["checkpoints"]), note)
 
     tables = TableSettings(*order["tables"])
     try:
         with ExitStack() as opened:
+            kills_path = None
             if "://" not in order["checkpoints"]:
                 _use_scratch(Path(order["checkpoints"], "verify-scratch"))
+                kills_path = Path(order["checkpoints"], "verify-kills.json")
             rows = None
             if (archives := open_archives(None)) is not None:
                 opened.callback(archives.close)
                 rows = RowWitnesses(tables, archives, archives.raw_folder)
-            verify_finished_days(tables, Range(*order["recent"]), tell=tell, rows=rows)
+            verify_finished_days(tables, Range(*order["recent"]), tell=tell, rows=rows, kills_path=kills_path)
     except (RelayError, OSError) as error:
         log.warning("days_not_verified", error=str(error)[:500])
+        sys.stdout.write(str(error)[:500])
         return 1
+    except Exception as error:
+        sys.stdout.write(repr(error)[:500])
+        raise
     return 0
 
 

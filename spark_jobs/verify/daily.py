@@ -9,14 +9,18 @@ import json
 import os
 import subprocess
 import sys
+import threading
+import time
 from contextlib import suppress
 from pathlib import Path
-from typing import IO, cast
 
 import structlog
 
+from relay.access.redaction import redact
 from relay.errors import RelayError
 from relay.observability import Counters
+from relay.observability.awaited_day import AwaitedDay, write_awaited_day
+from relay.observability.exit_codes import how_ended
 from relay.observability.verdict_note import read_note
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
@@ -31,6 +35,8 @@ _DAY_S = 86_400
 _FIRST_AFTER_S = 600
 """After a start, catching up with the log comes first."""
 _RETRY_AFTER_S = 3_600
+_RUN_HOURS_MAX = 20
+"""A run that hangs must not keep the next day from being verified."""
 
 
 class DailyVerification:
@@ -41,47 +47,64 @@ class DailyVerification:
         self._counters = counters
         self._not_before_s = now_s + _FIRST_AFTER_S
         self._process: subprocess.Popen[bytes] | None = None
-        self._started_day = 0
-        self._done_day = 0
-        self.warnings: list[str] = []
+        self._waiter: threading.Thread | None = None
+        self._is_closing = False
+        self._failure = ""
+        self._is_published = False
+        # Days are numbered by the midnight that ends them.
+        self._awaited_day = self._due_day(now_s)
+        if self._summary().startswith(_date_before(self._awaited_day)):
+            self._awaited_day += 1
+        self._publish()
+
+    @property
+    def warnings(self) -> list[str]:
         """Its lines for ``relay status``."""
+        if not self._failure:
+            return []
+        return [f"the daily verification {self._failure}; it is tried again each hour; see the log of the jobs"]
 
     def poll(self, now_s: float) -> None:
-        """Note the end of a run, or start one that is due."""
-        if self._process is not None:
-            if (code := self._process.poll()) is not None:
-                self._ended(code, now_s)
+        """Start a run if one is due."""
+        if self._waiter is not None and self._waiter.is_alive():
             return
-        # By then the day's holes are filled, and its candles have settled.
-        day = int(now_s - self._settings.maintenance_open_day_hours * 3_600) // _DAY_S
-        if self._settings.maintenance_verify_days and day != self._done_day and now_s >= self._not_before_s:
-            self._started_day = day
-            recent = Range(max(0, day - self._settings.maintenance_verify_days) * DAY_NS, day * DAY_NS)
-            try:
-                if self._has_work(recent):
-                    self._start(recent)
-                else:
-                    self._done_day = day
-                    self.warnings = []
-            except (OSError, RelayError) as error:
-                _LOG.warning("verification_not_started", error=str(error))
-                self._ended(1, now_s)
+        if not self._is_published:
+            self._publish()
+        day = self._due_day(now_s)
+        if not self._settings.maintenance_verify_days or day + 1 == self._awaited_day or now_s < self._not_before_s:
+            return
+        self._awaited_day = day
+        recent = Range(max(0, day - self._settings.maintenance_verify_days) * DAY_NS, day * DAY_NS)
+        try:
+            if self._has_work(recent):
+                self._start(recent, now_s)
+            else:
+                self._succeeded()
+        except (OSError, RelayError) as error:
+            self._failed(f"could not be started: {error}", now_s)
 
     def close(self) -> None:
         """End a run. The next one goes on after the verdicts that it has stored."""
+        self._is_closing = True
         if (process := self._process) is not None:
             process.kill()
             process.wait()
 
+    def _due_day(self, now_s: float) -> int:
+        """After the open hours, a day's holes are filled and its candles have settled."""
+        return int(now_s - self._settings.maintenance_open_day_hours * 3_600) // _DAY_S
+
+    def _summary(self) -> str:
+        return read_note(Path(self._settings.checkpoint_folder)).summary
+
     def _has_work(self, recent: Range) -> bool:
         """Spare a new or a restarted platform the process's memory."""
-        newest = format_ns(recent.end_ns - DAY_NS).partition("T")[0]
-        if summary := read_note(Path(self._settings.checkpoint_folder)).summary:
+        if summary := self._summary():
             # Older verdicts are looked after even if nothing is recorded any more.
-            return not summary.startswith(newest)
+            return not summary.startswith(_date_before(self._awaited_day))
         return may_have_rows(self._settings.tables(), recent)
 
-    def _start(self, recent: Range) -> None:
+    def _start(self, recent: Range, now_s: float) -> None:
         settings = self._settings
         tables = settings.tables()
         order = {
@@ -90,22 +113,64 @@ class DailyVerification:
             "checkpoints": settings.checkpoint_folder,
             "parent_pid": os.getpid(),
         }
-        self._process = subprocess.Popen([sys.executable, "-m", "spark_jobs.verify"], stdin=subprocess.PIPE)
-        # The settings may hold passwords, which other users could read in a command line.
-        with suppress(BrokenPipeError), cast("IO[bytes]", self._process.stdin) as pipe:
-            pipe.write(json.dumps(order).encode())
+        command = [sys.executable, "-m", "spark_jobs.verify"]
+        self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         with suppress(OSError):
             Path(f"/proc/{self._process.pid}/oom_score_adj").write_text("1000")
+        # The polling thread may compact for an hour, and a failure should be known at once.
+        arguments = (self._process, json.dumps(order).encode(), now_s)
+        self._waiter = threading.Thread(target=self._wait, args=arguments, name="verification", daemon=True)
+        self._waiter.start()
 
-    def _ended(self, code: int, now_s: float) -> None:
-        self._process = None
-        if code == 0:
-            self.warnings = []
-            self._done_day = self._started_day
+    def _wait(self, process: subprocess.Popen[bytes], order: bytes, started_s: float) -> None:
+        before_s = time.monotonic()
+        failure = _outcome(process, order)
+        if not failure:
+            self._succeeded()
             self._counters.add("maintenance.verifications")
-            return
-        cause = "was killed, perhaps for lack of memory" if code < 0 else "failed"
-        self.warnings = [f"the daily verification {cause}, and is tried again each hour; see the log of the jobs"]
+        elif not self._is_closing:
+            self._failed(failure, started_s + time.monotonic() - before_s)
+
+    def _succeeded(self) -> None:
+        self._failure = ""
+        self._awaited_day += 1
+        self._publish()
+
+    def _failed(self, failure: str, now_s: float) -> None:
+        self._failure = redact(failure)
         self._not_before_s = now_s + _RETRY_AFTER_S
+        self._publish()
         self._counters.add("maintenance.failures")
-        _LOG.warning("verification_failed", exit_code=code)
+        _LOG.warning("verification_failed", reason=self._failure)
+
+    def _publish(self) -> None:
+        """Tell the notifier which day is next. On a full disk, a later poll does."""
+        settings = self._settings
+        due_s = self._awaited_day * _DAY_S + settings.maintenance_open_day_hours * 3_600
+        day = AwaitedDay(_date_before(self._awaited_day), due_s, self._failure)
+        self._is_published = False
+        with suppress(OSError):
+            if "://" not in settings.checkpoint_folder:
+                write_awaited_day(Path(settings.checkpoint_folder), day if settings.maintenance_verify_days else None)
+            self._is_published = True
+
+
+def _outcome(process: subprocess.Popen[bytes], order: bytes) -> str:
+    """Wait for a run; return how it has failed, or an empty text."""
+    with process:
+        try:
+            # The settings may hold passwords, which other users could read in a command line.
+            output, _ = process.communicate(order, timeout=_RUN_HOURS_MAX * 3_600)
+        except subprocess.TimeoutExpired:
+            process.kill()
+            return f"did not end within {_RUN_HOURS_MAX} hours, and was stopped"
+    if process.returncode == 0:
+        return ""
+    if process.returncode < 0:
+        return how_ended(process.returncode)
+    error = output.decode(errors="replace").strip()
+    return f"failed: {error or f'exit code {process.returncode}'}"
+
+
+def _date_before(day: int) -> str:
+    return format_ns(max(0, day - 1) * DAY_NS).partition("T")[0]

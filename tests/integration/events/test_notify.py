@@ -1,12 +1,9 @@
 """``relay notify`` between a real inbox and a webhook on loopback."""
 
-import json
 import signal
 import socket
 import threading
 from contextlib import closing, contextmanager
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
@@ -16,13 +13,14 @@ from relay.observability import disk
 from relay.supervisor.children import Child, get_json, is_ready
 from relay.supervisor.notify_part import notify_part
 from relay.supervisor.settings import UpSettings
-from relay_client import Client, ClientSettings, Priority
+from relay_client import Client, ClientSettings, EventType, Priority
 from relay_client.notify import conditions, service
 from relay_client.notify.command import command
 from relay_client.notify.destinations import destinations_of
 from tests.support.event_world import EventWorld
 from tests.support.platform import RELAY
 from tests.support.processes import Process, free_port, wait_until
+from tests.support.webhook import webhook
 
 
 @pytest.fixture(scope="module")
@@ -32,26 +30,9 @@ def world(tmp_path_factory):
 
 
 @pytest.fixture
-def hook(monkeypatch):
-    monkeypatch.setenv("NO_PROXY", "127.0.0.1")
-    state = SimpleNamespace(status=200, taken=[], refused=[])
-
-    class Handler(BaseHTTPRequestHandler):
-        def do_POST(self):
-            status = state.status
-            message = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-            (state.taken if status == 200 else state.refused).append(message)
-            self.send_response(status)
-            self.end_headers()
-
-        def log_message(self, *_):
-            pass
-
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        state.url = f"json://127.0.0.1:{server.server_port}/hunter2"
+def hook():
+    with webhook() as state:
         yield state
-        server.shutdown()
 
 
 @contextmanager
@@ -165,3 +146,17 @@ def test_the_ports_of_the_relay_can_be_given_as_options(world, hook, tmp_path):
         wait_until(lambda: "found by its ports" in str(hook.taken), what="the event")
     finally:
         notifier.terminate()
+
+
+def test_one_incident_in_two_recordings_is_one_message(world, hook):
+    loss = {"start": "12:00Z", "end": "12:09Z", "ticker": "A/B.OKX", "feeds": 1, "seconds": 5, "total_seconds": 5}
+    first = {"cause": "HTTP 503", "other_recordings": ["C/B.OKX"], "all_feeds": 2, "all_seconds": 9}
+    with world.producer("overlap") as events:
+        for name, more in (("A/B.OKX", first), ("C/B.OKX", {"is_repeat": True})):
+            events.send(EventType.EVENT_ERROR, {"incomplete_recording": name} | loss | more, priority=Priority.CRITICAL)
+        events.flush()
+    with world.client() as client, notifying(client, hook, user="overlap"):
+        wait_until(lambda: not pending(world, "overlap"), what="the acknowledgements", every_s=0.5)
+    [message] = hook.taken
+    assert message["title"] == "Recording A/B.OKX has missing data"
+    assert "In all, 2 feeds lack 9 s. Cause: HTTP 503. This also concerns C/B.OKX." in message["message"]

@@ -184,13 +184,3 @@ def test_a_summary_of_few_alerts_keeps_their_whole_text():
     for name in "ab":
         digest.add(Notice(name, name * 400))
     assert all(name * 400 in digest.message().body for name in "ab")
-
-
-def test_each_day_that_differs_and_each_new_days_summary_is_told_once():
-    conditions = Conditions("here", told_summary="2026-01-30: 5 rows")
-    seen = [("a",), ("a",), ("a", "b"), ()]
-    told = [one.body[0] for lines in seen for one in conditions.on_differences(lines)]
-    assert told == ["a", "b"]
-    summaries = ["2026-01-30: 6 rows", "", "2026-01-31: 7 rows", "2026-01-31: 7 rows"]
-    notices = filter(None, (conditions.on_summary(one, "9 GB left") for one in summaries))
-    assert [one.body for one in notices] == ["2026-01-31: 7 rows; 9 GB left."]

@@ -1,4 +1,4 @@
-"""Notices about the relay, its disk, its log and its verdicts, which no event in an inbox can bring. No I/O."""
+"""Notices about the relay, its disk and its log, which no event in an inbox can bring. No I/O."""
 
 from __future__ import annotations
 
@@ -12,14 +12,13 @@ _PATIENCE_NS = 60 * _SECOND_NS
 """Longer than the restart of a part."""
 _RELAY_CALM_NS = 20 * _SECOND_NS
 _DISK_CALM_NS = 180 * _SECOND_NS
-_DATE_LENGTH = len("2026-01-31")
 _REMINDER_NS = 86_400 * _SECOND_NS
 
 
 class Conditions:
     """Takes what was seen, with the monotonic time, and returns what is news."""
 
-    def __init__(self, address: str, *, told_summary: str = "") -> None:
+    def __init__(self, address: str) -> None:
         self._address = address
         self._relay = Alarm(_RELAY_CALM_NS)
         self._away_ns: int | None = None
@@ -29,8 +28,6 @@ class Conditions:
         self._was_full = False
         self._log_warning = ""
         self._log_ns = 0
-        self._told_summary = told_summary
-        self._told_differences: tuple[str, ...] = ()
 
     def on_relay(self, trouble: str, now_ns: int) -> Notice | None:
         """Take why the relay does not work, or an empty text if it does."""
@@ -64,19 +61,6 @@ class Conditions:
         self._disk_ns = now_ns
         self._was_full = is_full
         return Notice.of_text("The relay's disk", warning, is_problem=True)
-
-    def on_differences(self, lines: tuple[str, ...]) -> list[Notice]:
-        """Take the days that the last verification has found to differ."""
-        news = [line for line in lines if line not in self._told_differences]
-        self._told_differences = lines
-        return [Notice.of_text("Stored data differ", f"{line}. See `relay verify`.", is_problem=True) for line in news]
-
-    def on_summary(self, summary: str, disk: str) -> Notice | None:
-        """Take the line on the newest verified day, which begins with its date. Each day is told once."""
-        if not summary or summary[:_DATE_LENGTH] == self._told_summary[:_DATE_LENGTH]:
-            return None
-        self._told_summary = summary
-        return Notice.of_text("The relay's day", f"{summary}; {disk}.")
 
     def on_log(self, warning: str, now_ns: int) -> Notice | None:
         """Take the warning about a replaced log, or an empty text. It is repeated daily until it is acknowledged."""

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from relay.protocol.kinds.registry import kind_word
 from relay_client.events.values import EventType, UserEvent
 
-__all__ = ["Digest", "Notice", "notice_of"]
+__all__ = ["Digest", "Notice", "is_repeat", "notice_of"]
 
 _TITLE_MAX = 100
 _BODY_MAX = 1_000
@@ -21,6 +21,8 @@ _LINES_MAX = 10
 _MENTION = re.compile(r"(?<![^\W_])@(?=[\w&!])")
 _TITLE_MARKUP = re.compile(r"[<>\[\]`]|=(?=\?)")
 """Apprise does not escape every service's title, and a mail reader decodes ``=?…?=`` in a subject, even to lines."""
+_RECORDING_KEYS = frozenset({"stalled_recording", "recovered_recording", "incomplete_recording", "recording"})
+_NAMES_MAX = 3
 _NO_WIDTH = "\N{ZERO WIDTH SPACE}"
 
 
@@ -101,25 +103,52 @@ def notice_of(event: UserEvent, *, simulates: Callable[[str], bool] = lambda _: 
     return Notice.of_text(shown["type"], f"{shown['time']} {text}", is_problem=is_problem)
 
 
+def is_repeat(event: UserEvent) -> bool:
+    """Return whether an event about a recording only repeats what that of another recording has told."""
+    fields = event.payload
+    if event.type not in (EventType.EVENT_ERROR, EventType.CUSTOM) or not isinstance(fields, dict):
+        return False
+    return fields.get("is_repeat") is True and not _RECORDING_KEYS.isdisjoint(fields)
+
+
 def _of_recording(fields: Mapping[str, object]) -> Notice | None:
     kind = kind_word(str(fields.get("kind") or ""))
     place = f"{fields.get('ticker') or ''} {kind}".strip()
+    others = _other_recordings(fields)
     if {"stalled_recording", "since", "reason"} <= fields.keys():
-        body = f"Since {fields['since']}{place and ', '}{place}: {fields['reason']}. See `relay record list`."
-        return Notice.of_text(f"Recording {fields['stalled_recording']} is stalled", body, is_problem=True)
+        body = f"Since {fields['since']}{place and ', '}{place}: {fields['reason']}."
+        if fields.get("problems", 1) != 1:
+            body += f" In all, {fields['problems']} of its series have a problem."
+        title = f"Recording {fields['stalled_recording']} is stalled"
+        return Notice.of_text(title, f"{body}{others} See `relay record list`.", is_problem=True)
     if {"recovered_recording", "since", "until"} <= fields.keys():
-        body = f"It was stalled from {fields['since']} until {fields['until']}."
+        body = f"It was stalled from {fields['since']} until {fields['until']}.{others}"
         return Notice.of_text(f"Recording {fields['recovered_recording']} runs again", body)
     if {"incomplete_recording", "start", "end", "feeds", "seconds", "total_seconds"} <= fields.keys():
-        body = f"Between {fields['start']} and {fields['end']}, {place} lacks {fields['seconds']} s that no source has."
-        if fields["feeds"] != 1:
-            body += f" In all, {fields['feeds']} feeds lack {fields['total_seconds']} s."
         title = f"Recording {fields['incomplete_recording']} has missing data"
-        return Notice.of_text(title, f"{body} See `relay record list`.", is_problem=True)
+        return Notice.of_text(title, f"{_loss_text(fields, place)}{others} See `relay record list`.", is_problem=True)
     if {"recording", "ticker", "reason", "trade_number"} <= fields.keys():
         title = f"Recording {fields['recording']} has a gap"
-        return Notice.of_text(title, f"{place}: {fields['reason']}.", is_problem=True)
+        return Notice.of_text(title, f"{place}: {fields['reason']}.{others}", is_problem=True)
     return None
+
+
+def _loss_text(fields: Mapping[str, object], place: str) -> str:
+    text = f"Between {fields['start']} and {fields['end']}, {place} lacks {fields['seconds']} s that no source has."
+    feeds = fields.get("all_feeds", fields["feeds"])
+    if feeds != 1:
+        text += f" In all, {feeds} feeds lack {fields.get('all_seconds', fields['total_seconds'])} s."
+    if "cause" in fields:
+        text += f" Cause: {fields['cause'] or 'unknown; see the log of the ingestor'}."
+    return text
+
+
+def _other_recordings(fields: Mapping[str, object]) -> str:
+    names = fields.get("other_recordings")
+    if not isinstance(names, list) or not names:
+        return ""
+    more = " and others" if len(names) > _NAMES_MAX else ""
+    return f" This also concerns {', '.join(map(str, names[:_NAMES_MAX]))}{more}."
 
 
 def _inert(text: str, length_max: int) -> str:

@@ -18,14 +18,14 @@ from relay.errors import RelayError, RetryableError
 from relay.observability import Counters
 from relay.observability.disk import disk_state
 from relay.observability.replaced_log import CHECKPOINTS, replacement_warning
-from relay.observability.verdict_note import VerdictNote, read_note
 from relay_client.client import Client
 from relay_client.events.stream import EventStream
 from relay_client.events.values import Priority, UserEvent
 from relay_client.notify.conditions import Conditions
 from relay_client.notify.destinations import Destination
-from relay_client.notify.notices import Notice, notice_of
+from relay_client.notify.notices import Notice, is_repeat, notice_of
 from relay_client.notify.pacing import Pacer
+from relay_client.notify.verdict_watch import VerdictWatch
 from relay_client.values.relay_info import RelayInfo
 
 __all__ = ["Notifier"]
@@ -63,8 +63,8 @@ class Notifier:
         self._user = user
         self._data_folder = data_folder
         self._pacer = Pacer(len(destinations))
-        self._is_daily = is_daily
-        self._conditions = Conditions(address, told_summary=self._note().summary)
+        self._verdicts = None if data_folder is None else VerdictWatch(data_folder, is_daily=is_daily)
+        self._conditions = Conditions(address)
         self._relay: RelayInfo | None = None
         self._stopping = threading.Event()
         self._farewell: Notice | None = None
@@ -134,7 +134,9 @@ class Notifier:
         for count in range(_EVENTS_A_TURN):
             if not self._pacer.has_room or (event := events.next(timeout=0 if count else _TURN_S)) is None:
                 return
-            if event.priority is not Priority.INFORMATIONAL:
+            if is_repeat(event):
+                _acknowledge(event)
+            elif event.priority is not Priority.INFORMATIONAL:
                 self.counters.add("notify.events")
                 self._pacer.add(self._notice(event), partial(_acknowledge, replace(event, data=b"")))
 
@@ -148,8 +150,11 @@ class Notifier:
         now_ns = time.monotonic_ns()
         self._look_ns = now_ns + _LOOK_EVERY_NS
         news = (self._conditions.on_relay(trouble, now_ns), self._disk_news(now_ns), self._log_news(now_ns))
-        for notice in filter(None, (*news, *self._verdict_news())):
+        for notice in filter(None, news):
             self._pacer.add(notice)
+        if self._verdicts is not None:
+            for notice, acknowledge in self._verdicts.look(self._disk_left):
+                self._pacer.add(notice, acknowledge)
 
     def _trouble(self) -> str:
         try:
@@ -157,14 +162,6 @@ class Notifier:
         except RetryableError:
             return "no answer"
         return "" if self._relay.manager_available else "its manager is unavailable"
-
-    def _note(self) -> VerdictNote:
-        return VerdictNote() if self._data_folder is None else read_note(self._data_folder / CHECKPOINTS)
-
-    def _verdict_news(self) -> list[Notice | None]:
-        note = self._note()
-        summary = self._conditions.on_summary(note.summary, self._disk_left) if self._is_daily else None
-        return [*self._conditions.on_differences(note.differences), summary]
 
     def _log_news(self, now_ns: int) -> Notice | None:
         if self._data_folder is None:

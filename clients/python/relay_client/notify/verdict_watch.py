@@ -1,0 +1,45 @@
+"""Reads what the daily verification leaves in a data folder, and notes there which of its notices were sent."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+from relay.observability.awaited_day import read_awaited_day
+from relay.observability.replaced_log import CHECKPOINTS
+from relay.observability.verdict_note import read_note
+from relay_client.notify.notices import Notice
+from relay_client.notify.verdict_news import VerdictNews
+
+__all__ = ["VerdictWatch"]
+
+
+class VerdictWatch:
+    """If its file ``notified.json`` is lost or cannot be written, a restart repeats the last night's notices."""
+
+    def __init__(self, data_folder: Path, *, is_daily: bool) -> None:
+        self._checkpoints = data_folder / CHECKPOINTS
+        self._path = self._checkpoints / "notified.json"
+        self._sent: set[str] = set()
+        with suppress(OSError, ValueError, TypeError):
+            self._sent = set(map(str, json.loads(self._path.read_text())))
+        self._news = VerdictNews(self._sent, is_daily=is_daily, now_s=time.time())
+
+    def look(self, disk: str) -> Iterator[tuple[Notice, Callable[[], None]]]:
+        """Yield each new notice, with what to call once it is sent."""
+        note = read_note(self._checkpoints)
+        awaited = read_awaited_day(self._checkpoints)
+        for key, notice in self._news.look(note, awaited, disk, time.time()).items():
+            yield notice, partial(self._on_sent, key)
+
+    def _on_sent(self, key: str) -> None:
+        self._sent.add(key)
+        self._sent.intersection_update(self._news.told)
+        draft = self._path.with_suffix(".draft")
+        with suppress(OSError):
+            draft.write_text(json.dumps(sorted(self._sent)))
+            draft.replace(self._path)
