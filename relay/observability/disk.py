@@ -7,7 +7,7 @@ import os
 import shutil
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, dataclass, fields, replace
 from pathlib import Path
 from typing import NamedTuple
 
@@ -61,6 +61,9 @@ class DiskState:
 
     Growth counts whatever fills it, except what the budget would delete again. It is None before an hour has been
     observed. Only a running ``relay up`` has a budget.
+
+    Attributes:
+        other_bytes_per_day: at least so much of the growth lies outside the data folder.
     """
 
     free_bytes: int
@@ -68,6 +71,7 @@ class DiskState:
     growth_bytes_per_day: int | None
     days_left: float | None
     budget: Budget | None = None
+    other_bytes_per_day: int = 0
 
     @classmethod
     def of(
@@ -106,7 +110,16 @@ class DiskState:
         is_filling = self.days_left is not None and self.days_left < _WARN_DAYS
         if not is_filling and self.room_bytes >= _WARN_SHARE * self.total_bytes:
             return ""
-        return f"the disk is filling up ({self}); enlarge it, set keep_days, or record less"
+        return f"the disk is filling up ({self}); {self._advice(is_filling=is_filling)}"
+
+    def _advice(self, *, is_filling: bool) -> str:
+        """Advise to record less only if the data folder is the main cause."""
+        if is_filling and 2 * self.other_bytes_per_day > (self.growth_bytes_per_day or 0):
+            other = decimal(self.other_bytes_per_day)
+            return f"{other} a day of that is outside the data folder; see what other programs write, or enlarge it"
+        if not is_filling and self.budget and 2 * self.budget.used_bytes < self.total_bytes - self.free_bytes:
+            return f"the data folder takes only {decimal(self.budget.used_bytes)}; remove other files, or enlarge it"
+        return "enlarge it, set keep_days, or record less"
 
     def __str__(self) -> str:
         text = f"{decimal(self.free_bytes)} of {decimal(self.total_bytes)} free"
@@ -120,8 +133,13 @@ class DiskState:
 def disk_state(folder: Path, now_s: float) -> DiskState:
     """Return the state of a data folder's disk."""
     usage = shutil.disk_usage(folder)
-    samples = [(one.at_s, one.room_bytes) for one in _samples(folder, now_s)]
-    return DiskState.of(usage.free, usage.total, samples, now_s, read_budget(folder))
+    samples = _samples(folder, now_s)
+    rooms = [(one.at_s, one.room_bytes) for one in samples]
+    state = DiskState.of(usage.free, usage.total, rooms, now_s, read_budget(folder))
+    if state.growth_bytes_per_day is None or state.budget is None or not samples[0].sizes:
+        return state
+    own = _own_bytes_per_day(samples[0], state.budget, now_s)
+    return replace(state, other_bytes_per_day=max(0, state.growth_bytes_per_day - own))
 
 
 def note_free_space(folder: Path, now_s: float, sizes: Mapping[str, int]) -> None:
@@ -185,6 +203,13 @@ def occupied_bytes(folder: Path) -> int:
                 is_folder = entry.is_dir(follow_symlinks=False)
                 total += occupied_bytes(Path(entry)) if is_folder else entry.stat(follow_symlinks=False).st_blocks * 512
     return total
+
+
+def _own_bytes_per_day(before: _Sample, budget: Budget, now_s: float) -> int:
+    """Return the data folder's growth, or that of its tables while raw messages and the log give way to them."""
+    folder_bytes = budget.used_bytes - sum(before.sizes.values())
+    tables_bytes = budget.tables_bytes - before.sizes.get("lake", 0)
+    return round(max(0, folder_bytes, tables_bytes) * _DAY_S / (now_s - before.at_s))
 
 
 def _room_bytes(free_bytes: int, budget: Budget | None) -> int:

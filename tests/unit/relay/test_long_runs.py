@@ -1,11 +1,14 @@
 """What only shows after weeks: a filling disk, growing logs, a torn audit line, a retention that was changed."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from relay.access.audit import AuditLog
 from relay.config import load_settings
 from relay.errors import StorageError
-from relay.observability.disk import DiskState, disk_state, folder_sizes, note_free_space
+from relay.observability.budget import Budget
+from relay.observability.disk import DiskState, disk_state, folder_sizes, note_free_space, write_budget
 from relay.supervisor.children import Child
 from relay.supervisor.part import Part
 from spark_jobs.runtime.settings import JobSettings
@@ -20,6 +23,21 @@ DAY_S, GB = 86_400, 10**9
 def test_days_left_and_the_warning(free_gb, before_gb, days_left, is_warned):
     state = DiskState.of(free_gb * GB, 1_000 * GB, [(0, before_gb * GB)], 2 * DAY_S)
     assert (state.days_left, bool(state.warning)) == (days_left, is_warned)
+
+
+@pytest.mark.parametrize(
+    ("before_gb", "own_gb", "advice"),
+    [(15, 1, "9.0 GB a day of that is outside"), (15, 9, "record less"), (5, 0, "takes only 1.0 GB")],
+)
+def test_the_warning_says_who_fills_the_disk(tmp_path, monkeypatch, before_gb, own_gb, advice):
+    usage = SimpleNamespace(free=before_gb * GB, total=100 * GB)
+    monkeypatch.setattr("shutil.disk_usage", lambda _: usage)
+    (tmp_path / "run").mkdir()
+    note_free_space(tmp_path, 0, {"lake": GB})
+    usage.free = 5 * GB
+    used = (1 + own_gb) * GB
+    write_budget(tmp_path, Budget(50 * GB, False, used, used, 0, 0, 0))
+    assert advice in disk_state(tmp_path, DAY_S).warning
 
 
 def test_growth_is_unknown_without_a_recent_sample(tmp_path):
