@@ -107,7 +107,9 @@ class AsyncClient(
         timeout: float | None = None,
     ) -> Inventory:
         """See :meth:`relay_client.Client.inventory`."""
-        return await run_async(read_inventory(self._context, tickers, kind=kind, since=since, timeout_s=timeout))
+        return await run_async(
+            read_inventory(self._context, tickers, kind=kind, since=since, timeout_s=timeout), timeout
+        )
 
     async def symbols(
         self,
@@ -134,14 +136,15 @@ class AsyncClient(
                 refresh=refresh,
                 limit=limit,
                 timeout_s=timeout,
-            )
+            ),
+            timeout,
         )
 
     async def tickers(
         self, patterns: str | Iterable[str], *, kind: str | None = None, timeout: float | None = None
     ) -> list[str]:
         """Return the tickers of patterns; see :meth:`relay_client.Client.tickers`."""
-        return await run_async(expand_tickers(self._context, patterns, kind=kind, timeout_s=timeout))
+        return await run_async(expand_tickers(self._context, patterns, kind=kind, timeout_s=timeout), timeout)
 
     async def sql(
         self,
@@ -167,7 +170,7 @@ class AsyncClient(
         timeout: float | None = None,
     ) -> list[SymbolState]:
         """Return how a market's listing has changed; see :meth:`relay_client.Client.symbol_history`."""
-        return await run_async(read_symbol_history(self._context, ticker, timeout_s=timeout))
+        return await run_async(read_symbol_history(self._context, ticker, timeout_s=timeout), timeout)
 
     async def statistics(
         self,
@@ -177,7 +180,9 @@ class AsyncClient(
         timeout: float | None = None,
     ) -> ExchangeStatistics:
         """Return an exchange's 24 h statistics; see :meth:`relay_client.Client.statistics`."""
-        return await run_async(read_statistics(self._context, exchange, contracts=contracts, timeout_s=timeout))
+        return await run_async(
+            read_statistics(self._context, exchange, contracts=contracts, timeout_s=timeout), timeout
+        )
 
     def subscribe(
         self,
@@ -205,7 +210,7 @@ class AsyncClient(
         pattern is the exception: it is looked up in this call, which blocks until the relay answers.
         """
         plan = new_plan(
-            run(expand_topics(self._context, topics, timeout_s=timeout)),
+            run(expand_topics(self._context, topics, timeout_s=timeout), timeout),
             start=start,
             order=order,
             numbers=numbers,
@@ -223,12 +228,13 @@ class AsyncClient(
 
     async def _check_tickers(self, plan: Plan, timeout: float | None) -> dict[str, PeerError]:
         return await run_async(
-            check_tickers(self._context, plan.tickers, exchanges=plan.exchanges, kinds=plan.kinds, timeout_s=timeout)
+            check_tickers(self._context, plan.tickers, exchanges=plan.exchanges, kinds=plan.kinds, timeout_s=timeout),
+            timeout,
         )
 
     async def probe(self, *, timeout: float | None = None) -> RelayInfo:
         """Ask the relay about itself; see :meth:`relay_client.Client.probe`."""
-        return await run_async(self._context.probe(timeout_s=timeout))
+        return await run_async(self._context.probe(timeout_s=timeout), timeout)
 
     def counters(self) -> Mapping[str, int]:
         """Return this client's counters."""

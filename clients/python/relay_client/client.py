@@ -127,7 +127,7 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
             kind: only this data kind, or ``"ohlc"`` for bars.
             since: only what lies at or after this time.
         """
-        return run(read_inventory(self._context, tickers, kind=kind, since=since, timeout_s=timeout))
+        return run(read_inventory(self._context, tickers, kind=kind, since=since, timeout_s=timeout), timeout)
 
     def symbols(
         self,
@@ -167,7 +167,8 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
                 refresh=refresh,
                 limit=limit,
                 timeout_s=timeout,
-            )
+            ),
+            timeout,
         )
 
     def tickers(
@@ -181,7 +182,7 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
         Raises:
             PeerError: UNKNOWN_SYMBOL; a pattern matches nothing.
         """
-        return run(expand_tickers(self._context, patterns, kind=kind, timeout_s=timeout))
+        return run(expand_tickers(self._context, patterns, kind=kind, timeout_s=timeout), timeout)
 
     def sql(
         self,
@@ -211,11 +212,11 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
 
     def symbol_history(self, ticker: str, *, timeout: float | None = None) -> list[SymbolState]:
         """Return how a market's listing has changed over time."""
-        return run(read_symbol_history(self._context, ticker, timeout_s=timeout))
+        return run(read_symbol_history(self._context, ticker, timeout_s=timeout), timeout)
 
     def statistics(self, exchange: str, *, contracts: bool = False, timeout: float | None = None) -> ExchangeStatistics:
         """Return the 24 h statistics of an exchange's spot markets, and on request of its contracts."""
-        return run(read_statistics(self._context, exchange, contracts=contracts, timeout_s=timeout))
+        return run(read_statistics(self._context, exchange, contracts=contracts, timeout_s=timeout), timeout)
 
     def subscribe(
         self,
@@ -261,7 +262,7 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
             RetryableError: the gateway or the manager is unavailable.
         """
         plan = new_plan(
-            run(expand_topics(self._context, topics, timeout_s=timeout)),
+            run(expand_topics(self._context, topics, timeout_s=timeout), timeout),
             start=start,
             order=order,
             numbers=numbers,
@@ -278,12 +279,13 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
 
     def _check_tickers(self, plan: Plan, timeout: float | None) -> dict[str, PeerError]:
         return run(
-            check_tickers(self._context, plan.tickers, exchanges=plan.exchanges, kinds=plan.kinds, timeout_s=timeout)
+            check_tickers(self._context, plan.tickers, exchanges=plan.exchanges, kinds=plan.kinds, timeout_s=timeout),
+            timeout,
         )
 
     def probe(self, *, timeout: float | None = None) -> RelayInfo:
         """Ask the relay about itself; raises ``RetryableError`` if it does not answer."""
-        return run(self._context.probe(timeout_s=timeout))
+        return run(self._context.probe(timeout_s=timeout), timeout)
 
     def counters(self) -> Mapping[str, int]:
         """Return this client's counters, such as reconnects and rejected messages."""

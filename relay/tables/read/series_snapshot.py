@@ -31,6 +31,7 @@ from relay.tables.storage.checked_reads import check_local_file
 from relay.tables.storage.files import is_local, plain_path
 from relay.tables.storage.parallel import REQUESTS_MAX, in_parallel, read_each
 from relay.tables.storage.row_groups import RowGroup, Width, row_groups
+from relay.tables.time_limits import check_time
 
 __all__ = ["SeriesSnapshot"]
 
@@ -346,6 +347,7 @@ class SeriesSnapshot:
 
     def _groups_of(self, table: Table, file: IndexedFile) -> list[RowGroup]:
         """Return a file's row groups. Delete files, other formats and renamed columns need PyIceberg, as one group."""
+        check_time()
         is_plain = file.path.endswith(".parquet") and not (self._has_deletes and self._tasks[file.path].delete_files)
         groups = row_groups(table.io, file.path, self._storage.number, self._ids) if is_plain else []
         return groups or [RowGroup(file.path, file.rows, file.size_bytes, file.first_ns, file.last_ns)]

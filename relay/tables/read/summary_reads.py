@@ -23,6 +23,7 @@ from relay.tables.filters import before_filter, since_filter, tickers_filter
 from relay.tables.rows.summaries import SUMMARY_COLUMNS, source_columns, summarize, totals_of
 from relay.tables.storage.files import is_local
 from relay.tables.storage.parallel import REQUESTS_MAX, in_parallel, prefetch
+from relay.tables.time_limits import check_time
 
 __all__ = ["Question", "holds_ticker", "read_summaries", "summary_of", "summary_parts"]
 
@@ -162,6 +163,7 @@ def _kept(task: FileScanTask, cut_ns: int) -> pa.Table | None:
 
 
 def _from_rows(table: Table, task: FileScanTask, cut_ns: int) -> pa.Table:
+    check_time()
     rows = file_rows(table, [task], source_columns(table.schema().column_names))
     summary = summarize(rows, task.file.file_size_in_bytes)
     _keep(task, 0, summary)

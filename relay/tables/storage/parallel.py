@@ -6,7 +6,7 @@ import os
 import threading
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
-from functools import cache
+from functools import cache, partial
 from typing import TypeVar
 
 import pyarrow as pa
@@ -15,6 +15,7 @@ from pyiceberg.io import FileIO
 from relay.tables.storage.checked_reads import naming, unchecked
 from relay.tables.storage.files import is_local
 from relay.tables.storage.object_store import ObjectStoreIO
+from relay.tables.time_limits import check_time, under_this_limit
 
 __all__ = ["REQUESTS_MAX", "in_parallel", "prefetch", "read_each"]
 
@@ -34,8 +35,8 @@ def in_parallel(function: Callable[[T], R], items: Sequence[T], *, location: str
     """
     depth = getattr(_THREAD, "depth", 0)
     if len(items) < 2 or is_local(location) or depth == _DEPTH_MAX:
-        return [function(item) for item in items]
-    futures = [_pool(os.getpid(), depth).submit(function, item) for item in items]
+        return [_in_time(function, item) for item in items]
+    futures = [_pool(os.getpid(), depth).submit(under_this_limit(_in_time), function, item) for item in items]
     wait(futures)
     return [future.result() for future in futures]
 
@@ -43,7 +44,7 @@ def in_parallel(function: Callable[[T], R], items: Sequence[T], *, location: str
 def read_each(function: Callable[[T], R], items: Sequence[T], *, location: str) -> list[R]:
     """Like :func:`in_parallel`, for work that decodes Parquet, which also gains from several cores on a local disk."""
     if len(items) > 1 and is_local(location):
-        return list(_decoders(os.getpid()).map(function, items))
+        return list(_decoders(os.getpid()).map(under_this_limit(partial(_in_time, function)), items))
     return in_parallel(function, items, location=location)
 
 
@@ -51,6 +52,11 @@ def prefetch(io: FileIO, locations: Sequence[str]) -> None:
     """Open files of an object store at once, for a reader that opens few at a time. The store keeps small ones."""
     if len(locations) > 1 and isinstance(io, ObjectStoreIO):
         in_parallel(lambda one: _open(io, one), locations[:_PREFETCHED_MAX], location=locations[0])
+
+
+def _in_time(function: Callable[[T], R], item: T) -> R:
+    check_time()
+    return function(item)
 
 
 def _open(io: FileIO, location: str) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import lru_cache, partial
 
 import numpy as np
 import numpy.typing as npt
@@ -220,7 +220,7 @@ def row_groups(io: FileIO, path: str, number: str, ids: tuple[tuple[str, int], .
     numbers = {field.name: leaves[field.name] for field in fields if field.type == STORED_NUMBER}
     is_ordered = ORDERED_KEY in (footer.metadata or {})
     lists = {path[0]: place for place, path in enumerate(file.reader.column_paths) if len(path) > 1}
-    of_file = places, numbers, tail.checksums, lists
+    of_file = partial(RowGroup, places=places, numbers=numbers, checksums=tail.checksums, lists=lists)
     groups = []
     for index in range(footer.num_row_groups):
         group = footer.row_group(index)
@@ -232,5 +232,5 @@ def row_groups(io: FileIO, path: str, number: str, ids: tuple[tuple[str, int], .
         is_run = is_ordered and tickers[0] == tickers[1] and first >= 0 and last - first + 1 == rows
         run = Run(first, last, *times) if is_run else None
         share = tail.file_size * rows / footer.num_rows
-        groups.append(RowGroup(path, rows, share, *times, tickers, run, is_ordered, footer, index, *of_file))
+        groups.append(of_file(path, rows, share, *times, tickers, run, is_ordered, footer, index))
     return groups

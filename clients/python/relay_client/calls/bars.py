@@ -110,7 +110,7 @@ class BarCalls:
         query_of = partial(
             span, period=period, limit=limit, refresh=refresh, fetch=fetch, last_bars=last_bars, running=running
         )
-        return run(histories(self._context, ticker, query_of, timeout_s=timeout, on_progress=on_progress))
+        return run(histories(self._context, ticker, query_of, timeout_s=timeout, on_progress=on_progress), timeout)
 
     def submit(
         self,
@@ -132,7 +132,7 @@ class BarCalls:
         query = history_query(
             self._context, ticker, start=start, end=end, last=last, period=period, limit=limit, unit=unit
         )
-        return run(submit(self._context, query, request_id=request_id, timeout_s=timeout))
+        return run(submit(self._context, query, request_id=request_id, timeout_s=timeout), timeout)
 
     def request_status(self, request: str | Request, *, timeout: float | None = None) -> Outcome:
         """Return the state of a request, PENDING while it runs.
@@ -141,7 +141,7 @@ class BarCalls:
             PeerError: UNKNOWN_REQUEST; it was never submitted, or ended too long ago.
             RetryableError: the gateway or the manager is unavailable.
         """
-        return run(request_status(self._context, id_of(request), timeout_s=timeout))
+        return run(request_status(self._context, id_of(request), timeout_s=timeout), timeout)
 
     def wait(
         self, request: str | Request, *, timeout: float | None = None, on_progress: OnProgress | None = None
@@ -165,7 +165,7 @@ class BarCalls:
     ) -> list[Outcome]:
         """Wait for several requests, and return their outcomes in order; see :meth:`wait`."""
         ids = [id_of(request) for request in items("requests", requests)]
-        return run(wait_for_requests(self._context, ids, timeout_s=timeout, on_progress=on_progress))
+        return run(wait_for_requests(self._context, ids, timeout_s=timeout, on_progress=on_progress), timeout)
 
 
 class AsyncBarCalls:
@@ -231,7 +231,9 @@ class AsyncBarCalls:
         query_of = partial(
             span, period=period, limit=limit, refresh=refresh, fetch=fetch, last_bars=last_bars, running=running
         )
-        return await run_async(histories(self._context, ticker, query_of, timeout_s=timeout, on_progress=on_progress))
+        return await run_async(
+            histories(self._context, ticker, query_of, timeout_s=timeout, on_progress=on_progress), timeout
+        )
 
     async def submit(
         self,
@@ -250,7 +252,7 @@ class AsyncBarCalls:
         query = history_query(
             self._context, ticker, start=start, end=end, last=last, period=period, limit=limit, unit=unit
         )
-        return await run_async(submit(self._context, query, request_id=request_id, timeout_s=timeout))
+        return await run_async(submit(self._context, query, request_id=request_id, timeout_s=timeout), timeout)
 
     async def request_status(
         self,
@@ -259,7 +261,7 @@ class AsyncBarCalls:
         timeout: float | None = None,
     ) -> Outcome:
         """Return the state of a request; see :meth:`relay_client.Client.request_status`."""
-        return await run_async(request_status(self._context, id_of(request), timeout_s=timeout))
+        return await run_async(request_status(self._context, id_of(request), timeout_s=timeout), timeout)
 
     async def wait(
         self,
@@ -280,4 +282,6 @@ class AsyncBarCalls:
     ) -> list[Outcome]:
         """Wait for several requests, and return their outcomes; see :meth:`relay_client.Client.wait_all`."""
         ids = [id_of(request) for request in items("requests", requests)]
-        return await run_async(wait_for_requests(self._context, ids, timeout_s=timeout, on_progress=on_progress))
+        return await run_async(
+            wait_for_requests(self._context, ids, timeout_s=timeout, on_progress=on_progress), timeout
+        )

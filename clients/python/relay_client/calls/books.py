@@ -68,7 +68,7 @@ class BookCalls:
             timeout: seconds for the check that the tickers are known.
         """
         plan = books_plan(
-            run(expand_topics(self._context, tickers, timeout_s=timeout)),
+            run(expand_topics(self._context, tickers, timeout_s=timeout), timeout),
             depth=checked_depth(depth),
             conflate=conflate,
             settings=self._context.settings,
@@ -91,7 +91,7 @@ class BookCalls:
         Args:
             at, unit: a time as in :meth:`history`. The book includes the updates of that very time.
             depth: levels of each side; all by default.
-            timeout: seconds to wait for a live book, or for the tables.
+            timeout: seconds to wait for a live book, or for the whole read of a stored one.
             fetch, on_progress: if the book of that time is not stored, fetch its minute from the exchange's archive.
 
         Raises:
@@ -100,7 +100,9 @@ class BookCalls:
         if at is not None:
             at_ns = parse_time_ns(at, unit=unit, what="at")
             fetching = BookFetch(fetch, on_progress)
-            return run(fetched_book(self._context, ticker, at_ns, checked_depth(depth), fetching, timeout_s=timeout))
+            return run(
+                fetched_book(self._context, ticker, at_ns, checked_depth(depth), fetching, timeout_s=timeout), timeout
+            )
         _check_not_fetched(fetch=fetch)
         timeout_s = _seconds(self._context, timeout)
         with self.books(checked_ticker(ticker), depth=depth, timeout=timeout) as books:
@@ -191,7 +193,7 @@ class BookCalls:
             cost_value=cost_value,
             fetch=BookFetch(fetch, on_progress),
         )
-        return run(read_book_samples(self._context, ticker, sampling, timeout_s=timeout))
+        return run(read_book_samples(self._context, ticker, sampling, timeout_s=timeout), timeout)
 
     def book_batches(
         self,
@@ -228,7 +230,7 @@ class BookCalls:
             cost_value=cost_value,
             fetch=BookFetch(fetch, on_progress),
         )
-        return run(read_book_batches(self._context, ticker, sampling, timeout_s=timeout))
+        return run(read_book_batches(self._context, ticker, sampling, timeout_s=timeout), timeout)
 
     def book_updates(
         self,
@@ -247,7 +249,9 @@ class BookCalls:
         The result is held in memory; :meth:`replay` streams the same updates. ``fetch`` first fetches what is missing.
         """
         span = _span(start, end, last, unit)
-        return run(fetched_book_updates(self._context, ticker, span, BookFetch(fetch, on_progress), timeout_s=timeout))
+        return run(
+            fetched_book_updates(self._context, ticker, span, BookFetch(fetch, on_progress), timeout_s=timeout), timeout
+        )
 
     def quotes(
         self,
@@ -265,14 +269,14 @@ class BookCalls:
         The arguments are those of :meth:`ticks`.
         """
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
-        return run(read(self._context, ticker, QUOTE.name))
+        return run(read(self._context, ticker, QUOTE.name), timeout)
 
     def amount_unit(self, ticker: str, *, timeout: float | None = None) -> AmountUnit | None:
         """Return what an amount of 1 is in a market's trades, books and bars, such as 0.01 BTC.
 
         It is None for an imported contract whose size no market list states.
         """
-        return run(read_unit(self._context, checked_ticker(ticker), timeout_s=timeout))
+        return run(read_unit(self._context, checked_ticker(ticker), timeout_s=timeout), timeout)
 
 
 class AsyncBookCalls:
@@ -288,7 +292,7 @@ class AsyncBookCalls:
     ) -> AsyncSubscription[Book]:
         """Subscribe to live order books; see :meth:`relay_client.Client.books`."""
         plan = books_plan(
-            run(expand_topics(self._context, tickers, timeout_s=timeout)),
+            run(expand_topics(self._context, tickers, timeout_s=timeout), timeout),
             depth=checked_depth(depth),
             conflate=conflate,
             settings=self._context.settings,
@@ -311,7 +315,7 @@ class AsyncBookCalls:
             at_ns = parse_time_ns(at, unit=unit, what="at")
             fetching = BookFetch(fetch, on_progress)
             flow = fetched_book(self._context, ticker, at_ns, checked_depth(depth), fetching, timeout_s=timeout)
-            return await run_async(flow)
+            return await run_async(flow, timeout)
         _check_not_fetched(fetch=fetch)
         timeout_s = _seconds(self._context, timeout)
         reason = _SILENT
@@ -394,7 +398,7 @@ class AsyncBookCalls:
             cost_value=cost_value,
             fetch=BookFetch(fetch, on_progress),
         )
-        return await run_async(read_book_samples(self._context, ticker, sampling, timeout_s=timeout))
+        return await run_async(read_book_samples(self._context, ticker, sampling, timeout_s=timeout), timeout)
 
     async def book_batches(
         self,
@@ -428,7 +432,7 @@ class AsyncBookCalls:
             cost_value=cost_value,
             fetch=BookFetch(fetch, on_progress),
         )
-        return await run_async(read_book_batches(self._context, ticker, sampling, timeout_s=timeout))
+        return await run_async(read_book_batches(self._context, ticker, sampling, timeout_s=timeout), timeout)
 
     async def book_updates(
         self,
@@ -445,7 +449,7 @@ class AsyncBookCalls:
         """Return a range's first book and its updates; see :meth:`relay_client.Client.book_updates`."""
         span = _span(start, end, last, unit)
         flow = fetched_book_updates(self._context, ticker, span, BookFetch(fetch, on_progress), timeout_s=timeout)
-        return await run_async(flow)
+        return await run_async(flow, timeout)
 
     async def quotes(
         self,
@@ -460,11 +464,11 @@ class AsyncBookCalls:
     ) -> StoredRecords[Quote]:
         """Return stored best bids and asks; see :meth:`relay_client.Client.quotes`."""
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
-        return await run_async(read(self._context, ticker, QUOTE.name))
+        return await run_async(read(self._context, ticker, QUOTE.name), timeout)
 
     async def amount_unit(self, ticker: str, *, timeout: float | None = None) -> AmountUnit | None:
         """Return what an amount of 1 is in a market; see :meth:`relay_client.Client.amount_unit`."""
-        return await run_async(read_unit(self._context, checked_ticker(ticker), timeout_s=timeout))
+        return await run_async(read_unit(self._context, checked_ticker(ticker), timeout_s=timeout), timeout)
 
 
 def _span(start: TimeLike | None, end: TimeLike | None, last: SpanLike | None, unit: TimeUnit | None) -> Range:

@@ -41,7 +41,7 @@ class ContractCalls:
     ) -> StoredRecords[Funding]:
         """Return a perpetual's funding settlements. What is not stored is fetched first, unless ``fetch`` is false."""
         read = partial(fetched_records, limit=limit, fetch=fetch, timeout_s=timeout)
-        return run(read(self._context, ticker, FUNDING.name, span_of(start, end, last, unit)))
+        return run(read(self._context, ticker, FUNDING.name, span_of(start, end, last, unit)), timeout)
 
     def open_interest(
         self,
@@ -57,7 +57,7 @@ class ContractCalls:
     ) -> StoredRecords[OpenInterest]:
         """Return a contract's open interest every five minutes. What is not stored is fetched, as by ``funding``."""
         read = partial(fetched_records, limit=limit, fetch=fetch, timeout_s=timeout)
-        return run(read(self._context, ticker, OPEN_INTEREST.name, span_of(start, end, last, unit)))
+        return run(read(self._context, ticker, OPEN_INTEREST.name, span_of(start, end, last, unit)), timeout)
 
     def mark_candles(
         self,
@@ -74,7 +74,7 @@ class ContractCalls:
     ) -> StoredRecords[PriceCandle]:
         """Return whole candles of a contract's mark price. Minutes that are not stored are fetched first."""
         read = partial(read_price_candles, period=period, limit=limit, fetch=fetch, timeout_s=timeout)
-        return run(read(self._context, ticker, MARK.name, span_of(start, end, last, unit)))
+        return run(read(self._context, ticker, MARK.name, span_of(start, end, last, unit)), timeout)
 
     def index_candles(
         self,
@@ -91,7 +91,7 @@ class ContractCalls:
     ) -> StoredRecords[PriceCandle]:
         """Return whole candles of a contract's index price. Minutes that are not stored are fetched first."""
         read = partial(read_price_candles, period=period, limit=limit, fetch=fetch, timeout_s=timeout)
-        return run(read(self._context, ticker, INDEX.name, span_of(start, end, last, unit)))
+        return run(read(self._context, ticker, INDEX.name, span_of(start, end, last, unit)), timeout)
 
     def derivative_tickers(
         self,
@@ -106,7 +106,7 @@ class ContractCalls:
     ) -> StoredRecords[DerivativeTicker]:
         """Return stored mark prices, funding and open interest; the arguments are those of :meth:`ticks`."""
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
-        return run(read(self._context, ticker, DERIVATIVE.name))
+        return run(read(self._context, ticker, DERIVATIVE.name), timeout)
 
     def liquidations(
         self,
@@ -121,7 +121,7 @@ class ContractCalls:
     ) -> StoredRecords[Liquidation]:
         """Return stored liquidations; the arguments are those of :meth:`ticks`."""
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
-        return run(read(self._context, ticker, LIQUIDATION.name))
+        return run(read(self._context, ticker, LIQUIDATION.name), timeout)
 
 
 class AsyncContractCalls:
@@ -143,7 +143,7 @@ class AsyncContractCalls:
     ) -> StoredRecords[Funding]:
         """Return a perpetual's funding settlements. What is not stored is fetched first, unless ``fetch`` is false."""
         read = partial(fetched_records, limit=limit, fetch=fetch, timeout_s=timeout)
-        return await run_async(read(self._context, ticker, FUNDING.name, span_of(start, end, last, unit)))
+        return await run_async(read(self._context, ticker, FUNDING.name, span_of(start, end, last, unit)), timeout)
 
     async def open_interest(
         self,
@@ -159,7 +159,9 @@ class AsyncContractCalls:
     ) -> StoredRecords[OpenInterest]:
         """Return a contract's open interest every five minutes. What is not stored is fetched, as by ``funding``."""
         read = partial(fetched_records, limit=limit, fetch=fetch, timeout_s=timeout)
-        return await run_async(read(self._context, ticker, OPEN_INTEREST.name, span_of(start, end, last, unit)))
+        return await run_async(
+            read(self._context, ticker, OPEN_INTEREST.name, span_of(start, end, last, unit)), timeout
+        )
 
     async def mark_candles(
         self,
@@ -176,7 +178,7 @@ class AsyncContractCalls:
     ) -> StoredRecords[PriceCandle]:
         """Return whole candles of a contract's mark price. Minutes that are not stored are fetched first."""
         read = partial(read_price_candles, period=period, limit=limit, fetch=fetch, timeout_s=timeout)
-        return await run_async(read(self._context, ticker, MARK.name, span_of(start, end, last, unit)))
+        return await run_async(read(self._context, ticker, MARK.name, span_of(start, end, last, unit)), timeout)
 
     async def index_candles(
         self,
@@ -193,7 +195,7 @@ class AsyncContractCalls:
     ) -> StoredRecords[PriceCandle]:
         """Return whole candles of a contract's index price. Minutes that are not stored are fetched first."""
         read = partial(read_price_candles, period=period, limit=limit, fetch=fetch, timeout_s=timeout)
-        return await run_async(read(self._context, ticker, INDEX.name, span_of(start, end, last, unit)))
+        return await run_async(read(self._context, ticker, INDEX.name, span_of(start, end, last, unit)), timeout)
 
     async def derivative_tickers(
         self,
@@ -208,7 +210,7 @@ class AsyncContractCalls:
     ) -> StoredRecords[DerivativeTicker]:
         """Return stored mark prices, funding and open interest; the arguments are those of :meth:`ticks`."""
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
-        return await run_async(read(self._context, ticker, DERIVATIVE.name))
+        return await run_async(read(self._context, ticker, DERIVATIVE.name), timeout)
 
     async def liquidations(
         self,
@@ -223,4 +225,4 @@ class AsyncContractCalls:
     ) -> StoredRecords[Liquidation]:
         """Return stored liquidations; the arguments are those of :meth:`ticks`."""
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
-        return await run_async(read(self._context, ticker, LIQUIDATION.name))
+        return await run_async(read(self._context, ticker, LIQUIDATION.name), timeout)

@@ -50,7 +50,7 @@ class FetchCalls:
         """
         span = span_of(start, end, last, unit)
         flow = _fetch_ticks(self._context, ticker, span, dry_run=dry_run, timeout_s=timeout, on_progress=on_progress)
-        return run(flow)
+        return run(flow, timeout)
 
     def fetch_records(
         self,
@@ -68,7 +68,7 @@ class FetchCalls:
         """Store the records of a data kind, such as "funding", that a range lacks. Otherwise like ``fetch_ticks``."""
         span = span_of(start, end, last, unit)
         flow = _fetch(self._context, ticker, kind, span, dry_run=dry_run, timeout_s=timeout, on_progress=on_progress)
-        return run(flow)
+        return run(flow, timeout)
 
 
 class AsyncFetchCalls:
@@ -91,7 +91,7 @@ class AsyncFetchCalls:
         """Store the trades that a range lacks; see :meth:`relay_client.Client.fetch_ticks`."""
         span = span_of(start, end, last, unit)
         flow = _fetch_ticks(self._context, ticker, span, dry_run=dry_run, timeout_s=timeout, on_progress=on_progress)
-        return await run_async(flow)
+        return await run_async(flow, timeout)
 
     async def fetch_records(
         self,
@@ -109,7 +109,7 @@ class AsyncFetchCalls:
         """Store the records of a data kind, such as "funding", that a range lacks. Otherwise like ``fetch_ticks``."""
         span = span_of(start, end, last, unit)
         flow = _fetch(self._context, ticker, kind, span, dry_run=dry_run, timeout_s=timeout, on_progress=on_progress)
-        return await run_async(flow)
+        return await run_async(flow, timeout)
 
 
 @takes_lists

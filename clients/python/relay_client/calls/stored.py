@@ -88,7 +88,8 @@ class StoredCalls:
 
         Args:
             ticker, start, end, last, unit, limit: as in :meth:`history`.
-            timeout: seconds for locating the tables, by default ``request_timeout_seconds``.
+            timeout: seconds for the whole call. By default the read has no limit, and an unreachable relay is
+                reported after ``request_timeout_seconds``.
             fetch, on_progress: first ask the exchange for what is missing, as :meth:`fetch_ticks` does.
             with_quote: add to the frame the quote strictly before each trade, or else the book's best levels; null
                 where neither is proved: ``bid_price``, ``bid_amount``, ``ask_price``, ``ask_amount``, ``quote_clock``.
@@ -97,7 +98,7 @@ class StoredCalls:
         join = checked_join(with_quote=with_quote, markouts=markouts)
         read = partial(fetched_ticks, limit=limit, fetch=fetch, on_progress=on_progress, timeout_s=timeout)
         reading = read(self._context, cast("str", ticker), span_of(start, end, last, unit))
-        return run(quoted_ticks(self._context, reading, join, timeout_s=timeout))
+        return run(quoted_ticks(self._context, reading, join, timeout_s=timeout), timeout)
 
     def records(
         self,
@@ -114,7 +115,7 @@ class StoredCalls:
     ) -> StoredRecords[Any]:
         """Return the stored records of a data kind, such as "tick". The other arguments are those of :meth:`ticks`."""
         read = partial(fetched_records, limit=limit, fetch=fetch, timeout_s=timeout)
-        return run(read(self._context, ticker, kind, span_of(start, end, last, unit)))
+        return run(read(self._context, ticker, kind, span_of(start, end, last, unit)), timeout)
 
     def batches(
         self,
@@ -136,7 +137,9 @@ class StoredCalls:
         """
         join = checked_join(with_quote=with_quote, markouts=markouts)
         read = partial(read_batches, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
-        return run(quoted_batches(self._context, read(self._context, _one_topic(topic)), join, timeout_s=timeout))
+        return run(
+            quoted_batches(self._context, read(self._context, _one_topic(topic)), join, timeout_s=timeout), timeout
+        )
 
     def trade_bars(
         self,
@@ -160,7 +163,7 @@ class StoredCalls:
             start, end, last, unit, timeout: as in :meth:`ticks`.
         """
         span = span_of(start, end, last, unit)
-        return run(read_trade_bars(self._context, ticker, span, by=by, size=size, timeout_s=timeout))
+        return run(read_trade_bars(self._context, ticker, span, by=by, size=size, timeout_s=timeout), timeout)
 
     def completeness(
         self,
@@ -185,12 +188,13 @@ class StoredCalls:
         return run(
             read_completeness(
                 self._context, ticker, kind, start=start, end=end, last=last, unit=unit, timeout_s=timeout
-            )
+            ),
+            timeout,
         )
 
     def filled_gaps(self, ticker: str, *, timeout: float | None = None) -> list[KnownGap]:
         """Return the gaps in a ticker's live feed whose trades were fetched afterwards."""
-        return run(read_filled_gaps(self._context, ticker, timeout_s=timeout))
+        return run(read_filled_gaps(self._context, ticker, timeout_s=timeout), timeout)
 
     def replay(
         self,
@@ -227,7 +231,9 @@ class StoredCalls:
                 as ``50ms``. Without it, fetched rows, bars and such imported rows are refused.
             books, depth: ``TICKER|book`` yields each :class:`Book` as :meth:`books` does, instead of its updates.
         """
-        wanted = stored_topics(run(expand_topics(self._context, topics, is_stored=not fetch, timeout_s=timeout)))
+        wanted = stored_topics(
+            run(expand_topics(self._context, topics, is_stored=not fetch, timeout_s=timeout), timeout)
+        )
         topics = [str(topic) for topic in wanted]
         reads = ReplayReads(
             self._context,
@@ -246,8 +252,8 @@ class StoredCalls:
         )
         return open_player(
             topics,
-            ticks=lambda feed: run(reads.records(feed)),
-            bars=lambda ticker, period: run(reads.bars(ticker, period)),
+            ticks=lambda feed: run(reads.records(feed), timeout),
+            bars=lambda ticker, period: run(reads.bars(ticker, period), timeout),
             speed=speed,
             is_scaled=numbers == "scaled",
         )
@@ -309,7 +315,7 @@ class AsyncStoredCalls:
         join = checked_join(with_quote=with_quote, markouts=markouts)
         read = partial(fetched_ticks, limit=limit, fetch=fetch, on_progress=on_progress, timeout_s=timeout)
         reading = read(self._context, cast("str", ticker), span_of(start, end, last, unit))
-        return await run_async(quoted_ticks(self._context, reading, join, timeout_s=timeout))
+        return await run_async(quoted_ticks(self._context, reading, join, timeout_s=timeout), timeout)
 
     async def records(
         self,
@@ -326,7 +332,7 @@ class AsyncStoredCalls:
     ) -> StoredRecords[Any]:
         """Return stored records; see :meth:`relay_client.Client.records`."""
         read = partial(fetched_records, limit=limit, fetch=fetch, timeout_s=timeout)
-        return await run_async(read(self._context, ticker, kind, span_of(start, end, last, unit)))
+        return await run_async(read(self._context, ticker, kind, span_of(start, end, last, unit)), timeout)
 
     async def batches(
         self,
@@ -344,7 +350,7 @@ class AsyncStoredCalls:
         join = checked_join(with_quote=with_quote, markouts=markouts)
         read = partial(read_batches, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
         return await run_async(
-            quoted_batches(self._context, read(self._context, _one_topic(topic)), join, timeout_s=timeout)
+            quoted_batches(self._context, read(self._context, _one_topic(topic)), join, timeout_s=timeout), timeout
         )
 
     async def trade_bars(
@@ -361,7 +367,9 @@ class AsyncStoredCalls:
     ) -> TradeBars:
         """Return bars by count, amount or value; see :meth:`relay_client.Client.trade_bars`."""
         span = span_of(start, end, last, unit)
-        return await run_async(read_trade_bars(self._context, ticker, span, by=by, size=size, timeout_s=timeout))
+        return await run_async(
+            read_trade_bars(self._context, ticker, span, by=by, size=size, timeout_s=timeout), timeout
+        )
 
     async def completeness(
         self,
@@ -378,12 +386,13 @@ class AsyncStoredCalls:
         return await run_async(
             read_completeness(
                 self._context, ticker, kind, start=start, end=end, last=last, unit=unit, timeout_s=timeout
-            )
+            ),
+            timeout,
         )
 
     async def filled_gaps(self, ticker: str, *, timeout: float | None = None) -> list[KnownGap]:
         """Return the gaps that were filled; see :meth:`relay_client.Client.filled_gaps`."""
-        return await run_async(read_filled_gaps(self._context, ticker, timeout_s=timeout))
+        return await run_async(read_filled_gaps(self._context, ticker, timeout_s=timeout), timeout)
 
     def replay(
         self,
@@ -411,7 +420,9 @@ class AsyncStoredCalls:
 
         It starts reading, and raises read errors, when it is first iterated, awaited or entered (``async with``).
         """
-        wanted = stored_topics(run(expand_topics(self._context, topics, is_stored=not fetch, timeout_s=timeout)))
+        wanted = stored_topics(
+            run(expand_topics(self._context, topics, is_stored=not fetch, timeout_s=timeout), timeout)
+        )
         topics = [str(topic) for topic in wanted]
         reads = ReplayReads(
             self._context,
@@ -430,8 +441,8 @@ class AsyncStoredCalls:
         )
         return AsyncTickPlayer(
             topics,
-            ticks=lambda feed: run_async(reads.records(feed)),
-            bars=lambda ticker, period: run_async(reads.bars(ticker, period)),
+            ticks=lambda feed: run_async(reads.records(feed), timeout),
+            bars=lambda ticker, period: run_async(reads.bars(ticker, period), timeout),
             speed=speed,
             is_scaled=numbers == "scaled",
         )

@@ -69,7 +69,7 @@ def list_(
     --json lists the missing ranges, and the rows and ranges of each source.
     """
     with open_client(**options) as client:
-        found = run(read_series(client._context, tickers, kind=kind, since=since, timeout_s=timeout))
+        found = run(read_series(client._context, tickers, kind=kind, since=since, timeout_s=timeout), timeout)
         verdicts = _verdicts(client, tickers, found, timeout)
     if as_json:
         click.echo(json.dumps([_object(one, verdicts[one.ticker, one.kind]) for one in found]))
@@ -91,7 +91,7 @@ def _verdicts(client: Client, tickers: str, found: list[StoredSeries], timeout: 
         return verdicts
     within = Range(min(one.start_ns for one in spans.values()), max(one.end_ns for one in spans.values()) + 1)
     try:
-        rows = run(read_verdict_words(client._context, checked_pattern(tickers), within, timeout_s=timeout))
+        rows = run(read_verdict_words(client._context, checked_pattern(tickers), within, timeout_s=timeout), timeout)
     except RelayError as error:
         click.echo(f"the verdicts are left out: {error}", err=True)
         return verdicts

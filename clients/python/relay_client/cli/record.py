@@ -110,7 +110,7 @@ def _preview(
     client: Client, tickers: Sequence[str], asked: Mapping[str, Any], timeout: int | None
 ) -> tuple[list[Recording], list[Recording]]:
     """Return the recordings that would be added, and the present ones."""
-    entries = [run(preview(client._context, ticker, **asked, timeout_s=timeout)) for ticker in tickers]
+    entries = [run(preview(client._context, ticker, **asked, timeout_s=timeout), timeout) for ticker in tickers]
     for entry in entries:
         click.echo(f"would record {entry.name}: {_what(entry)}")
     before = client.recordings.list(timeout=timeout)

@@ -8,7 +8,11 @@ from collections.abc import Callable, Generator, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import dataclass
+from math import inf
 from typing import Any, TypeVar
+
+from relay.tables.time_limits import time_limit
+from relay_client.common.arguments import seconds
 
 __all__ = ["Call", "Flow", "Until", "call", "result_of", "run", "run_async", "wait", "wait_for_one"]
 
@@ -56,8 +60,23 @@ def call(function: Callable[[], T]) -> Flow[T]:
     return result
 
 
-def run(flow: Flow[T]) -> T:
-    """Run a flow in the calling thread; Ctrl-C ends it at its step."""
+def run(flow: Flow[T], timeout_s: float | None = None) -> T:
+    """Run a flow in the calling thread; Ctrl-C ends it at its step.
+
+    Args:
+        timeout_s: as the user gave it, for all steps together. Without one, reads take as long as they need.
+    """
+    with time_limit(seconds("timeout", timeout_s, inf)):
+        return _steps(flow)
+
+
+async def run_async(flow: Flow[T], timeout_s: float | None = None) -> T:
+    """Run a flow in the running loop, with blocking steps in a thread. Cancelling ends it at its current step."""
+    with time_limit(seconds("timeout", timeout_s, inf)):
+        return await _steps_async(flow)
+
+
+def _steps(flow: Flow[T]) -> T:
     answer: Any = None
     error: BaseException | None = None
     while True:
@@ -76,8 +95,7 @@ def run(flow: Flow[T]) -> T:
             error = raised
 
 
-async def run_async(flow: Flow[T]) -> T:
-    """Run a flow in the running loop, with blocking steps in a thread. Cancelling ends it at its current step."""
+async def _steps_async(flow: Flow[T]) -> T:
     answer: Any = None
     error: BaseException | None = None
     while True:

@@ -15,6 +15,7 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.v1 import request_pb2
 from relay.tables import TableSettings
+from relay.tables.time_limits import check_time, uncounted
 from relay_client.common.settings import ClientSettings
 
 if TYPE_CHECKING:
@@ -63,7 +64,7 @@ def reader_endpoints(reply: request_pb2.ProbeReply, settings: ClientSettings) ->
 
 def load_readers(reply: request_pb2.ProbeReply, settings: ClientSettings) -> None:
     """Import what reads the tables, so that no deadline pays for it later."""
-    with suppress(ImportError):
+    with uncounted(), suppress(ImportError):
         import_module(
             "relay_client.common.remote_tables" if reader_endpoints(reply, settings) else "relay.tables.reader"
         )
@@ -111,6 +112,7 @@ class Lake:
 
     @contextmanager
     def _lent(self, where: _Location) -> Iterator[Tables]:
+        check_time()
         tables = self._take(where)
         try:
             yield tables

@@ -11,6 +11,7 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
+from math import ceil
 from typing import cast
 
 import pyarrow as pa
@@ -20,6 +21,7 @@ from relay.observability.hosts import is_loopback
 from relay.protocol.envelope import decode, encode
 from relay.protocol.registry import Channel
 from relay.protocol.v1.read_pb2 import ReadMore, ReadPart, ReadRequest
+from relay.tables.time_limits import check_time, time_left_s
 from relay.transport import SocketKind, SocketLimits, new_context, open_socket, send
 from relay.transport.bulk import receive_bulk
 from relay.transport.handshake import RefusalCheck
@@ -74,7 +76,7 @@ class ReaderLink:
                 if is_one_page or not request.start:
                     return pa.concat_tables(part for page in pages for part in page.parts), pages[0].header
             except RetryableError:
-                if time.monotonic() - progress_s >= patience_s:
+                if time.monotonic() - progress_s >= patience_s or time_left_s() <= 2 * _RETRY_S:
                     raise
                 self.close()
                 threading.Event().wait(_RETRY_S)
@@ -125,7 +127,8 @@ class ReaderLink:
     def _receive(self, pages: dict[int, _Page]) -> Iterator[tuple[ReadPart, memoryview]]:
         heard_s = pinged_s = time.monotonic()
         while pages:
-            if frames := receive_bulk(self._socket, int(_PING_S * 1000)):
+            check_time()
+            if frames := receive_bulk(self._socket, ceil(min(_PING_S, time_left_s()) * 1000)):
                 heard_s = time.monotonic()
                 self._refusal.on_sent()
                 header = cast("ReadPart", decode([bytes(one) for one in frames[1:]], Channel.READER_REPLY).message)

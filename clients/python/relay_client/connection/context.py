@@ -15,6 +15,7 @@ from relay.config import load_settings
 from relay.errors import PeerError, RelayError, RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.v1 import request_pb2
+from relay.tables.time_limits import time_left_s
 from relay_client.common.arguments import check_choice, seconds, text, whole
 from relay_client.common.flow import Flow, call, result_of
 from relay_client.common.lake import Lake, load_readers
@@ -52,7 +53,7 @@ class ClientContext:
         self.lake.close()
 
     def read(self, function: Callable[[Tables], T], *, timeout_s: float | None) -> Flow[T]:
-        """Find the tables, and return what a function reads from them."""
+        """Find the tables, and return what a function reads from them, within the time limit of the running call."""
         reply = yield from self.located(timeout_s=timeout_s)
 
         def read() -> T:
@@ -77,11 +78,11 @@ class ClientContext:
 
     def ask(self, message: Message, timeout_s: float | None) -> Pending[Message]:
         wait_s = seconds("timeout", timeout_s, self.settings.request_timeout_seconds)
-        return self.session.ask(message, timeout_s=wait_s)
+        return self.session.ask(message, timeout_s=min(wait_s, time_left_s()))
 
 
 class Deadline:
-    """A deadline for a whole call."""
+    """A deadline for a whole call, or for a part of it. It never outlasts the call's time limit."""
 
     def __init__(self, timeout_s: float) -> None:
         self._began = time.monotonic()
@@ -91,7 +92,7 @@ class Deadline:
         self._began = time.monotonic() + left_s - self._timeout_s
 
     def left_s(self) -> float:
-        return max(0.0, self._began + self._timeout_s - time.monotonic())
+        return max(0.0, min(self._began + self._timeout_s - time.monotonic(), time_left_s()))
 
     def check(self, what: str) -> None:
         """Raise if the deadline has passed; ``what`` names the step that used up the time."""

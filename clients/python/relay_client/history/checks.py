@@ -69,10 +69,10 @@ class BarChecks:
             tickers: tickers or patterns.
             start, end, last, unit: as in ``Client.history``; without any of them, yesterday.
             fetch: first ask the exchange for its 24 h volume and its candles, which are stored as by ``history``.
-            timeout: seconds for finding the tables, and for each fetch.
+            timeout: seconds for the whole call.
         """
         span = verified_span(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns())
-        return run(_verify(self._context, tickers, span, fetch=fetch, timeout_s=timeout))
+        return run(_verify(self._context, tickers, span, fetch=fetch, timeout_s=timeout), timeout)
 
     def verdicts(
         self,
@@ -89,10 +89,10 @@ class BarChecks:
         Args:
             tickers: a ticker or a pattern.
             start, end, last, unit: as in ``Client.history``; without any of them, all days.
-            timeout: seconds for finding the tables.
+            timeout: seconds for the whole call.
         """
         span = _stored_span(start=start, end=end, last=last, unit=unit)
-        return run(read_verdicts(self._context, checked_pattern(tickers), span, timeout_s=timeout))
+        return run(read_verdicts(self._context, checked_pattern(tickers), span, timeout_s=timeout), timeout)
 
     def disagreements(
         self,
@@ -105,7 +105,10 @@ class BarChecks:
         timeout: float | None = None,
     ) -> list[Disagreement]:
         """Return the disagreements of all periods in a range; the arguments are those of ``Client.history``."""
-        return run(_disagreements(self._context, ticker, start=start, end=end, last=last, unit=unit, timeout_s=timeout))
+        return run(
+            _disagreements(self._context, ticker, start=start, end=end, last=last, unit=unit, timeout_s=timeout),
+            timeout,
+        )
 
     def premature(self, *, settling: str | int | None = None, timeout: float | None = None) -> Sequence[PrematureRange]:
         """Return covered ranges that were only ever fetched within the settling time, newest first.
@@ -113,13 +116,13 @@ class BarChecks:
         Args:
             settling: judge everything stored by this time (``15m``, or seconds). By default only data of format
                 version 1 is judged, by each exchange's default settling time.
-            timeout: seconds for finding the tables.
+            timeout: seconds for the whole call.
         """
-        return run(_premature(self._context, settling, timeout))
+        return run(_premature(self._context, settling, timeout), timeout)
 
     def unproven(self, *, timeout: float | None = None) -> Sequence[PrematureRange]:
         """Return ranges that versions before 0.3.0 stored as empty without a bar on both sides, newest first."""
-        return run(self._context.read(lambda tables: tables.unproven_ranges(), timeout_s=timeout))
+        return run(self._context.read(lambda tables: tables.unproven_ranges(), timeout_s=timeout), timeout)
 
 
 class AsyncBarChecks:
@@ -142,7 +145,7 @@ class AsyncBarChecks:
     ) -> Verification:
         """See :meth:`BarChecks.verify`."""
         span = verified_span(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns())
-        return await run_async(_verify(self._context, tickers, span, fetch=fetch, timeout_s=timeout))
+        return await run_async(_verify(self._context, tickers, span, fetch=fetch, timeout_s=timeout), timeout)
 
     async def verdicts(
         self,
@@ -156,7 +159,7 @@ class AsyncBarChecks:
     ) -> Verification:
         """See :meth:`BarChecks.verdicts`."""
         span = _stored_span(start=start, end=end, last=last, unit=unit)
-        return await run_async(read_verdicts(self._context, checked_pattern(tickers), span, timeout_s=timeout))
+        return await run_async(read_verdicts(self._context, checked_pattern(tickers), span, timeout_s=timeout), timeout)
 
     async def disagreements(
         self,
@@ -170,17 +173,17 @@ class AsyncBarChecks:
     ) -> list[Disagreement]:
         """See :meth:`BarChecks.disagreements`."""
         flow = _disagreements(self._context, ticker, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
-        return await run_async(flow)
+        return await run_async(flow, timeout)
 
     async def premature(
         self, *, settling: str | int | None = None, timeout: float | None = None
     ) -> Sequence[PrematureRange]:
         """See :meth:`BarChecks.premature`."""
-        return await run_async(_premature(self._context, settling, timeout))
+        return await run_async(_premature(self._context, settling, timeout), timeout)
 
     async def unproven(self, *, timeout: float | None = None) -> Sequence[PrematureRange]:
         """See :meth:`BarChecks.unproven`."""
-        return await run_async(self._context.read(lambda tables: tables.unproven_ranges(), timeout_s=timeout))
+        return await run_async(self._context.read(lambda tables: tables.unproven_ranges(), timeout_s=timeout), timeout)
 
 
 def verified_span(

@@ -149,7 +149,8 @@ def history(
         return (yield from call(read))
     is_update = not plan(stored.delivered)
     if is_update:
-        deadline = Deadline(min(deadline.left_s(), _UPDATE_WAIT_S))
+        # The stored bars are returned if the update fails, and reading them needs time too.
+        deadline = Deadline(min(deadline.left_s() / 2, _UPDATE_WAIT_S))
     limit = None if query.limit is None else query.limit - stored.bars_covered
     try:
         outcomes = yield from _fetch(context, reply, query, deadline, on_progress, plan(stored.covered), limit=limit)

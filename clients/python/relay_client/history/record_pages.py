@@ -11,6 +11,7 @@ from relay.errors import RetryableError
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import request_pb2
+from relay.tables.time_limits import allowed_s, time_limit, under_this_limit
 from relay_client.connection.context import ClientContext
 
 if TYPE_CHECKING:
@@ -25,16 +26,24 @@ PAGE_ROWS = 250_000
 
 
 class RecordPages:
-    """The pages of one kind. It holds no connection between them, and may be used by several threads."""
+    """The pages of one kind. It holds no connection between them, and may be used by several threads.
+
+    A page that is read after the call has returned, as batches are, gets that call's timeout for itself.
+    """
 
     def __init__(self, context: ClientContext, reply: request_pb2.ProbeReply, kind: Kind) -> None:
         self._context = context
         self._reply = reply
         self.kind = kind
+        self._timeout_s = allowed_s()
         self._snapshot: SeriesSnapshot | None = None
 
     def read(self, ticker: str, span: Range, rows: int, columns: pa.Schema | None) -> tuple[pa.Table, int]:
         """Return about this many of a range's first rows, possibly none, and the time that they reach."""
+        with time_limit(self._timeout_s):
+            return self._page(ticker, span, rows, columns)
+
+    def _page(self, ticker: str, span: Range, rows: int, columns: pa.Schema | None) -> tuple[pa.Table, int]:
         # A slow reader outlives the files of a version, and then continues in the newest.
         with suppress(RetryableError):
             if self._snapshot is not None:
@@ -75,7 +84,7 @@ class RecordPages:
         ahead = ThreadPoolExecutor(1, "relay-pages")
         try:
             while end_ns < span.end_ns:
-                coming = ahead.submit(read_from, end_ns)
+                coming = ahead.submit(under_this_limit(read_from), end_ns)
                 if len(page):
                     yield page
                 page, end_ns = coming.result()

@@ -13,6 +13,7 @@ from relay.protocol.ranges import Range, describe, intersect, subtract
 from relay.protocol.times import TimeUnit
 from relay.protocol.topics import MarketTopic
 from relay.protocol.v1 import request_pb2
+from relay.tables.time_limits import allowed_s, time_limit
 from relay_client.common.arguments import checked_kind
 from relay_client.common.flow import Flow, call, run, run_async
 from relay_client.common.times import SpanLike, TimeLike, parse_range
@@ -125,7 +126,7 @@ def read_batches(
     if not (served := [*found.delivered, *derivable.ranges]):
         yield from check_readable(context, ticker, timeout_s=timeout_s)
     schema = pa.schema(map(OHLC_COLUMNS.field, BAR_COLUMNS))
-    bars = partial(_bars, context, reply, wanted, derivable)
+    bars = partial(time_limit(allowed_s())(_bars), context, reply, wanted, derivable)
     return StoredBatches(str(wanted), starts, schema, tuple(subtract(starts, served)), None, bars)
 
 

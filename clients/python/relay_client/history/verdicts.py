@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from relay.errors import RelayError
 from relay.protocol.ranges import Range, describe, intersect
 from relay.protocol.times import TIME_NS_MAX
+from relay.tables.time_limits import check_time
 from relay.tables.verify.verdicts import VerifiedDay
 from relay_client.common.flow import Flow
 from relay_client.connection.context import ClientContext
@@ -52,6 +53,7 @@ def warn_if_differing(
                 context, ticker, Range(0, TIME_NS_MAX), verdict="differs", timeout_s=timeout_s
             )
         except RelayError as error:
+            check_time()
             # Rows stay readable while their verdicts are not.
             days = Verification()
             failure = str(error)

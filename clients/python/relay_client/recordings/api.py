@@ -54,23 +54,24 @@ class Recordings:
                 standby=standby,
                 notify_user=notify_user,
                 timeout_s=timeout,
-            )
+            ),
+            timeout,
         )
 
     def remove(self, ticker: str, *, timeout: float | None = None) -> bool:
         """Stop the recording of that name, keeping its data; return False if there is none."""
-        return run(flows.remove(self._context, ticker, timeout_s=timeout))
+        return run(flows.remove(self._context, ticker, timeout_s=timeout), timeout)
 
     def completeness(self, recording: Recording, *, timeout: float | None = None) -> dict[str, float | None]:
         """Return the share of time that is proved to be stored, such as ``{"tick": 1.0, "ohlc:1m": 0.42}``.
 
         Without ``since``, data kinds are judged over the last 24 hours. A share is None while nothing is due.
         """
-        return run(flows.completeness(self._context, recording, timeout_s=timeout))
+        return run(flows.completeness(self._context, recording, timeout_s=timeout), timeout)
 
     def list(self, *, timeout: float | None = None) -> list[Recording]:
         """Return your recordings by name; for an administrator, and without keys, everyone's."""
-        return run(flows.find(self._context, timeout_s=timeout))
+        return run(flows.find(self._context, timeout_s=timeout), timeout)
 
 
 class AsyncRecordings:
@@ -102,17 +103,18 @@ class AsyncRecordings:
                 standby=standby,
                 notify_user=notify_user,
                 timeout_s=timeout,
-            )
+            ),
+            timeout,
         )
 
     async def remove(self, ticker: str, *, timeout: float | None = None) -> bool:
         """See :meth:`Recordings.remove`."""
-        return await run_async(flows.remove(self._context, ticker, timeout_s=timeout))
+        return await run_async(flows.remove(self._context, ticker, timeout_s=timeout), timeout)
 
     async def completeness(self, recording: Recording, *, timeout: float | None = None) -> dict[str, float | None]:
         """See :meth:`Recordings.completeness`."""
-        return await run_async(flows.completeness(self._context, recording, timeout_s=timeout))
+        return await run_async(flows.completeness(self._context, recording, timeout_s=timeout), timeout)
 
     async def list(self, *, timeout: float | None = None) -> list[Recording]:
         """See :meth:`Recordings.list`."""
-        return await run_async(flows.find(self._context, timeout_s=timeout))
+        return await run_async(flows.find(self._context, timeout_s=timeout), timeout)

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from relay.errors import SettingsError
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import INT64_MAX
+from relay.tables.time_limits import time_limit
 from relay_client.common.arguments import callback, checked_pattern, items, seconds, text
 from relay_client.common.extras import extra
 from relay_client.common.flow import Flow, wait
@@ -74,12 +75,12 @@ def read_sql(
     scope = Scope(context, tuple(map(checked_pattern, given)), Range(start_ns, end_ns), timeout_s, threading.Event())
     running = _Query(scope, query, parameters)
     pool = ThreadPoolExecutor(1, "relay-sql")
-    result = pool.submit(running.run)
+    result = pool.submit(time_limit(deadline.left_s())(running.run))
     pool.shutdown(wait=False)
     try:
         while True:
             yield from wait(result, timeout_s=min(_PROGRESS_S, deadline.left_s()))
-            if result.done():
+            if result.done() and (result.exception() is None or deadline.left_s()):
                 return result.result()
             deadline.check("the query was stopped before its end")
             if on_progress is not None:

@@ -18,6 +18,7 @@ from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN, format_ns
 from relay.tables.port import StoredSeries
 from relay.tables.read.exchange_clock import ExchangeClock
 from relay.tables.read.quote_joins import ProvedTime
+from relay.tables.time_limits import under_this_limit
 from relay_client.common.flow import run
 from relay_client.history.exchange_times import CLOCK_COLUMNS, exchange_clock, known_times, with_exchange_times
 from relay_client.history.inventory import read_series
@@ -85,6 +86,8 @@ class RowStream:
         self._series = stored_series(scope, BARS if kind is None else kind.name, bounds)
         self.schema = pa.schema([_TICKER, *(columns.field(name) for name in names if name != "ticker")])
         self.failure: BaseException | None = None
+        # DuckDB asks for batches in threads of its own.
+        self._next = under_this_limit(_next_batch)
         self.sent_rows = 0
         self.expected_rows = len(bounds) * sum(map(self._expected_rows, self._series))
 
@@ -107,7 +110,9 @@ class RowStream:
         try:
             for series in self._series:
                 for span in self._spans(series):
-                    yield from self._batches_of(series, span)
+                    batches = self._batches_of(series, span)
+                    while (batch := self._next(batches)) is not None:
+                        yield batch
         except Exception as error:
             self.failure = error
             raise
@@ -147,6 +152,10 @@ class RowStream:
         count = run(read_count(self._scope.context, kind, ticker, span, timeout_s=self._scope.timeout_s))
         for start in range(0, count, PAGE_ROWS):
             yield pa.table({"none": pa.nulls(min(PAGE_ROWS, count - start))})
+
+
+def _next_batch(batches: Iterator[pa.RecordBatch]) -> pa.RecordBatch | None:
+    return next(batches, None)
 
 
 def _small_at_first(pages: Iterator[pa.Table]) -> Iterator[pa.Table]:

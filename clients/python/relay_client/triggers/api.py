@@ -190,7 +190,7 @@ class Triggers:
             pattern, cooldown=cooldown, one_shot=one_shot, expires=expires, unit=unit, trigger_id=trigger_id
         )
         request.notify_user = user_of(self._context) if flag("notify", notify) else ""
-        return run(register(self._context, request, listen=flag("listen", listen), timeout_s=timeout))
+        return run(register(self._context, request, listen=flag("listen", listen), timeout_s=timeout), timeout)
 
     def cancel(self, trigger: str | Trigger, *, timeout: float | None = None) -> bool:
         """Cancel a trigger; return False if no trigger has that id.
@@ -199,7 +199,7 @@ class Triggers:
             SettingsError: the id is invalid.
             RetryableError: the gateway or the manager is unavailable.
         """
-        return run(cancel(self._context, id_of(trigger), timeout_s=timeout))
+        return run(cancel(self._context, id_of(trigger), timeout_s=timeout), timeout)
 
     def list(self, *, client_id: str = "", timeout: float | None = None) -> list[Trigger]:
         """Return the active triggers, ascending by id: all of them, or those that name a client as their owner.
@@ -207,7 +207,7 @@ class Triggers:
         Raises:
             RetryableError: the gateway or the manager is unavailable.
         """
-        return run(definitions(self._context, client_id, timeout_s=timeout))
+        return run(definitions(self._context, client_id, timeout_s=timeout), timeout)
 
     def events(
         self,
@@ -261,15 +261,17 @@ class AsyncTriggers:
             pattern, cooldown=cooldown, one_shot=one_shot, expires=expires, unit=unit, trigger_id=trigger_id
         )
         request.notify_user = user_of(self._context, ACTING_USER.get() or None) if flag("notify", notify) else ""
-        return await run_async(register(self._context, request, listen=flag("listen", listen), timeout_s=timeout))
+        return await run_async(
+            register(self._context, request, listen=flag("listen", listen), timeout_s=timeout), timeout
+        )
 
     async def cancel(self, trigger: str | Trigger, *, timeout: float | None = None) -> bool:  # noqa: ASYNC109
         """Cancel a trigger; see :meth:`Triggers.cancel`."""
-        return await run_async(cancel(self._context, id_of(trigger), timeout_s=timeout))
+        return await run_async(cancel(self._context, id_of(trigger), timeout_s=timeout), timeout)
 
     async def list(self, *, client_id: str = "", timeout: float | None = None) -> list[Trigger]:  # noqa: ASYNC109
         """Return the active triggers; see :meth:`Triggers.list`."""
-        return await run_async(definitions(self._context, client_id, timeout_s=timeout))
+        return await run_async(definitions(self._context, client_id, timeout_s=timeout), timeout)
 
     def events(
         self,

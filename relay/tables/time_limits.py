@@ -1,0 +1,91 @@
+"""The time that a caller allows for all reads of one call (decision 0067).
+
+A read looks at it before each row group and manifest, and while it waits for a reader.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar, copy_context
+from dataclasses import dataclass
+from math import inf
+from typing import ParamSpec, TypeVar
+
+from relay.errors import RetryableError
+from relay.protocol.codes import ErrorCode
+
+__all__ = ["allowed_s", "check_time", "time_left_s", "time_limit", "uncounted", "under_this_limit"]
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+@dataclass(slots=True)
+class _Limit:
+    seconds: float
+    until_s: float
+
+
+_LIMIT: ContextVar[_Limit | None] = ContextVar("time_limit", default=None)
+
+
+@contextmanager
+def time_limit(seconds: float) -> Iterator[None]:
+    """Allow the reads inside so long together, unless an outer limit ends sooner."""
+    if seconds >= time_left_s():
+        yield
+        return
+    outer = _LIMIT.get()
+    limit = _Limit(seconds, time.monotonic() + seconds)
+    _LIMIT.set(limit)
+    try:
+        yield
+    finally:
+        # A task that a callback has started inherits the limit, and may outlive the call.
+        limit.seconds = limit.until_s = inf
+        _LIMIT.set(outer)
+
+
+@contextmanager
+def uncounted() -> Iterator[None]:
+    """Extend the limit by the time that is spent inside."""
+    began_s = time.monotonic()
+    yield
+    if (limit := _LIMIT.get()) is not None:
+        limit.until_s += time.monotonic() - began_s
+
+
+def allowed_s() -> float:
+    """Return the whole length of the limit; infinite without one."""
+    limit = _LIMIT.get()
+    return inf if limit is None else limit.seconds
+
+
+def time_left_s() -> float:
+    """Return what is left of it."""
+    limit = _LIMIT.get()
+    return inf if limit is None else max(0.0, limit.until_s - time.monotonic())
+
+
+def check_time() -> None:
+    """Raise ``RetryableError`` with the code TIMEOUT if nothing is left."""
+    if not time_left_s():
+        raise RetryableError(
+            f"reading the tables has not ended, and the {allowed_s():g} s of this call are over; allow more time, or "
+            "read less",
+            code=ErrorCode.TIMEOUT,
+        )
+
+
+def under_this_limit(function: Callable[P, T]) -> Callable[P, T]:
+    """Return a function that has the present limit in whichever thread it runs."""
+    if _LIMIT.get() is None:
+        return function
+    context = copy_context()
+
+    def limited(*arguments: P.args, **keywords: P.kwargs) -> T:
+        return context.copy().run(function, *arguments, **keywords)
+
+    return limited
