@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, overload
 
 import numpy as np
@@ -26,9 +26,11 @@ class RangeArray(Sequence[Range]):
         self.ends = np.asarray(ends, np.int64)
 
     @classmethod
-    def of(cls, *parts: Iterable[Range]) -> RangeArray:
+    def of(cls, *parts: Sequence[Range]) -> RangeArray:
         """Return the ranges of all parts as they are."""
-        arrays = [cls(), *(part if isinstance(part, RangeArray) else cls._of_list(list(part)) for part in parts)]
+        arrays = [part if isinstance(part, RangeArray) else cls._of_list(part) for part in parts if part]
+        if len(arrays) <= 1:
+            return arrays[0] if arrays else cls()
         return cls(np.concatenate([one.starts for one in arrays]), np.concatenate([one.ends for one in arrays]))
 
     @classmethod
@@ -67,10 +69,8 @@ class RangeArray(Sequence[Range]):
     def united(self) -> RangeArray:
         """Return what :func:`~relay.protocol.ranges.union` does."""
         is_filled = self.ends > self.starts
-        if is_filled.all() and (self.starts[1:] > self.ends[:-1]).all():
-            return self
-        filled = self[is_filled]
-        if not filled:
+        filled = self if is_filled.all() else self[is_filled]
+        if (filled.starts[1:] > filled.ends[:-1]).all():
             return filled
         ordered = filled[filled.starts.argsort(kind="stable")]
         reach = np.maximum.accumulate(ordered.ends)

@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from operator import itemgetter
-from typing import Any
+from typing import Any, TypeVar
 
 import numpy as np
 import pyarrow as pa
@@ -28,6 +28,7 @@ from relay.protocol.row_bytes import RowBytes
 
 __all__ = ["WHOLE", "WITHDRAWN", "doubts_of", "is_fresh", "without_settled"]
 
+T = TypeVar("T")
 WITHDRAWN = "|withdrawn"
 """The quiet time between a run's last update and the loss that ends it. The loss stays a doubt, for older readers."""
 WHOLE = "|whole"
@@ -91,7 +92,7 @@ def doubts_of(rows: pa.Table) -> dict[str, list[Range]]:
     return dict(found)
 
 
-def without_settled(noted: Mapping[str, Sequence[Range]]) -> Iterator[tuple[str, Sequence[Range]]]:
+def without_settled(noted: Mapping[str, Sequence[T]]) -> Iterator[tuple[str, Sequence[T]]]:
     """Yield a file's notes without the doubts that its withdrawn time stands for, which are each ticker's last."""
     for key, ranges in noted.items():
         yield key, ranges[: len(ranges) - len(noted.get(key + WITHDRAWN, ()))]

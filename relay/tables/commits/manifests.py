@@ -40,6 +40,7 @@ from relay.tables.storage.file_cache import FileCache
 __all__ = [
     "FILE_SUMMARIES",
     "Calendar",
+    "doubt_pairs_in",
     "doubts_in",
     "file_name",
     "live_count",
@@ -186,13 +187,19 @@ def _size_of(note: Mapping[str, FileDoubts | None] | None) -> int:
 @cached(FileCache(_DOUBTS_MAX, _size_of), key=lambda manifest, _: manifest.manifest_path, lock=threading.Lock())
 def doubts_in(manifest: ManifestFile, io: FileIO) -> Mapping[str, FileDoubts | None] | None:
     """Return by file name the doubts of those that have any, and None for the unchecked; None if all are unchecked."""
-    text = _header(manifest, io).get(_DOUBTS_KEY)
-    if text is None:
+    note = doubt_pairs_in(manifest, io)
+    if note is None:
         return None
     return {
         name: of_file and {ticker: [Range(*one) for one in doubts] for ticker, doubts in of_file.items()}
-        for name, of_file in json.loads(text).items()
+        for name, of_file in note.items()
     }
+
+
+def doubt_pairs_in(manifest: ManifestFile, io: FileIO) -> dict[str, dict[str, list[list[int]]] | None] | None:
+    """Return the same as it is stored, with a start and an end for each range. It is not cached."""
+    text = _header(manifest, io).get(_DOUBTS_KEY)
+    return None if text is None else dict(json.loads(text))
 
 
 def _header(manifest: ManifestFile, io: FileIO) -> dict[str, str]:

@@ -44,7 +44,8 @@ def proved_book(
     firsts, _, first_ns, last_ns, _ = runs
     parts = RangeArray(first_ns, last_ns + 1).united()
     bounds = np.append(first_ns.searchsorted(parts.starts), len(firsts))
-    has_head = is_fresh(firsts, first_ns) | np.isin(firsts, doubts.whole_numbers(ticker))
+    has_head = is_fresh(firsts, first_ns)
+    has_head[~has_head] = np.isin(firsts[~has_head], doubts.whole_numbers(ticker))
     unsettled = RangeArray.of(doubts.unsettled(ticker, others))
     is_doubted = unsettled.starts.searchsorted(parts.ends) > unsettled.ends.searchsorted(parts.starts, "right")
     is_plain = (np.diff(bounds) == 1) & has_head[bounds[:-1]] & ~is_doubted
@@ -76,7 +77,10 @@ def _joined(runs: Runs) -> Runs:
     """Return what :func:`~relay.protocol.evidence.joined` does, by time, without runs whose times fall."""
     if not runs.size:
         return runs
-    firsts, lasts, first_ns, last_ns, sizes = runs[:, runs[0].argsort(kind="stable")]
+    firsts, lasts, first_ns, last_ns, _ = runs
+    if (firsts[1:] - 1 > lasts[:-1]).all() and (np.diff(first_ns) >= 0).all() and (first_ns <= last_ns).all():
+        return runs
+    firsts, lasts, first_ns, last_ns, sizes = runs[:, firsts.argsort(kind="stable")]
     reach = np.maximum.accumulate(lasts)
     starts = np.append(0, np.flatnonzero(firsts[1:] - 1 > reach[:-1]) + 1)
     ends = reach.searchsorted(np.maximum.reduceat(lasts, starts))

@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import chain
 from typing import NamedTuple
 
 import numpy as np
@@ -23,7 +24,7 @@ from relay.protocol.evidence import REACH_NS
 from relay.protocol.range_array import RangeArray
 from relay.protocol.ranges import Range, union
 from relay.protocol.scaled import INT64_MAX
-from relay.tables.commits.manifests import doubts_in, name_of_path
+from relay.tables.commits.manifests import doubt_pairs_in, name_of_path
 from relay.tables.commits.scan_cache import head_manifests
 from relay.tables.read.series_index import IndexedFile, files_of, may_touch
 from relay.tables.storage.file_cache import FileCache
@@ -119,12 +120,12 @@ class _Notes(NamedTuple):
     lock=threading.Lock(),
 )
 def _notes_of(table: Table, manifest: ManifestFile) -> _Notes:
-    note = doubts_in(manifest, table.io)
+    note = doubt_pairs_in(manifest, table.io)
     if note is None:
         return _Notes({}, None)
-    found = defaultdict[str, list[Range]](list)
+    found = defaultdict[str, list[int]](list)
     for of_file in filter(None, note.values()):
         for key, ranges in without_settled(of_file):
-            found[key] += ranges
+            found[key] += chain.from_iterable(ranges)
     unchecked = {name for name, of_file in note.items() if of_file is None}
-    return _Notes({key: RangeArray.of(ranges) for key, ranges in found.items() if ranges}, unchecked)
+    return _Notes({key: RangeArray(edges[::2], edges[1::2]) for key, edges in found.items() if edges}, unchecked)

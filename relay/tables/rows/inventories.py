@@ -49,7 +49,7 @@ def series_in(table: pa.Table) -> list[StoredSeries]:
 
 
 def _lists(cells: Sequence[Sequence[Range]]) -> pa.ListArray:
-    flat = RangeArray.of(*filter(None, cells))
+    flat = RangeArray.of(*cells)
     items = pa.StructArray.from_arrays([flat.starts, flat.ends], ["start_ns", "end_ns"])
     return pa.ListArray.from_arrays([0, *accumulate(map(len, cells))], items)
 

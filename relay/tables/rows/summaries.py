@@ -179,13 +179,16 @@ def _joined(
 ) -> pa.Table:
     """Join neighbors of the same ticker, source, period and part. ``columns`` are the numbers of a summary."""
     keys = [tickers.indices.to_numpy(), origins.indices.to_numpy(), columns[0], parts, columns[5]]
-    if not _is_sorted(keys):
-        order = np.lexsort(keys[::-1])
-        keys = [key[order] for key in keys]
+    varying = [place for place, key in enumerate(keys[:-1]) if key.min() != key.max()]
+    sorting = [*(keys[place] for place in varying), keys[-1]]
+    if not _is_sorted(sorting):
+        order = np.lexsort(sorting[::-1])
+        for place in varying:
+            keys[place] = keys[place][order]
         columns = [column[order] for column in columns]
     periods, rows, sizes, min_ns, max_ns, firsts, lasts, first_ns, last_ns, loss_ns = columns
     is_joined = (firsts[1:] - 1 <= lasts[:-1]) & (lasts[1:] >= lasts[:-1])
-    for key in (*keys[:-1], firsts == NO_RUN):
+    for key in (*(keys[place] for place in varying), firsts == NO_RUN):
         is_joined &= key[1:] == key[:-1]
     starts = np.append(0, np.flatnonzero(~is_joined) + 1)
     ends = np.append(starts[1:], len(rows)) - 1
