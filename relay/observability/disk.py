@@ -178,9 +178,11 @@ def remove_budget(folder: Path) -> None:
         (folder / _BUDGET_FILE).unlink()
 
 
-def folder_sizes(folder: Path) -> dict[str, int]:
-    """Return the bytes that each subfolder occupies, largest first."""
-    sizes = {path.name: occupied_bytes(path) for path in folder.iterdir() if path.is_dir()}
+def folder_sizes(folder: Path, lake_bytes: int = 0) -> dict[str, int]:
+    """Return the bytes that each subfolder occupies, largest first. With ``lake_bytes``, that one is not listed."""
+    sizes = {}
+    for path in filter(Path.is_dir, folder.iterdir()):
+        sizes[path.name] = lake_bytes if path.name == "lake" and lake_bytes else occupied_bytes(path)
     return dict(sorted(sizes.items(), key=lambda item: -item[1]))
 
 

@@ -20,6 +20,7 @@ from relay.observability.disk import (
     occupied_bytes,
     write_budget,
 )
+from relay.observability.lake_size import LakeSize
 from relay.observability.room import floor_bytes
 from relay.supervisor.settings import UpSettings
 
@@ -45,6 +46,7 @@ class BudgetKeeper:
     def __init__(self, folder: Path, current: Callable[[], tuple[UpSettings, Mapping[str, str]]]) -> None:
         self._folder = folder
         self._current = current
+        self._lake = LakeSize(folder / "lake")
         self._sampled_s = float("-inf")
         self.warning = ""
         self._closing = threading.Event()
@@ -69,7 +71,7 @@ class BudgetKeeper:
         Raises:
             OSError: the folder cannot be read or written.
         """
-        sizes = folder_sizes(self._folder)
+        sizes = folder_sizes(self._folder, self._lake.occupied_bytes())
         write_budget(self._folder, self._budget(sizes))
         if now_s - self._sampled_s >= SAMPLE_EVERY_S:
             self._sampled_s = now_s

@@ -10,6 +10,8 @@ from datetime import datetime
 from functools import partial
 from pathlib import Path
 
+from pyiceberg.manifest import DataFile
+
 from relay.errors import SettingsError
 from relay.tables.catalog import TableSettings, open_catalog, open_table, storage_errors
 from relay.tables.checked_scans import checked_manifests
@@ -95,7 +97,7 @@ class TableMaintenance:
         self._catalog = open_catalog(settings)
         self._seen: dict[str, str] = {}
         self._settled = settled or SettledWindows()
-        self._damaged = defaultdict[str, set[str]](set)
+        self._damaged = defaultdict[str, dict[str, DataFile]](dict)
         self._spans_merged_on: int | None = None
         self._journals = journals
         self._dead: dict[str, DeadFiles] = {}
@@ -152,8 +154,8 @@ class TableMaintenance:
             return []
         with storage_errors(f"checking files of market.{name}"):
             table = open_table(self._catalog, name)
-            found = [] if table is None else still_damaged(table, self._damaged[name])
-        self._damaged[name] = {one.location for one in found}
+            found = [] if table is None else still_damaged(table, self._damaged[name].values())
+        self._damaged[name] = {one.location: self._damaged[name][one.location] for one in found}
         return found
 
     def merge_evidence(self, name: str, *, now_ns: int, stopping: threading.Event) -> int:

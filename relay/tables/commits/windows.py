@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from pyiceberg.expressions import BooleanExpression
-from pyiceberg.manifest import ManifestContent, ManifestFile
+from pyiceberg.manifest import DataFile, ManifestContent, ManifestFile
 from pyiceberg.table import FileScanTask, Table
 
 from relay.tables.commits.file_changes import FULL_ENTRIES
 from relay.tables.commits.manifests import Calendar, live_count
 from relay.tables.commits.scan_cache import files_in, head_manifests, matching_manifests
 
-__all__ = ["Window", "each_file", "matching_windows", "windows_of"]
+__all__ = ["Window", "each_file", "matching_windows", "still_listed", "windows_of"]
 
 
 class Window(NamedTuple):
@@ -62,6 +62,19 @@ def each_file(table: Table, manifests: Sequence[ManifestFile] | None = None) -> 
         return
     for batch in _in_batches(head if manifests is None else manifests):
         yield from files_in(table, batch)
+
+
+def still_listed(table: Table, files: Collection[DataFile]) -> list[DataFile]:
+    """Return those of some files that a table's head has. Only the manifests of their days are read."""
+    calendars = {spec_id: Calendar.of(spec) for spec_id, spec in table.specs().items()}
+    units = {calendars[file.spec_id].unit_of(file) for file in files}
+    manifests = []
+    for manifest in head_manifests(table):
+        own = calendars[manifest.partition_spec_id].units_of(manifest)
+        if any(unit in own for unit in units):
+            manifests.append(manifest)
+    paths = {file.file_path for file in files}
+    return [task.file for task in each_file(table, manifests) if task.file.file_path in paths]
 
 
 def _in_batches(manifests: Iterable[ManifestFile]) -> Iterator[list[ManifestFile]]:

@@ -13,7 +13,8 @@ from pyiceberg.table import Table
 
 from relay.protocol.ranges import Range
 from relay.protocol.times import TIME_NS_MAX
-from relay.tables.commits.scan_cache import files_in, plan_files
+from relay.tables.commits.scan_cache import plan_files
+from relay.tables.commits.windows import still_listed
 from relay.tables.errors import DamagedFileError
 from relay.tables.filters import before_filter, since_filter, tickers_filter
 from relay.tables.storage.checked_reads import Protection, check_file
@@ -56,7 +57,7 @@ def check_range(table: Table, tickers: Sequence[str], within: Range) -> list[Fil
     """Check each file that may hold rows of a range, and of some tickers or all; return the verdicts by time."""
     verdicts = verdicts_of(table, _files_of(table, tickers, within))
     if any(one.problem for one in verdicts):
-        listed = {task.file.file_path for task in files_in(table.refresh())}
+        listed = {file.file_path for file in _files_of(table.refresh(), tickers, within)}
         if any(one.problem and one.location not in listed for one in verdicts):
             # Maintenance has replaced it meanwhile.
             return check_range(table, tickers, within)
@@ -86,10 +87,9 @@ def set_aside_folder(table_location: str) -> str:
     return f"{table_location.rstrip('/')}/set-aside"
 
 
-def still_damaged(table: Table, locations: Collection[str]) -> list[FileVerdict]:
+def still_damaged(table: Table, files: Collection[DataFile]) -> list[FileVerdict]:
     """Return the verdicts on those of some files that are in the table, and damaged or lost."""
-    files = [task.file for task in files_in(table) if task.file.file_path in locations] if locations else []
-    return [one for one in verdicts_of(table, files) if one.problem]
+    return [one for one in verdicts_of(table, still_listed(table, files)) if one.problem]
 
 
 def verdicts_of(table: Table, files: Sequence[DataFile]) -> list[FileVerdict]:

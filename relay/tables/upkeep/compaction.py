@@ -34,9 +34,8 @@ from relay.protocol.periods import NANOSECONDS
 from relay.tables.catalog import existing_table, open_table, storage_errors
 from relay.tables.commits.file_changes import FileChange, FilesGoneError
 from relay.tables.commits.file_rewrites import scanned
-from relay.tables.commits.manifests import Calendar
 from relay.tables.commits.transaction import TableBusyError, commit
-from relay.tables.commits.windows import Window, each_file, windows_of
+from relay.tables.commits.windows import Window, each_file, still_listed, windows_of
 from relay.tables.errors import DamagedFileError
 from relay.tables.offsets import carried_offsets
 from relay.tables.read.damage import verdicts_of
@@ -144,7 +143,7 @@ class SmallFile:
 
 @dataclass(slots=True)
 class Compacted:
-    """What a compaction did. ``damaged`` has the locations of the files that it found damaged or lost."""
+    """What a compaction did. ``damaged`` has the files that it found damaged or lost, by location."""
 
     files_before: int = 0
     files_after: int = 0
@@ -152,7 +151,7 @@ class Compacted:
     commits: int = 0
     conflicts: int = 0
     files_given_up: int = 0
-    damaged: set[str] = field(default_factory=set)
+    damaged: dict[str, DataFile] = field(default_factory=dict)
 
 
 def groups_of(files: Iterable[SmallFile], rules: CompactionRules) -> list[list[SmallFile]]:
@@ -367,9 +366,10 @@ def _sound_part(table: Table, layout: _Layout, tasks: Sequence[FileScanTask], do
         sound = [task for task in tasks if not problems[task.file.file_path]]
         if len(sound) == len(tasks):
             raise
-    for location, problem in problems.items():
-        if problem:
-            done.damaged.add(location)
+    for task in tasks:
+        location = task.file.file_path
+        if problem := problems[location]:
+            done.damaged[location] = task.file
             _LOG.error("file_damaged file=%s problem=%s", location, problem)
     swaps = [_rewritten(table, layout, sound)] if len(sound) > 1 else []
     done.files_given_up += len(tasks) - sum(len(swap.old) for swap in swaps)
@@ -440,11 +440,8 @@ def _swap(change: FileChange, done: Compacted, table: Table) -> None:
 
 def _still_there(catalog: Catalog, name: str, swaps: list[_Swap], done: Compacted) -> list[_Swap]:
     """Return the swaps whose old files are all in the head; the others are given up."""
-    table = existing_table(catalog, name)
-    calendar = Calendar.of(table.spec())
-    numbers = {None, *(calendar.unit_of(swap.old[0]) // calendar.width for swap in swaps)}
-    manifests = [one for window in windows_of(table) if window.number in numbers for one in window.manifests]
-    live = {task.file.file_path for task in each_file(table, manifests)}
+    files = [file for swap in swaps for file in swap.old]
+    live = {file.file_path for file in still_listed(existing_table(catalog, name), files)}
     whole = [swap for swap in swaps if all(old.file_path in live for old in swap.old)]
     _give_up(catalog, name, [swap for swap in swaps if swap not in whole], done)
     return whole
