@@ -344,7 +344,7 @@ def test_a_damaged_file_keeps_neither_other_groups_nor_other_steps_nor_other_tab
         victim.unlink()
     rules = CompactionRules(small_files_min=4, rows_max=3)
     done = compact(open_catalog(settings), OHLC_TABLE, rules, closed_before_ns=OPEN, stopping=threading.Event())
-    assert (done.files_given_up, done.files_before, done.damaged) == (1, 5, {f"file://{victim}"})
+    assert (done.files_given_up, done.files_before, set(done.damaged)) == (1, 5, {f"file://{victim}"})
     counters = Counters()
     turns = MaintenanceRunner(job_settings(tmp_path), counters, now=lambda: datetime.now(UTC) + timedelta(days=4))
     turns.run(MaintenanceWork(), stopping=threading.Event())
