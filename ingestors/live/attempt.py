@@ -162,10 +162,17 @@ class Attempt:
 
     def status(self) -> dict[str, Any]:
         """Return its entry of the status page."""
-        return self.feed.status() | ({} if isinstance(self.role, Active) else {"is_shadow": True})
+        status = self.feed.status()
+        if end := self._market_end():
+            status |= {"reason": end, "has_ended": True}
+        if not isinstance(self.role, Active):
+            status["is_shadow"] = True
+        return status
 
     def problem(self) -> str:
         """Return why it receives nothing; empty if it is connected."""
+        if end := self._market_end():
+            return end
         feed = self.feed
         phase = feed.phase
         if phase is FeedPhase.MUTE:
@@ -216,6 +223,12 @@ class Attempt:
         elif isinstance(role, Ended) and role.failure:
             self._result.set_result(JobResult(False, 0, ErrorCode.UNAVAILABLE, role.failure))
         return True
+
+    def _market_end(self) -> str:
+        """Return why its market has ended, if the feed has stopped working."""
+        if self.feed.phase not in (FeedPhase.CONNECTING, FeedPhase.DOWN, FeedPhase.MUTE):
+            return ""
+        return self.feed.market.end(0, self._shared.wall_ns())
 
     def _snapshot_wait(self) -> str:
         """Say how long the snapshots of its host will take, if that is long."""

@@ -14,10 +14,11 @@ from relay.manager.engine.lost_time import LostTime
 from relay.manager.engine.model import JobKind, Route
 from relay.manager.engine.promises import Promise, Series, promises_of
 from relay.manager.engine.reconciler import Reconciler
-from relay.manager.engine.recording_events import restart_event
+from relay.manager.engine.recording_events import restart_events
 from relay.manager.engine.recording_health import FeedStates, RecordingHealth
 from relay.manager.engine.recordings import ActiveMarkets, EndedMarkets, Entry, RecordingList
 from relay.manager.engine.sink_watch import SinkWatch
+from relay.manager.engine.stall_alarms import StallAlarms
 from relay.manager.workers import Lane
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range
@@ -115,6 +116,9 @@ class Recorder:
         self._compare_due_ns = 0
         self._is_comparing = False
         self.health = RecordingHealth(feeds, self._sink, reconciler.failures)
+        self._stalls = StallAlarms()
+        self._maybe_delisted: set[str] = set()
+        self._looked_up: set[str] = set()
         self._lost_time = LostTime(reconciler.interruptions)
         self._losses_due_ns = 0
         self._unsaved: set[str] = set()
@@ -170,13 +174,8 @@ class Recorder:
             self._compare_due_ns = now_ns + _COMPARE_EVERY_NS
             self._compare(now_ns)
         commands = self._reconciler.start(now_ns)
-        if now_ns >= self._listings_due_ns:
-            self._listings_due_ns = now_ns + _LISTINGS_EVERY_NS
-            # A delisted market may come back, and its holes are fetched only once the list shows that.
-            entries = self.recordings.entries.values()
-            names = {one.recording.name for one in entries if "*" in one.recording.name or one.ended}
-            for exchange in sorted({one for name in names for one in self.recordings.exchanges_of(name)}):
-                commands += self._fetch_symbols(exchange, now_ns)
+        for exchange in sorted(self._take_due_listings(now_ns)):
+            commands += self._fetch_symbols(exchange, now_ns)
         return commands
 
     def news(self, now_ns: int) -> list[UserEvent]:
@@ -186,7 +185,12 @@ class Recorder:
         self._check_due_ns = now_ns + _CHECK_EVERY_NS
         entries = self.recordings.entries
         before = {key: _told(entry) for key, entry in entries.items()}
-        events = self.health.check(entries.values(), now_ns)
+        self.health.check(entries.values(), now_ns)
+        problems = [one for own in self.health.problems.values() for one in own]
+        self._maybe_delisted = {one.place.ticker for one in problems if one.suggests_delisting}
+        faults = {feed: why for feed, why in self._feeds.take_faults().items() if feed in self.recordings.feeds}
+        self._lost_time.causes.note(problems, faults, now_ns)
+        events = self._stalls.check(entries.values(), self.health.problems, now_ns)
         if not now_ns < self._losses_due_ns <= now_ns + _COMPARE_EVERY_NS:
             self._losses_due_ns = now_ns + _COMPARE_EVERY_NS
             events += self._lost_time.check(entries, now_ns, compared_ns=self._reconciler.compared_ns)
@@ -206,12 +210,8 @@ class Recorder:
 
     def restarts(self, new_series: Mapping[str, str], now_ns: int) -> list[UserEvent]:
         """Return an event for each recording of a ticker whose trade ids have started again."""
-        return [
-            restart_event(entry, ticker, number, now_ns)
-            for ticker, number in new_series.items()
-            for entry in self.recordings.entries.values()
-            if ticker in entry.feeds
-        ]
+        entries = self.recordings.entries.values()
+        return [one for ticker, number in new_series.items() for one in restart_events(entries, ticker, number, now_ns)]
 
     def ended(self, end: EndJob, *, now_ns: int) -> None:
         """Handle the end of any job."""
@@ -219,6 +219,18 @@ class Recorder:
             self._read_due_ns = min(self._read_due_ns, now_ns + _READ_SOON_NS)
         if end.evidence is not None:
             self._reconciler.ended(end.job, end.evidence, now_ns=now_ns)
+
+    def _take_due_listings(self, now_ns: int) -> set[str]:
+        """Return the exchanges whose markets are to be fetched: hourly, and once when a listed market seems gone."""
+        names = {ticker for ticker in self._maybe_delisted - self._looked_up if ticker in (self._markets or ())}
+        self._looked_up |= names
+        if now_ns >= self._listings_due_ns:
+            self._listings_due_ns = now_ns + _LISTINGS_EVERY_NS
+            self._looked_up.clear()
+            # A delisted market may come back, and its holes are fetched only once the list shows that.
+            entries = self.recordings.entries.values()
+            names |= {one.recording.name for one in entries if "*" in one.recording.name or one.ended}
+        return {exchange for name in names for exchange in self.recordings.exchanges_of(name)}
 
     def _page(self, request: RecordingRequest, entries: Iterable[Entry], now_ns: int) -> RecordingReply:
         reply = RecordingReply(action=request.action)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Mapping
+import heapq
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
 
 import structlog
 
@@ -11,17 +12,19 @@ from relay.manager.engine.broker import Broker
 from relay.manager.engine.jobs import JobTable
 from relay.manager.engine.model import Job
 from relay.manager.engine.realtime import RealtimeTable
-from relay.manager.engine.recording_health import Cause
+from relay.manager.engine.recording_health import Cause, Problem
 from relay.manager.recorder import Recorder
 from relay.observability import Counters
 from relay.protocol.kinds.registry import KINDS
 from relay.protocol.periods import WANTED_PERIODS_MAX
+from relay.protocol.reasons import general_reason
 from relay.protocol.times import format_ns
 
 __all__ = ["engine_gauges", "recording_failures", "report_end", "report_refused_periods"]
 
 _log = structlog.get_logger(__name__)
 _FAILURES_MAX = 100
+_REASONS_MAX = 10
 _FEED_KINDS = [kind.name for kind in KINDS.values() if kind.storage.number]
 _FEED_CAUSES = (Cause.STUCK, Cause.REFUSED, Cause.BEHIND)
 
@@ -43,25 +46,30 @@ def report_end(counters: Counters, job: Job) -> None:
 
 
 def recording_failures(recorder: Recorder, now_ns: int) -> list[dict[str, object]]:
-    """Return the first failure of each recording that has one, for the status page."""
+    """Return the first failure of each recording that has one, and the first for each reason, for the status page."""
     found: list[dict[str, object]] = []
     for key, problems in recorder.health.problems.items():
         failures = [one for one in problems if one.is_failure(now_ns)]
         if not failures or (entry := recorder.recordings.entries.get(key)) is None:
             continue
-        first = failures[0]
-        found.append(
-            {
-                "name": entry.recording.name,
-                "ticker": first.place.ticker,
-                "kind": first.place.kind,
-                "cause": first.cause.value,
-                "reason": first.reason,
-                "since": format_ns(first.since_ns),
-                "count": len(failures),
-            }
-        )
+        by_reason: defaultdict[str, list[Problem]] = defaultdict(list)
+        for one in failures:
+            by_reason[general_reason(one.reason, one.place.ticker)].append(one)
+        reasons = [_described(own) for own in heapq.nlargest(_REASONS_MAX, by_reason.values(), key=len)]
+        found.append({"name": entry.recording.name, **_described(failures), "reasons": reasons})
     return found[:_FAILURES_MAX]
+
+
+def _described(failures: Sequence[Problem]) -> dict[str, object]:
+    first = failures[0]
+    return {
+        "ticker": first.place.ticker,
+        "kind": first.place.kind,
+        "cause": first.cause.value,
+        "reason": first.reason,
+        "since": format_ns(first.since_ns),
+        "count": len(failures),
+    }
 
 
 def engine_gauges(table: JobTable, broker: Broker, feeds: RealtimeTable, recorder: Recorder) -> list[tuple[str, int]]:

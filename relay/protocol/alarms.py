@@ -40,14 +40,18 @@ class Alarm:
         """Note trouble that ends the calm, but raises no alarm."""
         self._calm_since_ns = None
 
-    def rest(self, now_ns: int, *, may_clear: bool = True) -> int | None:
-        """Note a moment without trouble. If that ends the alarm, return when the calm began."""
+    def rest(self, now_ns: int, *, may_clear: bool = True, early_ns: int = 0) -> int | None:
+        """Note a moment without trouble. If that ends the alarm, return when the calm began.
+
+        Args:
+            early_ns: by so much the calm may be too short.
+        """
         if not self.is_raised:
             return None
         if self._calm_since_ns is None or self._calm_since_ns > now_ns:
             self._calm_since_ns = now_ns
         needed_ns = backoff_ns(self._calm_ns, self._relapses, max_ns=_CALM_MAX_NS)
-        if not may_clear or now_ns - self._calm_since_ns < needed_ns:
+        if not may_clear or now_ns - self._calm_since_ns < needed_ns - early_ns:
             return None
         self.is_raised = False
         self._cleared_ns = now_ns

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from relay.errors import PeerError
+from relay.protocol.books.validity import DELISTED
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.feeds import market_fault
 from relay.protocol.kinds.registry import KINDS, TICK, series_kind
@@ -16,6 +17,7 @@ from relay.protocol.v1.recording_pb2 import Recording
 
 __all__ = [
     "BARS",
+    "EXPIRED",
     "FEED_STARTING",
     "FROM_SETTINGS",
     "STARTING_NS",
@@ -24,12 +26,14 @@ __all__ = [
     "live_kinds",
     "no_past_text",
     "planned_wait_seconds",
+    "says_ended",
     "says_no_past",
     "snapshot_wait_notice",
 ]
 
 BARS = "ohlc"
 """Stands for bars where a data kind is expected."""
+EXPIRED = "the contract has expired"
 FEED_STARTING = "starting"
 """The problem of a feed until its attempt has said whether it works."""
 FROM_SETTINGS = "settings"
@@ -55,6 +59,11 @@ def planned_wait_seconds(notice: str) -> int:
     if found is None:
         return 0
     return int(found[1]) * (60 if found[2] == "min" else 1)
+
+
+def says_ended(notice: str) -> bool:
+    """Return whether a feed receives nothing because its market has ceased to exist."""
+    return notice.endswith((DELISTED, EXPIRED))
 
 
 def no_past_text(exchange: str, noun: str) -> str:

@@ -18,14 +18,16 @@ from typing import Any
 import psutil
 
 from relay.errors import RelayError, SettingsError
+from relay.observability.exit_codes import how_ended
 from relay.supervisor.failure_reason import error_count, failure_reason
 from relay.supervisor.part import Part
 from relay.supervisor.restarts import RestartPolicy
 from relay.supervisor.start_watch import Effort, StartWatch
 
-__all__ = ["Child", "check_can_start", "get_json", "how_ended", "is_ready", "stop_all"]
+__all__ = ["Child", "check_can_start", "get_json", "is_ready", "stop_all"]
 
 _LOG_BYTES_MAX = 64 * 1024 * 1024
+_DEATH_CHARACTERS_MAX = 300
 _TAIL_BYTES = 256 * 1024
 _WRONG_SETTINGS = 2
 _START_ATTEMPTS = 2
@@ -48,6 +50,7 @@ class Child:
         self.part = part
         self.inherited: Mapping[str, str] = os.environ
         self.log = log
+        self.last_death: dict[str, object] | None = None
         self.policy = RestartPolicy()
         self.start_at_s: float | None = 0.0
         self.ready = False
@@ -113,6 +116,14 @@ class Child:
         """Exit code of a process that has ended since its start, else None."""
         return self._process.poll() if self._process is not None else None
 
+    def note_death(self, code: int) -> str:
+        """Remember how the process has ended, for ``relay status``, and return that."""
+        how = how_ended(code)
+        if code > 0:
+            how = f"{how}: {self.failure_reason()}"[:_DEATH_CHARACTERS_MAX]
+        self.last_death = {"at_ns": int(time.time()) * 10**9, "how": how}
+        return how
+
     def failure_reason(self) -> str:
         """Return the last error that the process has printed since its start, and where its log is."""
         try:
@@ -175,12 +186,7 @@ def check_can_start(child: Child) -> None:
         return
     if code == _WRONG_SETTINGS or child.policy.deaths >= _START_ATTEMPTS:
         kind = SettingsError if code == _WRONG_SETTINGS else RelayError
-        raise kind(f"{child.part.title} cannot start ({how_ended(code)}): {child.failure_reason()}")
-
-
-def how_ended(code: int) -> str:
-    """Describe an exit code."""
-    return f"signal {-code}" if code < 0 else f"exit code {code}"
+        raise kind(f"{child.part.title} cannot start (it {how_ended(code)}): {child.failure_reason()}")
 
 
 def get_json(url: str, token: str = "", *, timeout_s: float = 2) -> dict[str, Any]:

@@ -42,7 +42,7 @@ from relay.supervisor.replan import NEEDS_A_STOP
 from relay.supervisor.restart_requests import ask_for_restart
 from relay.supervisor.service import source_options, unit_text, variables_notice
 from relay.supervisor.settings import UpSettings, unread_tables_notice
-from relay.supervisor.status_page import describe_parts, disk_lines, is_working, tables_of, verdict
+from relay.supervisor.status_page import death_lines, describe_parts, disk_lines, is_working, tables_of, verdict
 from relay.supervisor.supervise import Supervisor
 
 __all__ = ["down", "restart", "service", "status", "up"]
@@ -258,6 +258,8 @@ def status(*, config: Path | None, shows_all: bool, as_json: bool, **overrides: 
             click.echo("a restart is replacing the parts one at a time; each is not ready during its turn")
         for warning in warnings:
             click.echo(f"warning: {warning}")
+        for line in death_lines(parts, time.time_ns()):
+            click.echo(line)
         for table in tables_of(parts, shows_all=shows_all):
             table_console().print(table)
         click.echo("\n".join(disk_lines(folder, disk, sizes, growth)))

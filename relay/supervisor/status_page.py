@@ -14,19 +14,22 @@ from rich.filesize import decimal
 from rich.markup import escape
 from rich.table import Table
 
+from relay.access.redaction import printable
 from relay.observability.disk import LOG_FOLDERS, DiskState
 from relay.observability.memory import tree_memory_bytes
+from relay.protocol.times import format_ns
 from relay.supervisor.children import get_json
+from relay.supervisor.feed_tables import failing_feeds, recordings_table, tickers_table
 from relay.supervisor.part import part_title
 
 __all__ = [
+    "death_lines",
     "describe_part",
     "describe_parts",
     "disk_lines",
     "is_working",
     "query_errors",
     "tables_of",
-    "tickers_table",
     "verdict",
 ]
 
@@ -35,6 +38,7 @@ _NO_STATUS_PAGE = (403, 404)
 """The simulation and the web server have none. Behind a proxy, the web server refuses all but its health check."""
 _SECONDS_SHOWN_MAX = 120
 _FOLDERS_SHOWN = 4
+_DEATH_SHOWN_NS = 86_400 * 10**9
 _CONTENTS = {
     "lake": "tables",
     "ingestor": "raw messages and spills",
@@ -58,6 +62,8 @@ def describe_part(part: Mapping[str, Any], token: str = "") -> dict[str, Any]:
         token: for the status page of a part with keys.
     """
     described = {name: part[name] for name in ("name", "pid", "deaths", "log")}
+    if death := part.get("last_death"):
+        described["last_death"] = death
     described["health"] = _health(part)
     described["memory_bytes"] = tree_memory_bytes(part["pid"])
     if described["health"] not in ("ready", "not ready"):
@@ -79,7 +85,7 @@ def tables_of(parts: Sequence[Mapping[str, Any]], *, shows_all: bool) -> list[Ta
         _managers_table(parts) if shows_all else None,
         _queries_table(parts, shows_all=shows_all),
         tickers_table(parts, shows_all=shows_all),
-        _recordings_table(parts),
+        recordings_table(parts),
     )
     return [table for table in tables if table is not None]
 
@@ -160,33 +166,13 @@ def _duration(seconds: int) -> str:
     return f"{hours} h {minutes} min" if hours else f"{minutes} min"
 
 
-def tickers_table(parts: Iterable[Mapping[str, Any]], *, shows_all: bool = True) -> Table | None:
-    """Return one row for each live ticker, or for each that fails or lags; None when there is none."""
-    table = Table("live ticker", "state")
-    table.add_column("data age", justify="right")
-    table.add_column("reason")
-    for part in parts:
-        for ticker, feed in part.get("tickers", {}).items():
-            if not (shows_all or feed["lagging"] or feed.get("reason")):
-                continue
-            state = feed["state"] + (" [red]lagging[/red]" if feed["lagging"] else "")
-            if feed.get("is_shadow"):
-                state += f", standby on {part['name']}"
-            table.add_row(ticker, state, f"{feed['data_age_ms'] / 1_000:.2f} s", escape(feed.get("reason", "")))
-    return table if table.row_count else None
-
-
-def _recordings_table(parts: Iterable[Mapping[str, Any]]) -> Table | None:
-    """Return one row for each recording that fails, or None when there is none."""
-    table = Table("failing recording", "feed", "since", "reason")
-    for part in parts:
-        for one in part.get("failing_recordings", ()):
-            feed = f"{one['ticker']} {one['kind']}".strip()
-            if one["count"] > 1:
-                feed += f" and {one['count'] - 1} more"
-            reason = "".join(character if character.isprintable() else " " for character in one["reason"])
-            table.add_row(f"[red]{escape(one['name'])}[/red]", escape(feed), one["since"], escape(reason))
-    return table if table.row_count else None
+def death_lines(parts: Iterable[Mapping[str, Any]], now_ns: int) -> list[str]:
+    """Return a line for each part that has died within a day, which says how."""
+    return [
+        f"at {format_ns(death['at_ns'])}, {part_title(part['name'])} {printable(death['how'])}"
+        for part in parts
+        if (death := part.get("last_death")) and now_ns - death["at_ns"] < _DEATH_SHOWN_NS
+    ]
 
 
 def disk_lines(folder: Path, disk: DiskState, sizes: Mapping[str, int], growth: Mapping[str, int]) -> list[str]:
@@ -233,8 +219,8 @@ def _faults(part: Mapping[str, Any]) -> list[str]:
     faults = [] if part["health"] == "ready" else [part["health"]]
     if recordings := {one["name"] for one in part.get("failing_recordings", ())}:
         faults.append(f"failing recordings: {len(recordings)}")
-    if feeds := [feed for feed in part.get("tickers", {}).values() if feed.get("reason")]:
-        faults.append(f"failing feeds: {len(feeds)}")
+    if feeds := failing_feeds(part):
+        faults.append(f"failing feeds: {feeds}")
     return faults
 
 

@@ -19,7 +19,7 @@ from relay.observability.room import FREE_BY_HAND, Need, give_up_reserve, keep_r
 from relay.protocol.codes import ErrorCode
 from relay.supervisor.backup import remove_pins
 from relay.supervisor.budget_keeper import BudgetKeeper
-from relay.supervisor.children import Child, check_can_start, how_ended, is_ready, stop_all
+from relay.supervisor.children import Child, check_can_start, is_ready, stop_all
 from relay.supervisor.class_archive import remove_old_archives
 from relay.supervisor.data_folder import RESTART_LEVEL, DataFolder, check_data_folder
 from relay.supervisor.data_source import claim_source
@@ -236,7 +236,7 @@ class Supervisor:
             child.start_at_s = child.policy.died(now_s)
             child.ready = False
             pause_s = child.start_at_s - now_s
-            self._report(f"{child.part.title} died ({how_ended(code)}); restarting in {pause_s:.1f} s")
+            self._report(f"{child.part.title} {child.note_death(code)}; restarting in {pause_s:.1f} s")
             self._is_state_due = True
         elif not child.ready and is_ready(child.part, child.pid):
             child.ready = True
@@ -453,4 +453,5 @@ def _described(child: Child) -> dict[str, object]:
         "ready_port": child.part.ready_port,
         "deaths": child.policy.deaths,
         "log": str(child.log),
+        "last_death": child.last_death,
     }

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from ingestors.engine.values import Listing, ListingStatus
 from relay.protocol.books.validity import DELISTED
+from relay.protocol.recordings import EXPIRED
 
-__all__ = ["EXPIRED", "LISTING_CHECK_NS", "MarketWatch"]
+__all__ = ["LISTING_CHECK_NS", "MarketWatch"]
 
-EXPIRED = "the contract has expired"
 LISTING_CHECK_NS = 60_000_000_000
 """After this long without a message, the market list is asked whether the market is halted."""
 

@@ -40,6 +40,7 @@ from relay.protocol.deadlines import LEASE_NS, PULSE_NS, WORK_HEARTBEAT_NS
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, to_wire
+from relay.protocol.reasons import says_waiting
 from relay.protocol.recordings import FEED_STARTING
 from relay.protocol.scaled import INT64_MAX
 from relay.protocol.topics import feed_name
@@ -209,8 +210,8 @@ class SlotEngine:
         """Set the notice and the log error that a job's next heartbeat reports."""
         if (job := self._jobs.get(key)) is None:
             return
-        # The manager counts a feed as starting until it hears that it works.
-        if job.is_realtime and job.notice and not text:
+        # The manager counts a feed as starting until it hears that it works, and names a brief fault as a loss's cause.
+        if job.is_realtime and job.notice != text and _is_urgent(job.notice, text):
             self._reports.hurry(job)
         job.has_changed |= (job.notice, job.log_error) != (text, log_error)
         job.notice = text
@@ -668,3 +669,10 @@ def _resumed(request: work_pb2.DataRequest, logged: Logged, cut: work_pb2.FeedCu
 def _exchange_of(ticker: str) -> str:
     """Return the exchange of a ticker, or of a bare exchange name (symbol jobs)."""
     return ticker.rpartition(".")[2]
+
+
+def _is_urgent(before: str, notice: str) -> bool:
+    """Return whether a feed's new notice says that it works again, or is the first to name a fault."""
+    if not notice:
+        return True
+    return not says_waiting(notice) and (not before or says_waiting(before))

@@ -15,6 +15,7 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.id_series import series_base
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS
+from relay.protocol.reasons import says_waiting
 from relay.protocol.recordings import FEED_STARTING, planned_wait_seconds
 from relay.protocol.topics import split_feed
 from relay.protocol.v1 import market_pb2, work_pb2
@@ -84,6 +85,7 @@ class RealtimeTable:
         self._awaiting: dict[str, set[str]] = {}
         """By exchange, the jobs whose book waits for its turn at a snapshot."""
         self._watchdog = FeedWatchdog()
+        self._faults: dict[str, str] = {}
         self.restart_count = 0
         self.new_series: dict[str, str] = {}
         self.standby_feeds: frozenset[str] = frozenset()
@@ -151,6 +153,12 @@ class RealtimeTable:
         if report is not None and not report.notice and job.state is _State.RUNNING:
             return ""
         return self.failure_of(feed) or FEED_STARTING
+
+    def take_faults(self) -> dict[str, str]:
+        """Return why feeds were interrupted since the last call, also those that work again."""
+        faults = self._faults
+        self._faults = {}
+        return faults
 
     def log_error_of(self, feed: str) -> str:
         """Return why the event log refused the feed's last record; empty if it took it."""
@@ -318,6 +326,8 @@ class RealtimeTable:
         if job.state is _State.STOPPING:
             again.append(self._stop_message(job, route))
         elif message.notice:
+            if not says_waiting(message.notice):
+                self._faults[job.feed] = message.notice
             self._watchdog.not_working(job.job_id, now_ns)
         else:
             self._watchdog.forget(job.job_id)
@@ -386,6 +396,8 @@ class RealtimeTable:
         if job is None:
             return []
         report = self._report_of(job)
+        if why:
+            self._faults[job.feed] = why
         has_worked = report is not None and not report.notice
         if not why or has_worked or now_ns - job.changed_ns >= _BRIEF_NS:
             return self._ended(job, now_ns=now_ns)

@@ -7,23 +7,18 @@ from enum import StrEnum
 from typing import NamedTuple, Protocol
 
 from relay.manager.engine.promises import Series
-from relay.manager.engine.recording_events import recording_event
 from relay.manager.engine.recordings import Entry
 from relay.manager.engine.sink_watch import SinkWatch
-from relay.protocol.alarms import Alarm
+from relay.protocol.codes import ErrorCode
 from relay.protocol.periods import NANOSECONDS
-from relay.protocol.recordings import BARS, has_fetched_series, live_kinds, planned_wait_seconds
-from relay.protocol.times import format_ns
+from relay.protocol.recordings import BARS, has_fetched_series, live_kinds, planned_wait_seconds, says_ended
 from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1.recording_pb2 import RecordingProblem, RecordingState
-from relay.protocol.v1.user_event_pb2 import CUSTOM, UserEvent
 
-__all__ = ["STALL_NS", "Cause", "FeedStates", "Problem", "RecordingHealth"]
+__all__ = ["STALL_NS", "Cause", "FeedStates", "Place", "Problem", "RecordingHealth"]
 
 STALL_NS = 120 * NANOSECONDS
 """Longer than a restart of the platform or a reconnect takes."""
-_CALM_NS = 180 * NANOSECONDS
-"""Longer than a new manager takes to find a stall again."""
 _PLAN_FACTOR = 2
 """A planned wait may take so many times its estimate: other requests share the budget."""
 _PROBLEMS_MAX = 100
@@ -41,9 +36,11 @@ class Cause(StrEnum):
     """What it has received is not in the tables."""
     UNFETCHED = "unfetched"
     """Markets, bars or past rows cannot be fetched."""
+    ENDED = "ended"
+    """The market is no longer traded. That is listed, but it is no failure."""
 
 
-class _Place(NamedTuple):
+class Place(NamedTuple):
     """Where a problem is. All fields are empty for a problem of the whole entry."""
 
     ticker: str = ""
@@ -54,15 +51,22 @@ class _Place(NamedTuple):
 class Problem(NamedTuple):
     """One thing that is wrong with a recording. From ``overdue_ns`` on, it is not a wait that was planned."""
 
-    place: _Place
+    place: Place
     cause: Cause
     reason: str
     since_ns: int
     overdue_ns: int = 0
+    changed_ns: int = 0
+    """When its cause last changed; 0 if it never has."""
+
+    @property
+    def suggests_delisting(self) -> bool:
+        """Whether the exchange's list of markets may explain it."""
+        return self.cause is Cause.ENDED or self.reason.startswith(ErrorCode.UNKNOWN_SYMBOL)
 
     def is_stall(self, now_ns: int) -> bool:
         """Return whether it has lasted too long."""
-        return now_ns - self.overdue_ns >= STALL_NS
+        return self.cause is not Cause.ENDED and now_ns - self.overdue_ns >= STALL_NS
 
     def is_failure(self, now_ns: int) -> bool:
         """Return whether it is more than the wait that a start or a reconnect brings."""
@@ -78,6 +82,9 @@ class FeedStates(Protocol):
     def problem_of(self, feed: str) -> str:
         """Return why a feed receives nothing; empty if it runs."""
 
+    def take_faults(self) -> Mapping[str, str]:
+        """Return why feeds were interrupted since the last call, also those that work again."""
+
     def log_error_of(self, feed: str) -> str:
         """Return why the event log refuses its records; empty if it takes them."""
 
@@ -89,7 +96,7 @@ class FeedStates(Protocol):
 
 
 class RecordingHealth:
-    """Times each problem, and reports each stall and its end once. Every view of a recording's health comes from here.
+    """Times each problem. Every view of a recording's health comes from here.
 
     Args:
         fetch_failures: why a series cannot be fetched.
@@ -107,18 +114,11 @@ class RecordingHealth:
         self.problems: dict[str, list[Problem]] = {}
         self.stalled: set[str] = set()
         self.read_error = ""
-        self._alarms: dict[str, Alarm] = {}
 
-    def check(self, entries: Iterable[Entry], now_ns: int) -> list[UserEvent]:
-        """Return an event for each entry that has stalled or recovered since the last call; set ``stalled_since``."""
-        listed = {entry.key: entry for entry in entries}
-        self.problems = {key: self._problems(entry, now_ns) for key, entry in listed.items()}
+    def check(self, entries: Iterable[Entry], now_ns: int) -> None:
+        """Find the present problems."""
+        self.problems = {entry.key: self._problems(entry, now_ns) for entry in entries}
         self.stalled = {key for key, found in self.problems.items() if any(one.is_stall(now_ns) for one in found)}
-        self._alarms = {
-            key: self._alarms.get(key) or Alarm(_CALM_NS, is_raised=entry.recording.stalled_since > 0)
-            for key, entry in listed.items()
-        }
-        return [event for entry in listed.values() if (event := self._news(entry, now_ns)) is not None]
 
     def state(self, entry: Entry, now_ns: int) -> RecordingState:
         """Return an entry as clients see it."""
@@ -137,22 +137,6 @@ class RecordingHealth:
             feeds_without_standby=sum(not self._feeds.has_standby(feed) for feed in wanted),
         )
 
-    def _news(self, entry: Entry, now_ns: int) -> UserEvent | None:
-        alarm = self._alarms[entry.key]
-        problems = self.problems[entry.key]
-        first = next((one for one in problems if one.is_stall(now_ns)), None)
-        if first is not None and alarm.sound(now_ns):
-            entry.recording.stalled_since = first.since_ns
-            return _stall_event(entry, first, len(problems), now_ns)
-        if any(one.is_failure(now_ns) or now_ns - one.since_ns >= STALL_NS for one in problems):
-            alarm.disturb()
-            return None
-        if (until_ns := alarm.rest(now_ns, may_clear=not problems)) is None:
-            return None
-        since_ns = entry.recording.stalled_since
-        entry.recording.stalled_since = 0
-        return _recovery_event(entry, since_ns, until_ns, now_ns)
-
     def _problems(self, entry: Entry, now_ns: int) -> list[Problem]:
         """Return an entry's problems, oldest first."""
         known = {one.place: one for one in self.problems.get(entry.key, ())}
@@ -162,14 +146,14 @@ class RecordingHealth:
     def _present(self, entry: Entry, now_ns: int) -> Iterator[Problem]:
         recording = entry.recording
         if entry.problem:
-            yield Problem(_Place(), Cause.UNFETCHED, entry.problem, now_ns)
+            yield Problem(Place(), Cause.UNFETCHED, entry.problem, now_ns)
         elif self.read_error and (has_fetched_series(recording) or recording.since or "*" in recording.name):
-            yield Problem(_Place(), Cause.UNFETCHED, f"the tables cannot be read: {self.read_error}", now_ns)
+            yield Problem(Place(), Cause.UNFETCHED, f"the tables cannot be read: {self.read_error}", now_ns)
         live = live_kinds(recording)
         for ticker in self._suspects(entry, now_ns):
             for kind in entry.kinds_of(ticker):
-                place = _Place(ticker, kind)
-                problem = self._of_feed(place, now_ns) if kind in live else None
+                place = Place(ticker, kind)
+                problem = self._of_feed(entry, place, now_ns) if kind in live else None
                 reason = self._fetch_failures.get(Series(ticker, kind))
                 if problem is not None:
                     yield problem
@@ -177,7 +161,7 @@ class RecordingHealth:
                     yield Problem(place, Cause.UNFETCHED, reason, now_ns)
             for period in entry.periods_of(ticker):
                 if reason := self._fetch_failures.get(Series(ticker, BARS, period)):
-                    yield Problem(_Place(ticker, BARS, period), Cause.UNFETCHED, reason, now_ns)
+                    yield Problem(Place(ticker, BARS, period), Cause.UNFETCHED, reason, now_ns)
 
     def _suspects(self, entry: Entry, now_ns: int) -> list[str]:
         """Return the tickers of an entry that may have a problem, so that thousands of sound ones cost nothing."""
@@ -186,19 +170,27 @@ class RecordingHealth:
         tickers.update(series.ticker for series in self._fetch_failures)
         return [ticker for ticker in entry.tickers if ticker in tickers]
 
-    def _of_feed(self, place: _Place, now_ns: int) -> Problem | None:
+    def _of_feed(self, entry: Entry, place: Place, now_ns: int) -> Problem | None:
         feed = feed_name(place.ticker, place.kind)
         unstored = self._sink.unstored(feed, now_ns)
         since_ns = now_ns if unstored is None else unstored.since_ns
         if error := self._feeds.log_error_of(feed):
             return Problem(place, Cause.REFUSED, f"the event log does not take its records: {error}", since_ns)
         if reason := self._feeds.problem_of(feed):
-            return Problem(place, Cause.STUCK, reason, since_ns)
+            has_ended = says_ended(reason)
+            if not has_ended and place.ticker in entry.ended:
+                return Problem(place, Cause.ENDED, f"the market is halted or delisted; {reason}", since_ns)
+            return Problem(place, Cause.ENDED if has_ended else Cause.STUCK, reason, since_ns)
         return None if unstored is None else Problem(place, Cause.BEHIND, unstored.reason, since_ns)
 
 
 def _continued(new: Problem, old: Problem | None, now_ns: int) -> Problem:
     """Return a problem with what is known of its past. It keeps its start time when only its cause changes."""
+    if old is not None and old.cause is Cause.ENDED and new.cause is not Cause.ENDED:
+        # A later attempt finds only that the exchange does not list the market.
+        return old if new.suggests_delisting else _continued(new, None, now_ns)
+    if old is not None:
+        new = new._replace(changed_ns=old.changed_ns if new.cause is old.cause else now_ns)
     since_ns = min(new.since_ns, now_ns if old is None else old.since_ns)
     overdue_ns = since_ns if old is None else old.overdue_ns
     if planned_seconds := planned_wait_seconds(new.reason):
@@ -206,20 +198,3 @@ def _continued(new: Problem, old: Problem | None, now_ns: int) -> Problem:
     else:
         overdue_ns = min(overdue_ns, new.since_ns)
     return new._replace(reason=new.reason[:_REASON_MAX], since_ns=since_ns, overdue_ns=overdue_ns)
-
-
-def _stall_event(entry: Entry, first: Problem, count: int, now_ns: int) -> UserEvent:
-    payload = {
-        "stalled_recording": entry.recording.name,
-        "since": format_ns(first.since_ns),
-        "ticker": first.place.ticker or None,
-        "kind": first.place.kind or None,
-        "reason": first.reason,
-        "problems": count,
-    }
-    return recording_event(entry, f"{first.since_ns}", payload, now_ns)
-
-
-def _recovery_event(entry: Entry, since_ns: int, until_ns: int, now_ns: int) -> UserEvent:
-    payload = {"recovered_recording": entry.recording.name, "since": format_ns(since_ns), "until": format_ns(until_ns)}
-    return recording_event(entry, f"{since_ns} ended", payload, now_ns, kind=CUSTOM)

@@ -2,7 +2,9 @@
 
 import json
 import os
+import signal
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -12,9 +14,10 @@ import pytest
 from click.testing import CliRunner
 
 from relay.supervisor import commands
-from relay.supervisor.children import is_ready
+from relay.supervisor.children import Child, is_ready
 from relay.supervisor.data_folder import DataFolder
-from relay.supervisor.status_page import describe_parts, is_working, verdict
+from relay.supervisor.part import Part
+from relay.supervisor.status_page import death_lines, describe_parts, is_working, tables_of, verdict
 
 
 @contextmanager
@@ -116,3 +119,30 @@ def test_status_opens_with_its_verdict_and_lists_what_works_only_when_asked(tmp_
 def test_a_good_verdict_points_to_warnings_and_to_jobs_that_are_behind():
     parts = [{"name": "history", "health": "ready", "queries": {"quotes": {"is_behind": True}}}]
     assert verdict(parts, ["the disk fills"]).endswith("; but see below (warnings: 1, jobs behind: 1)")
+
+
+def test_feeds_and_recordings_get_one_row_for_each_reason():
+    reasons = {f"{base}/USDT.OKX": f"{base}-USDT: HTTP 503 for {len(base)} s" for base in ("A", "BB", "CCC")}
+    reasons["D/USDT.OKX"] = "D-USDT: HTTP 451 for 1 s"
+    down = {"state": "DOWN", "lagging": False, "data_age_ms": 5}
+    feeds = {ticker: down | {"reason": reason} for ticker, reason in reasons.items()}
+    failing = [
+        {"name": ticker, "ticker": ticker, "kind": "tick", "count": 1, "since": "", "reason": reason}
+        for ticker, reason in reasons.items()
+    ]
+    parts = [{"name": "part", "health": "ready", "tickers": feeds, "failing_recordings": failing}]
+    live, recorded = tables_of(parts, shows_all=False)
+    assert list(live.columns[0].cells) == ["A/USDT.OKX and 2 more", "D/USDT.OKX"]
+    assert recorded.row_count == 2
+
+
+def test_a_killed_part_is_called_killed_for_a_day(tmp_path):
+    child = Child(Part("history", ("tail", "-f", "/dev/null")), tmp_path / "jobs.log")
+    child.start(0)
+    child.signal(signal.SIGKILL)
+    child.wait(time.monotonic() + 60)
+    child.note_death(child.exit_code())
+    parts = describe_parts([{"name": "history", "pid": None, "deaths": 1, "log": "", "last_death": child.last_death}])
+    [line] = death_lines(parts, time.time_ns())
+    assert line.endswith("jobs was killed (signal 9), perhaps for lack of memory")
+    assert death_lines(parts, time.time_ns() + 86_400 * 10**9) == []

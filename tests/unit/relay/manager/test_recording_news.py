@@ -1,12 +1,16 @@
 """What a recording's owner is told: real stalls, their end, and time that is lost for good."""
 
 import json
+from collections import defaultdict
 
 import pytest
 
+from relay.manager.reports import recording_failures
+from relay.protocol.books.validity import DELISTED
 from relay.protocol.ranges import Range, subtract
 from relay.protocol.recordings import snapshot_wait_notice
 from relay.protocol.times import format_ns
+from relay.protocol.topics import split_feed
 from relay.protocol.v1.user_event_pb2 import CUSTOM, EVENT_ERROR
 from tests.unit.relay.manager.test_realtime import BTC, ETH
 from tests.unit.relay.manager.test_recordings import DAY, Desk
@@ -16,16 +20,19 @@ from tests.unit.relay.manager.world import NOW, SECOND
 class Feeds:
     """What the ingestors report."""
 
-    notice = ""
+    def __init__(self):
+        self.notice = ""
+        self.log_error = ""
+        self.own = {}
 
     def troubled(self, feeds):
         return feeds
 
-    def problem_of(self, _):
-        return self.notice
+    def problem_of(self, feed):
+        return self.own.get(split_feed(feed)[0], self.notice)
 
     def log_error_of(self, _):
-        return ""
+        return self.log_error
 
     def newest_of(self, _):
         return 0
@@ -36,7 +43,7 @@ class Owner(Desk):
 
     def __init__(self):
         self.feeds = Feeds()
-        self.holes = {BTC: [], ETH: []}
+        self.holes = defaultdict(list)
         self.answer = {"code": "NOT_IMPLEMENTED"}
         super().__init__()
         self.tables.proved_of = lambda wanted: [subtract(one.within, self.holes[one.ticker]) for one in wanted]
@@ -139,6 +146,7 @@ def test_time_without_any_process_is_one_notice_that_no_restart_repeats():
             "ticker": BTC,
             "kind": "book",
             "seconds": 864_010,
+            "cause": "the platform or its manager was stopped or paused",
         }
     ]
     assert owner.events[0].event_type == EVENT_ERROR
@@ -190,3 +198,94 @@ def test_frequent_losses_are_joined_and_none_is_left_out():
     told += owner.wait(3_600)
     assert len(told) <= 5
     assert sum(one["seconds"] for one in told) == 60
+
+
+def notices(payloads):
+    return [one for one in payloads if not one.get("is_repeat")]
+
+
+def test_a_standing_alarm_hides_no_outage_of_other_feeds():
+    owner = Owner()
+    owner.feeds.own = {BTC: "the channel is mute"}
+    assert names(owner.wait(600)) == ["stalled"]
+    for _ in range(2):
+        assert [(one["ticker"], one["reason"]) for one in owner.wait(300, "HTTP 503")] == [(ETH, "HTTP 503")]
+        [failure] = recording_failures(owner.recorder, owner.now_ns)
+        assert [one["reason"] for one in failure["reasons"]] == ["the channel is mute", "HTTP 503"]
+        assert owner.wait(600) == []
+    owner.feeds.own = {}
+    assert names(owner.wait(300)) == ["recovered"]
+
+
+def test_a_standing_alarm_hides_no_other_fault_of_the_same_feeds():
+    owner = Owner()
+    owner.feeds.log_error = "no right"
+    assert names(owner.wait(300)) == ["stalled"]
+    owner.feeds.log_error = ""
+    assert owner.wait(60, "HTTP 503") == []
+    assert [one["reason"] for one in owner.wait(300, "HTTP 503") + owner.wait(300, "starting")] == ["HTTP 503"]
+
+
+def test_a_fault_that_reaches_quiet_feeds_one_by_one_is_told_again_only_after_an_hour():
+    owner = Owner()
+    owner.listed = [f"{letter}/USDT.BINANCE" for letter in "ABCDEFG"]
+    owner.feeds.own = dict.fromkeys(owner.listed[:4], "no answer for 10 s")
+    told = owner.wait(300)
+    for ticker in owner.listed[4:]:
+        owner.feeds.own[ticker] = "no answer for 20 s"
+        told += owner.wait(300)
+    assert [one["problems"] for one in told] == [4]
+    assert [one["problems"] for one in owner.wait(3_600)] == [7]
+
+
+def test_one_outage_is_told_once_to_each_user_however_many_recordings_it_hits():
+    owner = Owner()
+    owner.ask("ADD", BTC, kinds=["book"])
+    owner.ask("ADD", "ETH/BTC.BINANCE", kinds=["book"])
+    owner.ask("ADD", ETH, kinds=["book"], notify_user="ann")
+    owner.wait(300)
+    owner.feeds.own = {"ETH/BTC.BINANCE": ""}
+    told = owner.wait(30, "HTTP 503")
+    owner.feeds.own = {"ETH/BTC.BINANCE": "HTTP 503"}
+    told += owner.wait(150, "HTTP 503") + owner.wait(30)
+    owner.feeds.own = {}
+    for ticker in owner.listed:
+        owner.lose(ticker, 200)
+    told += owner.wait(300)
+    assert sorted(names(told)) == sorted(["stalled", "recovered", "incomplete"] * 4)
+    assert sorted(names(notices(told))) == sorted(["stalled", "recovered", "incomplete"] * 2)
+    [loss] = [one for one in notices(told) if "all_feeds" in one]
+    assert (loss["all_feeds"], loss["all_seconds"], loss["other_recordings"]) == (3, 600, [BTC, "ETH/BTC.BINANCE"])
+
+
+def test_each_of_a_row_of_faults_is_told_with_its_cause_within_five_minutes():
+    owner = Owner()
+    owner.wait(300)
+    for reason in ("HTTP 503", "LEASE_LOST: silent", "the channel is mute", "HTTP 451", "closed"):
+        told = owner.wait(20, reason) + owner.wait(40, snapshot_wait_notice(40))
+        owner.lose(BTC, 60)
+        owner.feeds.own = {ETH: snapshot_wait_notice(40)}
+        told += owner.wait(50)
+        owner.feeds.own = {}
+        owner.lose(ETH, 110)
+        told += owner.wait(240)
+        assert [(one["cause"], one["total_seconds"]) for one in told] == [(reason, 170)]
+
+
+def test_frequent_small_losses_do_not_delay_a_large_one():
+    owner = Owner()
+    for _ in range(25):
+        owner.wait(120)
+        owner.lose(BTC, 2)
+    owner.lose(ETH, 90)
+    assert [(one["ticker"], one["cause"]) for one in owner.wait(240)] == [(ETH, None)]
+
+
+def test_a_delisting_is_listed_and_renews_the_markets_but_is_no_failure():
+    owner = Owner()
+    for notice in (DELISTED, "UNKNOWN_SYMBOL: it is not among the markets"):
+        owner.feeds.own = {BTC: notice}
+        assert owner.wait(300) == []
+        assert recording_failures(owner.recorder, owner.now_ns) == []
+        assert [one.reason for one in owner.ask("LIST").states[0].problems] == [DELISTED]
+    assert owner.refreshed == ["BINANCE"]

@@ -288,7 +288,7 @@ def test_what_waits_is_named_and_each_stall_is_reported_once():
     desk.turn(5)
     desk.turn(120)
     assert desk.recorder.health.stalled
-    assert desk.events == [event], "its end has not been told"
+    assert [json.loads(one.payload)["ticker"] for one in desk.events] == [ETH, BTC]
 
 
 def test_entries_of_the_settings_follow_the_settings():

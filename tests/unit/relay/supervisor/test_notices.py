@@ -1,7 +1,7 @@
 """What `relay up` and `relay status` say where a user could be misled."""
 
+from relay.supervisor.feed_tables import tickers_table
 from relay.supervisor.settings import unread_tables_notice
-from relay.supervisor.status_page import tickers_table
 
 
 def test_tables_that_relay_up_does_not_read_are_named(tmp_path):
