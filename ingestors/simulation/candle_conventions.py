@@ -6,7 +6,7 @@ import math
 from collections.abc import Sequence
 from dataclasses import replace
 
-from ingestors.simulation.candle_builder import candles_of_trades
+from ingestors.simulation.candle_builder import candles_of_trades, rolled_up
 from ingestors.simulation.number_text import shortest_text
 from ingestors.simulation.records import Candle, MarketSource, SimulatedListing, SimulatedTrade, Visible
 from ingestors.simulation.week_pattern import MINUTE_NS
@@ -15,10 +15,9 @@ from relay.protocol.candles.conventions import CandleConventions
 __all__ = ["float_volume", "is_block", "opened_at", "recounted"]
 
 _EVERY_NS = 15 * MINUTE_NS
-_SPANNED_AT_NS = 2 * MINUTE_NS
 _BLOCKS_AT_NS = 3 * MINUTE_NS
 _NOISE_AT_NS = 4 * MINUTE_NS
-"""Each convention shows once in a quarter of an hour, because counting a candle from its trades is slow."""
+"""Block trades and noise show once in a quarter of an hour, because counting a candle from its trades is slow."""
 _BLOCKS_EVERY = 50
 
 
@@ -32,20 +31,19 @@ def recounted(
     source: MarketSource, rows: Sequence[Candle], edges_ns: Sequence[int], visible: Visible, rules: CandleConventions
 ) -> list[Candle]:
     """Return candles of a minute without block trades, and with each fill of an aggregate in its own minute."""
-    offsets = {_BLOCKS_AT_NS} if rules.omits_blocks else set()
-    if rules.aggregate_ns:
-        offsets |= {_SPANNED_AT_NS - MINUTE_NS, _SPANNED_AT_NS}
-    if not offsets or len(edges_ns) < 2 or edges_ns[1] - edges_ns[0] != MINUTE_NS:
+    if len(edges_ns) < 2 or edges_ns[1] - edges_ns[0] != MINUTE_NS or not (rules.omits_blocks or rules.aggregate_ns):
         return list(rows)
-    found = [row for row in rows if row.start_ns % _EVERY_NS not in offsets]
-    for start_ns in (at for at in edges_ns[:-1] if at % _EVERY_NS in offsets):
-        end_ns = min(start_ns + MINUTE_NS, visible.until_ns)
-        trades = source.trades(source.position_at(start_ns - rules.aggregate_ns), source.position_at(end_ns))
-        if rules.omits_blocks:
-            trades = [one for one in trades if not is_block(source.listing, one)]
-        fills = sorted((fill for one in trades for fill in _fills(one, rules)), key=lambda fill: fill.time_ns)
-        found += candles_of_trades(fills, [start_ns, start_ns + MINUTE_NS])
-    return sorted(found, key=lambda row: row.start_ns)
+    candles = {row.start_ns: row for row in rows}
+    for edge_ns in (at for at in edges_ns if at < visible.until_ns):
+        if rules.omits_blocks and edge_ns % _EVERY_NS == _BLOCKS_AT_NS and edge_ns in candles:
+            del candles[edge_ns]
+            trades = _between(source, edge_ns, min(edge_ns + MINUTE_NS, visible.until_ns))
+            regular = (one for one in trades if not is_block(source.listing, one))
+            candles |= {row.start_ns: row for row in candles_of_trades(regular, [edge_ns, edge_ns + MINUTE_NS])}
+        # No longer candle ends there, so those remain the sums of their minutes.
+        if rules.aggregate_ns and math.gcd(edge_ns, _EVERY_NS) == MINUTE_NS:
+            _move_last_fill(candles, _between(source, edge_ns - rules.aggregate_ns + 1, edge_ns), edge_ns)
+    return [candles[at] for at in edges_ns[:-1] if at in candles]
 
 
 def opened_at(close_units: int | None, rows: Sequence[Candle]) -> list[Candle]:
@@ -68,10 +66,18 @@ def float_volume(listing: SimulatedListing, row: Candle) -> str:
     return repr(math.nextafter(volume, math.inf)) if volume >= 1 else ""
 
 
-def _fills(trade: SimulatedTrade, rules: CandleConventions) -> list[SimulatedTrade]:
-    wait_ns = (_SPANNED_AT_NS - trade.time_ns) % _EVERY_NS
-    later_units = trade.size_units // 2
-    if not (0 < wait_ns < rules.aggregate_ns and later_units):
-        return [trade]
-    later = replace(trade, time_ns=trade.time_ns + wait_ns, size_units=later_units)
-    return [replace(trade, size_units=trade.size_units - later_units), later]
+def _between(source: MarketSource, start_ns: int, end_ns: int) -> list[SimulatedTrade]:
+    return source.trades(source.position_at(start_ns), source.position_at(end_ns))
+
+
+def _move_last_fill(candles: dict[int, Candle], trades: Sequence[SimulatedTrade], edge_ns: int) -> None:
+    """Count half of a minute's last aggregate in the next minute."""
+    if not trades or trades[-1].size_units < 2:
+        return
+    half = trades[-1].size_units // 2
+    for start_ns, units in ((edge_ns - MINUTE_NS, -half), (edge_ns, half)):
+        minute = [start_ns, start_ns + MINUTE_NS]
+        [part] = candles_of_trades([replace(trades[-1], time_ns=start_ns, size_units=units)], minute)
+        own = [candles[start_ns]] if start_ns in candles else []
+        parts = [part, *own] if units > 0 else [*own, replace(part, trades=0)]
+        [candles[start_ns]] = rolled_up(parts, minute)

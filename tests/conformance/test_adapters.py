@@ -24,9 +24,11 @@ from relay.config.exchanges import registered_exchanges
 from relay.protocol.ranges import Range
 from relay.protocol.tickers import parse_ticker
 from relay.protocol.times import parse_iso_ns
+from tests.support.fills import Fill
 from tests.support.ingestors import MINUTE_NS, batches, bench, covered, history_request, no_jitter, rows
 from tests.support.live import listing
 from tests.support.simulated import GENEROUS
+from tests.unit.relay.tables.test_candle_rule import compared
 
 NOON = parse_iso_ns("2024-03-05T12:00:00Z")
 OTHER_APIS = {"coinbase-advanced": {"api": "advanced"}}
@@ -237,8 +239,19 @@ def test_a_gap_fill_gives_the_trades_of_the_socket_in_order(api):
 
 
 @EVERY_API
-def test_bars_cover_their_range_and_add_up_to_the_trades_of_the_socket(api):
+def test_bars_cover_their_range_and_equal_the_trades_of_the_socket_but_for_the_declared_conventions(api):
     session, _, _, span, found = simulated(api)
     assert covered(found) == [span]
-    inside = [amount for _, _, time_ns, _, amount, _ in session.trades if span.start_ns <= time_ns < span.end_ns]
-    assert sum(Decimal(row.volume) for row in rows(found)) == sum(inside) > 0
+    protocol = session.protocol()
+    events = [event for frame in session.frames for event in protocol.on_message(frame, NOON)]
+    blocks = {one.number for event in events if isinstance(event, Trades) for one in event.trades if one.is_block}
+    trades = [Fill(*one[2:], one[1] in blocks) for one in sorted(session.trades)]
+    candles = {}
+    for row in rows(found):
+        prices = {
+            name: Decimal(getattr(row, name)).scaleb(-row.price_decimals) for name in ("open", "high", "low", "close")
+        }
+        candles[row.timestamp] = prices | {"volume": Decimal(row.volume)}
+    said = compared(min(session.trades)[0], trades, candles)
+    assert said.differences == ()
+    assert said.checked_ns >= 25 * MINUTE_NS

@@ -126,7 +126,7 @@ def follow(server, line, shown):
         server.check(server.unit("ExecReload"))
     elif line.startswith("relay verify"):
         # On a busy machine the quotes come late, and then differ from the book. The trades do not depend on its speed.
-        server.wait_for(f"{{ {line} || test $? = 5; }}", shown.removesuffix("agrees\n"))
+        server.wait_for(f"{{ {line} || test $? = 5; }}", shown.partition("\n…\n")[2])
     elif line.startswith("relay record list"):
         # A busy machine can miss quotes and books, which then stay missing.
         server.wait_for(line, shown.replace("none", "…"))

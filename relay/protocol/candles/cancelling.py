@@ -5,9 +5,10 @@ They do if the exchange counts some trades in another minute than that of their 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections import deque
+from collections.abc import Iterable, Iterator, Sequence
 from decimal import Decimal, localcontext
-from itertools import accumulate
+from itertools import accumulate, islice
 from statistics import mean, median
 from typing import NamedTuple
 
@@ -19,6 +20,7 @@ __all__ = ["Cancellation", "cancellation_of"]
 _MINUTE_NS = 60 * NANOSECONDS
 _EQUAL_MINUTES_MAX = 2
 """Between two differences that cancel. A minute looks equal if it passes on as much as it has taken over."""
+_GROUPS_MAX = 8
 _TREND_MINUTES_MIN = 6
 _SHIFTS = (-3, -2, -1, 1, 2, 3)
 
@@ -59,31 +61,35 @@ def cancellation_of(pairs: Sequence[BarPair], found: Sequence[Mismatch]) -> Canc
 
 
 def _runs(minutes: dict[int, BarPair]) -> Iterator[list[BarPair]]:
-    """Yield groups of neighboring minutes whose volumes differ."""
-    run: list[BarPair] = []
+    """Yield groups of consecutive minutes whose volumes differ. Close groups are joined if they then cancel."""
+    groups = deque[list[BarPair]]()
     for pair in minutes.values():
         if _is_cancelled([pair]):
             continue
-        if run and not _continues(minutes, run, pair):
-            yield run
-            run = []
-        run.append(pair)
-    if run:
-        yield run
+        if not groups or groups[-1][-1].start_ns + _MINUTE_NS != pair.start_ns:
+            groups.append([])
+        groups[-1].append(pair)
+    while groups:
+        yield [pair for _ in range(_cancelling_count(groups)) for pair in groups.popleft()]
 
 
-def _continues(minutes: dict[int, BarPair], run: Sequence[BarPair], pair: BarPair) -> bool:
-    between = range(run[-1].start_ns + _MINUTE_NS, pair.start_ns, _MINUTE_NS)
-    if not between:
-        return True
-    if len(between) > _EQUAL_MINUTES_MAX or not all(at in minutes for at in between):
-        return False
-    return not _is_cancelled(run)
+def _cancelling_count(groups: Iterable[list[BarPair]]) -> int:
+    """Return how many of the first groups cancel together; 1 if none do."""
+    run: list[BarPair] = []
+    for count, group in enumerate(islice(groups, _GROUPS_MAX), 1):
+        if run and group[0].start_ns - run[-1].start_ns > (_EQUAL_MINUTES_MAX + 1) * _MINUTE_NS:
+            break
+        run += group
+        if _is_cancelled(run):
+            return count
+    return 1
 
 
 def _is_cancelled(run: Sequence[BarPair]) -> bool:
     tolerance = sum(_volume(pair.candle) for pair in run) * FLOAT_ERROR
-    return all(abs(sum(_excess(pair, name) for pair in run)) <= tolerance for name in _shared_volumes(run))
+    return all(
+        abs(sum((_excess(pair, name) for pair in run), Decimal(0))) <= tolerance for name in _shared_volumes(run)
+    )
 
 
 def _shared_volumes(run: Sequence[BarPair]) -> list[str]:
@@ -110,7 +116,9 @@ def _has_no_trend(run: Sequence[BarPair]) -> bool:
         sums = list(accumulate(excesses))
         trend = abs(median(sums[-third:]) - median(sums[:third]))
         usual = max(mean(sizes[:third]), mean(sizes[-third:]))
-        if trend > 2 * usual or (sums[-1] and abs(sums[-1]) == sum(sizes)):
+        # Moved volume makes as many minutes too large as too small. The limit is 3.5 standard deviations.
+        imbalance = sum(one.compare(0) for one in excesses)
+        if trend > 2 * usual or imbalance**2 > 4 * len(run):
             return False
         # Only what crosses the run's two ends has no counterpart of its own size.
         if abs(sums[-1]) > sizes[0] + sizes[-1] + 2 * sorted(sizes)[-2]:

@@ -47,7 +47,7 @@ __all__ = ["FULL_ENTRIES", "FileChange", "FilesGoneError", "last_removal"]
 FULL_ENTRIES = 1_000
 """A manifest with at least this many files is not merged with others."""
 _MERGED_AT_ONCE = 10
-_LAST_REMOVAL = "relay.last-removal"
+_LAST_REMOVAL = "market-relay.last-removal"
 
 
 class FilesGoneError(Exception):

@@ -72,5 +72,5 @@ class PeriodSums:
         return dict(zip(starts, pa.table(stored_bars(sums)).to_pylist(), strict=True))
 
     def _starts(self, times: pa.ChunkedArray) -> np.ndarray:
-        times_ns = np.asarray(times.to_numpy())
-        return times_ns - (times_ns - self._origin_ns) % self._period_ns
+        times_ns = times.to_numpy()
+        return np.asarray(times_ns - (times_ns - self._origin_ns) % self._period_ns)

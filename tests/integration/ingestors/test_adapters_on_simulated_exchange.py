@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from ingestors.engine.slots.job_state import JobResult
+from ingestors.simulation.candle_conventions import float_volume
 from ingestors.simulation.faults import FaultKind, HttpFault, RetryAfter
 from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.records import Visible
@@ -48,7 +49,8 @@ def _expected(server: SimulatedExchange, name: str, symbol: str, span: Range, pe
                 from_scaled(units, price)
                 for units in (candle.open_units, candle.high_units, candle.low_units, candle.close_units)
             ),
-            plain_text(from_scaled(candle.volume_units, size)),
+            ("coinbase" in name and float_volume(source.listing, candle))
+            or plain_text(from_scaled(candle.volume_units, size)),
         )
         for candle in candles
         if candle.trades

@@ -20,7 +20,7 @@ from click.testing import CliRunner
 
 from ingestors.clock import system_clock
 from ingestors.doctor import examination, run
-from ingestors.doctor.findings import Findings
+from ingestors.doctor.findings import Findings, with_lack_of_evidence
 from ingestors.doctor.history import HistoryChecks, judge_clock
 from ingestors.exchanges.binance import fills
 from ingestors.exchanges.binance import socket as binance_socket
@@ -245,10 +245,15 @@ def test_a_slow_answer_is_no_evidence_against_the_clock(server, state):
 
 
 @in_loop
-async def test_checks_that_run_out_of_time_are_unknown(pem):
+async def test_checks_that_run_out_of_time_are_unknown_and_no_success(pem):
     async with exchanges(pem) as url:
         found = await examine(url, "COINBASE", deadline_seconds=0)
     assert {one.state for one in found.values()} == {"unknown"}
+    reached = [one._replace(state="ok") if "route" in one.name else one for one in found.values()]
+    last = with_lack_of_evidence(reached, ["COINBASE"])[-1]
+    assert (last.name, last.state) == ("evidence", "wrong")
+    checked = [*reached, last._replace(name="tick stream", state="ok")]
+    assert with_lack_of_evidence(checked, ["COINBASE"]) == checked
 
 
 @in_loop

@@ -395,4 +395,4 @@ def test_a_failed_night_is_a_warning_until_one_succeeds(tmp_path, monkeypatch):
         [warning] = wait_until(lambda: daily.poll(10**9) or daily.warnings, what="the failure")
         assert "daily verification failed" in warning
         monkeypatch.setattr("sys.executable", "true")
-        wait_until(lambda: daily.poll(10**9 + 3_600) or not daily.warnings, what="the success")
+        wait_until(lambda: daily.poll(10**9 + 7_200) or not daily.warnings, what="the success")

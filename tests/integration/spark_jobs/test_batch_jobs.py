@@ -30,6 +30,7 @@ from spark_jobs.cli import command
 from spark_jobs.run import STREAMING_JOBS
 from spark_jobs.runtime.checkpoints import lock_checkpoints
 from tests.support.batches import BASE_NS, BTC, MINUTE_NS, batch, record
+from tests.support.fills import published_markets, store_markets
 from tests.support.research import START_NS, expected_bars, made_up_market, mid, quote_of, store
 from tests.support.sharded_feeds import FeedLog
 from tests.support.spark import session_on
@@ -163,6 +164,13 @@ def test_the_audit_gives_each_bar_its_verdict(lake: Lake, monkeypatch, capsys):
     monkeypatch.setattr("sys.argv", ["example", str(lake.folder)])
     runpy.run_path(str(Path(__file__).resolve().parents[3] / "examples" / "spark_tables.py"))
     assert f"|{BTC}|{day['day']}|4 " in capsys.readouterr().out
+
+
+def test_the_audit_allows_for_the_conventions_of_each_exchange(lake: Lake):
+    markets = published_markets(BASE_NS)
+    store_markets(lake.settings.tables(), markets)
+    report = json.loads(lake.run("audit", "--json").stdout)
+    assert {one["ticker"] for one in report["disagreements"]} == {one for one in markets if "WRONG" in one}
 
 
 def test_executors_verify_each_day_and_the_verdicts_are_stored(lake: Lake):

@@ -4,12 +4,16 @@ import gzip
 import hashlib
 import io
 import json
+import re
 import shutil
 import threading
+import time
 import zipfile
 from contextlib import closing
 from decimal import Decimal
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from math import inf
+from unittest.mock import Mock
 
 import pyarrow as pa
 import pytest
@@ -221,6 +225,27 @@ def test_raw_messages_check_no_time_in_which_they_are_lost(site, compared):
     site.keep_raw(TRADES[549:], "2")
     day = site.night()
     assert (times(day), round(said(day, "raw").checked_ns / S), max(compared) <= 300) == ([], 100, True)
+
+
+def test_a_night_that_is_too_short_samples_other_hours_of_raw_messages_and_states_their_share(site, monkeypatch):
+    trades = [one | {"time_ns": DAY.start_ns + at * 18 * S} for at, one in enumerate(TRADES)]
+    site.store(trades)
+    for hour in range(3):
+        site.keep_raw(trades[200 * hour : 200 * (hour + 1)], str(hour))
+    clock = Mock(wraps=time)
+
+    def slowly(*given):
+        found = raw_messages.raw_testimony(*given)
+        clock.monotonic.return_value = inf if found.checked else 0
+        return found
+
+    monkeypatch.setattr(row_witnesses, "time", clock)
+    monkeypatch.setattr(row_witnesses, "raw_testimony", slowly)
+    notes = []
+    for _ in range(3):
+        clock.monotonic.return_value = 0
+        verify_finished_days(site.tables, DAY, tell=notes.append, rows=RowWitnesses(site.tables, None, site.raw))
+    assert [re.search(r"raw messages in (\d+)", one.summary)[1] for one in notes] == ["33", "66", "99"]
 
 
 @pytest.mark.parametrize(("kept", "checked_s"), [(51, 100), (2, 2)])

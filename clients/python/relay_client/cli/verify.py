@@ -66,7 +66,7 @@ def command(
 
     \b
     relay verify
-    relay verify --last 10m --fetch --report first-contact.txt
+    relay verify --last 30m --fetch --report first-contact.txt
 
     Exit codes: 0 nothing differs; 2 wrong arguments; 3 no such ticker; 4 try again; 5 something differs.
     """

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from ingestors.exchanges.coinbase.advanced.stand_in.payloads import product_entry
 from ingestors.simulation.answers import Handler, RefusedCall, RestRequest, RestResponse, bent, json_answer
 from ingestors.simulation.books.stream import best_texts
+from ingestors.simulation.candle_conventions import float_volume
 from ingestors.simulation.candle_pages import newest_candles
 from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.limits import Limits, TokenBucket
@@ -172,7 +173,7 @@ def _candle_entry(row: Candle, listing: SimulatedListing) -> dict[str, str]:
         "high": shortest_text(row.high_units, price),
         "open": shortest_text(row.open_units, price),
         "close": shortest_text(row.close_units, price),
-        "volume": shortest_text(row.volume_units, listing.size_decimals),
+        "volume": float_volume(listing, row) or shortest_text(row.volume_units, listing.size_decimals),
     }
 
 

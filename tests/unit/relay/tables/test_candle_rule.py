@@ -1,0 +1,175 @@
+"""Trades against candles: the declared conventions, unknown ones, and faults that neither may hide."""
+
+import gzip
+import json
+import random
+from decimal import Decimal
+
+import pytest
+
+from relay.protocol.candles.conventions import conventions_of
+from relay.protocol.ranges import Range
+from relay.tables.rows.period_sums import PeriodSums
+from relay.tables.verify import testimony
+from relay.tables.verify.candles import StoredCandles, candles_testimony
+from relay.tables.verify.probable_conventions import decided
+from relay.tables.verify.verdicts import VerifiedDay
+from tests.support.fills import (
+    CONVENTIONS,
+    MINUTE,
+    MS,
+    Fill,
+    aggregated,
+    bar_rows,
+    candles_of,
+    delayed,
+    made_up_fills,
+    trade_rows,
+    with_blocks,
+)
+from tests.support.seeds import seeds
+
+START_NS = 20_000 * 1_440 * MINUTE
+PERPETUAL = "ABC/USDT:USDT.BINANCE"
+PLAIN = "ABC/USDT.OKX"
+SEEDS = pytest.mark.parametrize("seed", seeds(1, 2, new=40))
+
+
+def compared(ticker, trades, candles):
+    span = Range(trades[0].time_ns, trades[-1].time_ns)
+    sums = PeriodSums(60, conventions_of(ticker))
+    rows = trade_rows(ticker, trades)
+    for at in range(0, len(rows), 700):
+        sums.add(rows.slice(at, 700))
+    covered = [Range(min(candles), max(candles) + MINUTE)]
+    return candles_testimony(sums, StoredCandles(bar_rows(ticker, candles), covered), [span], span)
+
+
+@SEEDS
+@pytest.mark.parametrize("bursts", [1, 8])
+@pytest.mark.parametrize("ticker", CONVENTIONS)
+def test_a_declared_convention_is_no_difference(ticker, bursts, seed):
+    trades, candles = CONVENTIONS[ticker](made_up_fills(seed, START_NS, 60, bursts=bursts))
+    assert candles != candles_of(trades)
+    said = compared(ticker, trades, candles)
+    assert said.differences == ()
+    assert said.checked_ns >= 40 * MINUTE
+
+
+@SEEDS
+@pytest.mark.parametrize("error", ["0.001", "-0.001"])
+@pytest.mark.parametrize("ticker", CONVENTIONS)
+def test_no_convention_hides_the_smallest_error_in_an_amount(ticker, error, seed):
+    trades, candles = CONVENTIONS[ticker](made_up_fills(seed, START_NS, 60))
+    wrong = random.Random(seed).choice([one for one in trades[400:-400] if not one.is_block])
+    trades[trades.index(wrong)] = wrong._replace(amount=wrong.amount + Decimal(error))
+    said = compared(ticker, trades, candles)
+    assert wrong.time_ns // MINUTE * MINUTE in {one.time_ns for one in said.differences}
+    assert said.moved is None
+
+
+@pytest.mark.parametrize(("before_ms", "count"), [(8, 0), (101, 4)])
+def test_only_an_aggregate_of_the_last_100_ms_reaches_into_the_next_minute(before_ms, count):
+    fills = [Fill(START_NS + at * MINUTE + MS, Decimal(5), Decimal(20), True) for at in range(6)]
+    first = Fill(START_NS + 3 * MINUTE - before_ms * MS, Decimal(5), Decimal(1), True)
+    candles = candles_of(sorted([*fills, first, first._replace(time_ns=START_NS + 3 * MINUTE)]))
+    assert len(compared(PERPETUAL, sorted([*fills, first._replace(amount=2)]), candles).differences) == count
+
+
+def test_a_trade_that_the_candle_lacks_differs_unless_it_is_a_block_trade():
+    fills = made_up_fills(1, START_NS, 5)
+    unmarked = [one._replace(is_block=False) for one in with_blocks(fills)]
+    said = compared("ABC/USD:ABC.DERIBIT", unmarked, candles_of(fills))
+    assert {one.what for one in said.differences} >= {"low", "volume"}
+
+
+def test_an_open_that_is_neither_the_first_price_nor_the_previous_close_differs():
+    fills = made_up_fills(1, START_NS, 6)
+    candles = candles_of(fills, opens_at_close=True)
+    candles[START_NS + 3 * MINUTE]["open"] += Decimal("0.01")
+    assert compared("ABC/USDT.BYBIT", fills, candles).differences[0].what == "open"
+
+
+def test_real_fills_agree_with_their_aggregates_wherever_the_minutes_end(recorded_data):
+    with gzip.open(recorded_data / "books" / "binance-usdm-btcusdt-2024.gz", "rt") as lines:
+        events = [json.loads(line.partition(": ")[2])["data"] for line in lines if '@trade"' in line]
+    real = [Fill(e["T"] * MS, Decimal(e["p"]), Decimal(e["q"]), not e["m"]) for e in events if e["X"] == "MARKET"]
+    firsts = {one.time_ns for one in aggregated(real)}
+    later = [one.time_ns for one in real[len(real) // 3 :] if one.time_ns not in firsts]
+    for time_ns in later[:200:50]:
+        fills = delayed(real, -time_ns % MINUTE)
+        trades, candles = aggregated(fills), candles_of(fills)
+        assert compared(PLAIN, trades, candles).differences
+        assert compared(PERPETUAL, trades, candles).differences == ()
+    del trades[len(trades) // 2]
+    assert compared(PERPETUAL, trades, candles).differences
+
+
+def verdicts(change, *, markets=5, delay_ms=30, minutes=30, **shape):
+    """The exchange's candles count each trade a little later than its time."""
+    days = []
+    for seed in range(markets):
+        fills = made_up_fills(seed, START_NS, minutes, **shape)
+        said = compared(PLAIN, change(fills), candles_of(delayed(fills, delay_ms * MS)))
+        days.append(
+            VerifiedDay(f"M{seed}/USDT.OKX", "tick", Range(START_NS, START_NS + minutes * MINUTE), 9, "", (said,))
+        )
+    return days
+
+
+def words(days):
+    return {one.verdict for one in decided(days, [])}
+
+
+def thinner(fills):
+    return [one._replace(amount=one.amount * Decimal("0.999")) for one in fills]
+
+
+@pytest.mark.parametrize("at_ends", [0.3, 1])
+def test_differences_that_cancel_in_five_markets_are_a_probable_convention(at_ends):
+    days = verdicts(list, at_ends=at_ends)
+    assert words(days) == {"unchecked"}
+    assert words(days[:4]) == words(decided(days, [])[:4]) == {"differs"}
+    [alone] = decided(days[:1], days[1:])
+    assert VerifiedDay.of_row(alone.as_row()) == alone
+    assert (alone.has_probable_convention, alone.differing) == (True, [])
+
+
+@pytest.mark.parametrize("witness", ["counts", "raw", "archive"])
+def test_a_market_in_which_another_witness_differs_is_not_excused(witness):
+    first, *others = verdicts(list, markets=6)
+    said = testimony.Testimony(witness, differences=(testimony.Difference(START_NS, "amount", "1", "2"),))
+    assert [one.verdict for one in decided([first.with_testimony(said), *others], [])] == ["differs"] + 5 * [
+        "unchecked"
+    ]
+    assert words([first.with_testimony(said), *others[1:]]) == {"differs"}
+
+
+@pytest.mark.parametrize("delay_ms", [0, 30])
+@pytest.mark.parametrize(
+    "fault",
+    [
+        thinner,
+        lambda fills: fills[:500] + fills[501:],
+        lambda fills: delayed(fills, MINUTE),
+        lambda fills: delayed(fills, 3 * MINUTE),
+        lambda fills: [one._replace(price=one.price * Decimal("1.1")) for one in fills],
+    ],
+    ids=["amounts 0.1 % short", "a trade in 1,000 lost", "a minute late", "three minutes late", "prices 10 % high"],
+)
+def test_a_fault_in_all_markets_is_no_convention(fault, delay_ms):
+    assert words(verdicts(fault, delay_ms=delay_ms, at_ends=0.2)) == {"differs"}
+
+
+def test_a_loss_shows_beside_a_convention_that_touches_every_minute():
+    [day] = verdicts(thinner, markets=1, minutes=240, at_ends=1)
+    assert day.testimonies[0].moved is None
+
+
+@pytest.mark.parametrize(
+    ("witness", "minutes", "verdict"),
+    [("candles", 31, "agrees"), ("candles", 30, "unchecked"), ("prices", 60, "unchecked"), ("sides", 60, "unchecked")],
+)
+def test_agrees_needs_a_witness_of_values_over_most_of_the_stored_time(witness, minutes, verdict):
+    said = testimony.Testimony(witness, (Range(0, minutes * MINUTE),), stored_ns=60 * MINUTE)
+    assert VerifiedDay(PLAIN, "tick", Range(0, 1_440 * MINUTE), 9, "", (said,)).verdict == verdict
