@@ -1,119 +1,152 @@
-"""A folder in which trades, quotes, books and 1m bars of many tickers have been recorded for some days.
+"""A data folder that has recorded a profile for some days. Part of ``aged``.
 
-It has few rows, but the data files that compaction leaves. Each feed reconnects daily, and every 30 days a restart
-leaves a hole. The spans of each day and the coverage are written unmerged, and real maintenance then runs.
+Tables name their files by absolute paths, so every folder is built and used at the same place. It is built in stages,
+which are kept beside that place, and each use gets a copy of hard links.
 """
 
 from __future__ import annotations
 
+import shutil
+import subprocess
+import sys
 import threading
+import time
+from collections.abc import Callable
 from contextlib import closing
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-import pyarrow as pa
-from pyiceberg.catalog import Catalog
-from pyiceberg.io.pyarrow import PyArrowFileIO
-
+from benchmarks.aged_days import write_new_day, write_old_days, write_old_verdicts
+from benchmarks.aged_markets import DAY_NS, SLICE_NS, Profile
+from benchmarks.aged_night import Cost, run_night
+from benchmarks.aged_raw import write_raw
 from relay.observability import Counters
-from relay.protocol.kinds.registry import KINDS
 from relay.protocol.ranges import Range
-from relay.tables.catalog import ensure_tables, existing_table, open_catalog
-from relay.tables.commits.appends import append_files
-from relay.tables.commits.transaction import LeanTransaction
-from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, OHLC_TABLE, SPANS_TABLE
-from relay.tables.storage.data_files import write_files
+from relay.supervisor.sizing import Sizing
+from relay.tables.catalog import ensure_tables, open_catalog
+from relay.tables.folder_source import SOURCE_FILE
+from relay.tables.settings import folder_tables
 from spark_jobs.maintenance.runner import MaintenanceRunner, MaintenanceWork
 from spark_jobs.runtime.settings import JobSettings
-from tests.support.coverage_rows import MINUTE_NS, coverage_of_fetch
-from tests.support.feed_rows import FEEDS, bar_rows, feed_rows, feed_spans, some_tickers
+from tests.support.coverage_rows import MINUTE_NS
 
-__all__ = ["DAY_NS", "HOUR_NS", "NOW_NS", "AgedFolder"]
+__all__ = ["SMALL", "AgedFolder"]
 
-HOUR_NS = 60 * MINUTE_NS
-DAY_NS = 24 * HOUR_NS
-_TODAY_NS = int(datetime(2025, 6, 20, tzinfo=UTC).timestamp()) * 10**9
-NOW_NS = _TODAY_NS + 12 * HOUR_NS
-_ROWS_A_DAY = 8
-_QUARTER_NS = 15 * MINUTE_NS
+SMALL = Sizing(2 << 30)
 
 
 @dataclass(frozen=True)
 class AgedFolder:
-    path: Path
+    """``today`` counts from 1970. The two days before it have the real rates, and no verdicts."""
+
+    root: Path
+    today: int
+    profile: Profile
     days: int
-    ticker_count: int
+    has_holes: bool = True
 
     @property
-    def tickers(self) -> list[str]:
-        return some_tickers(self.ticker_count)
-
-    @property
-    def start_ns(self) -> int:
-        return _TODAY_NS - self.days * DAY_NS
+    def path(self) -> Path:
+        return self.root / "data"
 
     @property
     def settings(self) -> JobSettings:
-        return JobSettings(catalog_uri=f"sqlite:///{self.path}/catalog.db", warehouse=f"file://{self.path}/warehouse")
+        lake = folder_tables(self.path / "lake")
+        return JobSettings(
+            catalog_uri=lake.catalog_uri,
+            warehouse=lake.warehouse,
+            checkpoint_folder=str(self.path / "checkpoints"),
+            **SMALL.part_settings()["job"],
+        )
 
-    def maintenance(self, now_ns: list[int]) -> MaintenanceRunner:
-        """Return maintenance by a clock that the caller sets."""
-        return MaintenanceRunner(self.settings, Counters(), now=lambda: datetime.fromtimestamp(now_ns[0] / 1e9, UTC))
+    @property
+    def old_days(self) -> range:
+        return range(self.today - self.days, self.today - 2)
 
-    def create(self) -> None:
-        self.path.mkdir()
+    @property
+    def new_spans(self) -> list[Range]:
+        lengths = enumerate(self.profile.minutes, self.today - 2)
+        return [Range(day * DAY_NS, day * DAY_NS + minutes * MINUTE_NS) for day, minutes in lengths]
+
+    def build(self, stages_max: int | None = None) -> None:
+        """Build the stages that are not kept yet."""
+        before = None
+        for stage, write in self._stages()[:stages_max]:
+            if not stage.exists():
+                began_s = time.process_time()
+                self._copy(before)
+                write()
+                self.path.rename(stage)
+                sys.stderr.write(f"built {stage} in {time.process_time() - began_s:.0f} CPU seconds\n")
+            before = stage
+
+    def restore(self) -> None:
+        """Put the folder at its place, as it was built."""
+        self.build()
+        self._copy(self._stages()[-1][0])
+
+    def maintenance(self, later: timedelta = timedelta()) -> MaintenanceRunner:
+        return MaintenanceRunner(self.settings, Counters(), now=lambda: datetime.now(UTC) + later)
+
+    def night(self, day: int, counted: dict[str, int] | None = None) -> Cost:
+        """Run the night after a day. See :func:`~benchmarks.aged_night.run_night`."""
+        environment = {"RELAY_INGESTOR_RAW_PATH": str(self._raw_folder()), "RELAY_INGESTOR_PUBLIC_DATA": "[]"}
+        return run_night(self.settings, day, SMALL.environment | environment, counted)
+
+    def _raw_folder(self) -> Path:
+        """Raw messages of everything would take the night's whole hour, so only the busiest market has some."""
+        folder = self.root / f"{self.profile.name}-raw"
+        if not folder.exists():
+            span = self.new_spans[-1]
+            # The witness takes an hour at a time, and begins with the stored book before it.
+            hour = Range(span.start_ns + 57 * MINUTE_NS, span.start_ns + 120 * MINUTE_NS)
+            kept = hour if hour.end_ns <= span.end_ns else span
+            draft = folder.with_suffix(".draft")
+            shutil.rmtree(draft, ignore_errors=True)
+            quoted = Range(kept.end_ns - 2 * SLICE_NS, kept.end_ns)
+            write_raw(draft, self.profile, span, {"tick": kept, "book": kept, "quote": quoted})
+            draft.rename(folder)
+        return folder
+
+    def _stages(self) -> list[tuple[Path, Callable[[], None]]]:
+        shared = f"{self.profile.name}-{self.days}"
+        own = f"{shared}-{'holes' if self.has_holes else 'whole'}"
+        return [
+            (self.root / f"{shared}-1-feeds", self._write_feeds),
+            (self.root / f"{own}-2-books", self._write_books),
+            (self.root / f"{own}-3-maintained", self._maintain),
+            (self.root / f"{own}-4-verified", self._verify),
+        ]
+
+    def _copy(self, stage: Path | None) -> None:
+        shutil.rmtree(self.path, ignore_errors=True)
+        if stage is None:
+            (self.path / "lake").mkdir(parents=True)
+            return
+        # Only the tables' files never change.
+        shutil.copytree(stage, self.path, ignore=shutil.ignore_patterns("warehouse"))
+        subprocess.run(["cp", "-al", stage / "lake" / "warehouse", self.path / "lake"], check=True)
+
+    def _write_feeds(self) -> None:
+        (self.path / SOURCE_FILE).write_text("live\n")
         with closing(open_catalog(self.settings.tables())) as catalog:
             ensure_tables(catalog)
+            write_old_days(catalog, self.profile, ("ticks", "quotes", "ohlc"), self.old_days, has_holes=False)
 
-    def write_feed(self, kind: str) -> None:
-        """Closed days have a file for each ticker bucket, and today has one for each bucket and hour."""
-        parts = []
-        spans = []
-        number = 0
-        for start_ns in range(self.start_ns, _TODAY_NS, DAY_NS):
-            if (_TODAY_NS - start_ns) // DAY_NS % 30 == 15:
-                number += 10
-            times = range(start_ns, start_ns + DAY_NS, DAY_NS // _ROWS_A_DAY)
-            parts.append(feed_rows(kind, self.tickers, times, number))
-            number += _ROWS_A_DAY
-            spans.append(feed_spans(kind, self.tickers, number - 1, times[-1], origin=str(start_ns)))
-        hours = enumerate(range(_TODAY_NS, NOW_NS, HOUR_NS))
-        today = [feed_rows(kind, self.tickers, [start_ns], number + hour) for hour, start_ns in hours]
+    def _write_books(self) -> None:
         with closing(open_catalog(self.settings.tables())) as catalog:
-            _append(catalog, KINDS[kind].storage.table, [*parts, *today[:-1]])
-            # A start checks the files of the newest commit.
-            _append(catalog, KINDS[kind].storage.table, today[-1:])
-        with pa.ipc.new_file(self.path / f"{kind}.spans", spans[0].schema) as file:
-            file.write_table(pa.concat_tables(spans))
+            write_old_days(catalog, self.profile, ("books",), self.old_days, has_holes=self.has_holes)
+            for span in self.new_spans:
+                write_new_day(catalog, self.profile, span, has_holes=self.has_holes)
 
-    def write_rest(self) -> None:
-        """Add bars, coverage and the feeds' spans, and run maintenance."""
-        spans = [pa.ipc.open_file(self.path / f"{kind}.spans").read_all().to_batches() for kind in FEEDS]
-        # A file of a million bars holds a little over two days.
-        bars = [
-            bar_rows(self.tickers, range(start_ns, min(NOW_NS, start_ns + 2 * DAY_NS), 6 * HOUR_NS))
-            for start_ns in range(self.start_ns, NOW_NS, 2 * DAY_NS)
-        ]
-        days = [Range(start_ns, start_ns + 5 * DAY_NS) for start_ns in range(self.start_ns, _TODAY_NS, 5 * DAY_NS)]
-        quarters = [Range(start_ns, start_ns + _QUARTER_NS) for start_ns in range(_TODAY_NS, NOW_NS, _QUARTER_NS)]
-        fetches = [coverage_of_fetch(ticker, span) for ticker in self.tickers for span in (*days, *quarters)]
-        # Each quarter of an hour is first fetched as provisional.
-        early = [row | {"covered": [], "provisional": row["covered"]} for row in fetches if row["rows"] == 15]
-        with closing(open_catalog(self.settings.tables())) as catalog:
-            by_day = [pa.Table.from_batches(batches) for batches in zip(*spans, strict=True)]
-            _append(catalog, SPANS_TABLE, by_day)
-            _append(catalog, OHLC_TABLE, bars[:-1])
-            _append(catalog, OHLC_TABLE, bars[-1:])
-            _append(catalog, COVERAGE_TABLE, [pa.Table.from_pylist([*fetches, *early], COVERAGE_COLUMNS)])
-        with closing(self.maintenance([NOW_NS])) as maintenance:
-            if not maintenance.run(MaintenanceWork(is_removing_orphans=False), stopping=threading.Event()):
-                raise RuntimeError("maintenance of the aged folder has failed")
+    def _maintain(self) -> None:
+        """One run replaces files, the next expires their snapshots, and the third removes them."""
+        for hours in range(0, 6, 2):
+            with closing(self.maintenance(timedelta(hours=hours))) as runner:
+                if not runner.run(MaintenanceWork(is_rewriting_old_days=True), stopping=threading.Event()):
+                    raise RuntimeError("maintenance of the aged folder has failed")
 
-
-def _append(catalog: Catalog, name: str, parts: list[pa.Table]) -> None:
-    table = existing_table(catalog, name)
-    unsynced = PyArrowFileIO()
-    files = [file for rows in parts for file in write_files(table.metadata, rows, unsynced)]
-    with LeanTransaction(table) as change:
-        append_files(change, table.io, files, {})
+    def _verify(self) -> None:
+        write_old_verdicts(self.settings.tables(), self.profile, self.old_days)
+        self._raw_folder()

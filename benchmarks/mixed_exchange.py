@@ -46,7 +46,7 @@ _KINDS = {stream: kind for kind, stream in STREAMS.items()}
 _HELD_S = {"tick": 0.0, "quote": 0.0, "book": 0.1}
 """Binance sends deltas every 100 ms."""
 _TIME = 10**15
-_NUMBERS = re.compile(rb'"[tuU]":(%d)' % FIRST_NUMBER)
+_NUMBERS = re.compile(rb'"[tuU]":(?=%d)\d*(\d{12})' % FIRST_NUMBER)
 _TIMES = re.compile(rb'"[ET]":(%d)' % _TIME)
 Array = np.ndarray[Any, Any]
 

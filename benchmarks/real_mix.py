@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import gzip
 import json
+import os
 import random
 from collections import Counter
 from dataclasses import dataclass
@@ -22,8 +23,8 @@ from benchmarks.book_exchange import RECORDING, Levels, book_cycle
 __all__ = ["BEST", "FIRST_NUMBER", "STREAMS", "Message", "Mix", "real_mix", "text_of"]
 
 STREAMS = {"tick": "trade", "quote": "bookTicker", "book": "depth@100ms"}
-FIRST_NUMBER = 10**11
-"""Of ids and sequences, so that all have twelve digits."""
+FIRST_NUMBER = int(os.environ.get("MIXED_FIRST_NUMBER") or 10**11)
+"""Of ids and sequences, so that all have the same twelve or more digits."""
 BEST = {"b": "100000.00000000", "B": "1.00000000", "a": "100000.01000000", "A": "1.00000000"}
 """The best levels of every market at rest. The recorded bids are lower, and the asks are raised above them."""
 _BURST_S = 0.1

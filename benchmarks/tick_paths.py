@@ -36,7 +36,7 @@ class TickPath(ExitStack):
         self.exchange = self.enter_context(rendered_exchange(tickers, self._folder, exchange))
         self.processes: dict[str, psutil.Process] = {}
         self.data_folder = self._folder / "data"
-        self._ingestor_port = ""
+        self.ports: dict[str, str] = {}
         self._url = f"ws://127.0.0.1:{self.exchange.port}"
         self.address, self._jobs_port, self._release = f"{self._url}/ws", "", dict[str, str]()
 
@@ -66,7 +66,7 @@ class TickPath(ExitStack):
         ports = self.enter_context(running_platform(self.data_folder, release=self._release, settings=settings))
         self.address = f"{ports['request']},{ports['subscribe']}"
         self._jobs_port = ports["history_status"]
-        self._ingestor_port = ports["ingestor_status"]
+        self.ports = ports
         parts = (read_state(self.data_folder) or {})["parts"]
         self.processes |= {p["name"]: psutil.Process(p["pid"]) for p in parts if p["pid"] and p["name"] != "simulation"}
 
@@ -107,7 +107,7 @@ class TickPath(ExitStack):
 
     def ingestor_counters(self) -> Mapping[str, int]:
         """Return the counters of the platform's ingestor."""
-        return dict(status_of(self._ingestor_port).get("counters", {}))
+        return dict(status_of(self.ports["ingestor_status"]).get("counters", {}))
 
     def cpu_seconds(self) -> dict[str, float]:
         """Return the CPU time of each process."""
