@@ -15,6 +15,7 @@ FOLDERS = {
     "v3-embedded": ("v3/data-embedded.tar.xz", "v3/expected-embedded.json"),
     "v4": ("v4/data.tar.xz", "v4/expected.json"),
     "v8": ("v8/data.tar.xz", "v8/expected.json"),
+    "v11": ("v11/data.tar.xz", "v11/expected.json"),
 }
 """The oldest first."""
 SERIES = {
@@ -40,6 +41,8 @@ def unpack(name, parent):
         if path.exists():
             read |= json.loads(path.read_text())
     read["standby"] = read["found"].pop("standby", [])
+    verified = (HERE / data).with_name("verified.json")
+    read["verified"] = json.loads(verified.read_text()) if verified.exists() else {}
     return folder, SimpleNamespace(**read)
 
 
@@ -118,4 +121,18 @@ def check_fetched(client, expected):
     }
 
 
-TABLE_CHECKS = (check_bars, check_ticks, check_series, check_fetched)
+def check_verified(client, expected):
+    """What 0.5.0 added: stored verdicts, and the digests that users keep with a backtest."""
+    if not expected.verified:
+        return
+    ticker = "SOL/USDT.BINANCE"
+    minutes = {"start": "2024-04-02T09:00Z", "end": "2024-04-02T09:05Z"}
+    days = client.checks.verdicts(ticker, start="2024-04-02", end="2024-04-03")
+    assert expected.verified == {
+        "digest of trades": client.ticks(ticker, **minutes).digest,
+        "digest of bars": client.history(ticker, period="1m", **minutes).digest,
+        "verdicts": sorted([day.kind, day.verdict, day.rows, day.digest] for day in days),
+    }
+
+
+TABLE_CHECKS = (check_bars, check_ticks, check_series, check_fetched, check_verified)

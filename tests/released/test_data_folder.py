@@ -27,7 +27,7 @@ def released(request, tmp_path_factory):
         patch.setenv("RELAY_MANAGER_RETENTION_DAYS", "3650")
         if expected.recordings:
             patch.setenv("RELAY_UP_EXCHANGES", "BINANCE,KRAKEN,COINBASE,OKX,BYBIT")
-        if request.param == NEWEST:
+        if expected.standby:
             # Its recordings would fetch all trades since it was written, which are more each day.
             patch.setenv("RELAY_INGESTOR_HISTORICAL_SLOTS", "{}")
             patch.setenv("RELAY_INGESTOR_OTHER_HISTORICAL_SLOTS", "0")
