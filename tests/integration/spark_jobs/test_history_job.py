@@ -7,6 +7,7 @@ import shutil
 import signal
 from pathlib import Path
 
+import psutil
 import pytest
 import zmq
 
@@ -119,3 +120,14 @@ def test_the_same_job_runs_by_spark_submit_on_a_cluster_with_big_batches_merged_
         assert min(cluster.tasks(0), cluster.tasks(1)) > 0
     finally:
         cluster.close()
+
+
+@pytest.mark.release
+def test_a_killed_java_is_called_killed(history_job):
+    job = history_job()
+    process = job.start()
+    wait_until(lambda: "query_started" in process.tail(), what="the query", deadline_s=300)
+    [java] = [one for one in psutil.Process(process.pid).children() if one.name() == "java"]
+    java.kill()
+    wait_until(lambda: process.returncode, what="the job to end", deadline_s=200)
+    assert "Spark's Java process was killed (signal 9), perhaps for lack of memory" in process.tail()
