@@ -54,6 +54,7 @@ LANES = {
     "tests/e2e/embedded": "own-platforms",
     "tests/e2e/test_embedded_log.py": "own-platforms",
     "tests/e2e/test_keys.py": "own-platforms",
+    "tests/e2e/test_midnight.py": "own-platforms",
     "tests/e2e/test_recorded_data.py": "own-platforms",
     "tests/e2e/test_true_books.py": "own-platforms",
     "tests/released": "own-platforms",
