@@ -61,28 +61,6 @@ def test_a_job_outlasts_a_throttle_and_a_ban(path: LivePath):
     assert (counters["coinbase.answers.throttled"], counters["coinbase.answers.banned"]) == (1, 1)
 
 
-def test_an_outage_is_one_row_of_the_status_however_many_feeds_it_hits(path: LivePath):
-    url = f"http://127.0.0.1:{path.ports['ingestor_status']}/health"
-    tickers = ["ETH/USDT.BINANCE", "SOL/USDT.BINANCE"]
-
-    def all_refused():
-        part = describe_part({"name": "ingestor", "pid": os.getpid(), "deaths": 0, "log": "", "ready_url": url})
-        return sum("503" in feed["reason"] for feed in part.get("tickers", {}).values()) >= 4 and part
-
-    control(path.exchange_url, "/control/socket-faults", {"kind": "refuse", "status": 503})
-    with path.client() as client:
-        try:
-            for ticker in tickers:
-                client.recordings.add(ticker, kinds=["quotes", "books"])
-            part = wait_until(all_refused, what="every feed to be refused")
-        finally:
-            control(path.exchange_url, "/control/socket-faults", method="DELETE")
-            for ticker in tickers:
-                client.recordings.remove(ticker)
-    shown = list(tickers_table([part], shows_all=False).columns[3].cells)
-    assert sum("503" in reason for reason in shown) == 1, shown
-
-
 def test_subscribers_learn_why_a_feed_is_down_and_are_served_when_the_block_ends(path: LivePath):
     control(path.exchange_url, "/control/socket-faults", {"kind": "refuse", "status": 451})
     with path.client() as client, contextlib.closing(Watcher(client, "BTC/USDT.BINANCE")) as watcher:
@@ -154,3 +132,25 @@ def test_a_burst_is_reported_keeps_the_leases_and_loses_nothing(path: LivePath, 
         return all((ticker, number) in logged for ticker, numbers in wanted.items() for number in numbers)
 
     wait_until(is_logged, what="every tick in the log", deadline_s=300)
+
+
+def test_an_outage_is_one_row_of_the_status_however_many_feeds_it_hits(path: LivePath):
+    url = f"http://127.0.0.1:{path.ports['ingestor_status']}/health"
+    tickers = TICKERS[:2]
+
+    def all_refused():
+        part = describe_part({"name": "ingestor", "pid": os.getpid(), "deaths": 0, "log": "", "ready_url": url})
+        return sum("503" in feed["reason"] for feed in part.get("tickers", {}).values()) >= 4 and part
+
+    control(path.exchange_url, "/control/socket-faults", {"kind": "refuse", "status": 503})
+    with path.client() as client:
+        try:
+            for ticker in tickers:
+                client.recordings.add(ticker, kinds=["quotes", "books"])
+            part = wait_until(all_refused, what="every feed to be refused")
+        finally:
+            control(path.exchange_url, "/control/socket-faults", method="DELETE")
+            for ticker in tickers:
+                client.recordings.remove(ticker)
+    shown = list(tickers_table([part], shows_all=False).columns[3].cells)
+    assert sum("503" in reason for reason in shown) == 1, shown
