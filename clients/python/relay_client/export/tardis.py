@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from decimal import Decimal
-from itertools import islice
+from itertools import chain, groupby, islice
 from typing import Any
 
 import pyarrow as pa
@@ -91,19 +91,35 @@ def _level_batches(batches: Iterable[pa.RecordBatch]) -> Iterator[dict[str, pa.A
 
 
 def _levels(batches: Iterable[pa.RecordBatch]) -> Iterator[_Level]:
-    """The format cannot state a known range, so the levels beyond it are left out."""
-    for row in _rows(batches):
-        head = row["time_ns"] // 1_000, (row["received_ns"] or row["time_ns"]) // 1_000, row["kind"] != "DELTA"
-        high = INT64_MAX if row["complete_to"] is None else row["complete_to"]
-        for side, known in (("bid", (row["complete_from"] or 0, INT64_MAX)), ("ask", (0, high))):
-            for price, amount in zip(row[f"{side}_prices"], row[f"{side}_amounts"], strict=True):
-                if known[0] <= price <= known[1]:
-                    yield (
-                        *head,
-                        side,
-                        from_scaled(price, row["price_decimals"]),
-                        from_scaled(amount, row["amount_decimals"]),
-                    )
+    """Yield every received level.
+
+    The format cannot state a known range. A snapshot's levels beyond it follow as changes, as in Tardis's own files, so
+    that the snapshot's extent still shows where no level is missing.
+    """
+    local_us = 0
+    for (time_us, received_us, is_snapshot), rows in groupby(_rows(batches), _head):
+        # Updates that waited for a snapshot arrived before it. Readers order rows by this time, and group them by it.
+        local_us = max(received_us, local_us + 1)
+        beyond = []
+        for side, price, amount, is_known in chain.from_iterable(map(_row_levels, rows)):
+            if is_snapshot and not is_known:
+                beyond.append((time_us, local_us, False, side, price, amount))
+            else:
+                yield time_us, local_us, is_snapshot, side, price, amount
+        yield from beyond
+
+
+def _head(row: dict[str, Any]) -> tuple[int, int, bool]:
+    return row["time_ns"] // 1_000, (row["received_ns"] or row["time_ns"]) // 1_000, row["kind"] != "DELTA"
+
+
+def _row_levels(row: dict[str, Any]) -> Iterator[tuple[str, Decimal, Decimal, bool]]:
+    """Yield side, price and amount, and whether the price lies in the known range."""
+    high = INT64_MAX if row["complete_to"] is None else row["complete_to"]
+    for side, known in (("bid", (row["complete_from"] or 0, INT64_MAX)), ("ask", (0, high))):
+        for price, amount in zip(row[f"{side}_prices"], row[f"{side}_amounts"], strict=True):
+            is_known = known[0] <= price <= known[1]
+            yield side, from_scaled(price, row["price_decimals"]), from_scaled(amount, row["amount_decimals"]), is_known
 
 
 def _rows(batches: Iterable[pa.RecordBatch]) -> Iterator[dict[str, Any]]:
