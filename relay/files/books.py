@@ -16,7 +16,7 @@ from relay.files.messages import MessageRows, without_receipts
 from relay.files.reader import MarketFile
 from relay.protocol.books.journal import BookJournal
 from relay.protocol.books.levels import UNBOUNDED, Bounds, PriceLevels, is_within, narrowed, widened
-from relay.protocol.books.validity import CROSSED
+from relay.protocol.books.validity import CROSSED, STEP_NS
 from relay.protocol.kinds.book.file import LEVELS_IN_A_ROW
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.tickers import Ticker
@@ -29,6 +29,8 @@ _BESIDE_BAD = ("is_after_bad", "is_before_bad")
 _LOST = "the file has"
 _UPDATE_ROWS_MAX = 1_000_000
 _CLOCK_STEP_MAX_NS = 10**9
+_STEPS_BACK_MAX = 5
+"""More updates in a row mean that the exchange's clock was set back."""
 SILENCE_MAX_NS = 10 * 10**9
 """The longest silence allowed between whole books. Files do not mark disconnections; only a delta proves continuity."""
 _WHOLE_BOOKS = ("deribit", "coinbase", "bitmex")
@@ -73,6 +75,7 @@ class BookReader:
         self._swept = UNBOUNDED
         self._swept_from = UNBOUNDED
         self._widened_ns = 0
+        self._steps_back = 0
         self.lost_until_ns = 0
 
     def tables(self, batches: Iterable[pa.Table]) -> Iterator[pa.Table]:
@@ -168,11 +171,23 @@ class BookReader:
                 state = "of a lost book"
             self._counts[f"updates {state}, skipped"] += 1
             return
+        time_ns = self._ordered_ns(time_ns, received_ns)
         journal.advance(time_ns, received_ns)
         levels.apply_json(changes, None, 0)
         journal.delta(levels, time_ns, received_ns, None)
         self._widen()
         self._count_faults(was_valid=True)
+
+    def _ordered_ns(self, time_ns: int, received_ns: int) -> int:
+        """Date an update whose time steps back by its receipt, with the delay of the update before it."""
+        journal = self._journal
+        # While the journal doubts the time before, it is that one which is wrong.
+        steps_back = journal.is_settled and time_ns < journal.time_ns - STEP_NS
+        self._steps_back = self._steps_back + 1 if steps_back else 0
+        if not 0 < self._steps_back <= _STEPS_BACK_MAX:
+            return time_ns
+        self._counts["updates whose time steps back, dated by their receipt"] += 1
+        return journal.time_ns + max(0, received_ns - journal.received_ns)
 
     def _snapshots(self, rows: pa.Table) -> Iterator[int]:
         names = set(rows.column_names)

@@ -327,6 +327,13 @@ def test_a_file_that_leaves_the_book_crossed_is_reported_and_unavailable_from_th
     assert lake.bids(5, 30, 100, 130.5) == [[100, 90], None, None, [90]]
 
 
+def test_a_book_stays_whole_where_a_few_exchange_times_step_back(lake):
+    rows = [(at - 7 * (at in (20, 21, 30)), at + 1, f"false,bid,{100 + at},1") for at in range(1, 40)]
+    report = lake.increments([(0, 1, "true,bid,100,1"), *rows])
+    assert "steps back" in json.dumps(report)
+    assert [bids and bids[0] for bids in lake.bids(*(at + 0.5 for at in range(39)))] == list(range(100, 139))
+
+
 def test_a_file_of_the_best_levels_is_known_only_down_to_them(lake):
     names = [f"{side}[{n}].{what}" for n in range(5) for side in ("asks", "bids") for what in ("price", "amount")]
     levels = ",".join(f"{price},2" for n in range(5) for price in (36_001 + n, 36_000 - n))
