@@ -329,11 +329,10 @@ class KafkaEventLog:
         try:
             return _offsets(consumer, topic, partitions, time_ms)
         except KafkaException as error:
-            if error.args[0].code() in _STALE_EPOCH:
-                # The consumer keeps a leader epoch from before a broker's restart or the topic's recreation.
-                self._bounds_consumer = None
-                if not is_retry:
-                    return self._list_offsets(topic, time_ms, is_retry=True)
+            # A consumer can keep wrong metadata for good: after a broker's restart, a topic's recreation or a pause.
+            self._bounds_consumer = None
+            if error.args[0].code() in _STALE_EPOCH and not is_retry:
+                return self._list_offsets(topic, time_ms, is_retry=True)
             raise _unavailable(f"reading the bounds of {topic}", error) from error
 
     def _partition(self, topic: str, key: bytes) -> int:

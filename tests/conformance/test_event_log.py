@@ -10,8 +10,10 @@ from collections.abc import Iterator
 from concurrent.futures import Future
 from contextlib import closing, suppress
 from functools import partial
+from unittest.mock import Mock
 
 import pytest
+from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient, ConfigResource
 
 from relay.errors import RetryableError, SettingsError, StorageError
@@ -67,6 +69,14 @@ def test_a_record_over_the_bound_is_refused_and_the_next_is_taken(log, topic):
     log.append(topic, key=b"BTC", value=b"next")
     assert log.flush(30) == 0
     assert [r.value for r in log.read(topic, key=b"BTC")] == [b"next"]
+
+
+@pytest.mark.parametrize("log", ["embedded"], indirect=True)
+def test_a_consumer_that_fails_to_read_offsets_is_replaced(log, topic):
+    log._bounds_consumer = Mock(offsets_for_times=Mock(side_effect=KafkaException(KafkaError(KafkaError._STATE))))
+    with pytest.raises(RetryableError):
+        log.end_offsets(topic)
+    assert list(log.end_offsets(topic)) == [0, 0, 0]
 
 
 def test_a_topic_is_known_once_it_is_prepared(log, topic):
