@@ -83,7 +83,10 @@ class UpSettings(ApplicationSettings):
     replay_options: ReadOptions = Field(default_factory=ReadOptions)
     """How the file is read: the options of ``relay import``, such as ``{"timezone": "UTC"}``."""
     ready_seconds: int = Field(
-        default=180, ge=5, le=3_600, description="how long the start may take; without --once, the jobs may take longer"
+        default=180,
+        ge=5,
+        le=3_600,
+        description="how long the start may take; without --once, working feeds go on anyway",
     )
     stop_seconds: int = Field(default=40, ge=2, le=300, description="how long the processes may take to stop")
     jobs: tuple[JobName, ...] = Field(

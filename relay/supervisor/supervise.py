@@ -165,8 +165,8 @@ class Supervisor:
         """Start every part and wait until all are ready.
 
         Args:
-            needs_jobs: if false, jobs that alone are late do not fail the start. They catch up from the log, whereas
-                a stop would lose books and quotes.
+            needs_jobs: if false, late jobs do not fail the start, nor does any late part once an ingestor works. They
+                catch up from the log and the spill, whereas a stop would lose books and quotes.
 
         Raises:
             RetryableError: names the parts that are not ready in time, with their last errors.
@@ -194,6 +194,9 @@ class Supervisor:
             # The others may be waiting for one that is still at work, such as a log that checks its files.
             if len(late) == len(waiting):
                 logs = "; ".join(f"{child.part.title}: {child.failure_reason()}" for child in waiting)
+                if not needs_jobs and any(child.ready and child.part.hands_over for child in self._children):
+                    self._report(f"not ready yet: {logs}; feeds are recorded meanwhile, see `relay status`")
+                    return
                 raise RetryableError(
                     f"not ready after {self._settings.ready_seconds} s (the setting up.ready_seconds): {logs}",
                     code=ErrorCode.TIMEOUT,

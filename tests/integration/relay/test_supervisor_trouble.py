@@ -166,8 +166,25 @@ def test_a_part_that_cannot_start_ends_the_start_with_its_own_reason(tmp_path, p
     assert (raised.type, child.policy.deaths) == (kind, starts)
 
 
+def test_a_slow_log_does_not_stop_a_working_ingestor(tmp_path):
+    said = []
+    supervisor = Supervisor(UpSettings(data_folder=tmp_path).model_copy(update={"ready_seconds": 0}), said.append)
+    port = free_port()
+    listening = f"import socket; server = socket.create_server(('127.0.0.1', {port})); {WAITING[-1]}"
+    working = Part("ingestor", (sys.executable, "-c", listening), ready_port=port, hands_over=True)
+    parts = working, Part("eventlog", WAITING, ready_port=free_port())
+    ingestor, _ = supervisor._children = [Child(one, tmp_path / "logs" / f"{one.name}.log") for one in parts]
+    try:
+        wait_until(lambda: supervisor.poll() or ingestor.ready, what="the ingestor")
+        supervisor.start(needs_jobs=False)
+        assert said[-1].startswith("not ready yet: eventlog")
+        assert is_alive(ingestor.pid)
+    finally:
+        supervisor.stop()
+
+
 @pytest.mark.parametrize(("late", "needs_jobs"), [("history", False), ("history", True), ("ingestor", False)])
-def test_only_late_jobs_let_the_platform_go_on_recording(tmp_path, late, needs_jobs):
+def test_without_a_working_ingestor_only_late_jobs_let_the_start_succeed(tmp_path, late, needs_jobs):
     said = []
     supervisor = Supervisor(UpSettings(data_folder=tmp_path).model_copy(update={"ready_seconds": 0}), said.append)
     child = Child(Part(late, WAITING, ready_port=free_port()), tmp_path / "logs" / "part.log")
