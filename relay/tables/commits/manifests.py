@@ -190,14 +190,15 @@ def doubts_in(manifest: ManifestFile, io: FileIO) -> Mapping[str, FileDoubts | N
     note = doubt_pairs_in(manifest, io)
     if note is None:
         return None
-    return {
-        name: of_file and {ticker: [Range(*one) for one in doubts] for ticker, doubts in of_file.items()}
-        for name, of_file in note.items()
-    }
+    return {name: None if of_file is None else _with_ranges(of_file) for name, of_file in note.items()}
+
+
+def _with_ranges(pairs: Mapping[str, list[list[int]]]) -> FileDoubts:
+    return {ticker: [Range(*one) for one in doubts] for ticker, doubts in pairs.items()}
 
 
 def doubt_pairs_in(manifest: ManifestFile, io: FileIO) -> dict[str, dict[str, list[list[int]]] | None] | None:
-    """Return the same as it is stored, with a start and an end for each range. It is not cached."""
+    """Return :func:`doubts_in` as it is stored, with a start and an end for each range. It is not cached."""
     text = _header(manifest, io).get(_DOUBTS_KEY)
     return None if text is None else dict(json.loads(text))
 

@@ -9,7 +9,7 @@ from relay.protocol.kinds.book.storage import LEVEL_COLUMNS
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.ranges import Range
 from relay.tables.catalog import ticker_bucket
-from relay.tables.read import series_index
+from relay.tables.read import series_index, series_snapshot
 from relay.tables.reader import open_tables
 from relay.tables.schema import fitted
 from relay.tables.storage import data_files
@@ -95,3 +95,8 @@ def test_a_read_lists_only_the_files_of_the_days_that_it_reaches(tmp_path, monke
     assert (lake.is_stored(BUSY), lake.is_stored(QUIET)) == (True, False)
     assert len(listed) <= 3
     assert [group.first_ns for group in lake.snapshot(BOOK).groups(BUSY, year, -1)] == list(starts[::-1])
+
+    # In an object store, files and manifests are opened ahead of their turn.
+    for module in (series_index, series_snapshot):
+        monkeypatch.setattr(module, "is_local", lambda _: False)
+    assert [group.first_ns for group in lake.snapshot(BOOK).groups(BUSY, year, is_searching=True)] == list(starts)
