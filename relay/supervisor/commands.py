@@ -241,7 +241,8 @@ def status(*, config: Path | None, shows_all: bool, as_json: bool, **overrides: 
                 raise SystemExit(code)
     parts = [] if state is None else describe_parts(state.get("parts", []), status_token(settings))
     disk = None if state is None else disk_state(folder, time.time())
-    sizes = {} if state is None else folder_sizes(folder)
+    lake_bytes = disk.budget.tables_bytes if disk and disk.budget else 0
+    sizes = {} if state is None else folder_sizes(folder, lake_bytes)
     growth = folder_growth(folder, sizes, time.time())
     is_restarting = state is not None and state.get("is_restarting", False)
     if as_json:
