@@ -20,7 +20,7 @@ from relay.tables.verify.verdicts import VerifiedDay
 from relay_client.common.flow import Flow
 from relay_client.connection.context import ClientContext
 from relay_client.history.flows import history, history_query
-from relay_client.history.inventory import read_inventory
+from relay_client.history.inventory import read_series
 from relay_client.history.result import History
 from relay_client.market_flows import read_statistics
 from relay_client.values.statistics import TickerStatistics
@@ -45,7 +45,7 @@ def verify(
     traded: dict[str, StoredSeries] = {}
     found = []
     for pattern in patterns:
-        stored = yield from read_inventory(context, pattern, kind=None, since=None, timeout_s=timeout_s)
+        stored = yield from read_series(context, pattern, timeout_s=timeout_s)
         if not stored and "*" in pattern:
             raise unmatched_error(pattern)
         traded |= {one.ticker: one for one in stored if one.kind == TICK.name}
