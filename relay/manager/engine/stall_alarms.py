@@ -20,7 +20,7 @@ __all__ = ["StallAlarms"]
 _CALM_NS = 180 * NANOSECONDS
 """Longer than a new manager takes to find a stall again."""
 _TOGETHER_NS = 60 * NANOSECONDS
-"""Recordings that recover within this time share one notice."""
+"""Recordings that stall or recover within this time share one notice."""
 _SPREAD_NS = 3_600 * NANOSECONDS
 """A fault reaches quiet feeds one by one. Unless they double its size, they are told at most this often."""
 
@@ -43,17 +43,17 @@ class _KnownProblems:
         self._told_ns = 0
 
     def take_news(self, present: _Problems, now_ns: int) -> set[_Subject]:
-        """Return the stalls that deserve a notice now. That notice stands for the younger problems too."""
+        """Return the stalls that deserve a notice now. It also stands for younger problems of the same fault."""
         stalls = {subject: one for subject, one in present.items() if one.is_stall(now_ns)}
         self._age(present, now_ns, has_stall=bool(stalls))
         news = {subject for subject, one in stalls.items() if self._is_untold(subject, one, now_ns)}
         if news and abs(now_ns - self._told_ns) < _SPREAD_NS:
-            reasons = {subject: general_reason(one.reason, one.place.ticker) for subject, one in stalls.items()}
+            reasons = {subject: _fault_of(one) for subject, one in stalls.items()}
             counts = Counter(reasons.values())
             untold = Counter(reasons[subject] for subject in news)
             news = {subject for subject in news if 2 * untold[reasons[subject]] >= counts[reasons[subject]]}
         if news:
-            self.add(present, now_ns)
+            self.add(_of_same_faults(present, [stalls[subject] for subject in news]), now_ns)
         return news
 
     def add(self, problems: _Problems, now_ns: int) -> None:
@@ -171,6 +171,25 @@ class StallAlarms:
 
 def _by_subject(key: str, problems: Iterable[Problem]) -> _Problems:
     return {one.place if one.place.ticker else key: one for one in problems if one.cause is not Cause.ENDED}
+
+
+def _fault_of(problem: Problem) -> tuple[str, str]:
+    """Return the exchange, and the reason without what is particular to one feed."""
+    ticker = problem.place.ticker
+    return ticker.rpartition(".")[2], general_reason(problem.reason, ticker)
+
+
+def _of_same_faults(present: _Problems, stalls: Sequence[Problem]) -> _Problems:
+    """Return the problems with a stall's exchange and reason. If they began together, one of the two suffices."""
+    faults = set(map(_fault_of, stalls))
+    until_ns = max(max(one.since_ns, one.changed_ns) for one in stalls) + _TOGETHER_NS
+    found = {}
+    for subject, problem in present.items():
+        exchange, reason = _fault_of(problem)
+        is_similar = any(exchange == one or reason == other for one, other in faults)
+        if (exchange, reason) in faults or (is_similar and problem.since_ns <= until_ns):
+            found[subject] = problem
+    return found
 
 
 def _most_common(problems: Sequence[Problem]) -> Problem:
