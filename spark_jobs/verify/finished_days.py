@@ -67,9 +67,11 @@ def verify_finished_days(
     with closing(VerdictWriter(settings)) as writer, closing(FollowedCatalog(settings)) as catalog:
         night = _Night(settings, catalog, writer, News(tell), KillCounts(kills_path, recent.end_ns))
         days = days_of(recent, [recent])
-        for day in days:
+        stored = writer.days()
+        # New days come first, because the retry of an earlier one may end the process again.
+        for day in sorted(days, key=lambda one: one in stored):
             _Day(night, day).verify(is_recent=True, has_turn=False)
-        for day, is_open in sorted(writer.days().items()):
+        for day, is_open in sorted(stored.items()):
             has_turn = (recent.end_ns - day.start_ns) // DAY_NS % _ROUND_DAYS == 0
             is_older = day.start_ns < recent.start_ns
             if day.end_ns <= recent.end_ns and (has_turn or (is_open and is_older)):
@@ -110,9 +112,7 @@ class _Day:
         """Make the verdicts that are absent or outdated."""
         known = [one for one in self._known.values() if one.kind in KINDS]
         is_complete = is_recent or has_turn or self._has_lost_verdicts
-        watched = [one for one in known if has_turn or one.verdict != "agrees"]
-        if not is_complete:
-            watched = [one for one in watched if one.difference_count]
+        watched = [one for one in known if is_complete or one.difference_count]
         # The kinds witness each other, so a change of one concerns all.
         due = {one.ticker for one in known if reasons.is_withdrawn(one)}
         checked = [one for one in watched if one.ticker not in due and (has_turn or reasons.names_a_file(one))]

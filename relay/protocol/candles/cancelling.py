@@ -21,7 +21,11 @@ _MINUTE_NS = 60 * NANOSECONDS
 _EQUAL_MINUTES_MAX = 2
 """Between two differences that cancel. A minute looks equal if it passes on as much as it has taken over."""
 _GROUPS_MAX = 8
-_TREND_MINUTES_MIN = 6
+_TREND_MINUTES_MIN = 12
+_CHANCE_TREND_EVERY = 7
+"""Holes cut a day into many runs. One in so many may show a trend by chance."""
+_UNSEEN_MOVE = Decimal("0.01")
+"""How far the price may have moved in a neighboring minute that could not be compared."""
 _SHIFTS = (-3, -2, -1, 1, 2, 3)
 
 
@@ -46,18 +50,23 @@ def cancellation_of(pairs: Sequence[BarPair], found: Sequence[Mismatch]) -> Canc
             return None
         moved = Decimal(0)
         is_proved = False
+        trends = []
         for run in _runs(minutes):
             starts = range(run[0].start_ns, run[-1].start_ns + 1, _MINUTE_NS)
             if unexplained.isdisjoint(starts):
                 continue
             is_cancelled = _is_cancelled(run)
-            if not is_cancelled and not (_is_at_an_edge(minutes, run) and _has_no_trend(run)):
+            if not is_cancelled and not _may_cross_an_edge(minutes, run):
                 return None
-            is_proved |= is_cancelled or len(run) >= _TREND_MINUTES_MIN
+            if not is_cancelled and len(run) >= _TREND_MINUTES_MIN:
+                trends.append(_has_trend(run))
+            is_proved |= is_cancelled
             moved += sum(abs(_excess(pair)) for pair in run) / Decimal(2)
             unexplained.difference_update(starts)
+        if unexplained or sum(trends) > len(trends) // _CHANCE_TREND_EVERY:
+            return None
         volume = sum(max(_volume(pair.made), _volume(pair.candle)) for pair in pairs)
-        return None if unexplained else Cancellation(moved / volume, is_proved)
+        return Cancellation(moved / volume, is_proved or bool(trends))
 
 
 def _runs(minutes: dict[int, BarPair]) -> Iterator[list[BarPair]]:
@@ -98,17 +107,19 @@ def _shared_volumes(run: Sequence[BarPair]) -> list[str]:
     return ["volume", "buy_volume"] if has_sides else ["volume"]
 
 
-def _is_at_an_edge(minutes: dict[int, BarPair], run: Sequence[BarPair]) -> bool:
-    return run[0].start_ns - _MINUTE_NS not in minutes or run[-1].start_ns + _MINUTE_NS not in minutes
+def _may_cross_an_edge(minutes: dict[int, BarPair], run: Sequence[BarPair]) -> bool:
+    """Return whether what is left of a run may cancel in a minute that could not be compared."""
+    if run[0].start_ns - _MINUTE_NS in minutes and run[-1].start_ns + _MINUTE_NS in minutes:
+        return False
+    busiest = max(min(_volume(pair.made), _volume(pair.candle)) for pair in minutes.values())
+    return abs(sum(map(_excess, run), Decimal(0))) <= busiest
 
 
-def _has_no_trend(run: Sequence[BarPair]) -> bool:
+def _has_trend(run: Sequence[BarPair]) -> bool:
     """Test a run whose sum is not known, as in a market so busy that every minute differs.
 
     The running sum of moved volume stays about as large as one difference, while that of a loss keeps growing.
     """
-    if len(run) < _TREND_MINUTES_MIN:
-        return True
     third = len(run) // 3
     for name in _shared_volumes(run):
         excesses = [_excess(pair, name) for pair in run]
@@ -119,38 +130,41 @@ def _has_no_trend(run: Sequence[BarPair]) -> bool:
         # Moved volume makes as many minutes too large as too small. The limit is 3.5 standard deviations.
         imbalance = sum(one.compare(0) for one in excesses)
         if trend > 2 * usual or imbalance**2 > 4 * len(run):
-            return False
+            return True
         # Only what crosses the run's two ends has no counterpart of its own size.
         if abs(sums[-1]) > sizes[0] + sizes[-1] + 2 * sorted(sizes)[-2]:
-            return False
-    return True
+            return True
+    return False
 
 
 def _has_near_prices(minutes: dict[int, BarPair], start_ns: int) -> bool:
     """Return whether each side's extremes lie within those that the other has in this minute and its neighbors."""
     near = [minutes[at] for at in (start_ns - _MINUTE_NS, start_ns, start_ns + _MINUTE_NS) if at in minutes]
-    if len(near) < 3:
-        return True
-    _, made, candle = near[1]
+    slack = _UNSEEN_MOVE if len(near) < 3 else Decimal(0)
+    _, made, candle = minutes[start_ns]
     stated = [pair.candle[name] for pair in near if pair.candle for name in ("high", "low")]
     traded = [pair.made[name] for pair in near if pair.made for name in ("high", "low")]
     if candle is not None:
         traded.append(candle["open"])
-    return _lies_within(made, stated) and _lies_within(candle, traded)
+    return _lies_within(made, stated, slack) and _lies_within(candle, traded, slack)
 
 
-def _lies_within(bar: Bar | None, prices: Sequence[Decimal]) -> bool:
-    return bar is None or (bool(prices) and min(prices) <= bar["low"] and bar["high"] <= max(prices))
+def _lies_within(bar: Bar | None, prices: Sequence[Decimal], slack: Decimal) -> bool:
+    if bar is None or not prices:
+        return bar is None or slack > 0
+    return bool(min(prices) * (1 - slack) <= bar["low"] and bar["high"] <= max(prices) * (1 + slack))
 
 
 def _is_shifted(minutes: dict[int, BarPair]) -> bool:
-    """Return whether most trades are off by whole minutes. That cancels too, but it is a wrong clock."""
+    """Return whether most minutes fit another candle far better. That cancels too, but it is a wrong clock."""
     traded = [pair for pair in minutes.values() if pair.made]
     differing = [pair for pair in traded if _excess(pair)]
     for shift in _SHIFTS:
-        shifted = ((pair, minutes.get(pair.start_ns + shift * _MINUTE_NS)) for pair in differing)
-        equal = sum(other is not None and _volume(pair.made) == _volume(other.candle) for pair, other in shifted)
-        if 2 * equal > len(traded):
+        closer = 0
+        for pair in differing:
+            if (other := minutes.get(pair.start_ns + shift * _MINUTE_NS)) is not None:
+                closer += 2 * abs(_volume(pair.made) - _volume(other.candle)) < abs(_excess(pair))
+        if 2 * closer > len(traded):
             return True
     return False
 

@@ -57,9 +57,9 @@ def night(lake, day=0, **options):
     return notes[-1]
 
 
-def words(lake):
+def words(lake, day=FIRST_DAY):
     with closing(open_tables(lake)) as tables:
-        return {row["ticker"]: row["verdict"] for row in tables.read_verdicts("*", within=FIRST_DAY).to_pylist()}
+        return {row["ticker"]: row["verdict"] for row in tables.read_verdicts("*", within=day).to_pylist()}
 
 
 @pytest.fixture
@@ -130,6 +130,15 @@ def test_a_day_is_read_again_only_for_a_reason_and_its_files_only_at_its_turn(la
     assert (verified, words(lake)[SECOND]) == ([SECOND], "agrees")
 
 
+def test_a_recent_day_that_agrees_is_compared_with_candles_that_come_later(lake):
+    trades, candles = markets(1)[FIRST]
+    starts = sorted(candles)
+    store_markets(lake, {FIRST: (trades, {at: candles[at] for at in starts[:15]})})
+    assert "agrees 1" in night(lake).summary
+    store_candles(lake, {FIRST: {at: candles[at] | {"volume": 9_999} for at in starts[15:]}})
+    assert len(night(lake, 1).differences) == 1
+
+
 def test_compaction_during_the_night_is_no_change(lake, monkeypatch):
     sound = markets(1)
     store_markets(lake, sound)
@@ -161,7 +170,7 @@ from spark_jobs.verify import finished_days as night
 _, catalog, warehouse, kills, ticker, *span = sys.argv
 verify = night.verify_market
 def deadly(tables, day, files):
-    if day.ticker == ticker:
+    if day.ticker == ticker and day.span.start_ns == int(span[0]):
         signal.raise_signal(signal.SIGKILL)
     return verify(tables, day, files)
 night.verify_market = deadly
@@ -180,6 +189,10 @@ def test_a_market_that_gets_the_process_killed_is_left_out_and_the_others_are_st
     assert list(words(lake).values()) == ["agrees", "agrees"]
     note = night(lake, kills_path=kills)
     assert ("killed twice" in note.failures[0], "agrees 2, differs 0, unchecked 1" in note.summary) == (True, True)
+    store_markets(lake, markets(1, day=1))
+    next_day = Range(FIRST_DAY.end_ns, FIRST_DAY.end_ns + DAY_NS)
+    subprocess.run([sys.executable, "-c", _DEADLY_NIGHT, *map(str, (*arguments[:-1], next_day.end_ns))], check=False)
+    assert words(lake, next_day) == {FIRST: "agrees"}
     night(lake, 1, kills_path=kills)
     assert words(lake)[FIRST] == "agrees"
 

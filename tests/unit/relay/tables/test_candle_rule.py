@@ -151,7 +151,7 @@ def test_a_market_in_which_another_witness_differs_is_not_excused(witness):
     [
         thinner,
         lambda fills: fills[:500] + fills[501:],
-        lambda fills: delayed(fills, MINUTE),
+        lambda fills: delayed(fills, MINUTE - 20 * MS),
         lambda fills: delayed(fills, 3 * MINUTE),
         lambda fills: [one._replace(price=one.price * Decimal("1.1")) for one in fills],
     ],
@@ -159,6 +159,15 @@ def test_a_market_in_which_another_witness_differs_is_not_excused(witness):
 )
 def test_a_fault_in_all_markets_is_no_convention(fault, delay_ms):
     assert words(verdicts(fault, delay_ms=delay_ms, at_ends=0.2)) == {"differs"}
+
+
+@pytest.mark.parametrize(("name", "factor"), [("amount", "100"), ("price", "1.1")])
+def test_a_large_fault_in_the_first_compared_minute_is_not_excused(name, factor):
+    def fault(fills):
+        early = [one for one in fills if one.time_ns < START_NS + 2 * MINUTE]
+        return [one._replace(**{name: getattr(one, name) * Decimal(factor)}) for one in early] + fills[len(early) :]
+
+    assert words(verdicts(fault, at_ends=1)) == {"differs"}
 
 
 def test_a_loss_shows_beside_a_convention_that_touches_every_minute():
