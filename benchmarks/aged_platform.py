@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import os
 import subprocess
+import sys
 import time
 import urllib.request
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from math import inf
 from pathlib import Path
 from unittest.mock import patch
 from urllib.error import HTTPError
@@ -142,7 +144,8 @@ class AgedPlatform:
         ended = subprocess.run([*RELAY, *arguments], env=os.environ | environment, capture_output=True, check=False)
         # A report of missing time may end with 1.
         if ended.returncode and not ended.stdout:
-            raise RuntimeError(f"relay {' '.join(arguments)} has failed: {ended.stderr.decode()}")
+            sys.stderr.write(f"relay {' '.join(arguments)} has failed: {ended.stderr.decode()}")
+            return inf
         return time.monotonic() - began_s
 
 
