@@ -17,7 +17,7 @@ from aiohttp import web
 
 from relay.protocol.times import format_ns
 from tests.support.platform import Platform
-from tests.support.processes import free_port, wait_until
+from tests.support.processes import eventually, free_port, wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.release, pytest.mark.timeout(1_800)]
 
@@ -148,7 +148,7 @@ class PlayedBinance:
         shift_s = time.time() - first_s
         shift_ms = now_ms() - json.loads(first)["data"]["E"] - 50
         for received_s, text in self._messages:
-            await asyncio.sleep(received_s + shift_s - time.time())
+            await eventually(lambda due_s=received_s + shift_s: time.time() >= due_s, what="the time of a message")
             message = json.loads(text)
             event = message["data"]
             event.update({key: event[key] + shift_ms for key in "ET" if key in event})
