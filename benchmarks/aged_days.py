@@ -120,7 +120,8 @@ def _quiet_day(market: Market, day: int) -> dict[str, pa.Table]:
 def _files_of(profile: Profile, name: str, day: pa.Table) -> Iterator[pa.Table]:
     """Yield the rows of each file: some time of all markets of a partition."""
     partitions = [profile.tickers] if name == OHLC_TABLE else _buckets(profile)
-    cuts = np.linspace(0, len(day), profile.files_a_day[name] // len(partitions) + 1, dtype=int)
+    count = profile.files_a_day[name] // len(partitions)
+    cuts = [len(day) * place // count for place in range(count + 1)]
     for start, end in pairwise(cuts):
         for tickers in partitions:
             rows = day.take(np.tile(np.arange(start, end), len(tickers)))

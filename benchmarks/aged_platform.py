@@ -41,6 +41,7 @@ _SETTINGS = {
 _SECOND_NS = 10**9
 _KEPT_MIB_MAX = 30
 _GIVEN_BACK_S = 20
+_REQUEST_S = 120
 
 
 class AgedPlatform:
@@ -131,7 +132,9 @@ class AgedPlatform:
     def _status_of(self, route: str, query: dict[str, str]) -> int:
         port = self._path.ports["web"]
         try:
-            with urllib.request.urlopen(f"http://127.0.0.1:{port}/api/{route}?{urlencode(query)}", timeout=300) as got:
+            with urllib.request.urlopen(
+                f"http://127.0.0.1:{port}/api/{route}?{urlencode(query)}", timeout=_REQUEST_S
+            ) as got:
                 got.read()
                 return int(got.status)
         except HTTPError as error:
