@@ -21,6 +21,7 @@ from relay.tables import TableSettings
 from relay.tables.errors import file_named_by
 from relay.tables.read.catalog_file import FollowedCatalog
 from relay.tables.reader import LakeTables
+from relay.tables.storage.file_cache import clear_file_caches
 from relay.tables.upkeep.set_aside import DamagedFiles
 from relay.tables.verify import probable_conventions as conventions
 from relay.tables.verify.day_contents import DayContents, day_contents, has_changed, misdated_series, rows_version
@@ -102,6 +103,8 @@ class _Day:
     """One day's verdicts, and the work on them."""
 
     def __init__(self, night: _Night, span: Range) -> None:
+        # Otherwise the memory would grow with the number of days that have their turn.
+        clear_file_caches()
         self._night = night
         self._tables = night.tables
         self._span = span

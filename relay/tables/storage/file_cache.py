@@ -5,17 +5,25 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from typing import Any, TypeVar
+from weakref import WeakValueDictionary
 
 from cachetools import LRUCache
 
 from relay.tables.storage.files import is_local
 
-__all__ = ["FileCache"]
+__all__ = ["FileCache", "clear_file_caches"]
 
 _Key = str | tuple[Any, ...]
 _Value = TypeVar("_Value")
 _IDLE_S = 180.0
 _SWEEP_EVERY_S = 10.0
+_CACHES: WeakValueDictionary[int, FileCache[Any]] = WeakValueDictionary()
+
+
+def clear_file_caches() -> None:
+    """Empty all of them, for a process that moves on to other files. No other thread may be reading."""
+    for cache in _CACHES.values():
+        cache.clear()
 
 
 class FileCache(LRUCache[_Key, _Value]):
@@ -32,6 +40,7 @@ class FileCache(LRUCache[_Key, _Value]):
         self._clock = clock
         self._used_s: dict[_Key, float] = {}
         self._swept_s = clock()
+        _CACHES[id(self)] = self
 
     def __getitem__(self, key: _Key) -> _Value:
         value = super().__getitem__(key)

@@ -35,12 +35,15 @@ def files_testimonies(table: Table | None, kind: Kind, tickers: Sequence[str], w
     manifests = (one for one in head_manifests(table) if one.content == ManifestContent.DATA)
     parts = [summaries_in(one, table.io) for one in manifests if may_touch(table, one, within)]
     summaries = pa.concat_tables([FILE_SUMMARIES.empty_table(), *parts]).filter(pc.field("ticker").is_valid())
+    names = pa.array([name_of_path(one.location) for one in verdicts], pa.string())
+    summaries = summaries.filter(pc.is_in(summaries["file"], names))
     totals = summaries.group_by("file").aggregate([("rows", "sum")]).to_pydict()
     noted = dict(zip(totals["file"], totals["rows_sum"], strict=True))
     files = [_counted(table, kind, one, noted.get(name_of_path(one.location))) for one in verdicts]
+    indexed = indexed_files(table, None, within)
     found = []
     for ticker in tickers:
-        listed = {one.path for one in indexed_files(table, ticker, within)}
+        listed = {one.path for one in indexed if one.may_hold(ticker, within)}
         times: dict[str, list[Range]] = {name: [] for name in noted}
         for row in summaries.filter(pc.field("ticker") == ticker).select(["file", "min_ns", "max_ns"]).to_pylist():
             times[row["file"]].append(Range(row["min_ns"], row["max_ns"] + 1))
