@@ -68,6 +68,7 @@ def _measure_many(report: Report, parts: set[str], young: AgedFolder, old: AgedF
         return
     markets = len(old.profile.markets)
     with recording(old, markets) as platform:
+        platform.record_since_first_day()
         if "night-a" in parts:
             platform.measure_nights(report)
         with_holes = platform.seconds_of_lists() if "lists" in parts else {}
@@ -76,6 +77,7 @@ def _measure_many(report: Report, parts: set[str], young: AgedFolder, old: AgedF
             _compare(report, "start", {young.days: other.start, old.days: platform.start})
     if "lists" in parts:
         with recording(replace(old, has_holes=False), markets) as other:
+            other.record_since_first_day()
             for command, seconds in other.seconds_of_lists().items():
                 report.add(command, with_holes_s=with_holes[command], without_s=seconds)
                 report.ratio(f"{command}: with holes", with_holes[command] / seconds, goal_max=1.5)

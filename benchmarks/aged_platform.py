@@ -56,6 +56,11 @@ class AgedPlatform:
         self._path = path
         self.start = Cost(sum(path.cpu_seconds().values()), sum(path.memory_mib().values()))
 
+    def record_since_first_day(self) -> None:
+        """Make the books' recording as old as the folder, so that the manager knows all their holes."""
+        since = format_ns(self._folder.old_days.start * DAY_NS)
+        self._seconds_of("record", "add", "*/USDT.BINANCE", "--kind=book", f"--since={since}")
+
     def measure_nights(self, report: Report) -> None:
         """Verify each of the two new days, and sample the memory of all processes."""
         folder = self._folder
@@ -78,9 +83,7 @@ class AgedPlatform:
             report.ratio(f"{case}: share that agrees", verdicts["agrees"] / series, goal_min=1)
 
     def seconds_of_lists(self) -> dict[str, float]:
-        """Return the shorter time of two runs of each command. The books' recording reaches back to the first day."""
-        since = format_ns(self._folder.old_days.start * DAY_NS)
-        self._seconds_of("record", "add", "*/USDT.BINANCE", "--kind=book", f"--since={since}")
+        """Return the shorter time of two runs of each command."""
         commands = ("record list", "data list", "status")
         return {one: min(self._seconds_of(*one.split()) for _ in range(2)) for one in commands}
 
