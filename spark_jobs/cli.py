@@ -123,7 +123,7 @@ def command(
     if standby and (names[0] in _ALONE or once or dry_run):
         raise click.UsageError("--standby is for jobs that keep running")
     configure_logging(process=f"job-{'-'.join(names)}", level=log_level)
-    config = config or written_config(data, is_batch=names[0] in _BATCH)
+    config = config or written_config(data, is_batch=names[0] in _BATCH or dry_run)
     settings = load_settings(JobSettings, overrides={"master": master}, config_file=config)
     stopping = threading.Event()
     watch_parent(parent_pid, end_group if names[0] in _ALONE else stopping.set)

@@ -140,7 +140,7 @@ class WorkEngine:
             self._exchanges.add(offer.exchange)
             commands.append(RememberExchange(offer.exchange))
         for job_id, _ in result.lost:
-            commands += self._lost(job_id, "its ingestor offered the slot again without WorkComplete", now_ns=now_ns)
+            commands += self._lost(job_id, "its ingestor was killed, crashed or was paused", now_ns=now_ns)
         if result.resend is not None:
             commands += self._sent_again(result.resend)
         return commands

@@ -27,7 +27,7 @@ __all__ = ["command"]
 EXIT_DIFFERS = 5
 _SHOWN_MAX = 5
 _NEEDED = {
-    "tick": "to agree, most of it needs settled candles (--fetch, or record with --bars 1m)",
+    "tick": "to agree, most of it needs candles (--fetch, or record with --bars 1m), which settle in ten minutes",
     "quote": "to agree, most of it needs the book as a witness",
     "book": "to agree, most of it needs the quotes as a witness",
 }
@@ -37,7 +37,7 @@ _NO_WITNESS = "this data kind has no exact witness"
 @click.command("verify")
 @click.argument("tickers", metavar="[TICKER]...", nargs=-1)
 @click.option("--start", help="ISO 8601 with Z or an offset; a date alone is midnight UTC. [default: yesterday]")
-@click.option("--end", help="Only rows before this time. [default: now]")
+@click.option("--end", help="Only rows before this time. [default: now, with --start or --last]")
 @click.option("--last", metavar="SPAN", help="Instead of --start: 15m, 1h, 7d before the end.")
 @click.option("--fetch", is_flag=True, help="First ask the exchange for its 24 h volume and candles; these are stored.")
 @click.option(
@@ -61,7 +61,7 @@ def command(
 ) -> None:
     """Check stored rows against their checksums, the exchange's candles, and each other.
 
-    TICKER may be a pattern; by default all that is stored is checked. Each market, data kind and UTC day gets a
+    TICKER may be a pattern; by default all markets are checked. Each market, data kind and UTC day gets a
     verdict (agrees, differs or unchecked) and a digest. Missing time is listed, and is no difference.
 
     \b

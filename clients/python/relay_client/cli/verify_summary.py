@@ -17,6 +17,7 @@ from relay.tables.verify.verdicts import VerifiedDay
 __all__ = ["exchange_lines", "market_lines", "report_text", "share_text"]
 
 _DAYS_SHOWN_MAX = 10
+_NO_ROWS = "unchecked: no rows in this range; choose another with --last or --start"
 
 
 def market_lines(days: Sequence[VerifiedDay]) -> Iterator[str]:
@@ -27,7 +28,7 @@ def market_lines(days: Sequence[VerifiedDay]) -> Iterator[str]:
     width = max(map(len, markets), default=0)
     for ticker, own in markets.items():
         is_empty = all(day.rows == 0 and not day.difference_count for day in own)
-        yield f"{ticker:<{width}}  {'unchecked: no rows in this range' if is_empty else headline(own)}"
+        yield f"{ticker:<{width}}  {_NO_ROWS if is_empty else headline(own)}"
 
 
 def exchange_lines(days: Sequence[VerifiedDay]) -> Iterator[str]:

@@ -46,7 +46,7 @@ def verify(
     found = []
     for pattern in patterns:
         stored = yield from read_series(context, pattern, timeout_s=timeout_s)
-        if not stored and "*" in pattern:
+        if not stored:
             raise unmatched_error(pattern)
         traded |= {one.ticker: one for one in stored if one.kind == TICK.name}
         plan = partial(plan_days, stored=stored, span=span, now_ns=time.time_ns())

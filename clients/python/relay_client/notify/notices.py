@@ -134,7 +134,8 @@ def _of_recording(fields: Mapping[str, object]) -> Notice | None:
 
 
 def _loss_text(fields: Mapping[str, object], place: str) -> str:
-    text = f"Between {fields['start']} and {fields['end']}, {place} lacks {fields['seconds']} s that no source has."
+    times = re.sub(r"\.\d+Z", "Z", f"{fields['start']} and {fields['end']}")
+    text = f"Between {times}, {place} lacks {fields['seconds']} s that no source has."
     feeds = fields.get("all_feeds", fields["feeds"])
     if feeds != 1:
         text += f" In all, {feeds} feeds lack {fields.get('all_seconds', fields['total_seconds'])} s."
