@@ -21,6 +21,7 @@ from relay.manager.engine.sink_watch import SinkWatch
 from relay.manager.engine.stall_alarms import StallAlarms
 from relay.manager.workers import Lane
 from relay.protocol.periods import NANOSECONDS
+from relay.protocol.range_array import RangeArray
 from relay.protocol.ranges import Range
 from relay.protocol.v1.market_pb2 import Market
 from relay.protocol.v1.recording_pb2 import RecordingReply, RecordingRequest
@@ -77,9 +78,11 @@ class RecorderReads:
         ]
         bars = [one for one in wanted if isinstance(one, SeriesRange)]
         feeds = [one for one in wanted if isinstance(one, FeedRange)]
-        stored: dict[SeriesRange | FeedRange, Sequence[Range]] = dict(zip(feeds, tables.proved_of(feeds), strict=True))
+        stored: dict[SeriesRange | FeedRange, Sequence[Range]] = {}
+        stored.update(zip(feeds, tables.follow_proved(feeds), strict=True))
         stored.update(zip(bars, tables.coverage_of(bars) if bars else (), strict=True))
-        return [[*stored[one], *deleted] for one, deleted in zip(wanted, tables.deleted_of(wanted), strict=True)]
+        deleted = tables.deleted_of(wanted)
+        return [RangeArray.of(stored[one], own) for one, own in zip(wanted, deleted, strict=True)]
 
     def having_rows(self, wanted: Sequence[FeedRange]) -> Sequence[FeedRange]:
         return self._opened().having_rows(wanted)

@@ -53,7 +53,9 @@ class RangeArray(Sequence[Range]):
         return RangeArray(self.starts[index], self.ends[index])
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, RangeArray | tuple) and tuple(self) == tuple(other)
+        if isinstance(other, RangeArray):
+            return np.array_equal(self.starts, other.starts) and np.array_equal(self.ends, other.ends)
+        return isinstance(other, tuple) and tuple(self) == other
 
     def __hash__(self) -> int:
         return hash(tuple(self))
@@ -90,3 +92,13 @@ class RangeArray(Sequence[Range]):
     def without(self, others: Sequence[Range]) -> RangeArray:
         """Return their parts that other ranges do not cover."""
         return RangeArray.of(self.holes(_ALL_TIME), others).holes(_ALL_TIME) if others else self.united()
+
+    def overlap(self, others: RangeArray) -> npt.NDArray[np.bool_]:
+        """Return for each whether it shares time with one of some ascending, disjoint ranges."""
+        return others.starts.searchsorted(self.ends) > others.ends.searchsorted(self.starts, "right")
+
+    def cut_at(self, others: RangeArray) -> RangeArray:
+        """Return united ranges in pieces, which are not united: one ends wherever another range starts or ends."""
+        edges = np.sort(np.concatenate([self.starts, self.ends, others.starts, others.ends]), kind="stable")
+        pieces = RangeArray(edges[:-1], edges[1:])
+        return pieces[(pieces.ends > pieces.starts) & pieces.overlap(self)]

@@ -180,6 +180,10 @@ class TableReader(Protocol):
         """Return what of each range the evidence rule proves to be stored in full."""
         return [() for _ in wanted]
 
+    def follow_proved(self, wanted: Sequence[FeedRange]) -> Sequence[Sequence[Range]]:
+        """Return :meth:`proved_of` for a caller that keeps asking about ranges that grow."""
+        return self.proved_of(wanted)
+
     def having_rows(self, wanted: Sequence[FeedRange]) -> Sequence[FeedRange]:  # noqa: ARG002
         """Return the ranges that hold a row, or held a deleted one. A reader that cannot tell vouches for none."""
         return []

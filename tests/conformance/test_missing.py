@@ -322,6 +322,41 @@ def test_summaries_read_no_row_for_ordinary_holes_and_others_only_once(tmp_path,
     assert [one.missing for one in lake.inventory("*")] == [crossed.missing, ordinary.missing]
 
 
+def test_a_long_range_of_a_book_is_read_again_only_from_where_it_has_changed(tmp_path, monkeypatch):
+    ticker = "OLD/USD.KRAKEN"
+    day_s = 86_400
+    tables = lake_in(tmp_path)
+    writer = BulkWriter(tables)
+    lake = open_tables(tables)
+    opened = []
+    totals_in = summary_reads.totals_in
+    monkeypatch.setattr(summary_reads, "totals_in", lambda one, io: opened.append(one) or totals_in(one, io))
+    monkeypatch.setattr(summary_reads, "_BATCH_RUNS", 1)
+
+    def store(*days):
+        view = writer.view(BOOK.storage.table, "")
+        bodies = [body for day in days for body in book_run(ticker, day * day_s, day * day_s + 5)]
+        writer.commit(view, view.write(table_of(bodies)))
+
+    def ranges_and_reads(until_day):
+        wanted = [FeedRange(ticker, "book", Range(START, at(until_day * day_s)))]
+        [expected] = lake.proved_of(wanted)
+        opened.clear()
+        assert list(lake.follow_proved(wanted)[0]) == expected
+        return len(expected), len(opened)
+
+    store(0, 100, 200)
+    assert ranges_and_reads(290) == (3, 3)
+    assert ranges_and_reads(295) == (3, 0)
+    store(300)
+    assert ranges_and_reads(301) == (4, 1)
+    store(150)
+    assert ranges_and_reads(302) == (5, 4)
+    assert ranges_and_reads(120) == (2, 0)
+    open_catalog(tables).load_table("market.books").delete()
+    assert ranges_and_reads(303)[0] == 0
+
+
 def view_of(world, kind):
     return BulkWriter(world.tables).view(kind.storage.table, "")
 

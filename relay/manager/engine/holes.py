@@ -13,27 +13,25 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
-from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
-from enum import StrEnum
+from bisect import bisect_right
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
+from relay.manager.engine.answers import Answer, Answers, HoleState
 from relay.manager.engine.evidence import can_pass
+from relay.manager.engine.hole_table import LISTED_MAX, Hole, HoleSummary, HoleTable
 from relay.manager.engine.promises import Promise, Series
 from relay.protocol.backoff import backoff_ns
 from relay.protocol.codes import ErrorCode
-from relay.protocol.intervals import IntervalSet
 from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, intersect, subtract, union
+from relay.protocol.range_array import RangeArray
+from relay.protocol.ranges import Range, subtract
 from relay.protocol.recordings import says_no_past
 from relay.protocol.times import TIME_NS_MAX
 
 __all__ = ["LISTED_MAX", "Fetch", "Hole", "HoleState", "HoleSummary", "Outcome", "SeriesHoles"]
 
-LISTED_MAX = 20
-"""Holes of each state in one reply."""
 _MINUTE_NS = 60 * NANOSECONDS
 _DAY_NS = 86_400 * NANOSECONDS
 _TAIL_NS = 15 * _MINUTE_NS
@@ -47,31 +45,6 @@ _REASON_MAX = 300
 _ALL_TIME = Range(0, TIME_NS_MAX)
 _LACKS = ("", ErrorCode.NO_DATA, ErrorCode.NOT_CLOSED_YET, ErrorCode.BEFORE_LISTING)
 _PASSING = (ErrorCode.ATTEMPTS_EXHAUSTED, ErrorCode.QUOTA)
-
-
-class HoleState(StrEnum):
-    """The names are those of ``RecordingHole.State``."""
-
-    FETCHING = "FETCHING"
-    WAITING = "WAITING"
-    LOST = "LOST"
-
-
-class Hole(NamedTuple):
-    """Promised time that the tables do not prove. ``expected_ns`` is when a waiting one is asked for again."""
-
-    span: Range
-    state: HoleState
-    reason: str = ""
-    expected_ns: int = 0
-
-
-class HoleSummary(NamedTuple):
-    """The holes of one state: how many, how long in all, and the newest."""
-
-    holes: int
-    length_ns: int
-    newest: Sequence[Hole]
 
 
 class Fetch(NamedTuple):
@@ -97,18 +70,6 @@ class Outcome(NamedTuple):
     expected_ns: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class _Answer:
-    """Why a fetch has left a range missing."""
-
-    span: Range
-    state: HoleState
-    reason: str
-    retry_ns: int
-    tries: int = 1
-    is_failure: bool = False
-
-
 class SeriesHoles:
     """The holes of one series.
 
@@ -126,12 +87,12 @@ class SeriesHoles:
         self.read_ns = 0
         self.stride = 1
         self.is_served = False
-        self._missing: list[Range] = []
-        self._answers: list[_Answer] = []
+        self._missing = RangeArray()
+        self._answers = Answers()
         self._fetches: dict[str, Fetch] = {}
-        self._pause: _Answer | None = None
+        self._pause: Answer | None = None
         self._summaries: dict[int, Mapping[HoleState, HoleSummary]] = {}
-        self._interruptions: dict[int, Sequence[Hole]] = {}
+        self._interruptions: dict[int, tuple[slice, Sequence[Hole]]] = {}
         self._idle_until_ns = 0
 
     @property
@@ -143,10 +104,10 @@ class SeriesHoles:
         """Why something that is missing could not be fetched; empty if the sources have answered."""
         if self._pause is not None and self._pause.retry_ns:
             return self._pause.reason
-        return next((one.reason for one in reversed(self._answers) if one.is_failure), "")
+        return self._answers.failure
 
     def compare(
-        self, read: Range, stored: Iterable[Range], fetches: Mapping[str, Fetch], *, received_ns: int, now_ns: int
+        self, read: Range, stored: Sequence[Range], fetches: Mapping[str, Fetch], *, received_ns: int, now_ns: int
     ) -> None:
         """Update the missing time from a read of the promise's newest part. Earlier holes are kept.
 
@@ -157,41 +118,32 @@ class SeriesHoles:
         if fetches != self._fetches:
             self._fetches = dict(fetches)
             self._changed()
-        found = subtract(read, stored)
+        found = RangeArray.of(stored).holes(read)
         self.compared_ns = read.end_ns
         if found and found[-1].end_ns == read.end_ns and not self.promise.has_ended:
-            tail = found.pop()
+            tail = found[-1]
             self.compared_ns = self._due_end(tail, received_ns=received_ns, now_ns=now_ns)
-            found.append(Range(tail.start_ns, self.compared_ns))
-        # A series may have thousands of old holes, so only those that were read are looked at.
-        kept = bisect_left(self._missing, read.start_ns, key=lambda one: one.end_ns)
-        earlier = intersect(Range(0, read.start_ns), self._missing[kept:])
-        newest = union(filter(None, (*earlier, *found)))
-        if read.start_ns == self.promise.within.start_ns:
-            kept = 0
-            newest = union(filter(None, found))
-        if newest != self._missing[kept:]:
-            self._set_missing([*self._missing[:kept], *newest])
+            found = found.inside(Range(read.start_ns, self.compared_ns))
+        if self._missing and read.start_ns != self.promise.within.start_ns:
+            found = RangeArray.of(self._missing.inside(Range(0, read.start_ns)), found).united()
+        if found != self._missing:
+            self._set_missing(found)
 
-    def due(self, now_ns: int) -> list[Range]:
+    def due(self, now_ns: int) -> RangeArray:
         """Return what is to be fetched now, ascending."""
         if now_ns < self._idle_until_ns or (self._pause is not None and now_ns < self._pause.retry_ns):
-            return []
-        resting = [one for one in self._answers if now_ns < one.retry_ns]
-        due = _without(self._missing, [*(one.span for one in resting), *(one.span for one in self._fetches.values())])
+            return RangeArray()
+        fetched = [one.span for one in self._fetches.values()]
+        due = self._missing.without(RangeArray.of(self._answers.resting(now_ns), fetched))
         if not due:
             self._end_pause()
-            self._idle_until_ns = min((one.retry_ns for one in resting), default=TIME_NS_MAX)
+            self._idle_until_ns = self._answers.next_retry_ns(now_ns, default=TIME_NS_MAX)
         return due
 
     def summary(self, start_ns: int) -> Mapping[HoleState, HoleSummary]:
         """Return the holes from a time on, by state. Another entry may promise the time before."""
         if start_ns not in self._summaries:
-            found: defaultdict[HoleState, list[Hole]] = defaultdict(list)
-            for hole in _joined(self._sort()):
-                if span := Range(max(start_ns, hole.span.start_ns), hole.span.end_ns):
-                    found[hole.state].append(hole._replace(span=span))
-            self._summaries[start_ns] = {state: _summary(holes) for state, holes in found.items()}
+            self._summaries[start_ns] = self._table(self._missing).summary(start_ns) if self._missing else {}
         return self._summaries[start_ns]
 
     def interruptions(self, start_ns: int, *, after_ns: int) -> Sequence[Hole]:
@@ -199,19 +151,18 @@ class SeriesHoles:
 
         The wait for a feed's first rows is no interruption, and missing time at the end may still be on its way.
         """
-        first = bisect_right(self._missing, start_ns, key=lambda one: one.start_ns)
-        end = bisect_left(self._missing, self.compared_ns, key=lambda one: one.end_ns)
-        if first >= end:
+        missing = self._missing
+        if not missing:
             return ()
-        from_ns = self._missing[first].start_ns
-        if from_ns not in self._interruptions:
-            self._interruptions[from_ns] = [one for one in _joined(self._sort()) if one.span.start_ns >= from_ns]
-        holes = self._interruptions[from_ns]
-        low, high = (
-            bisect_right(holes, time_ns, key=lambda one: one.span.end_ns)
-            for time_ns in (after_ns, self._missing[end - 1].end_ns)
-        )
-        return holes[low:high]
+        first = max(missing.starts.searchsorted(start_ns, "right"), missing.ends.searchsorted(after_ns, "right"))
+        part = slice(first, missing.ends.searchsorted(self.compared_ns))
+        if part.start >= part.stop:
+            return ()
+        known, holes = self._interruptions.get(start_ns, (None, ()))
+        if known != part:
+            holes = self._table(missing[part]).holes()
+            self._interruptions[start_ns] = part, holes
+        return holes[bisect_right(holes, after_ns, key=lambda one: one.span.end_ns) :]
 
     def started(self, job_id: str, span: Range) -> None:
         """Record that a job has started."""
@@ -221,37 +172,35 @@ class SeriesHoles:
 
     def hold(self, reason: str, *, now_ns: int) -> None:
         """Start no job for a minute, because of a limit."""
-        self._pause = _Answer(_ALL_TIME, HoleState.WAITING, reason, now_ns + _MINUTE_NS, tries=0, is_failure=True)
+        self._pause = Answer(_ALL_TIME, HoleState.WAITING, reason, now_ns + _MINUTE_NS, tries=0, is_failure=True)
         self._changed()
 
     def ended(self, job_id: str, outcome: Outcome, *, now_ns: int) -> None:
         """Record a job's outcome, and when to retry what it left missing."""
         self._fetches.pop(job_id, None)
         left = subtract(outcome.asked, outcome.covered)
-        earlier = [one for one in self._answers if intersect(one.span, left)]
-        tries = 1 + max((one.tries for one in earlier if not outcome.expected_ns or not one.is_failure), default=0)
+        tries = 1 + self._answers.tries(left, with_failures=not outcome.expected_ns)
         answers = [self._answer(span, outcome, tries, now_ns) for span in left]
         # An answer about all of a series stands for each range that was left.
         answers = list({one.span: one for one in answers}.values())
-        replaced = [outcome.asked, *(one.span for one in answers)]
-        kept = [one for one in self._answers if one.span != _ALL_TIME]
-        self._answers = [replace(one, span=rest) for one in kept for rest in subtract(one.span, replaced)] + answers
+        self._answers.replace(_ALL_TIME if self._has_no_source else outcome.asked, answers)
         self._note_health(next((one for one in answers if one.is_failure), None), now_ns)
         self.is_served = self.is_served and all(one.span != _ALL_TIME for one in answers)
         is_barren = outcome.is_empty and self.is_served and not outcome.expected_ns
         self.stride = min(2 * self.stride, _STRIDE_MAX) if is_barren else 1
-        self._set_missing(_without(self._missing, outcome.covered))
+        self._set_missing(self._missing.without(outcome.covered))
 
     def forget_answers(self) -> None:
         """Ask for everything again."""
-        self._answers = []
+        self._answers = Answers()
         self._pause = None
         self._changed()
 
     def _due_end(self, tail: Range, *, received_ns: int, now_ns: int) -> int:
         """Return the time up to which the newest missing range counts as a hole."""
         ends_ns = [one.span.end_ns for one in self._fetches.values()]
-        ends_ns += [one.span.end_ns for one in self._answers if now_ns < one.retry_ns and one.span != _ALL_TIME]
+        if not self._has_no_source:
+            ends_ns += self._answers.resting(now_ns).ends[-1:].tolist()
         asked_ns = min(tail.end_ns, max([tail.start_ns, *ends_ns]))
         if not self.series.is_live:
             is_first = asked_ns == self.promise.within.start_ns
@@ -263,10 +212,15 @@ class SeriesHoles:
         return tail.end_ns - _MINUTE_NS
 
     @property
+    def _has_no_source(self) -> bool:
+        """Whether one answer stands for all of the series."""
+        return len(self._answers.rows) == 1 and self._answers.spans[0] == _ALL_TIME
+
+    @property
     def _tail_ns(self) -> int:
         return _TAIL_NS if self.series.period_seconds else max(_TAIL_NS, self.series.row_seconds * NANOSECONDS)
 
-    def _answer(self, span: Range, outcome: Outcome, tries: int, now_ns: int) -> _Answer:
+    def _answer(self, span: Range, outcome: Outcome, tries: int, now_ns: int) -> Answer:
         """Classify a range that a fetch left missing, by the table in the module docstring."""
         code = outcome.code
         age_ns = now_ns - span.end_ns
@@ -275,8 +229,8 @@ class SeriesHoles:
             reason = outcome.text[:_REASON_MAX] or "no source has it"
         else:
             reason = f"{code}: {outcome.text}"[:_REASON_MAX]
-        waiting = _Answer(span, HoleState.WAITING, reason, now_ns + wait_ns, tries)
-        lost = _Answer(span, HoleState.LOST, reason, now_ns + max(_DAY_NS, age_ns), tries=0)
+        waiting = Answer(span, HoleState.WAITING, reason, now_ns + wait_ns, tries)
+        lost = Answer(span, HoleState.LOST, reason, now_ns + max(_DAY_NS, age_ns), tries=0)
         if can_pass(code) or code in _PASSING:
             return replace(waiting, is_failure=True)
         if outcome.expected_ns:
@@ -308,7 +262,7 @@ class SeriesHoles:
         """Whether the series is still growing and gets rows only from fetches."""
         return not self.series.is_live and not self.promise.has_ended
 
-    def _note_health(self, failure: _Answer | None, now_ns: int) -> None:
+    def _note_health(self, failure: Answer | None, now_ns: int) -> None:
         """Pause the series after a failure. The pause ends before the failed range is due, so others get a turn."""
         self.is_served = failure is None
         if failure is None or failure.state is HoleState.LOST:
@@ -324,10 +278,10 @@ class SeriesHoles:
             self._pause = replace(self._pause, retry_ns=0)
             self._changed()
 
-    def _set_missing(self, missing: list[Range]) -> None:
+    def _set_missing(self, missing: RangeArray) -> None:
         self._missing = missing
-        lacking = _as_set(missing)
-        self._answers = [one for one in self._answers if one.span == _ALL_TIME or _overlaps(one.span, lacking)]
+        if not self._has_no_source:
+            self._answers.keep(missing)
         self._changed()
 
     def _changed(self) -> None:
@@ -335,54 +289,8 @@ class SeriesHoles:
         self._interruptions.clear()
         self._idle_until_ns = 0
 
-    def _sort(self) -> Iterable[Hole]:
-        running = [one.span for one in self._fetches.values() if one.is_due]
-        rest = _without(self._missing, running)
-        lacking = _as_set(rest)
-        for answer in self._answers:
-            expected_ns = answer.retry_ns if answer.state is HoleState.WAITING else 0
-            for span in subtract(answer.span, _absent(answer.span, lacking)):
-                yield Hole(span, answer.state, answer.reason, expected_ns)
-        # A job that is not due and has no answer replaces provisional bars, which are stored.
-        known = [*(one.span for one in self._answers), *(one.span for one in self._fetches.values())]
-        queued = _without(rest, known)
-        if self._pause is not None and self._pause.retry_ns:
-            yield from (Hole(span, HoleState.WAITING, self._pause.reason, self._pause.retry_ns) for span in queued)
-            queued = []
-        for span in union([*_without(self._missing, rest), *queued]):
-            yield Hole(span, HoleState.FETCHING)
-
-
-def _summary(holes: Sequence[Hole]) -> HoleSummary:
-    length_ns = sum(one.span.end_ns - one.span.start_ns for one in holes)
-    return HoleSummary(len(holes), length_ns, holes[-LISTED_MAX:])
-
-
-def _joined(holes: Iterable[Hole]) -> list[Hole]:
-    """Merge adjacent holes that have the same state and reason."""
-    joined: list[Hole] = []
-    for hole in sorted(holes):
-        last = joined[-1] if joined else None
-        if last and last.span.end_ns == hole.span.start_ns and (last.state, last.reason) == (hole.state, hole.reason):
-            span = Range(last.span.start_ns, hole.span.end_ns)
-            joined[-1] = last._replace(span=span, expected_ns=max(last.expected_ns, hole.expected_ns))
-        else:
-            joined.append(hole)
-    return joined
-
-
-def _as_set(ranges: Iterable[Range]) -> IntervalSet:
-    return IntervalSet((one.start_ns, one.end_ns - 1) for one in ranges)
-
-
-def _absent(span: Range, present: IntervalSet) -> list[Range]:
-    return [Range(first, last + 1) for first, last in present.absent(span.start_ns, span.end_ns - 1)]
-
-
-def _overlaps(span: Range, present: IntervalSet) -> bool:
-    return _absent(span, present) != [span]
-
-
-def _without(ranges: Iterable[Range], others: Iterable[Range]) -> list[Range]:
-    taken = _as_set(others)
-    return [rest for span in ranges for rest in _absent(span, taken)]
+    def _table(self, missing: RangeArray) -> HoleTable:
+        running = RangeArray.of([one.span for one in self._fetches.values() if one.is_due]).united()
+        planned = RangeArray.of([one.span for one in self._fetches.values() if not one.is_due]).united()
+        pause = self._pause if self._pause is not None and self._pause.retry_ns else None
+        return HoleTable.of(missing, self._answers, running=running, planned=planned, pause=pause)

@@ -5,8 +5,10 @@ The holes come from the tables, so a loss is told even if its cause is unknown, 
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from operator import attrgetter
 
 from relay.manager.engine.holes import Hole, HoleState
 from relay.manager.engine.loss_causes import LossCauses
@@ -63,12 +65,14 @@ class _Account:
 
     def _news_of(self, series: Series, hole: Hole) -> list[Range]:
         is_earlier = hole.span.end_ns <= self.earlier_ns
-        if is_earlier and hole.state is HoleState.WAITING:
+        awaited = _near(hole.span, self.awaited.get(series, ()))
+        if is_earlier and hole.state is HoleState.WAITING and subtract(hole.span, awaited):
             self.awaited[series] = union([*self.awaited.get(series, ()), hole.span])
-        if hole.state is not HoleState.LOST:
+        told = _near(hole.span, self.told.get(series, ()))
+        if hole.state is not HoleState.LOST or hole.span in told:
             return []
-        spans = intersect(hole.span, self.awaited.get(series, ())) if is_earlier else [hole.span]
-        return [rest for span in spans for rest in subtract(span, self.told.get(series, ()))]
+        spans = intersect(hole.span, awaited) if is_earlier else [hole.span]
+        return [rest for span in spans for rest in subtract(span, told)]
 
 
 class LostTime:
@@ -148,6 +152,12 @@ def _loss_news(entry: Entry, spans: Spans, loss: Loss) -> News:
 def _common(spans: Spans, others: Spans) -> Spans:
     found = {}
     for series, own in spans.items():
-        if shared := [part for span in own for part in intersect(span, others.get(series, ()))]:
+        if shared := [part for span in own for part in intersect(span, _near(span, others.get(series, ())))]:
             found[series] = shared
     return found
+
+
+def _near(span: Range, united: Sequence[Range]) -> Sequence[Range]:
+    """Return the ranges that overlap a span, so that a week's holes are not each compared with all the others."""
+    first = bisect_right(united, span.start_ns, key=attrgetter("end_ns"))
+    return united[first : bisect_left(united, span.end_ns, first, key=attrgetter("start_ns"))]

@@ -19,6 +19,7 @@ from relay.manager.engine.recordings import Entry
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
+from relay.protocol.range_array import RangeArray
 from relay.protocol.ranges import Range
 from relay.protocol.recordings import BARS, says_no_past
 from relay.protocol.topics import feed_name
@@ -264,7 +265,7 @@ def _is_continued(before: Promise, after: Promise) -> bool:
     return before.within.start_ns == after.within.start_ns and before.has_ended == after.has_ended
 
 
-def _newest_piece(holes: SeriesHoles, due: Sequence[Range]) -> Range:
+def _newest_piece(holes: SeriesHoles, due: RangeArray) -> Range:
     """Return the range of the next job. All holes of a day share one, because a day is what an archive's file holds."""
     series = holes.series
     owner = holes.promise.owner
@@ -279,7 +280,7 @@ def _newest_piece(holes: SeriesHoles, due: Sequence[Range]) -> Range:
             earliest_ns = align_down_ns(end_ns - 1, _DAY_SECONDS) - (holes.stride - 1) * _DAY_SECONDS * NANOSECONDS
         else:
             earliest_ns = align_down_ns(end_ns - holes.stride * _JOB_ROWS_MAX * row_ns, _DAY_SECONDS)
-        start_ns = next(max(one.start_ns, earliest_ns) for one in due if one.end_ns > earliest_ns)
+        start_ns = max(due[due.ends > earliest_ns][0].start_ns, earliest_ns)
     if owner is not None:
         start_ns = max(start_ns, end_ns - owner.user.limits.rows_per_day * row_ns)
     return Range(start_ns, end_ns)

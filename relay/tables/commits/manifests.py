@@ -11,7 +11,8 @@ import json
 import threading
 import uuid
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
+from itertools import chain
+from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -40,7 +41,7 @@ from relay.tables.storage.file_cache import FileCache
 __all__ = [
     "FILE_SUMMARIES",
     "Calendar",
-    "doubt_pairs_in",
+    "doubt_edges_in",
     "doubts_in",
     "file_name",
     "live_count",
@@ -187,20 +188,25 @@ def _size_of(note: Mapping[str, FileDoubts | None] | None) -> int:
 @cached(FileCache(_DOUBTS_MAX, _size_of), key=lambda manifest, _: manifest.manifest_path, lock=threading.Lock())
 def doubts_in(manifest: ManifestFile, io: FileIO) -> Mapping[str, FileDoubts | None] | None:
     """Return by file name the doubts of those that have any, and None for the unchecked; None if all are unchecked."""
-    note = doubt_pairs_in(manifest, io)
+    note = doubt_edges_in(manifest, io)
     if note is None:
         return None
     return {name: None if of_file is None else _with_ranges(of_file) for name, of_file in note.items()}
 
 
-def _with_ranges(pairs: Mapping[str, list[list[int]]]) -> FileDoubts:
-    return {ticker: [Range(*one) for one in doubts] for ticker, doubts in pairs.items()}
+def _with_ranges(edges: Mapping[str, list[int]]) -> FileDoubts:
+    return {ticker: list(map(Range, own[::2], own[1::2])) for ticker, own in edges.items()}
 
 
-def doubt_pairs_in(manifest: ManifestFile, io: FileIO) -> dict[str, dict[str, list[list[int]]] | None] | None:
-    """Return :func:`doubts_in` as it is stored, with a start and an end for each range. It is not cached."""
+def doubt_edges_in(manifest: ManifestFile, io: FileIO) -> dict[str, dict[str, list[int]] | None] | None:
+    """Return :func:`doubts_in` with starts and ends in turn, instead of ranges. It is not cached."""
     text = _header(manifest, io).get(_DOUBTS_KEY)
-    return None if text is None else dict(json.loads(text))
+    return None if text is None else dict(json.loads(text, object_hook=_flattened))
+
+
+def _flattened(note: dict[str, Any]) -> dict[str, Any]:
+    """Drop a file's pairs as soon as they are parsed. Those of a whole manifest keep the garbage collector busy."""
+    return {key: list(chain.from_iterable(own)) if isinstance(own, list) else own for key, own in note.items()}
 
 
 def _header(manifest: ManifestFile, io: FileIO) -> dict[str, str]:

@@ -44,10 +44,10 @@ def proved_book(
     firsts, _, first_ns, last_ns, _ = runs
     parts = RangeArray(first_ns, last_ns + 1).united()
     bounds = np.append(first_ns.searchsorted(parts.starts), len(firsts))
-    has_head = is_fresh(firsts, first_ns)
-    has_head[~has_head] = np.isin(firsts[~has_head], doubts.whole_numbers(ticker))
+    wholes = np.sort(doubts.whole_numbers(ticker))
+    has_head = is_fresh(firsts, first_ns) | (wholes.searchsorted(firsts, "right") > wholes.searchsorted(firsts))
     unsettled = RangeArray.of(doubts.unsettled(ticker, others))
-    is_doubted = unsettled.starts.searchsorted(parts.ends) > unsettled.ends.searchsorted(parts.starts, "right")
+    is_doubted = parts.overlap(unsettled)
     is_plain = (np.diff(bounds) == 1) & has_head[bounds[:-1]] & ~is_doubted
     withdrawn = doubts.withdrawn(ticker)
     suspects = RangeArray.of(unsettled, withdrawn).united()

@@ -8,9 +8,8 @@ from __future__ import annotations
 import threading
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import partial
-from itertools import chain
 from typing import NamedTuple
 
 import numpy as np
@@ -24,7 +23,7 @@ from relay.protocol.evidence import REACH_NS
 from relay.protocol.range_array import RangeArray
 from relay.protocol.ranges import Range, union
 from relay.protocol.scaled import INT64_MAX
-from relay.tables.commits.manifests import doubt_pairs_in, name_of_path
+from relay.tables.commits.manifests import doubt_edges_in, name_of_path
 from relay.tables.commits.scan_cache import head_manifests
 from relay.tables.read.series_index import IndexedFile, files_of, may_touch
 from relay.tables.storage.file_cache import FileCache
@@ -42,11 +41,12 @@ class Doubts:
 
     Attributes:
         around: the time whose doubts can reach the range. A loss withdraws time long before it.
+        noted: the notes of each manifest.
     """
 
     within: Range
     around: Range
-    noted: Mapping[str, Sequence[Range]] = field(default_factory=dict)
+    noted: Sequence[Mapping[str, Sequence[Range]]] = ()
     unchecked: Sequence[IndexedFile] = ()
 
     def of(self, ticker: str) -> list[Range]:
@@ -56,11 +56,11 @@ class Doubts:
 
     def withdrawn(self, ticker: str) -> RangeArray:
         """Return the quiet time that a loss has taken from its run. Only another run can still prove it."""
-        return RangeArray.of(self.noted.get(ticker + WITHDRAWN, ()))
+        return self._noted(ticker + WITHDRAWN)
 
     def whole_numbers(self, ticker: str) -> npt.NDArray[np.int64]:
         """Return the numbers of some rows with which a whole book begins."""
-        return RangeArray.of(self.noted.get(ticker + WHOLE, ())).starts
+        return self._noted(ticker + WHOLE).starts
 
     def unchecked_time(self, ticker: str, lasting_ns: int = 0) -> list[Range]:
         """Return the time of the unchecked files that may hold a ticker, and so long after each."""
@@ -70,11 +70,14 @@ class Doubts:
     def unsettled(self, ticker: str, others: Iterable[Range]) -> list[Range]:
         """Return a ticker's noted doubts and others. One outside the range becomes the range's nearest moment."""
         found = []
-        for doubt in (*self.noted.get(ticker, ()), *others):
+        for doubt in (*self._noted(ticker), *others):
             if doubt.end_ns > self.around.start_ns and doubt.start_ns < self.around.end_ns:
                 start_ns = min(max(doubt.start_ns, self.within.start_ns), self.within.end_ns - 1)
                 found.append(Range(start_ns, min(max(doubt.end_ns, start_ns + 1), self.within.end_ns)))
         return union(found)
+
+    def _noted(self, key: str) -> RangeArray:
+        return RangeArray.of(*(notes[key] for notes in self.noted if key in notes))
 
 
 def doubts_near(table: Table | None, within: Range, lasting_ns: int) -> Doubts:
@@ -84,11 +87,8 @@ def doubts_near(table: Table | None, within: Range, lasting_ns: int) -> Doubts:
         return Doubts(within, around)
     head = head_manifests(table)
     manifests = [one for one in head if one.content == ManifestContent.DATA and may_touch(table, one, around)]
-    parts = defaultdict[str, list[RangeArray]](list)
-    for notes in in_parallel(partial(_notes_of, table), manifests, location=table.location()):
-        for key, ranges in notes.ranges.items():
-            parts[key].append(ranges)
-    noted = {key: RangeArray.of(*ranges) for key, ranges in parts.items()}
+    notes = in_parallel(partial(_notes_of, table), manifests, location=table.location())
+    noted = [one.ranges for one in notes if one.ranges]
     # Another engine's delete files change what a data file holds.
     listed = unchecked_files if all(one.content == ManifestContent.DATA for one in head) else files_of
     unchecked = in_parallel(partial(listed, table), manifests, location=table.location())
@@ -120,12 +120,12 @@ class _Notes(NamedTuple):
     lock=threading.Lock(),
 )
 def _notes_of(table: Table, manifest: ManifestFile) -> _Notes:
-    note = doubt_pairs_in(manifest, table.io)
+    note = doubt_edges_in(manifest, table.io)
     if note is None:
         return _Notes({}, None)
     found = defaultdict[str, list[int]](list)
     for of_file in filter(None, note.values()):
-        for key, ranges in without_settled(of_file):
-            found[key] += chain.from_iterable(ranges)
+        for key, edges in without_settled(of_file):
+            found[key] += edges
     unchecked = {name for name, of_file in note.items() if of_file is None}
     return _Notes({key: RangeArray(edges[::2], edges[1::2]) for key, edges in found.items() if edges}, unchecked)

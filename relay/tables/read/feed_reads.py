@@ -18,6 +18,7 @@ from relay.tables.port import FeedRange, StoredSeries
 from relay.tables.read.catalog_file import FollowedCatalog
 from relay.tables.read.damage import FileVerdict, check_range
 from relay.tables.read.inventory import inventory, proved_of
+from relay.tables.read.kept_proofs import KeptProofs
 from relay.tables.read.missing import evidence_in, missing
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.read.summary_reads import holds_ticker
@@ -43,6 +44,7 @@ class FeedReads:
 
     def __init__(self, catalog: FollowedCatalog) -> None:
         self._catalog = catalog
+        self._proofs = KeptProofs()
 
     def has_rows(self, name: str, ticker: str) -> bool:
         """Return whether a table holds any row of a ticker."""
@@ -90,7 +92,11 @@ class FeedReads:
 
     def proved_of(self, wanted: Sequence[FeedRange]) -> list[Sequence[Range]]:
         """See :func:`relay.tables.read.inventory.proved_of`."""
-        return proved_of(self._catalog.current(), wanted)
+        return [list(one) for one in proved_of(self._catalog.current(), wanted)]
+
+    def follow_proved(self, wanted: Sequence[FeedRange]) -> Sequence[Sequence[Range]]:
+        """Return the same in arrays, for a caller that keeps asking about ranges that grow."""
+        return self._proofs.proved_of(self._catalog.current(), wanted)
 
     def missing(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]:
         """See :func:`relay.tables.read.missing.missing`."""

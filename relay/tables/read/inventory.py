@@ -34,7 +34,7 @@ from relay.tables.read.book_proofs import RUN_COLUMNS, Runs, proved_book
 from relay.tables.read.doubts import Doubts
 from relay.tables.read.missing import Evidence, proved_time
 from relay.tables.read.series_snapshot import SeriesSnapshot
-from relay.tables.read.summary_reads import Question, summary_parts
+from relay.tables.read.summary_reads import Question, summary_batches, summary_parts
 from relay.tables.rows.coverage import SERIES_FIELDS, SeriesCoverage, coverage_by_series
 from relay.tables.rows.source_rows import ONLY_FETCHED
 from relay.tables.rows.summaries import NO_RUN
@@ -83,14 +83,16 @@ class _Tally:
         if is_run.any():
             self.run_parts.append(np.stack([totals[name][is_run] for name in RUN_COLUMNS]))
 
-    def count(self, source: str, totals: _Columns, row_ns: int) -> None:
-        """Add the rows of a source. ``row_ns`` is the time that a row spans."""
-        rows = int(totals["rows"].sum())
-        self.rows += rows
+    def count(self, totals: _Columns) -> None:
+        self.rows += int(totals["rows"].sum())
         self.size_bytes += int(totals["size_bytes"].sum())
         self.first_ns = min(self.first_ns, int(totals["min_ns"].min()))
         self.last_ns = max(self.last_ns, int(totals["max_ns"].max()))
         self.losses_ns.append(totals["loss_ns"][totals["loss_ns"] != 0])
+
+    def add_source(self, source: str, totals: _Columns, row_ns: int) -> None:
+        """Add the rows of a source. ``row_ns`` is the time that a row spans."""
+        rows = int(totals["rows"].sum())
         rows_before, ranges = self.by_source.get(source, (0, RangeArray()))
         ranges = RangeArray.of(ranges, RangeArray(totals["min_ns"], totals["max_ns"] + row_ns))
         self.by_source[source] = rows_before + rows, ranges.united()
@@ -142,19 +144,21 @@ def inventory(
     return sorted(found, key=lambda one: (one.ticker, one.kind, one.period_seconds))
 
 
-def proved_of(catalog: Catalog | None, wanted: Sequence[FeedRange]) -> list[Sequence[Range]]:
+def proved_of(catalog: Catalog | None, wanted: Sequence[FeedRange]) -> list[RangeArray]:
     """Return what of each range the evidence rule proves to be stored in full, from summaries and spans."""
     known: dict[tuple[str, str], RangeArray] = {}
     for name in {one.kind for one in wanted}:
         own = [one for one in wanted if one.kind == name]
         tickers = {one.ticker for one in own}
-        tables = _Tables(catalog, own[0].ticker if len(tickers) == 1 else None, tickers.__contains__)
+        tables = _Tables(
+            catalog, own[0].ticker if len(tickers) == 1 else None, tickers.__contains__, with_sources=False
+        )
         since_ns = max(0, min(one.within.start_ns for one in own) // _DAY_NS * _DAY_NS)
         until_ns = max(one.within.end_ns for one in own) + REACH_NS
         checked_ns = min(one.within.start_ns for one in own)
         for proof in _proofs(tables, KINDS[name], Range(since_ns, until_ns), REACH_NS, checked_ns=checked_ns):
             known[proof.ticker, name] = proof.proved
-    return [list(known.get((one.ticker, one.kind), RangeArray()).inside(one.within)) for one in wanted]
+    return [known.get((one.ticker, one.kind), RangeArray()).inside(one.within) for one in wanted]
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,6 +166,8 @@ class _Tables:
     catalog: Catalog | None
     ticker: str | None
     is_wanted: Callable[[str], bool]
+    with_sources: bool = True
+    """The ranges of sources need whole runs, and so all summaries at once."""
 
     def open(self, name: str) -> None:
         """Fetch the newest version of a table ahead of its turn."""
@@ -203,12 +209,16 @@ class _Tables:
                 return {}
             question = Question(self.ticker, self.wanted, since_ns, max(0, since_ns - lead_ns), until_ns)
             found: defaultdict[tuple[str, int], _Tally] = defaultdict(_Tally)
-            for counted, earlier in summary_parts(table, question):
+            read = summary_parts if self.with_sources else summary_batches
+            for counted, earlier in read(table, question):
                 for ticker, period, source, totals in _by_series(counted):
-                    # Before 0.4.0, the rows of a kind without a feed did not say that they were fetched.
-                    is_fetched = source == FEED and name in ONLY_FETCHED
-                    found[ticker, period].count(API if is_fetched else source, totals, period * NANOSECONDS or 1)
-                    found[ticker, period].add_runs(totals)
+                    tally = found[ticker, period]
+                    tally.count(totals)
+                    tally.add_runs(totals)
+                    if self.with_sources:
+                        # Before 0.4.0, the rows of a kind without a feed did not say that they were fetched.
+                        is_fetched = source == FEED and name in ONLY_FETCHED
+                        tally.add_source(API if is_fetched else source, totals, period * NANOSECONDS or 1)
                 for ticker, period, _, totals in _by_series(earlier):
                     found[ticker, period].add_runs(totals)
         return found

@@ -25,7 +25,7 @@ from relay.tables.storage.file_cache import FileCache
 from relay.tables.storage.files import is_local
 from relay.tables.storage.parallel import in_parallel
 
-__all__ = ["IndexedFile", "files_in_turn", "files_of", "indexed_files", "may_touch"]
+__all__ = ["IndexedFile", "days_of", "files_in_turn", "files_of", "indexed_files", "may_touch"]
 
 _FILES_MAX = 20_000
 """About 12 MiB."""
@@ -67,7 +67,7 @@ def files_in_turn(table: Table, ticker: str | None, within: Range, sign: int = 1
     """
 
     def distance(manifest: ManifestFile) -> int:
-        days = _time_of(table, manifest)
+        days = days_of(table, manifest)
         return days.start_ns if sign > 0 else -days.end_ns
 
     head = head_manifests(table) if within else ()
@@ -105,11 +105,12 @@ def _partitions(table: Table, manifest: ManifestFile, column: str, kind: type) -
 
 def may_touch(table: Table, manifest: ManifestFile, within: Range) -> bool:
     """Return whether the days of a manifest reach a range."""
-    days = _time_of(table, manifest)
+    days = days_of(table, manifest)
     return days.start_ns < within.end_ns and days.end_ns > within.start_ns
 
 
-def _time_of(table: Table, manifest: ManifestFile) -> Range:
+def days_of(table: Table, manifest: ManifestFile) -> Range:
+    """Return the days of a manifest; all time if it is not partitioned by day."""
     calendar = Calendar.of(
         next(spec for spec in table.metadata.partition_specs if spec.spec_id == manifest.partition_spec_id)
     )

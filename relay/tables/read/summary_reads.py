@@ -25,12 +25,13 @@ from relay.tables.storage.files import is_local
 from relay.tables.storage.parallel import REQUESTS_MAX, in_parallel, prefetch
 from relay.tables.time_limits import check_time
 
-__all__ = ["Question", "holds_ticker", "read_summaries", "summary_of", "summary_parts"]
+__all__ = ["Question", "holds_ticker", "read_summaries", "summary_batches", "summary_of", "summary_parts"]
 
 T = TypeVar("T")
 _KEPT_BYTES_MAX = 64 << 20
 _ENTRY_BYTES = 600
 _RUNS_AT_ONCE = 65_536
+_BATCH_RUNS = 16_384
 _KEPT = LRUCache[tuple[str, int], bytes](_KEPT_BYTES_MAX, lambda data: len(data) + _ENTRY_BYTES)
 """Summaries that were made from rows, by file and cut, until maintenance has put them into the manifests.
 
@@ -71,12 +72,31 @@ def summary_of(table: Table, question: Question) -> tuple[pa.Table, pa.Table]:
 
 def summary_parts(table: Table, question: Question) -> Iterator[tuple[pa.Table, pa.Table]]:
     """Yield the same for some tickers at a time, because to join runs takes several times their memory."""
-    for part in _by_tickers(_gathered(table, question)):
-        summary = question.wanted(part)
-        times = summary["max_ns"].to_numpy()
-        is_counted = times >= question.since_ns
-        counted = summary if is_counted.all() else summary.filter(is_counted)
-        yield totals_of(counted), totals_of(summary.filter(~is_counted & (times >= question.lead_ns)))
+    for part in _by_tickers(pa.concat_tables([SUMMARY_COLUMNS.empty_table(), *_summaries(table, question)])):
+        yield _totals(part, question)
+
+
+def summary_batches(table: Table, question: Question) -> Iterator[tuple[pa.Table, pa.Table]]:
+    """Yield the same for some manifests at a time, which bounds the memory. A run may come in several pieces."""
+    batch = []
+    runs = 0
+    for summary in _summaries(table, question):
+        batch.append(summary)
+        runs += len(summary)
+        if runs >= _BATCH_RUNS:
+            yield _totals(pa.concat_tables(batch), question)
+            batch = []
+            runs = 0
+    if batch:
+        yield _totals(pa.concat_tables(batch), question)
+
+
+def _totals(part: pa.Table, question: Question) -> tuple[pa.Table, pa.Table]:
+    summary = question.wanted(part)
+    times = summary["max_ns"].to_numpy()
+    is_counted = times >= question.since_ns
+    counted = summary if is_counted.all() else summary.filter(is_counted)
+    return totals_of(counted), totals_of(summary.filter(~is_counted & (times >= question.lead_ns)))
 
 
 def _by_tickers(summary: pa.Table) -> Iterator[pa.Table]:
@@ -90,7 +110,7 @@ def _by_tickers(summary: pa.Table) -> Iterator[pa.Table]:
         yield summary.filter(turn_of_rows == turn)
 
 
-def _gathered(table: Table, question: Question) -> pa.Table:
+def _summaries(table: Table, question: Question) -> Iterator[pa.Table]:
     head = head_manifests(table)
     column = "time" if "time_ns" in table.schema().column_names else "start"
     matching = And(
@@ -100,21 +120,17 @@ def _gathered(table: Table, question: Question) -> pa.Table:
     )
     if all(one.content == ManifestContent.DATA for one in head):
         manifests = [one for one in matching_manifests(table.metadata, head, matching) if live_count(one)]
-        found = in_parallel(lambda one: _of_manifest(table, one, question), manifests, location=table.location())
-        unread = [
-            task
-            for manifest, one in zip(manifests, found, strict=True)
-            if one.answered is not None
-            for task in plan_files(table.scan(matching), [manifest])
-            if file_name(task.file) not in one.answered
-        ]
+        found = _each_manifest(table, manifests, lambda one: _of_manifest(table, one, question))
+        unread = []
+        for manifest, one in zip(manifests, found, strict=True):
+            yield one.summary
+            if one.answered is not None:
+                tasks = plan_files(table.scan(matching), [manifest])
+                unread += [task for task in tasks if file_name(task.file) not in one.answered]
     else:
         # Another engine has deleted rows without replacing their files.
-        found = []
         unread = plan_files(table.scan(matching))
-    parts = [SUMMARY_COLUMNS.empty_table(), *(one.summary for one in found)]
-    parts += read_summaries(table, unread, cut_ns=question.since_ns)
-    return pa.concat_tables(parts)
+    yield from read_summaries(table, unread, cut_ns=question.since_ns)
 
 
 def holds_ticker(table: Table, ticker: str) -> bool:

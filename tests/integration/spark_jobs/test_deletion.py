@@ -115,7 +115,7 @@ def test_neither_the_log_nor_the_managers_own_jobs_bring_rows_back_but_a_client_
     day = Range(FIRST_DAY_NS, FIRST_DAY_NS + DAY_NS)
     recorded = Series(BTC, "ohlc", 60), Series(BTC, "tick"), Series(ETH, "ohlc", 60)
     wanted = dict.fromkeys(recorded, Range(day.start_ns, day.end_ns + DAY_NS))
-    assert RecorderReads(None, lambda: lake.reader).stored(wanted) == [
+    assert list(map(list, RecorderReads(None, lambda: lake.reader).stored(wanted))) == [
         [span(0, 5)],
         [*lake.proved(), traded(0, 29)],
         [],

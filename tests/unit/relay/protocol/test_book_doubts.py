@@ -78,7 +78,7 @@ def test_however_the_rows_are_divided_into_files(seed):
         within = Range(start_ns, until_ns)
         expected = missing_of(read, within)
         for known in (as_older_readers_see_them, noted):
-            doubts = Doubts(within, Range(start_ns - CHECKPOINT_NS, 2**62), known)
+            doubts = Doubts(within, Range(start_ns - CHECKPOINT_NS, 2**62), [known])
             assert missing(BOOK, Evidence(runs, (), read, doubts.of(BTC)), within) == expected
         proved = proved_book(snapshot, BTC, np.array([(*run, 0) for run in runs]).T, doubts, others=(), within=within)
         assert list(proved.holes(within)) == expected

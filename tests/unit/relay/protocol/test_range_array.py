@@ -22,3 +22,10 @@ def test_every_operation_agrees_with_that_on_lists():
         assert list(array.inside(whole)) == intersect(whole, ranges)
         assert list(array.holes(whole)) == (subtract(whole, ranges) if whole else [])
         assert list(array.without(others)) == [part for one in union(ranges) for part in subtract(one, others)]
+
+
+def test_ranges_are_cut_at_the_edges_of_others_and_overlap_only_if_they_share_time():
+    others = RangeArray([3, 5, 10], [5, 8, 20])
+    pieces = RangeArray([0, 20], [10, 30]).cut_at(others)
+    assert pieces == RangeArray([0, 3, 5, 8, 20], [3, 5, 8, 10, 30])
+    assert pieces.overlap(others).tolist() == [False, True, True, False, False]

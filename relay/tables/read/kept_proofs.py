@@ -1,0 +1,88 @@
+"""The proved time of long ranges that are asked for again and again. Of books, only what may have changed is read.
+
+A book is proved by its own table alone, and a manifest never changes. So an answer holds up to the reach of the
+earliest manifest that has come or gone since.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from cachetools import LRUCache
+from pyiceberg.catalog import Catalog
+
+from relay.protocol.evidence import REACH_NS
+from relay.protocol.kinds.registry import BOOK
+from relay.protocol.range_array import RangeArray
+from relay.protocol.ranges import Range
+from relay.tables.catalog import open_table, storage_errors
+from relay.tables.commits.scan_cache import head_manifests
+from relay.tables.port import FeedRange
+from relay.tables.read.inventory import proved_of
+from relay.tables.read.series_index import days_of
+
+__all__ = ["KeptProofs"]
+
+_KEPT_BYTES_MAX = 32 << 20
+_ENTRY_BYTES = 1_000
+_Manifests = frozenset[tuple[str, int]]
+"""The path of each, and the start of its first day."""
+
+
+class _Kept(NamedTuple):
+    proved: RangeArray
+    end_ns: int
+    manifests: _Manifests
+
+    def size_bytes(self) -> int:
+        return _ENTRY_BYTES + 2 * self.proved.starts.nbytes
+
+    def holds_until_ns(self, manifests: _Manifests) -> int:
+        return min([self.end_ns, *(start_ns - REACH_NS for _, start_ns in self.manifests ^ manifests)])
+
+
+class KeptProofs:
+    """Keeps the last answer for each ticker and start. One thread at a time."""
+
+    def __init__(self) -> None:
+        self._kept = LRUCache[tuple[str, int], _Kept](_KEPT_BYTES_MAX, _Kept.size_bytes)
+
+    def proved_of(self, catalog: Catalog | None, wanted: Sequence[FeedRange]) -> list[RangeArray]:
+        """Return what :func:`~relay.tables.read.inventory.proved_of` does."""
+        if not any(map(_is_worth_keeping, wanted)):
+            return proved_of(catalog, wanted)
+        # They are listed first, so that a commit during the read counts as a change next time.
+        manifests = _manifests_of(catalog)
+        parts = [self._split(one, manifests) for one in wanted]
+        unknown = [rest for _, rest in parts if rest.within]
+        read = dict(zip(unknown, proved_of(catalog, unknown), strict=True))
+        found = []
+        for one, (known, rest) in zip(wanted, parts, strict=True):
+            kept = _Kept(RangeArray.of(known, read.get(rest, ())).united(), one.within.end_ns, manifests)
+            if _is_worth_keeping(one) and kept.size_bytes() <= _KEPT_BYTES_MAX:
+                self._kept[one.ticker, one.within.start_ns] = kept
+            found.append(kept.proved)
+        return found
+
+    def _split(self, wanted: FeedRange, manifests: _Manifests) -> tuple[RangeArray, FeedRange]:
+        """Return the proved time that still holds, and what is to be read after it."""
+        within = wanted.within
+        kept = self._kept.pop((wanted.ticker, within.start_ns), None) if _is_worth_keeping(wanted) else None
+        if kept is None:
+            return RangeArray(), wanted
+        cut_ns = max(within.start_ns, min(within.end_ns, kept.holds_until_ns(manifests)))
+        rest = FeedRange(wanted.ticker, wanted.kind, Range(cut_ns, within.end_ns))
+        return kept.proved.inside(Range(within.start_ns, cut_ns)), rest
+
+
+def _is_worth_keeping(wanted: FeedRange) -> bool:
+    return wanted.kind == BOOK.name and wanted.within.end_ns - wanted.within.start_ns > REACH_NS
+
+
+def _manifests_of(catalog: Catalog | None) -> _Manifests:
+    with storage_errors(f"reading market.{BOOK.storage.table}"):
+        table = open_table(catalog, BOOK.storage.table)
+        if table is None:
+            return frozenset()
+        return frozenset((one.manifest_path, days_of(table, one).start_ns) for one in head_manifests(table))
