@@ -2,10 +2,12 @@
 
 import asyncio
 from dataclasses import replace
+from decimal import Decimal
 
 import pyarrow as pa
 import pytest
 
+from ingestors.simulation.candle_conventions import float_volume
 from ingestors.simulation.faults import FaultKind, HttpFault
 from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.records import Visible
@@ -97,7 +99,11 @@ class Pipeline:
 
     def true_volumes(self):
         candles = self.source.candles(FixedGrid(60), start_ns=LAST_30.start_ns, end_ns=NOON, visible=Visible(NOON))
-        return [from_scaled(candle.volume_units, self.source.listing.size_decimals) for candle in candles]
+        listing = self.source.listing
+        exact = [from_scaled(candle.volume_units, listing.size_decimals) for candle in candles]
+        if self.exchange != "COINBASE":
+            return exact
+        return [Decimal(float_volume(listing, candle) or volume) for candle, volume in zip(candles, exact, strict=True)]
 
 
 def as_released(batch):
