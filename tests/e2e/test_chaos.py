@@ -9,6 +9,7 @@ from itertools import pairwise
 
 import pytest
 
+from ingestors.simulation.candle_conventions import float_volume
 from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.records import Visible
 from ingestors.simulation.server import SimulatedExchange
@@ -37,6 +38,7 @@ class Truth:
     def __init__(self, ticker):
         symbol, _, exchange = ticker.rpartition(".")
         self._source = SimulatedExchange(seed=UpSettings.model_fields["seed"].default).markets(exchange.lower())[symbol]
+        self._has_float_volumes = exchange == "COINBASE"
         self._source.drive(BUSY_RATE, from_ns=BUSY_SINCE_NS)
         self._price, self._size = self._source.listing.price_decimals, self._source.listing.size_decimals
 
@@ -71,11 +73,15 @@ class Truth:
                     from_scaled(units, self._price)
                     for units in (c.open_units, c.high_units, c.low_units, c.close_units)
                 ),
-                from_scaled(c.volume_units, self._size),
+                self._volume(c, is_fetched=period != PERIOD),
                 False,
             )
             for c in found
         ]
+
+    def _volume(self, candle, *, is_fetched):
+        noisy = float_volume(self._source.listing, candle) if is_fetched and self._has_float_volumes else ""
+        return Decimal(noisy) if noisy else from_scaled(candle.volume_units, self._size)
 
 
 def bars_of(table):

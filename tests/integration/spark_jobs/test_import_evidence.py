@@ -127,14 +127,15 @@ def test_a_quote_amount_that_no_column_holds_exactly_stays_null(lake):
     assert lake.rows(TICK, "A/B.OTHER")["quote_amount"].to_pylist() == [None, None, Decimal("0.125")]
 
 
-def test_misdated_rows_of_a_book_are_counted(tmp_path):
+@pytest.mark.parametrize(("error_us", "words"), [(7_000_000, "stored as gaps"), (-7_000_000, "dated by their receipt")])
+def test_misdated_rows_of_a_book_are_counted(tmp_path, error_us, words):
     lines = LEVELS.splitlines(keepends=True)
     for at in (100, 200):
         time_us = (T + 500 * (at - 1)) * 1_000
-        lines[at] = lines[at].replace(str(time_us), str(time_us - 7_000_000), 1)
+        lines[at] = lines[at].replace(str(time_us), str(time_us + error_us), 1)
     outcome = checked(tmp_path, "book.csv", "".join(lines), PERPETUAL)
-    assert [count for name, count in outcome.counts[PERPETUAL].items() if "timestamp" in name] == [2]
-    assert "2 gaps between the rows are not covered" in outcome.lines()
+    assert [count for name, count in outcome.counts[PERPETUAL].items() if words in name] == [2]
+    assert ("2 gaps between the rows are not covered" in outcome.lines()) == (error_us > 0)
 
 
 def test_placeholders_are_missing_and_counted(lake):
