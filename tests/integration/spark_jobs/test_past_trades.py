@@ -129,7 +129,9 @@ def test_each_api_gives_exactly_the_trades_of_a_range_and_the_bar_up_to_one(api,
         (t.trade_id, Decimal(t.price_units).scaleb(-listing.price_decimals), t.taker_buy) for t in true
     ]
     assert lake.proved(ticker=ticker) == [span] == lake.covered
-    assert Decimal(bar.volume) == Decimal(sum(t.size_units for t in until)).scaleb(-listing.size_decimals)
+    # The bar adds up candles, and Coinbase's have float noise.
+    volume = round(Decimal(bar.volume), 12) if name == "COINBASE" else Decimal(bar.volume)
+    assert volume == Decimal(sum(t.size_units for t in until)).scaleb(-listing.size_decimals)
     prices, scale = [t.price_units for t in until], 10 ** (listing.price_decimals - bar.price_decimals)
     assert [one * scale for one in (bar.open, bar.high, bar.low, bar.close)] == [
         prices[0],
