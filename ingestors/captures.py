@@ -271,7 +271,7 @@ class _MessageSeries:
             # It may have waited in the connection, and only its time of receipt is known.
             self._break_run(key, "messages without an exchange time after a silence, stored with gaps")
         gaps_before = engine.gap_count
-        _, fault = engine.on_messages(event.messages, received_ns)
+        _, fault = engine.on_messages(event.messages, received_ns, are_new=True)
         if fault:
             self._break_run(key, "messages out of sequence, stored as gaps")
         elif key in self._running and engine.gap_count > gaps_before:

@@ -240,7 +240,7 @@ class Worker:
         elif isinstance(command, SetAwaited):
             attempt.set_awaited(is_awaited=command.is_awaited)
         else:
-            attempt.abandon()
+            attempt.abandon(reads_on=command.reads_on)
 
     async def _job(self, key: JobKey, request: work_pb2.DataRequest) -> JobResult:
         def progress(rows: int, covered: tuple[Range, ...], newest_ns: int) -> None:

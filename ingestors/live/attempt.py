@@ -124,7 +124,7 @@ class Attempt:
         """Take what the source delivers."""
         has_ended = type(self.role) is Ended
         has_standby = self.role.standby is not None
-        if has_standby and isinstance(event, Disconnected | Stalled | BadTrade):
+        if not self.role.is_idle and isinstance(event, Disconnected | Stalled | BadTrade):
             self._become(self.role.on_interruption())
         if type(event) is Refused:
             if not self._refused.done():
@@ -153,6 +153,7 @@ class Attempt:
         if self._own is not None and not self._kind.has_state:
             # Otherwise a half-open connection would last for longer than a shadow holds its messages.
             feed.is_connection_in_doubt = not self.role.is_idle and self._own.is_in_doubt(self._ticker)
+        self._read_on_after_pause()
         self._become(self.role.on_heartbeat(self._shared.monotonic_ns()))
         self.report()
 
@@ -204,11 +205,21 @@ class Attempt:
 
     def check_standby(self) -> None:
         """End if its standby may have what it has missed."""
+        self._read_on_after_pause()
         self._become(self.role.on_change())
 
-    def abandon(self) -> None:
-        """Another attempt has the feed, so nothing more is to be published."""
-        self._become(self.role.on_replaced())
+    def abandon(self, *, reads_on: bool = False) -> None:
+        """Another attempt has the feed, so nothing more is to be published, or only what has arrived until now."""
+        self.feed.is_overtaken = True
+        self._become(self.role.on_overtaken(self._shared.wall_ns()) if reads_on else self.role.on_replaced())
+        self.feed.on_stirred()
+
+    def _read_on_after_pause(self) -> None:
+        """Do not give way to a standby for a delay that a pause explains: the standby may have been paused too."""
+        if self.role.standby is None or not self.feed.is_in_doubt:
+            return
+        if self._shared.pauses.recent(self._shared.monotonic_ns()):
+            self._become(self.role.on_standby(None))
 
     def _successor(self, attempt: int, from_ns: int) -> Successor | None:
         return Successor(attempt, from_ns, self._shared.wall_ns()) if attempt else None

@@ -35,6 +35,7 @@ from ingestors.engine.feeds.values import (
     Trades,
 )
 from ingestors.engine.outcomes import UNEXPLAINED_403_MAX, CallOutcome, OutcomeKind, blocked
+from ingestors.engine.pauses import PauseWatch
 from ingestors.engine.values import Listing
 from ingestors.exchanges.network import without_credentials
 from ingestors.live.backlog import FrameBacklog
@@ -133,6 +134,7 @@ class LiveConnections:
         self._consumers: dict[str, EventConsumer | None] = {}
         self._reached: dict[str, ReachedId | None] = {}
         self._backlog = FrameBacklog(bytes_max=self._bounds.backlog_bytes_max, set_reading=self._set_reading)
+        self._pauses = PauseWatch()
         self._trails: dict[int, Trail] = {}
         # Bound once, because every waiting frame refers to it.
         self._message_handler = self._on_messages
@@ -368,7 +370,10 @@ class LiveConnections:
             self._plan.on_delivered(*self.lanes.newest.popitem(), self._clock.monotonic_ns())
         waited_ns = self._backlog.age_ns(self._clock.wall_ns())
         is_behind = self._backlog.is_full or waited_ns > _BEHIND_NS
-        self._execute(self._plan.on_timer(self._clock.monotonic_ns(), is_behind=is_behind, waited_ns=waited_ns))
+        now_ns = self._clock.monotonic_ns()
+        self._pauses.on_running(now_ns)
+        is_behind |= self._pauses.recent(now_ns) is not None
+        self._execute(self._plan.on_timer(now_ns, is_behind=is_behind, waited_ns=waited_ns))
         self._follow_trails(self._clock.monotonic_ns() - waited_ns)
         self._counters.set(f"{self._prefix}.backlog.bytes", self._backlog.size_bytes)
         self._counters.set(f"{self._prefix}.connections", self._plan.open_connections)

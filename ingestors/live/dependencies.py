@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from ingestors.engine.pauses import PauseWatch
 from ingestors.live.feed_log import FeedLog
 from ingestors.live.forwarder import LogForwarder
 from relay.observability import Counters
@@ -41,3 +42,4 @@ class FeedDependencies:
     lagging_after_ns: int = 5_000_000_000
     is_batched: bool = False
     warnings: FeedLog = field(default_factory=FeedLog)
+    pauses: PauseWatch = field(default_factory=PauseWatch)

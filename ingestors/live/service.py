@@ -336,6 +336,7 @@ class LiveService:
         return period_ns + _EARLY_NS - (self._clock.wall_ns() + _EARLY_NS - phase_ns) % period_ns
 
     def _turn(self, now_ns: int) -> None:
+        self._shared.pauses.on_running(now_ns)
         self._shared.sink.turn(now_ns)
         self._shared.warnings.on_timer(now_ns)
         if changes := self._shared.sink.take_subscriptions():

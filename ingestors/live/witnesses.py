@@ -11,6 +11,7 @@ import structlog
 from ingestors.clock import Clock
 from ingestors.engine.feeds.values import Connected, Messages, SocketEvent, Stalled
 from ingestors.engine.feeds.witness import BOOK_RULES, QUOTE_RULES, ChannelWatch, Sighting
+from ingestors.engine.pauses import PauseWatch
 from ingestors.engine.request_plan import Need
 from ingestors.engine.timetable import Timetable
 from ingestors.engine.values import Listing
@@ -95,6 +96,7 @@ class Witnesses:
         self._polls: dict[str, asyncio.Task[None]] = {}
         self._asked_ns: dict[str, int] = {}
         self._timetable = Timetable()
+        self._pauses = PauseWatch()
         self._looked_ns = 0
         self._offset_ns = 0
         self._is_unfinished = False
@@ -137,6 +139,7 @@ class Witnesses:
         for start in range(0, len(names), _AT_ONCE):
             now_ns = self._clock.monotonic_ns()
             offset_ns = self._clock.wall_ns() - now_ns
+            self._allow_for_pause(now_ns)
             for name in names[start : start + _AT_ONCE]:
                 if (one := self._watched.get(name)) is not None:
                     self._look_at(one, now_ns, offset_ns)
@@ -147,6 +150,7 @@ class Witnesses:
     def _take_due(self) -> list[str]:
         now_ns = self._clock.monotonic_ns()
         offset_ns = self._clock.wall_ns() - now_ns
+        self._allow_for_pause(now_ns)
         # Feeds keep their witnessed time by the wall clock.
         has_stepped = abs(offset_ns - self._offset_ns) >= _CLOCK_STEP_NS
         is_late = any(now_ns - asked_ns >= _LATE_NS for asked_ns in self._asked_ns.values())
@@ -157,6 +161,12 @@ class Witnesses:
         self._looked_ns = now_ns
         self._is_unfinished = True
         return names
+
+    def _allow_for_pause(self, now_ns: int) -> None:
+        if paused_ns := self._pauses.on_running(now_ns):
+            self._asked_ns = dict.fromkeys(self._asked_ns, now_ns)
+            for one in self._watched.values():
+                one.watch.on_resumed(now_ns - paused_ns, now_ns)
 
     def _plan(self, one: _Watched, now_ns: int) -> None:
         """Set the next look at a channel, and at its sibling if this one has proved more than that has seen."""

@@ -333,7 +333,7 @@ class _MessageFeed(_Feed):
         for message in messages:
             for name, value in self._polled.items():
                 setattr(message, name, value if is_valid else type(value)())
-        self._engine.on_messages(messages, self._now_ns)
+        self._engine.on_messages(messages, self._now_ns, are_new=True)
         for row in self._engine.take_rows():
             self._splice.add(type(row).FromString(row.SerializeToString()))
 

@@ -18,6 +18,12 @@ DOUBT_NS = 2_750_000_000
 """A connection that is so late or silent is in doubt. That leaves a quarter second to tell the user within three."""
 REPLACED_NS = 3 * NANOSECONDS
 """How long a connection's messages wait for the one that it replaces."""
+DRAIN_MAX_NS = 120 * NANOSECONDS
+"""How long they wait while that one is late, and still delivers."""
+FAR_BEHIND_NS = 5 * NANOSECONDS
+"""A connection that stays so late is replaced."""
+CATCH_UP_NS = 5 * NANOSECONDS
+"""For so long after a pause of the process, silence and delay say nothing about a connection."""
 QUIET_MARGIN_NS = 5 * NANOSECONDS
 """How long the exchange may take to send an update of a book."""
 
@@ -47,6 +53,7 @@ ORDERS = {
     "a successor that waits is no later than any connection may be": (TRAIL_NS, SKEW_NS),
     "a connection answers a ping before it is doubted": (PING_AFTER_NS, PROMPT_NS, DOUBT_NS),
     "a replaced connection that holds messages back is doubted before the wait for it ends": (DOUBT_NS, REPLACED_NS),
+    "a connection is in doubt before it is replaced for its delay": (DOUBT_NS, FAR_BEHIND_NS),
     "a book is called quiet only for time that a doubt would have covered": (DOUBT_NS, QUIET_MARGIN_NS),
     "one lost pulse moves no feed, and a standby is sooner than a lease": (2 * PULSE_NS, PRESENT_NS, GONE_NS, LEASE_NS),
     "one lost heartbeat ends no lease": (2 * WORK_HEARTBEAT_NS, LEASE_NS),

@@ -6,8 +6,9 @@ import re
 
 from relay.protocol.recordings import FEED_STARTING
 
-__all__ = ["general_reason", "says_waiting"]
+__all__ = ["LATE", "general_reason", "says_waiting"]
 
+LATE = "the exchange's messages arrive 3 s late or more"
 _PREFIX = re.compile(r"^(?:UNAVAILABLE: |no book: |no connection to the exchange: )+")
 _NUMBER = re.compile(r"(?<!http )\b\w*\d[\w.,]*")
 _SEPARATORS = re.compile(r"[-/_]")

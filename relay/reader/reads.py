@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from relay.errors import PeerError, RetryableError
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.registry import TICK, series_kind
+from relay.protocol.kinds.registry import TICK, readable_kind
 from relay.protocol.periods import check_period
 from relay.protocol.recordings import BARS
 from relay.protocol.tickers import check_ticker_pattern, parse_ticker
@@ -52,7 +52,7 @@ def check_read(request: ReadRequest) -> None:
     if request.kind in NARROWED:
         request.allowed[:] = ["*"]
     if request.data_kind and (request.kind, request.data_kind) != (ReadRequest.INVENTORY, BARS):
-        series_kind(request.data_kind)
+        readable_kind(request.data_kind)
     if request.columns:
         known = _columns_of(request)
         if len(set(request.columns) & set(known)) < len(request.columns):
@@ -68,7 +68,7 @@ def check_read(request: ReadRequest) -> None:
 def _columns_of(request: ReadRequest) -> list[str]:
     if request.kind == ReadRequest.VERDICTS:
         return list(VERDICTS_COLUMNS.names)
-    return list(series_kind(request.data_kind or TICK.name).storage.columns.names)
+    return list(readable_kind(request.data_kind or TICK.name).storage.columns.names)
 
 
 def _check_verifying(request: ReadRequest) -> None:

@@ -12,7 +12,7 @@ import pyarrow as pa
 
 from relay.errors import RelayError
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import TICK, series_kind
+from relay.protocol.kinds.registry import TICK, readable_kind
 from relay.protocol.ranges import Range, subtract, to_wire
 from relay.protocol.v1.market_pb2 import Market
 from relay.protocol.v1.read_pb2 import ReadPart, ReadRequest
@@ -201,7 +201,7 @@ def _checked(tables: PagedTables, request: ReadRequest) -> list[Range]:
 
 
 def _kind(request: ReadRequest) -> Kind:
-    return series_kind(request.data_kind or TICK.name)
+    return readable_kind(request.data_kind or TICK.name)
 
 
 def _records(values: Iterable[Any]) -> pa.Table:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import pyarrow as pa
 
-from relay.protocol.kinds.registry import GAP, KINDS, TICK
+from relay.protocol.kinds.registry import GAP, STORED_KINDS, TICK
 from relay.protocol.kinds.storage import SOURCE_COLUMNS, STORED_NUMBER, STORED_TIME, required
 
 __all__ = [
@@ -221,12 +221,12 @@ TABLE_COLUMNS = {
     SYMBOL_TABLE: SYMBOL_COLUMNS,
     SYMBOL_CHANGES_TABLE: SYMBOL_COLUMNS,
     QUARANTINE_TABLE: QUARANTINE_COLUMNS,
-    **{kind.storage.table: kind.storage.columns for kind in KINDS.values()},
+    **{kind.storage.table: kind.storage.columns for kind in STORED_KINDS.values()},
     SPANS_TABLE: SPANS_COLUMNS,
     TICK_BARS_TABLE: TICK_BARS_COLUMNS,
     VERDICTS_TABLE: VERDICTS_COLUMNS,
 }
-SERIES_TABLES = {kind.storage.table: kind.storage for kind in KINDS.values() if kind.storage.number}
+SERIES_TABLES = {kind.storage.table: kind.storage for kind in STORED_KINDS.values() if kind.storage.number}
 """The tables that are partitioned by day and ticker, and hold each of a ticker's numbers once."""
 
 

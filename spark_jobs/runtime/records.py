@@ -12,7 +12,9 @@ import pyarrow.compute as pc
 
 from relay.eventlog import LogRecord
 from relay.eventlog.port import LogColumns
+from relay.protocol.envelope import VERSION_FRAME
 from relay.protocol.record_batch import RECORD_BATCH_PREFIX
+from relay.protocol.registry import MessageType
 from relay.protocol.tick_batch import BATCH_PREFIX, HEADER, ROW
 
 __all__ = [
@@ -48,6 +50,8 @@ _TABLE_RECORDS = 20_000
 _CHUNK_RECORDS = 250
 _BYTES_MAX = 64 * 1024
 _DETAIL_CHARACTERS_MAX = 2000
+_HEARTBEAT_PREFIX = VERSION_FRAME + bytes([MessageType.HEARTBEAT])
+_HEARTBEAT_BYTES = 400
 
 
 class RawRecord(NamedTuple):
@@ -150,10 +154,13 @@ def quarantine_row(record: RawRecord, reason: str, error: Exception, *, seen_at_
 def ticks_in(records: pa.Table) -> int:
     """Return the rows of the tick batches among records, plus one for every other record.
 
-    A record batch counts as the tick batch of its size, which takes about as much memory and time.
+    A record batch counts as the tick batch of its size, which takes about as much memory and time. So does a
+    heartbeat that carries one.
     """
     values = records["value"]
     is_batch = pc.or_(pc.starts_with(values, BATCH_PREFIX), pc.starts_with(values, RECORD_BATCH_PREFIX))
-    sizes = pc.binary_length(values).filter(is_batch)
+    sizes = pc.binary_length(values)
+    has_batch = pc.and_(pc.starts_with(values, _HEARTBEAT_PREFIX), pc.greater(sizes, _HEARTBEAT_BYTES))
+    sizes = sizes.filter(pc.or_(is_batch, has_batch))
     rows = ((pc.sum(sizes).as_py() or 0) - HEADER.size * len(sizes)) // ROW.size
     return int(len(records) + max(0, rows - len(sizes)))

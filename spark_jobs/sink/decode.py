@@ -18,7 +18,7 @@ from relay.protocol.times import TIME_NS_MAX
 from relay.protocol.v1 import market_pb2
 from relay.tables.rows.spans import latest_spans, span_row, spans_table
 from relay.tables.schema import QUARANTINE_COLUMNS
-from spark_jobs.runtime.records import RawRecord, quarantine_row, records_of
+from spark_jobs.runtime.records import RECORD_COLUMNS, RawRecord, quarantine_row, records_of
 from spark_jobs.sink.record_batches import take_record_batches
 from spark_jobs.ticks.batch_columns import slices
 from spark_jobs.ticks.checks import AHEAD_NS_MAX, TICK_TIME_NS_MIN, check_ticker, messages_of, trade_number
@@ -32,7 +32,7 @@ _Unfit = dict[tuple[int, int], tuple[RawRecord, Exception]]
 
 
 class Decoded(NamedTuple):
-    """The rows of one micro-batch; ``rows`` is by table."""
+    """The rows of one micro-batch; ``rows`` is by table, with those of late states only if there are any."""
 
     rows: Mapping[str, pa.Table]
     spans: pa.Table
@@ -42,11 +42,12 @@ class Decoded(NamedTuple):
 def decode_records(records: pa.Table, kinds: Sequence[Kind], *, seen_at_us: int) -> Decoded:
     """Decode the records of a log topic that carries ``kinds``. Invalid ones go to quarantine, with the reason."""
     batch = _Batch(kinds)
-    for part in slices(records):
-        for record in records_of(batch.take_batches(part)):
-            if (error := batch.add(record)) is not None:
-                batch.unfit[record.partition, record.offset] = record, error
-    tables = {kind.storage.table: batch.table(kind) for kind in kinds}
+    tables = batch.decode(records)
+    if batch.late:
+        late = _Batch([kind.late for kind in kinds if kind.late is not None])
+        columns = records.select(RECORD_COLUMNS).schema
+        tables |= late.decode(pa.Table.from_pylist([record._asdict() for record in batch.late], columns))
+        batch.unfit.update(late.unfit)
     quarantine = [
         quarantine_row(record, str(_reason(error)), error, seen_at_us=seen_at_us)
         for _, (record, error) in sorted(batch.unfit.items())
@@ -141,6 +142,16 @@ class _Batch:
         if self.ticks is not None:
             self.rows[TICK.message] = self.ticks
         self.spans: dict[tuple[str, str, str, int], dict[str, Any]] = {}
+        self.late: list[RawRecord] = []
+        """The record batches of late states that heartbeats have carried."""
+
+    def decode(self, records: pa.Table) -> dict[str, pa.Table]:
+        """Return the rows of each kind's table."""
+        for part in slices(records):
+            for record in records_of(self.take_batches(part)):
+                if (error := self.add(record)) is not None:
+                    self.unfit[record.partition, record.offset] = record, error
+        return {kind.storage.table: self.table(kind) for kind in self._tables}
 
     def take_batches(self, records: pa.Table) -> pa.Table:
         """Take the records that can be decoded by column; return the others."""
@@ -174,6 +185,8 @@ class _Batch:
         elif not isinstance(message, market_pb2.Heartbeat):
             expected = " or ".join(kind.__name__ for kind in self.rows)
             raise EnvelopeError(RejectReason.WRONG_TOPIC, f"expected {expected}, got {type(message).__name__}")
+        elif message.late_batch:
+            self.late.append(record._replace(value=message.late_batch))
         elif message.quiet_until and (number := trade_number(message.last_trade_id)) >= 0:
             row = _span(message, record, number)
             self.spans[row["ticker"], row["kind"], row["origin"], number] = row

@@ -46,6 +46,8 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
         self._kinds = SINKS[name]
         self._series = [kind.storage.table for kind in self._kinds if kind.storage.number]
         self._small = [kind.storage.table for kind in self._kinds if not kind.storage.number]
+        self._late = [kind.late.storage.table for kind in self._kinds if kind.late is not None]
+        """Like the quarantine, these seldom get rows, are committed first, and have no part in the start offsets."""
         records_max, ticks_max = context.driver_limits("sink")
         spec = StreamSpec(
             name,
@@ -67,7 +69,7 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
     def restore(self, identities: Mapping[str, LogIdentity]) -> dict[str, Mapping[int, int]]:
         [topic] = self.spec.topics
         self._sink = TableSink(self._tables, self.spec.name, topic, identities[topic], self.context.counters)
-        self._sink.rewind(self.context.log, (*self._series, *self._small, QUARANTINE_TABLE))
+        self._sink.rewind(self.context.log, (*self._series, *self._small, *self._late, QUARANTINE_TABLE))
         if TICKS_TABLE in self._series:
             stored_ms = self._sink.stored(TICKS_TABLE).before_ms
             if not stored_ms:
@@ -81,7 +83,8 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
         # On one machine the sinks of all kinds run at once, beside the ingestor and the log.
         shards = max(executor_cores if self.context.is_cluster else executor_cores // 2, 1)
         self.states = [b""] * (shards if shards <= TICKER_BUCKETS else shards - shards % TICKER_BUCKETS)
-        series = {name: (self._tables.series_writer(name), self._sink.stored(name)) for name in self._series}
+        names = (*self._series, *self._late)
+        series = {name: (self._tables.series_writer(name), self._sink.stored(name)) for name in names}
         if TICKS_TABLE in series:
             series[TICKS_TABLE] = TICK_WRITERS.aware(series[TICKS_TABLE][0]), series[TICKS_TABLE][1]
         return [SinkParameters(self._kinds, series, self.context.clock() // 1000)] * len(self.states)
@@ -107,27 +110,34 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
         spans = pa.concat_tables([result.spans for result in results])
         if len(spans):
             self._tables.merge_spans(spans)
-        files = {name: [result.written[name][0] for result in results] for name in self._series}
-        busy = [name for name, written in files.items() if any(part.highest for part in written)]
+        for name in self._late:
+            self._commit(name, results, end)
+        busy = [name for name in self._series if any(result.written[name][0].highest for result in results)]
         sink.passed((name for name in (*self._small, *self._series) if name not in busy), end)
         # The table with the oldest commit first: after a crash in between, it has no later one to speak for it.
         for name in sorted(self._series, key=lambda name: sum(sink.stored(name).end_offsets.values())):
-            written = files[name]
-            added = 0
-            if name in busy:
-                known = sink.stored(name)
-                reached = sink.reached(name, end)
-                added = self._tables.commit_series(name, written, reached=reached, batch_id=end.batch_id, known=known)
-                sink.committed(name, end)
-                self._share_files(name, written)
-            if added > _BUSY_ROWS and not self.context.is_cluster:
-                self.context.on_busy()
-            counters.add(f"{name}.rows", added)
-            counters.add(f"{name}.repeats_dropped", sum(result.written[name][1] for result in results) - added)
+            self._commit(name, results, end)
         sink.keep_up((*self._series, *self._small), end, behind_max=_REREAD_MAX)
         if TICKS_TABLE in self._series:
             gaps = pa.concat_tables([result.rows[GAPS_TABLE] for result in results])
             self._refetch.update(self._holes.take((run for result in results for run in result.runs), gaps))
+
+    def _commit(self, name: str, results: Sequence[SinkResult], end: BatchEnd) -> None:
+        """Commit the files of a series, if there are any."""
+        sink = self._sink
+        counters = self.context.counters
+        written = [result.written[name][0] for result in results]
+        added = 0
+        if any(part.highest for part in written):
+            known = sink.stored(name)
+            reached = sink.reached(name, end)
+            added = self._tables.commit_series(name, written, reached=reached, batch_id=end.batch_id, known=known)
+            sink.committed(name, end)
+            self._share_files(name, written)
+        if added > _BUSY_ROWS and not self.context.is_cluster:
+            self.context.on_busy()
+        counters.add(f"{name}.rows", added)
+        counters.add(f"{name}.repeats_dropped", sum(result.written[name][1] for result in results) - added)
 
     def _share_files(self, name: str, written: Sequence[SeriesFiles]) -> None:
         """A recording of a few tickers keeps the plain partitioning."""

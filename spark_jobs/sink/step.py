@@ -12,6 +12,7 @@ from relay.protocol.kinds.kind import Kind
 from relay.tables.catalog import ticker_bucket
 from relay.tables.offsets import SourceOffsets
 from relay.tables.schema import TICKS_TABLE
+from relay.tables.write.late_states import without_timely_copies
 from relay.tables.write.series_files import SeriesFiles, SeriesFileWriter
 from spark_jobs.runtime.records import with_keys
 from spark_jobs.sink.decode import decode_records
@@ -85,13 +86,36 @@ def _joined(parts: Sequence[SinkResult]) -> SinkResult:
 def _write(parameters: SinkParameters, records: pa.Table) -> SinkResult:
     decoded = decode_records(records, parameters.kinds, seen_at_us=parameters.seen_at_us)
     late_before_ns = parameters.seen_at_us * 1_000 - _LATE_NS
-    written = {
-        name: (writer.write(stored.fresh(decoded.rows[name]), late_before_ns=late_before_ns), len(decoded.rows[name]))
-        for name, (writer, stored) in parameters.series.items()
-    }
+    written = {}
+    for kind in parameters.kinds:
+        name = kind.storage.table
+        if name in parameters.series:
+            writer, stored = parameters.series[name]
+            rows = decoded.rows[name]
+            written[name] = writer.write(stored.fresh(rows), late_before_ns=late_before_ns), len(rows)
+        if kind.late is not None and kind.late.storage.table in parameters.series:
+            written[kind.late.storage.table] = _write_late(parameters, kind, kind.late.storage.table, decoded.rows)
     runs = id_runs(decoded.rows[TICKS_TABLE]) if TICKS_TABLE in written else []
     small = {name: rows for name, rows in decoded.rows.items() if name not in written}
     return SinkResult(written, small, decoded.quarantine, decoded.spans, runs)
+
+
+def _write_late(
+    parameters: SinkParameters, kind: Kind, name: str, rows: Mapping[str, pa.Table]
+) -> tuple[SeriesFiles, int]:
+    """Write a kind's late states into their table."""
+    if name not in rows:
+        return SeriesFiles([], {}), 0
+    writer, stored = parameters.series[name]
+    timely_writer, _ = parameters.series[kind.storage.table]
+    new, contested = without_timely_copies(
+        stored.fresh(rows[name]),
+        rows[kind.storage.table],
+        timely_writer.snapshot(kind.storage).read_many,
+        highest=writer.highest,
+        contested=writer.contested,
+    )
+    return writer.write(new)._replace(contested=tuple(contested.items())), len(rows[name])
 
 
 # The released names.

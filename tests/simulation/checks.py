@@ -18,6 +18,7 @@ from relay.protocol.times import parse_iso_ns
 from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1.book_pb2 import BookUpdate
 from relay.protocol.v1.market_pb2 import Heartbeat
+from tests.simulation.deliveries import sequence_of
 from tests.simulation.scheduler import HOUR, MINUTE, MS, SECOND, START
 
 _TIME = attrgetter("time_ns")
@@ -57,7 +58,7 @@ def all_stored(world, from_ns, end_ns):
             times = [book.time_ns for book in books]
             is_stored = len(list(_stored_books(world, ticker, times))) == len(times)
         elif kind == "quote":
-            stored = {_sequence(row) for row in world.tables.rows[feed].values()}
+            stored = set(map(sequence_of, [*world.tables.rows[feed].values(), *world.tables.late[feed].values()]))
             is_stored = all(book.sequence in stored for book in _between(market.books, start_ns, end_ns))
         else:
             stored = {row.amount for row in world.tables.rows[feed].values()}
@@ -243,23 +244,23 @@ def _trades(world, market):
 def _quotes(world, market):
     feed = feed_name(market.ticker, "quote")
     rows = sorted(world.tables.rows[feed].values(), key=attrgetter("number"))
-    stored = Counter(map(_sequence, rows))
+    stored = Counter(map(sequence_of, rows))
     # A subscription begins with the present state, which an earlier one may have had.
-    changes = Counter(_sequence(row) for before, row in pairwise(rows) if row.number == before.number + 1)
+    changes = Counter(sequence_of(row) for before, row in pairwise(rows) if row.number == before.number + 1)
     yield from (f"safety: {feed} has the quote {one} twice" for one, count in changes.items() if count > 1)
     for run in world.tables.runs(feed):
-        sequences = [_sequence(world.tables.rows[feed][number]) for number in range(run.first, run.last + 1)]
+        sequences = [sequence_of(world.tables.rows[feed][number]) for number in range(run.first, run.last + 1)]
         if sequences != sorted(set(sequences)):
             yield f"safety: the run of {feed} from {_at(run.first_ns)} repeats a quote"
+        elif any(one not in stored for one in range(sequences[0], sequences[-1])):
+            yield f"safety: the run of {feed} from {_at(run.first_ns)} lacks a quote"
+    if not world.exchanges[market.ticker.split(".")[-1]].has_quote_times:
+        # Their times are those of a host's clock, which may be wrong.
+        return
     for span in world.tables.complete_time(feed):
         for book in _between(market.books, span.start_ns, span.end_ns):
             if book.sequence not in stored:
                 yield f"safety: {feed} is called complete at {_at(book.time_ns)}, and lacks a quote"
-
-
-def _sequence(quote):
-    """A quote from REST has none, but the model's newest amount is its book's sequence."""
-    return quote.sequence or max(quote.bid_amount, quote.ask_amount)
 
 
 def _stored_books(world, ticker, times):

@@ -102,10 +102,12 @@ class Exchange:
         handshake: how long that answer takes.
     """
 
-    def __init__(self, name, scheduler, random, *, has_ids):
+    def __init__(self, name, scheduler, random, *, has_ids, on_read, has_quote_times=True):
+        self.on_read = on_read
+        self.has_quote_times = has_quote_times
         self.name = name
         self.has_ids = has_ids
-        self.wire = BinanceWire() if has_ids else BybitWire()
+        self.wire = BinanceWire(has_quote_times=has_quote_times) if has_ids else BybitWire()
         self.markets = {}
         self.sockets = []
         self.refusal = None
@@ -226,7 +228,8 @@ class Exchange:
             raise ExchangeError(CallOutcome(OutcomeKind.TRANSIENT, "HTTP 502"))
         markets = [self.markets[str(one.ticker)] for one in wanted]
         now_ns = _wall_ns()
-        return [_quote(one.ticker, one.books[-1], now_ns) for one in markets]
+        times = {} if self.has_quote_times else {"time_ns": now_ns}
+        return [_quote(one.ticker, one.books[-1]._replace(**times), now_ns) for one in markets]
 
     def _read(self, trades):
         return [_live_trade(trade, _wall_ns(), has_ids=self.has_ids) for trade in trades]
@@ -247,7 +250,7 @@ class Socket:
         self.mute_books = {}
         self.down = Pipe(self.process.scheduler, 20 * MS)
         self._up = Pipe(self.process.scheduler, 20 * MS)
-        self._number = number
+        self.number = number
         self._owner = owner
         self._exchange = None
         self._is_closed = False
@@ -257,7 +260,7 @@ class Socket:
         self._exchange = exchange
         self.kind = kind
         exchange.sockets.append(self)
-        self._owner.socket_opened(self._number, self)
+        self._owner.socket_opened(self.number, self)
 
     def push(self, *message):
         if self.skipped and message[0] in ("trade", "delta"):
@@ -343,6 +346,8 @@ class Socket:
             if not self.process.is_dead:
                 market.delivered.add(Trade(*content).serial)
         self._read(self._exchange.wire.message(what, ticker, content))
+        if what != "snapshot" and not (self._is_closed or self.process.is_dead):
+            self._exchange.on_read(self, ticker, content)
 
     def _read(self, data):
         self._call_owner("socket_messages", [data], _wall_ns())
@@ -352,7 +357,7 @@ class Socket:
 
     def _call_owner(self, method, *arguments):
         if not self._is_closed:
-            getattr(self._owner, method)(self._number, *arguments)
+            getattr(self._owner, method)(self.number, *arguments)
 
 
 def _wall_ns():

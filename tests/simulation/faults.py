@@ -25,6 +25,7 @@ class Faults:
         muted: when each ticker's channel has fallen mute.
         without_series: tickers whose ids have started again before the manager had heard of any (decision 0073).
         without_rest: from when to when each exchange has answered no request.
+        without_room: from when to when records could be kept nowhere.
     """
 
     def __init__(self, world):
@@ -32,6 +33,7 @@ class Faults:
         self.muted = {}
         self.without_series = set()
         self.without_rest = {name: [] for name in world.exchanges}
+        self.without_room = []
         self._world = world
         self._random = world.random
         self._chosen = []
@@ -241,6 +243,7 @@ class Faults:
 
     def full_disk(self):
         """The log stops, and the spills take only a little more."""
+        self.without_room.append((self._world.scheduler.now, self._end + SECOND))
         self._world.log.is_away = True
         for ingestor in self._world.ingestors:
             ingestor.spill_max = len(ingestor.spill) + self._random.choice((100, 1_000))
@@ -252,6 +255,7 @@ class Faults:
     def refused_topic(self):
         topic = KINDS[self._random.choice(RECORDED_KINDS)].log_topic
         self._world.log.refused.add(topic)
+        self.without_room.append((self._world.scheduler.now, self._end))
         yield topic
         self._world.log.refused.remove(topic)
 

@@ -87,6 +87,7 @@ class Process(asyncio.AbstractEventLoop):
         self.host = host
         self.clock = Clock(host.time_ns, host.monotonic_ns, lambda duration: asyncio.sleep(max(0, duration) / SECOND))
         self.is_dead = False
+        self.ran_ns = 0
         self.tasks = {}
         self._held = None
 
@@ -163,6 +164,8 @@ class Process(asyncio.AbstractEventLoop):
         if self._held is not None:
             self._held.append(call)
             return
+        if not self.is_dead:
+            self.ran_ns = self.scheduler.now
         asyncio._set_running_loop(self)
         try:
             call.context.run(call.callback, *call.arguments)

@@ -41,6 +41,7 @@ def assert_nothing_lost(world, subscriber):
     until = world.scheduler.now + SECOND
     world.scheduler.run(40 * SECOND)
     assert [*world.scheduler.errors, *checks.safety(world), *world.live_books.violations] == []
+    assert list(world.deliveries.violations(until)) == []
     for feed in world.recorded_feeds():
         assert not subtract(Range(subscriber.since, until), world.tables.complete_time(feed)), feed
         if feed.endswith("|quote"):

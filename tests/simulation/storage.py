@@ -13,6 +13,7 @@ from relay.eventlog import PAST_TOPIC
 from relay.protocol.evidence import LOCAL_NUMBERS, WITNESSED, Span, SpanSource, joined, runs_of, spans_of_rows
 from relay.protocol.kinds.registry import KINDS
 from relay.protocol.ranges import Range, intersect
+from relay.protocol.record_batch import batch_messages
 from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1 import market_pb2
 from relay.tables.read.missing import Evidence, proved_time
@@ -82,7 +83,7 @@ class Tables(MemoryTables):
 
     Attributes:
         listed, changed_ns: the markets by ticker, and when the status of each was last changed.
-        rows: messages by their number.
+        rows, late: messages and late states by their number.
         conflicts: numbers that two different trades were given.
     """
 
@@ -91,6 +92,7 @@ class Tables(MemoryTables):
         self.listed = {}
         self.changed_ns = {}
         self.rows = defaultdict(dict)
+        self.late = defaultdict(dict)
         self.conflicts = []
         self.is_lagging = False
         self._times = defaultdict(list)
@@ -222,7 +224,10 @@ class Tables(MemoryTables):
 
     def _store_evidence(self, message):
         if isinstance(message, market_pb2.Heartbeat):
-            if message.quiet_until and message.last_trade_id:
+            if message.late_batch:
+                for state in batch_messages(message.late_batch):
+                    self.late[feed_name(state.ticker, _KIND_OF[type(state)])][state.number] = state
+            elif message.quiet_until and message.last_trade_id:
                 feed = feed_name(message.ticker, message.feed or "tick")
                 self._spans[feed][int(message.last_trade_id)] = message
         else:

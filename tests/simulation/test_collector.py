@@ -15,7 +15,7 @@ SEEDS = (1, 2, 3, 4, 5, 6, 35, 40)
 
 
 def _storm_and_calm(seed, minutes=5):
-    with World(seed).running() as world:
+    with World(seed, has_quote_times=seed % 4 < 2).running() as world:
         world.storm(minutes * MINUTE)
         world.calm()
     return world
@@ -26,6 +26,7 @@ def test_a_storm_of_faults_leaves_a_true_archive_and_working_feeds(seed):
     world = _storm_and_calm(seed)
     assert len(world.faults.history) > 5
     assert world.live_books.right > 500
+    assert world.deliveries.checked > 500
     assert world.tables.complete_time("BUSY/USDT.BINANCE")
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import NamedTuple
 
-from ingestors.exchanges.binance.books import BinanceBookProtocol
+from ingestors.exchanges.binance.books import BinanceBookProtocol, BinanceQuoteProtocol
 from ingestors.exchanges.binance.socket import BinanceProtocol
 from ingestors.exchanges.binance.usdm.socket import UsdmQuotes
 from ingestors.exchanges.bybit.socket import BybitBooks, BybitQuotes, BybitTrades
@@ -51,13 +51,14 @@ class Wire:
 
 
 class BinanceWire(Wire):
-    """Spot markets, but with the quotes of contracts, because the checks need their times."""
+    """Spot markets, whose quotes have no time, or with the dated quotes of contracts."""
 
-    def __init__(self):
+    def __init__(self, *, has_quote_times):
+        undated = Parser(BinanceQuoteProtocol, "binance bookTicker")
         self.parsers = {
             "tick": Parser(BinanceProtocol, "binance trade"),
             "book": Parser(BinanceBookProtocol, "binance depth"),
-            "quote": Parser(UsdmQuotes, "binance usdm bookTicker"),
+            "quote": Parser(UsdmQuotes, "binance usdm bookTicker") if has_quote_times else undated,
         }
 
     def request(self, data):

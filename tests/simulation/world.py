@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import zlib
 from contextlib import contextmanager
+from functools import partial
 from importlib.util import find_spec
 from random import Random
 
@@ -13,6 +14,7 @@ import structlog
 from relay.protocol.topics import feed_name, market_topic
 from relay.protocol.v1.recording_pb2 import Recording, RecordingRequest
 from tests.simulation import checks
+from tests.simulation.deliveries import DeliveryAudit
 from tests.simulation.exchange import Exchange
 from tests.simulation.faults import Faults
 from tests.simulation.parts import RECORDED_KINDS, Ingestor, Manager, replaced_borders, store_markets
@@ -31,6 +33,7 @@ class World:
     Args:
         pace: stretches the pauses between market events, so that a long run stays small.
         standby: every recording asks for one.
+        has_quote_times: otherwise Binance's quotes have none, as in its spot markets.
 
     Attributes:
         recorded: the kinds of each recording, by its name.
@@ -38,16 +41,18 @@ class World:
         digest: of all that was published. Equal seeds give equal digests.
     """
 
-    def __init__(self, seed, *, slack=200 * MS, pace=1, standby=False):
+    def __init__(self, seed, *, slack=200 * MS, pace=1, standby=False, has_quote_times=True):
         self.standby = standby
         self.has_lanes = seed % 2 == 1 and find_spec("relay_accel") is not None
         self.random = Random(seed)
         self.scheduler = Scheduler(slack)
         self.log = Log(self.scheduler)
         self.tables = Tables(self.scheduler, self.log)
+        self.deliveries = DeliveryAudit(self)
+        exchange = partial(Exchange, scheduler=self.scheduler, random=self.random, on_read=self.deliveries.on_read)
         self.exchanges = {
-            "BINANCE": Exchange("BINANCE", self.scheduler, self.random, has_ids=True),
-            "BYBIT": Exchange("BYBIT", self.scheduler, self.random, has_ids=False),
+            "BINANCE": exchange("BINANCE", has_ids=True, has_quote_times=has_quote_times),
+            "BYBIT": exchange("BYBIT", has_ids=False),
         }
         self.pace = pace
         for exchange in self.exchanges.values():
@@ -136,6 +141,7 @@ class World:
         violations = [
             *self.scheduler.errors,
             *checks.safety(self),
+            *self.deliveries.violations(watched_from),
             *checks.progress(self, watched_from, watched_until),
             *sorted(fetching.intersection(checks.fetching(self, watched_from))),
             *checks.repair(self, watched_from, self.markets.keys() - late),

@@ -80,8 +80,11 @@ class IngestLanes:
     def drain(self, symbol: str, is_batched: bool) -> list[tuple[bytes, _Pair, _Pair, int]]:
         """Return new log records: value, id and time of the first and of the last trade, and the highest time."""
 
-    def drain_quotes(self, symbol: str) -> tuple[list[_Framed], int, bytes, int, int, _Pair | None] | None:
-        """Return new rows, the count of stamps, the last quote and its stamp's time, the highest time, the leads."""
+    def drain_quotes(self, symbol: str) -> tuple[list[_Framed], int, bytes, int, int, _Pair | None, list[bytes]] | None:
+        """Return new rows, the count of stamps, the last quote and its stamp's time, the highest time, the leads.
+
+        The late quotes before the last one follow.
+        """
 
     def drain_book(self, symbol: str) -> tuple[list[_Framed], _RunState, int] | None:
         """Return new rows, where the run stands, and the last time of receipt."""

@@ -7,13 +7,14 @@
                  silent although newer trades exist ──► Stalled, subscribed again; the second time on a new connection
 
 A connection that is to end while it still works is replaced first: its successor confirms everything, both run for a
-while, then the old one is closed; the tickers are not interrupted. They are if the old one is stalled or late,
-because the trades that it holds back are on neither. Busy markets are parted in the same way, by two successors.
+while, then the old one is closed; the tickers are not interrupted. They are if the old one is stalled, because
+the trades that it holds back are on neither. One that stays far behind is replaced in the same way, and read up to its
+successor's start. Busy markets are parted by two successors.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 from ingestors.engine.budget import Jitter
 from ingestors.engine.connections.address import AddressBudget
@@ -51,7 +52,7 @@ from ingestors.engine.feeds.values import (
 )
 from ingestors.engine.outcomes import CallOutcome, OutcomeKind
 from ingestors.engine.values import Listing
-from relay.protocol.deadlines import SKEW_NS
+from relay.protocol.deadlines import DOUBT_NS, SKEW_NS
 from relay.protocol.scaled import INT64_MAX
 
 __all__ = ["ConnectionPlan"]
@@ -215,6 +216,9 @@ class ConnectionPlan:
             return []
         self._address.opened(connection.key, now_ns)
         connection.opened(now_ns, needs_proof=self._rules.needs_proof)
+        old = self._connections.get(connection.replaces or 0)
+        if connection.proof is not None and old is not None and old.proof is not None and old.delay.is_replaced:
+            connection.proof.inherit(old.proof)
         connection.on_frame(received_ns, now_ns)
         life_ns = self._address.lifetime.ns
         if life_ns is not None:
@@ -301,7 +305,8 @@ class ConnectionPlan:
             elif event.ticker in connection.listings:
                 commands += self._on_trades(connection, event, received_ns, now_ns)
             if connection.replaces is not None and (old := self._connections.get(connection.replaces)):
-                commands = old.drain.hold(commands)
+                is_current = connection.proof is not None and not connection.proof.doubt
+                commands = old.drain.hold(commands, are_timely=is_current)
         return commands
 
     def on_closed(self, number: int, now_ns: int, text: str = "the connection ended") -> list[PlanCommand]:
@@ -348,7 +353,7 @@ class ConnectionPlan:
                 commands += self._retire(connection)
             elif connection.phase is ConnectionPhase.OPEN:
                 self._plan_retirement(connection, now_ns - waited_ns)
-                commands += connection.send_due(now_ns) if is_behind else self._maintain(connection, now_ns)
+                commands += self._maintain(connection, now_ns, is_behind=is_behind)
             elif connection.due_ns <= now_ns:
                 commands += self._connect(connection, now_ns)
         sweep_ns = self._rules.sweep_ns * min(1 + len(self._watches) // _SWEPT_TICKERS, _SWEEP_FACTOR_MAX)
@@ -401,11 +406,16 @@ class ConnectionPlan:
             for ticker in connection.listings:
                 self._watches[ticker].on_failed(obstacle)
 
-    def _maintain(self, connection: ConnectionState, now_ns: int) -> list[PlanCommand]:
-        if connection.is_silent(now_ns):
+    def _maintain(self, connection: ConnectionState, now_ns: int, *, is_behind: bool) -> list[PlanCommand]:
+        if not is_behind and connection.is_silent(now_ns):
             return self._leave(connection, Leave(LostCause.SILENCE, "the connection is silent"), now_ns)
         if connection.end_ns is not None and connection.end_ns <= now_ns:
             self._hand_over(connection, due_ns=now_ns)
+        if is_behind:
+            connection.delay.on_own_backlog()
+            return [*connection.send_due(now_ns), *connection.ping_due(now_ns)]
+        if not connection.is_in_handover and connection.delay.is_due(connection.backlog_ns(now_ns), now_ns):
+            self._replace_late(connection, now_ns)
         if connection.traffic.is_due(now_ns):
             self._measure(connection, now_ns)
         return [*connection.send_due(now_ns), *connection.ping_due(now_ns)]
@@ -425,10 +435,21 @@ class ConnectionPlan:
             for tickers in traffic.halves(list(connection.listings)):
                 self._add_successor(connection, tickers, due_ns=now_ns)
 
+    def _replace_late(self, connection: ConnectionState, now_ns: int) -> None:
+        """Replace a connection that stays far behind; a busy one by two, because its throughput may be the cause."""
+        groups: Iterable[Sequence[str]] = [list(connection.listings)]
+        if connection.traffic.is_busy and len(connection.listings) > 1 and self._has_room_to_part():
+            groups = connection.traffic.halves(list(connection.listings))
+        for tickers in groups:
+            self._add_successor(connection, tickers, due_ns=now_ns)
+
+    def _has_room_to_part(self) -> bool:
+        needed = -(-len(self._watches) // self._tickers_max)
+        return self._limits.connections_max is None and len(self._connections) < needed + _PARTED_MAX
+
     def _may_part(self, connection: ConnectionState, now_ns: int) -> bool:
         """Return whether one more connection fits the limits, and a replacement is unlikely to cost a hole now."""
-        needed = -(-len(self._watches) // self._tickers_max)
-        if self._limits.connections_max is not None or len(self._connections) >= needed + _PARTED_MAX:
+        if not self._has_room_to_part():
             return False
         if self._behind_ns is not None and now_ns - self._behind_ns < WINDOW_NS:
             return False
@@ -444,17 +465,20 @@ class ConnectionPlan:
         """Pass on the events that need not wait for a replaced connection any longer."""
         # Only a successor shows that a connection has been late from its start.
         leads_ns = [old.delay_ns(now_ns) - one.delay_ns(now_ns) for one in self._successors(old)]
-        lag_ns = max(old.lag_ns(now_ns), max(leads_ns, default=0))
+        lag_ns = max(old.lag_ns(now_ns), old.backlog_ns(now_ns), max(leads_ns, default=0))
+        self._note_backlog(old, now_ns)
         commands: list[PlanCommand] = []
         old.drain.compare(lambda ticker: self._watches[ticker].sequence())
         for ticker in old.drain.drained(now_ns, lag_ns):
             commands += old.drain.release(ticker)
+            if old.drain.late_ns is not None:
+                self._stop_serving(old, ticker)
         given_up = old.drain.overdue(now_ns)
         if old.drain.is_full:
             given_up = list(old.drain.joined_ns)
         elif is_behind:
             return commands
-        elif self._rules.needs_proof and old.proof is not None:
+        elif self._rules.needs_proof and old.proof is not None and old.drain.late_ns is None:
             if old.proof.doubt:
                 given_up = list(old.drain.joined_ns)
             else:
@@ -468,9 +492,19 @@ class ConnectionPlan:
 
     def _abandon(self, old: ConnectionState, ticker: str, cause: LostCause) -> list[PlanCommand]:
         """Go on with the successor alone, after a gap for what the old connection has not delivered."""
+        self._stop_serving(old, ticker)
+        return [Disconnected(ticker, cause), Connected(ticker), *old.drain.release(ticker)]
+
+    def _stop_serving(self, old: ConnectionState, ticker: str) -> None:
         old.confirmed.discard(ticker)
         self._watches[ticker].serving.discard(old.number)
-        return [Disconnected(ticker, cause), Connected(ticker), *old.drain.release(ticker)]
+
+    def _note_backlog(self, old: ConnectionState, now_ns: int) -> bool:
+        """Return whether a replaced connection is late and still delivers, which is worth waiting for."""
+        if old.backlog_ns(now_ns) < DOUBT_NS:
+            return False
+        old.drain.late_ns = now_ns
+        return True
 
     def _due_tickers(self, now_ns: int) -> dict[str, list[ConnectionState]]:
         """Return the tickers of which a deadline may have passed, each with its open connections."""
@@ -542,10 +576,14 @@ class ConnectionPlan:
             watch = self._watches[event.ticker]
             watch.active_ns = now_ns
             watch.on_evidence(event.last_number, now_ns)
-        if isinstance(event, Messages):
-            connection.on_messages(event, now_ns)
-        # Until a new subscription is confirmed, messages may be those of the old one.
-        return [] if isinstance(event, Messages) and event.ticker not in connection.confirmed else [event]
+        return self._on_messages(connection, event, now_ns) if isinstance(event, Messages) else [event]
+
+    def _on_messages(self, connection: ConnectionState, event: Messages, now_ns: int) -> list[PlanCommand]:
+        connection.on_messages(event, now_ns)
+        if event.ticker not in connection.confirmed:
+            # Until a new subscription is confirmed, messages may be those of the old one.
+            return []
+        return [event if connection.may_repeat(now_ns) else Messages(event.ticker, event.messages, are_new=True)]
 
     def _rejected(self, connection: ConnectionState, event: RequestRejected, now_ns: int) -> list[PlanCommand]:
         """Keep a connection that serves tickers; replace one on which nothing succeeds."""
@@ -592,7 +630,9 @@ class ConnectionPlan:
 
     def _join(self, old: ConnectionState, ticker: str, now_ns: int) -> None:
         """A successor begins to serve a ticker beside the old connection."""
-        if self._rules.needs_proof and old.proof is not None and old.proof.check(now_ns):
+        if self._note_backlog(old, now_ns):
+            old.drain.joined_ns[ticker] = now_ns
+        elif self._rules.needs_proof and old.proof is not None and old.proof.check(now_ns):
             # The feed follows the successor's proof from here on, under which a late state would pass for current.
             old.confirmed.discard(ticker)
         elif old.has_states or not self._rules.needs_proof:
@@ -618,6 +658,7 @@ class ConnectionPlan:
         successor = self._new_connection({ticker: old.listings[ticker] for ticker in tickers}, due_ns=due_ns)
         successor.replaces = old.number
         successor.usual_activity = old.activity
+        successor.delay = old.delay.of_successor()
         old.successors.add(successor.number)
 
     def _retire(self, connection: ConnectionState) -> list[PlanCommand]:
@@ -675,6 +716,7 @@ class ConnectionPlan:
                 old.drain = Drain()
         for successor in self._successors(connection):
             successor.replaces = None
+            successor.repeats_until_ns = now_ns + DOUBT_NS
             self._address.end_overlap(successor.key)
         return old
 

@@ -10,11 +10,13 @@ from enum import Enum
 from ingestors.engine.connections.address import AddressBudget
 from ingestors.engine.connections.commands import LiveProtocol, PlanCommand, SendPing, SendText
 from ingestors.engine.connections.drain import Drain
+from ingestors.engine.connections.lasting_delay import LastingDelay
 from ingestors.engine.connections.traffic import Traffic
 from ingestors.engine.feeds.proof import ConnectionProof, Transits
 from ingestors.engine.feeds.values import BookChange, Messages
 from ingestors.engine.values import Listing
 from relay.protocol.backoff import backoff_ns
+from relay.protocol.deadlines import DOUBT_NS
 
 __all__ = ["ConnectionPhase", "ConnectionState", "SendWindow"]
 
@@ -105,6 +107,8 @@ class ConnectionState:
         drain: what waits for it while it is being replaced.
         proof: that its messages are current, if it carries a state.
         has_states: it has delivered quotes or the like, whose time may be that of a change long ago.
+        delay: whether it is to be replaced for staying far behind.
+        repeats_until_ns: until when it may repeat a connection that has ended.
     """
 
     number: int
@@ -135,6 +139,8 @@ class ConnectionState:
     drain: Drain = field(default_factory=Drain)
     proof: ConnectionProof | None = None
     has_states: bool = False
+    delay: LastingDelay = field(default_factory=LastingDelay)
+    repeats_until_ns: int = 0
     _outbox: deque[bytes] = field(default_factory=deque)
     _transits: Transits = field(default_factory=Transits)
     _is_rejected: bool = False
@@ -186,6 +192,17 @@ class ConnectionState:
             return self.proof.lateness_ns(now_ns)
         is_recent = now_ns - (self._transits.measured_ns or 0) < _LAG_KEPT_NS
         return self._transits.delay_ns if is_recent else 0
+
+    def backlog_ns(self, now_ns: int) -> int:
+        """Return how late the frames are that it is delivering; 0 if it is silent."""
+        if now_ns - self.active_ns >= DOUBT_NS:
+            return 0
+        of_trades_ns = self._transits.delay_ns if now_ns - (self._transits.measured_ns or 0) < DOUBT_NS else 0
+        return of_trades_ns if self.proof is None else self.proof.delay_ns
+
+    def may_repeat(self, now_ns: int) -> bool:
+        """Return whether another connection may have delivered its next message."""
+        return self.is_in_handover or now_ns - self.backlog_ns(now_ns) < self.repeats_until_ns
 
     def on_trade(self, time_ns: int, received_ns: int, now_ns: int) -> None:
         """A live trade came."""
@@ -294,7 +311,8 @@ class ConnectionState:
     def ping_due(self, now_ns: int) -> list[PlanCommand]:
         """Return a ping once the connection has been silent for half of the silence limit."""
         is_due = now_ns - self.active_ns >= self.protocol.limits.silence_ns // 2
-        if self._is_pinged or not is_due or not self._may_ping(now_ns):
+        # A server may answer only the newest ping, and a replaced connection waits for the answer to its own.
+        if self._is_pinged or self.drain.joined_ns or not is_due or not self._may_ping(now_ns):
             return []
         self._is_pinged = True
         return [SendPing(self.number)]

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Protocol
 
+from relay.protocol.deadlines import DRAIN_MAX_NS
+
 __all__ = ["Distinct", "InOrder", "Latest", "Merged", "OutOfSequence", "Rising", "Sequencer"]
 
 _OVERLAP_NS = 10 * 10**9
@@ -33,7 +35,10 @@ class InOrder:
 
 
 class Latest:
-    """For messages that each replace the one before, such as quotes: older ones and repeats are dropped."""
+    """For messages that each replace the one before, such as quotes.
+
+    No exchange promises that their times rise. So the time only finds the repeats while two connections overlap.
+    """
 
     def __init__(self) -> None:
         self._time_ns = 0
@@ -41,6 +46,7 @@ class Latest:
         self._stood_ns: int | None = None
         """The time of the last state that stood for so long that its repeat would look like a step of the clock."""
         self._seen: set[bytes] = set()
+        self._last = b""
 
     @property
     def after(self) -> tuple[int | None, int | None]:
@@ -57,20 +63,29 @@ class Latest:
             self._time_ns = message.timestamp
             self._received_ns = message.received_at
             self._seen = set()
-        # While a connection is replaced, both deliver each message, with different times of receipt.
-        received_ns = message.received_at
-        message.received_at = 0
-        content = message.SerializeToString()
-        message.received_at = received_ns
+        content = _content(message)
         if message.timestamp < self._time_ns or content in self._seen:
             return ()
         self._seen.add(content)
+        self._last = content
+        return (message,)
+
+    def take_new(self, message: Any) -> Sequence[Any]:
+        """Take a message that no other connection has delivered. Only a copy of the last one is dropped."""
+        if ordered := self.take(message):
+            return ordered
+        if (content := _content(message)) == self._last:
+            return ()
+        self._last = content
+        if message.timestamp != message.received_at:
+            # Readers sort by time, and the state did not hold before the one that it follows.
+            message.timestamp = self._time_ns
         return (message,)
 
     def _is_overtaken(self, message: Any) -> bool:
         """Return whether it is a new connection's first state, which the replaced connection has gone beyond."""
         is_dated = message.timestamp != message.received_at
-        has_waited = 0 < self._received_ns - message.received_at < _OVERLAP_NS
+        has_waited = 0 < self._received_ns - message.received_at < DRAIN_MAX_NS
         return bool(is_dated and (has_waited or message.timestamp == self._stood_ns))
 
 
@@ -120,6 +135,12 @@ class Merged:
             type(message)(ticker=message.ticker, timestamp=self._time_ns, received_at=message.received_at, **values),
         )
 
+    def take_new(self, message: Any) -> Sequence[Any]:
+        """Take a message that no other connection has delivered, so that its fields count whatever its time."""
+        for field, _ in message.ListFields():
+            self._times_ns.pop(field.name, None)
+        return self.take(message)
+
 
 class Distinct:
     """For events without ids, such as liquidations. Equal events are repeats unless they came in the same frame."""
@@ -129,10 +150,16 @@ class Distinct:
 
     def take(self, message: Any) -> Sequence[Any]:
         received_ns = message.received_at
-        message.received_at = 0
-        content = message.SerializeToString()
-        message.received_at = received_ns
         seen = self._received_ns
         while seen and seen[oldest := next(iter(seen))] < received_ns - _REMEMBERED_NS:
             del seen[oldest]
-        return (message,) if seen.setdefault(content, received_ns) == received_ns else ()
+        return (message,) if seen.setdefault(_content(message), received_ns) == received_ns else ()
+
+
+def _content(message: Any) -> bytes:
+    """Return a message without its time of receipt, which differs between two connections."""
+    received_ns = message.received_at
+    message.received_at = 0
+    content: bytes = message.SerializeToString()
+    message.received_at = received_ns
+    return content

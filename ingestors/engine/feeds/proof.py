@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections import deque
 
 from relay.protocol.deadlines import DOUBT_NS, PING_AFTER_NS, PROMPT_NS
+from relay.protocol.reasons import LATE
 from relay.protocol.scaled import INT64_MAX
 
 __all__ = ["LATE", "SILENT", "ConnectionProof", "Transits"]
@@ -35,7 +36,6 @@ _REPLAY_NS = 600 * _SECOND_NS
 """Messages that are older on arrival come from a recording, which may be played at any pace."""
 
 SILENT = "the connection to the exchange has been silent for 3 s"
-LATE = "the exchange's messages arrive 3 s late or more"
 
 
 class Transits:
@@ -91,6 +91,10 @@ class Transits:
         self.delay_ns = transit_ns - usual_ns
         self.measured_ns = now_ns
 
+    def inherit(self, other: Transits) -> None:
+        """Take the baseline of a late connection to the same exchange, because this one may be just as late."""
+        self._usual_ns = other.usual_ns
+
     def forget(self) -> None:
         """Reset the baseline: the next transit becomes the usual one."""
         self._usual_ns = None
@@ -140,6 +144,11 @@ class ConnectionProof:
         """How far :attr:`exchange_ns` may be behind the exchange's time of the last frame."""
         return self._delay_ns + self._transits.spread_ns
 
+    @property
+    def delay_ns(self) -> int:
+        """How late its last frame is known to have been."""
+        return self._delay_ns
+
     def lead_ns(self, now_ns: int, wall_ns: int) -> int | None:
         """Return how far its timestamps are ahead of the wall clock on arrival; None before the first one."""
         transit_ns = self._transits.recent_ns
@@ -151,6 +160,11 @@ class ConnectionProof:
             return INT64_MAX
         usual_ns = self._transits.usual_ns
         return 0 if usual_ns is None else now_ns - usual_ns - DOUBT_NS + 1
+
+    def inherit(self, other: ConnectionProof) -> None:
+        """Judge timestamps as a late connection did, which this one replaces."""
+        self._transits.inherit(other._transits)
+        self._late_since_ns = other._late_since_ns
 
     def on_read(self, read_ns: int) -> None:
         """The next frames were read at this time. The exchange sent them after the last ping that it has answered."""

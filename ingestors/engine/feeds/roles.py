@@ -11,6 +11,8 @@ Leaving  the manager names another successor                        Leaving
 Leaving  the manager takes the release back                         Active
 Leaving  it has passed its successor's start, or waited too long    Ended
 Leaving  it may have missed a message that its standby has          Ended
+Active   another attempt has got the feed during a pause            Behind
+Behind   it has read what had arrived by then, or is interrupted    Ended
 any      another attempt has the feed                               Ended
 =======  =========================================================  =======
 
@@ -26,7 +28,7 @@ from relay.protocol.deadlines import RELEASE_NS
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.v1.work_pb2 import FeedCut
 
-__all__ = ["Active", "Ended", "Leaving", "Role", "Shadow", "Successor"]
+__all__ = ["Active", "Behind", "Ended", "Leaving", "Role", "Shadow", "Successor"]
 
 _DISMISSAL_NS = 30 * NANOSECONDS
 """An interrupted shadow ends by itself after this, because a manager of 0.4.0 does not stop it."""
@@ -90,6 +92,10 @@ class Role:
         """The feed has had its heartbeat."""
         return self
 
+    def on_overtaken(self, wall_ns: int) -> Role:  # noqa: ARG002
+        """Another attempt has got the feed while this process was paused."""
+        return self.on_replaced()
+
     def on_replaced(self) -> Role:
         """Another attempt has the feed, so nothing more is to be published, not even its end."""
         self._feed.silence()
@@ -150,6 +156,9 @@ class Active(Role):
             self.standby = Standby(standby.attempt, from_ns=standby.from_ns, wall_ns=standby.wall_ns)
         return self
 
+    def on_overtaken(self, wall_ns: int) -> Role:
+        return Behind(self._feed, self._log, until_ns=wall_ns)
+
     def on_interruption(self) -> Role:
         return self if (standby := self.relied_on) is None else self._give_way(standby)
 
@@ -206,6 +215,25 @@ class Leaving(Active):
             return self
         cut.successor = successor.attempt
         return Ended(feed, self._log, cut=cut, standby=standby)
+
+
+class Behind(Role):
+    """Its feed stores what has waited in its connection up to a wall time, which its successor may lack."""
+
+    def __init__(self, feed: TransferableFeed, log: LogProgress, *, until_ns: int) -> None:
+        super().__init__(feed, log)
+        self._until_ns = until_ns
+
+    def on_overtaken(self, wall_ns: int) -> Role:  # noqa: ARG002
+        return self
+
+    def on_interruption(self) -> Role:
+        self._feed.silence()
+        return Ended(self._feed, self._log, failure="another attempt has the feed")
+
+    def on_heartbeat(self, now_ns: int) -> Role:  # noqa: ARG002
+        is_done = self._feed.is_interrupted or self._feed.has_passed(self._until_ns, 0)
+        return self.on_interruption() if is_done else self
 
 
 class Ended(Role):

@@ -211,5 +211,5 @@ class MessageSplice(_Splice):
 
 
 def _content(row: Any) -> list[tuple[str, Any]]:
-    own = ("number", "received_at", "timestamp" if row.timestamp == row.received_at else "")
+    own = ("number", "received_at", "position", "timestamp" if row.timestamp == row.received_at else "")
     return [(field.name, value) for field, value in row.ListFields() if field.name not in own]

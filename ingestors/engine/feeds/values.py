@@ -94,11 +94,15 @@ class Messages:
 
     Attributes:
         was_held: they have waited for a replaced connection, and repeats among them may have been dropped.
+        are_timely: they were held, and their own connection was current, so their times of receipt are right.
+        are_new: their connection overlaps no other, so they are no repeats.
     """
 
     ticker: str
     messages: Sequence[Any]
     was_held: bool = field(default=False, compare=False)
+    are_timely: bool = field(default=False, compare=False)
+    are_new: bool = field(default=False, compare=False)
 
 
 class BookChange(msgspec.Struct, gc=False):
@@ -200,10 +204,15 @@ class Connected:
 
 @dataclass(frozen=True, slots=True)
 class Carried:
-    """From now on a ticker's state is current only while this connection is proved."""
+    """From now on a ticker's state is current only while this connection is proved.
+
+    Attributes:
+        is_continued: the last connection was late, and has been read up to where this one began.
+    """
 
     ticker: str
     proof: ConnectionProof
+    is_continued: bool = False
 
 
 @dataclass(frozen=True, slots=True)

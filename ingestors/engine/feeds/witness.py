@@ -126,6 +126,7 @@ class _Silence:
     trading_seconds: int = 0
     traded_ns: int = 0
     is_unanswered: bool = False
+    resumed_ns: int = 0
 
     def is_quiet(self, now_ns: int) -> bool:
         """Return whether no trades speak against a witness that shows no change, which may be frozen."""
@@ -166,6 +167,12 @@ class ChannelWatch:
         self._silence = _Silence(now_ns)
         self.proved_ns = max(self.proved_ns, since_ns)
 
+    def on_resumed(self, paused_ns: int, now_ns: int) -> None:
+        """The process was paused since a time. No witness could be asked, and messages may wait in the connection."""
+        is_first = self._silence.resumed_ns <= self.proved_ns
+        if is_first and not self.is_unproved(paused_ns):
+            self._silence.resumed_ns = now_ns
+
     def is_settled(self, seen_ns: int) -> bool:
         """Return whether a witness of this time must show what the channel has sent last."""
         return seen_ns - self._silence.since_ns >= _SETTLE_NS
@@ -181,7 +188,8 @@ class ChannelWatch:
     def unproved_from_ns(self) -> int:
         """When the silence will have lasted too long without a witness."""
         silence = self._silence
-        return max(self.proved_ns, silence.since_ns) + (_UNWITNESSED_NS if silence.is_unanswered else _UNPROVED_NS)
+        since_ns = max(self.proved_ns, silence.since_ns, silence.resumed_ns)
+        return since_ns + (_UNWITNESSED_NS if silence.is_unanswered else _UNPROVED_NS)
 
     def poll_due_ns(self, *, is_waiting: bool) -> int:
         """Return when the exchange is to be asked. ``is_waiting``: the subscription has sent nothing yet."""

@@ -193,9 +193,10 @@ class SetAwaited:
 
 @dataclass(frozen=True, slots=True)
 class Abandon:
-    """Let a feed publish nothing more, not even its end."""
+    """Let a feed publish nothing more, not even its end. With ``reads_on``, it first reads what has arrived."""
 
     key: JobKey
+    reads_on: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 
 from google.protobuf.message import Message
 
+from ingestors.engine.pauses import PAUSE_NS, PauseWatch
 from ingestors.engine.slots.job_state import (
     Abandon,
     CancelJob,
@@ -36,7 +37,7 @@ from ingestors.engine.slots.log_watermark import NOT_LOGGED, Logged
 from ingestors.engine.slots.reports import ReportSchedule, heartbeat_of, renewals_of
 from ingestors.engine.slots.table import SlotTable
 from relay.protocol.codes import ErrorCode
-from relay.protocol.deadlines import LEASE_NS, PULSE_NS, WORK_HEARTBEAT_NS
+from relay.protocol.deadlines import LEASE_NS, PULSE_NS, RELEASE_NS, WORK_HEARTBEAT_NS
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, to_wire
@@ -53,8 +54,6 @@ LIVE_TYPES = (work_pb2.DataRequest.REALTIME_TICKS, work_pb2.DataRequest.REALTIME
 OFFER_INTERVAL_NS = 5 * NANOSECONDS
 _MILLISECOND_NS = 1_000_000
 _ENDED_JOBS_MAX = 1_000
-_PAUSE_NS = 2 * NANOSECONDS
-"""The timer fires several times a second, so a longer interval means that the process was paused."""
 _ANSWER_NS = 5 * NANOSECONDS
 """Without a manager that answers within this time, a handover cannot begin."""
 _AWAY_NS = NANOSECONDS
@@ -116,11 +115,9 @@ class SlotEngine:
         """Of each live job, the running attempt that was started last."""
         self._reports = ReportSchedule()
         self._expiring: dict[JobKey, RunningJob] = {}
-        """The jobs that end with their lease. The others are feeds, which end only after a pause of the process."""
+        """The jobs that end with their lease. The others are feeds that the broker has confirmed."""
         self._watched: dict[JobKey, RunningJob] = {}
         """The feeds that have a standby, and the shadows that are ready."""
-        self._timer_ns = 0
-        self._shortest_lease_ns = INT64_MAX
         self._unanswered: dict[JobKey, RunningJob] = {}
         self._ended: dict[JobKey, Message] = {}
         self._broker_epoch: int | None = None
@@ -133,8 +130,7 @@ class SlotEngine:
         """The feeds that have ended for their standbys since the broker's last answer."""
         self._drain: _Drain | None = None
         self._leaving: _Leaving | None = None
-        self._awake_ns: int | None = None
-        self._pause: Range | None = None
+        self._pauses = PauseWatch()
         self._pulse_ns = 0
         self.counts = SlotCounts()
 
@@ -170,7 +166,7 @@ class SlotEngine:
         return sum(job.is_leaving for job in self._jobs.copy().values()), max(0, leaving.until_ns - now_ns)
 
     def lease_end_ns(self, key: JobKey) -> int:
-        """Return when an attempt ends unless the timer or the broker extends that. Once it has ended, none does."""
+        """Return when an attempt ends unless the broker extends that. Once it has ended, none does."""
         return 0 if (job := self._jobs.get(key)) is None else self._end_ns(job)
 
     def is_confirmed(self, key: JobKey) -> bool:
@@ -183,7 +179,7 @@ class SlotEngine:
 
     def on_timer(self, now_ns: int) -> list[SlotCommand]:
         """Do what is due: lost leases, heartbeats, offers, the end of a drain."""
-        self._arrived_ns(now_ns)
+        self._pauses.on_running(now_ns)
         commands = self._lose_leases(now_ns)
         if self._awaited_ns is not None and now_ns - self._awaited_ns >= _AWAY_NS:
             commands += self._without_standbys(now_ns)
@@ -200,8 +196,7 @@ class SlotEngine:
         if isinstance(message, work_pb2.BrokerPing):
             return self._on_ping(message, now_ns)
         if isinstance(message, work_pb2.WorkStop):
-            silenced = [Abandon(JobKey(message.job_id, message.attempt))] if message.is_replaced else []
-            return [*silenced, *self._cancel(message.job_id, attempt_max=message.attempt)]
+            return self._on_stop(message, now_ns)
         if isinstance(message, work_pb2.IngestorControl):
             return self._on_control(message, now_ns)
         return []
@@ -371,6 +366,18 @@ class SlotEngine:
         self._watch(job)
         return [TakeOver(key, job.feed, control.cut)]
 
+    def _on_stop(self, stop: work_pb2.WorkStop, now_ns: int) -> list[SlotCommand]:
+        key = JobKey(stop.job_id, stop.attempt)
+        if stop.is_replaced and key in self._jobs and self._may_be_behind(now_ns):
+            # Its sockets may hold the time before its successor began. The broker repeats this with each heartbeat.
+            return [Abandon(key, reads_on=True)]
+        silenced = [Abandon(key)] if stop.is_replaced else []
+        return [*silenced, *self._cancel(stop.job_id, attempt_max=stop.attempt)]
+
+    def _may_be_behind(self, now_ns: int) -> bool:
+        """Return whether feeds may still be reading what has arrived during a pause."""
+        return self._pauses.recent(now_ns, RELEASE_NS) is not None
+
     def _on_request(self, request: work_pb2.DataRequest, now_ns: int) -> list[SlotCommand]:
         key = JobKey(request.job_id, request.attempt)
         if key in self._jobs:
@@ -400,7 +407,9 @@ class SlotEngine:
     def _kept_attempt(self, request: work_pb2.DataRequest, now_ns: int) -> JobKey | None:
         """Return an earlier attempt at the same feed that works and has outlived its lease."""
         key = self._newest.get(request.job_id)
-        if key is None or (job := self._jobs.get(key)) is None or job.is_shadow or job.notice:
+        if key is None or (job := self._jobs.get(key)) is None or job.is_shadow:
+            return None
+        if job.notice and not self._may_be_behind(now_ns):
             return None
         return key if job.lease_until_ns <= now_ns < self._end_ns(job) else None
 
@@ -413,7 +422,6 @@ class SlotEngine:
         job = RunningJob(key, slot.slot_id, slot.offer_sequence, lease_ns, since_ns + lease_ns, since_ns, since_ns)
         self._reports.add(job)
         self._expiring[key] = job
-        self._shortest_lease_ns = min(self._shortest_lease_ns, lease_ns)
         job.is_realtime = slot.is_realtime
         if slot.is_realtime:
             job.feed = feed_name(request.ticker, request.realtime.kind or TICK.name)
@@ -432,10 +440,9 @@ class SlotEngine:
 
     def _arrived_ns(self, now_ns: int) -> int:
         """Note that the process runs. Return the earliest time at which a message that is read now may have arrived."""
-        if self._awake_ns is not None and now_ns - self._awake_ns > _PAUSE_NS:
-            self._pause = Range(self._awake_ns, now_ns)
-        self._awake_ns = now_ns
-        return self._pause.start_ns if self._pause is not None and now_ns - self._pause.end_ns < _PAUSE_NS else now_ns
+        self._pauses.on_running(now_ns)
+        pause = self._pauses.recent(now_ns, PAUSE_NS)
+        return now_ns if pause is None else pause.start_ns
 
     def _refusal(
         self, request: work_pb2.DataRequest, slot: WorkerSlot | None, now_ns: int
@@ -504,15 +511,13 @@ class SlotEngine:
         return None if slot is None or slot.job is None else self._jobs.get(slot.job)
 
     def _renew(self, job: RunningJob, sent_ns: int, now_ns: int) -> None:
-        if now_ns < job.lease_until_ns or now_ns < self._end_ns(job):
+        if now_ns < self._end_ns(job):
             job.lease_until_ns = max(job.lease_until_ns, sent_ns + job.lease_ns)
             job.is_confirmed = True
 
     def _end_ns(self, job: RunningJob) -> int:
         """Return when writing stops. A feed outlives its lease, so that it does not depend on the manager."""
-        if job.key in self._expiring:
-            return job.lease_until_ns
-        return max(job.lease_until_ns, self._timer_ns + job.lease_ns)
+        return job.lease_until_ns if job.key in self._expiring else INT64_MAX
 
     def _on_control(self, control: work_pb2.IngestorControl, now_ns: int) -> list[SlotCommand]:
         action = control.action
@@ -562,18 +567,13 @@ class SlotEngine:
             del self._ended[next(iter(self._ended))]
 
     def _lose_leases(self, now_ns: int) -> list[SlotCommand]:
-        """Stop fetches whose lease could not be renewed, and feeds after a pause of the process as long as a lease."""
-        was_paused = now_ns - self._timer_ns >= self._shortest_lease_ns
-        jobs = self._jobs if was_paused else self._expiring
-        lost = [key for key, job in jobs.items() if now_ns >= self._end_ns(job)]
-        self._timer_ns = now_ns
+        """Stop the fetches whose lease could not be renewed, and the feeds whose lease was never confirmed."""
+        lost = [key for key, job in self._expiring.items() if now_ns >= job.lease_until_ns]
         self._expiring = {key: job for key, job in self._expiring.items() if not (job.is_realtime and job.is_confirmed)}
-        # A standby has taken over by now, and a gap message would be false.
-        silenced: list[SlotCommand] = [Abandon(key) for key in lost if self._jobs[key].mark is not None]
         for key in lost:
             self.counts.leases_lost += 1
             self._remove(key)
-        return [*silenced, *(CancelJob(key, ErrorCode.LEASE_LOST) for key in lost)]
+        return [CancelJob(key, ErrorCode.LEASE_LOST) for key in lost]
 
     def _due_reports(self, now_ns: int) -> list[SlotCommand]:
         steady: list[RunningJob] = []

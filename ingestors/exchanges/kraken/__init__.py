@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from ingestors.engine.feeds.ordering import Latest
+from ingestors.engine.feeds.positions import Positioned
 from ingestors.exchanges.definition import (
     AdapterContext,
     BookSync,
@@ -41,7 +41,7 @@ def _open_books(context: AdapterContext[KrakenSettings], _host: HostClient) -> L
 
 
 def _open_quotes(_context: AdapterContext[KrakenSettings], _host: HostClient) -> LiveSide:
-    return LiveSide("socket_url", KrakenQuoteProtocol, Latest, "json ticker")
+    return LiveSide("socket_url", KrakenQuoteProtocol, Positioned, "json ticker")
 
 
 DEFINITION = ExchangeDefinition(

@@ -20,7 +20,7 @@ _PAUSE_NS = 6 * 10**9
 
 
 def open_best_prices(context: AdapterContext[Any], _host: HostClient, adapter: KrakenAdapter) -> BestPrices:
-    """Return the source. REST rounds the amounts, and the channel of quotes sends only when a price changes."""
+    """Return the source. REST rounds the amounts, so only prices are compared."""
     return BestPrices(partial(_fetch, adapter, context.clock), pause_ns=_PAUSE_NS, has_amounts=False)
 
 

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Sequence
 from itertools import product
 
 import msgspec
 
+from ingestors.engine.feeds.positions import PositionCounter
 from ingestors.engine.feeds.values import BadTrade, BookChange, FeedEvent, Messages
 from ingestors.exchanges.kraken.socket import KrakenProtocol
 from ingestors.exchanges.quotes import make_quote
@@ -118,11 +120,15 @@ class KrakenBookProtocol(_OtherChannel):
 
 
 class KrakenQuoteProtocol(_OtherChannel):
-    """Reads quotes from the ticker, which is sent whenever the best prices change."""
+    """Reads quotes from the ticker, which is sent whenever the best levels change.
+
+    Its timestamp is not the time of that change: it often stays, and sometimes steps back. So they have no time.
+    """
 
     def __init__(self) -> None:
         super().__init__()
         self._channel = {"channel": "ticker", "event_trigger": "bbo"}
+        self._positions: defaultdict[str, PositionCounter] = defaultdict(PositionCounter)
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
         events = []
@@ -133,8 +139,8 @@ class KrakenQuoteProtocol(_OtherChannel):
                     ask = (bytes(row.ask), bytes(row.ask_qty))
                     # A market without orders has zeros, and the start of the epoch as its time.
                     has_time = row.timestamp and not row.timestamp.startswith("1970-01-01T00:00:00")
-                    time_ns = self._times.ns(row.timestamp) if has_time else 0
-                    quote = make_quote(scale, bid, ask, time_ns=time_ns, received_ns=received_ns)
+                    quote = make_quote(scale, bid, ask, time_ns=0, received_ns=received_ns)
+                    quote.position = self._positions[row.symbol].take(self._times.ns(row.timestamp) if has_time else 0)
                     events.append(Messages(scale.ticker, (quote,)))
         except (*UNREADABLE, *BAD) as error:
             return self._declined(data, received_ns, error)

@@ -94,8 +94,8 @@ class BookDriver:
         match event:
             case Connected():
                 engine.on_connected(now_ns)
-            case Carried(_, proof):
-                engine.on_carried(proof)
+            case Carried(_, proof, is_continued):
+                engine.on_carried(proof, is_continued=is_continued)
             case Disconnected(_, cause):
                 engine.on_disconnected(f"the connection to the exchange ended ({cause.value.lower()})", now_ns)
             case Stalled():

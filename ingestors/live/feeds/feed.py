@@ -58,6 +58,7 @@ class Feed(ABC):
         is_log_awaited: whether bars, triggers or repairs may wait for its log records, and not only the sink.
         fault: why the ticker cannot be subscribed, for heartbeats and the status page.
         is_connection_in_doubt: for a kind without a state. It is known only while a handover depends on it.
+        is_overtaken: another attempt has the feed, and this one only reads what has waited in its connection.
         witnessed_ns: the wall time until which its channel is known not to have been mute.
     """
 
@@ -85,6 +86,7 @@ class Feed(ABC):
         self.is_log_awaited = True
         self.fault = ""
         self.is_connection_in_doubt = False
+        self.is_overtaken = False
         self.witnessed_ns = INT64_MAX
 
     # Its life

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from ingestors.live.forwarder import LogForwarder
 from ingestors.live.spill import LogEntry
 from relay.protocol.record_batch import batch_head, framed
@@ -16,11 +18,17 @@ _BYTES_MAX = 32 * 1024
 class LogBatch:
     """Waits for :meth:`flush`, or until a record is full. These records yield to trades in a spill that fills up.
 
+    Args:
+        to_record: makes the log record of a record batch.
+
     Attributes:
         dropped: messages that could be kept nowhere; its owner resets it.
     """
 
-    def __init__(self, forwarder: LogForwarder, topic: str, key: bytes, type_id: int) -> None:
+    def __init__(
+        self, forwarder: LogForwarder, topic: str, key: bytes, type_id: int, to_record: Callable[[bytes], bytes] = bytes
+    ) -> None:
+        self._to_record = to_record
         self._forwarder = forwarder
         self._topic = topic
         self._key = key
@@ -48,7 +56,7 @@ class LogBatch:
         """Append what waits; return whether there was any."""
         if not self._parts:
             return False
-        entry = LogEntry(self._topic, self._key, b"".join([self._head, *self._parts]), 0, -1)
+        entry = LogEntry(self._topic, self._key, self._to_record(b"".join([self._head, *self._parts])), 0, -1)
         if self._forwarder.is_crowded or not self._forwarder.append(entry):
             self.dropped += self._count
         self._parts = []

@@ -67,9 +67,9 @@ class MessageFeed(Feed):
                     self._on_messages(event)
                 case Connected():
                     self._on_connected()
-                case Carried(_, proof):
+                case Carried(_, proof, is_continued):
                     self.proof = proof
-                    if self._engine.on_carried(proof):
+                    if self._engine.on_carried(proof, is_continued=is_continued):
                         self._current = b""
                 case Disconnected():
                     self._interrupt()
@@ -102,7 +102,7 @@ class MessageFeed(Feed):
             quiet_until_ns=engine.quiet_until_ns,
             gap_count=engine.gap_count,
         )
-        self.output.log(stamped)
+        self.output.log_heartbeat(stamped)
 
     def stop(self) -> None:
         self._interrupt(FeedPhase.DOWN)
@@ -123,7 +123,8 @@ class MessageFeed(Feed):
 
     def flush(self) -> bool:
         self.gate.collect()
-        was_waiting = self.output.batch.flush()
+        self._store_late()
+        was_waiting = self.output.flush()
         self.output.count_dropped()
         return was_waiting
 
@@ -180,6 +181,11 @@ class MessageFeed(Feed):
         place = super().place()
         return place if place is not None and self._engine.order.is_placed(self._engine.numbering.last) else None
 
+    def cut(self, *, is_proved: bool) -> FeedCut | None:
+        with self.gate.closed():
+            self._engine.end_late()
+        return super().cut(is_proved=is_proved)
+
     def _hold(self) -> None:
         self._engine.joiner.hold()
 
@@ -223,12 +229,13 @@ class MessageFeed(Feed):
         if (run := lane.native.drain_quotes(lane.symbol)) is None:
             return False
         output = self.output
-        records, published, body, published_ns, newest_ns, leads = run
+        records, published, body, published_ns, newest_ns, leads, late = run
         for messages, count in records:
             output.batch.add_framed(messages, count)
         last = Quote.FromString(body)
         last.amount_unit = ""
-        self._engine.advance(last, newest_ns, leads)
+        self._engine.advance(last, newest_ns, leads, map(Quote.FromString, late))
+        self._store_late()
         output.newest_ns = self._engine.numbering.newest_ns
         if published:
             stamper = self._shared.stamper
@@ -247,6 +254,9 @@ class MessageFeed(Feed):
         engine = self._engine
         if not self._kind.has_state or engine.state is FeedPhase.DOWN:
             return
+        if self.is_overtaken and engine.doubt.reason:
+            # The end of the doubt could begin a run, which would displace that of the other attempt.
+            return
         with self.gate.closed():
             wall_ns = self._shared.wall_ns()
             self._send(engine.check(now_ns, wall_ns, self.market.end(engine.exchange_ns, wall_ns)))
@@ -264,7 +274,9 @@ class MessageFeed(Feed):
         if event.was_held and all(map(self._engine.is_passed, event.messages)):
             # A run from here on would lack the repeats that were dropped, and replace the one that has them.
             return
-        ready, fault = self._engine.on_messages(event.messages, self._shared.wall_ns())
+        ready, fault = self._engine.on_messages(
+            event.messages, self._shared.wall_ns(), are_new=event.are_new, are_timely=event.are_timely
+        )
         self._send(ready, is_stored=is_stored)
         if not is_stored:
             self._engine.joiner.discard()
@@ -290,6 +302,7 @@ class MessageFeed(Feed):
             # The manager repairs a client's loss from single, stamped records only.
             if self._kind.is_repaired and not output.log(self._current):
                 counters.add(f"live.{self._kind.name}.dropped")
+        self._store_late()
         rows = self._engine.take_rows()
         if rows and is_stored and not self._kind.is_repaired:
             for row in rows:
@@ -299,6 +312,17 @@ class MessageFeed(Feed):
             counters.add(f"live.{self._kind.name}.messages", len(ready))
         output.emitted += len(ready)
         output.newest_ns = self._engine.numbering.newest_ns
+
+    def _store_late(self) -> None:
+        if not (late := self._engine.numbering.take_late()):
+            return
+        if self._kind.late is None:
+            self._shared.counters.add(f"live.{self._kind.name}.dropped", len(late))
+            return
+        for state in late:
+            self.output.store_late(state.SerializeToString())
+        self._shared.counters.add(f"live.{self._kind.name}.late", len(late))
+        self.on_stirred()
 
     def _subscribe_again(self) -> None:
         self._is_resubscribing = True

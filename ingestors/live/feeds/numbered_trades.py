@@ -45,8 +45,7 @@ _HOLD_MAX_NS = 5 * NANOSECONDS
 class NumberedTradeFeed(TradeFeed):
     """Puts the numbering before the engine, which must be set to fill no gap. See :class:`TradeFeed` for the arguments.
 
-    The next attempt gives the same trades other numbers, so the lease is checked before each publication: a paused
-    process reads its sockets before a timer can end its jobs.
+    The next attempt gives the same trades other numbers, so nothing is published once this one has ended.
     """
 
     def __init__(self, ordering: LocalNumbers, numbering: LocalNumbering, **arguments: Any) -> None:

@@ -9,7 +9,9 @@ from ingestors.live.spill import LogEntry
 from relay.eventlog import partition_of
 from relay.protocol.envelope import VERSION_FRAME
 from relay.protocol.kinds.registry import GAP, KINDS, TICK
+from relay.protocol.registry import MessageType
 from relay.protocol.topics import feed_name, heartbeat_topic, market_topic
+from relay.protocol.v1.market_pb2 import Heartbeat
 
 __all__ = ["Output"]
 
@@ -34,6 +36,8 @@ class Output:
         self.feed_name = feed_name(records.ticker, kind.name)
         self.heartbeat_topic = heartbeat_topic(self.feed_name).encode()
         self.batch = LogBatch(shared.forwarder, self._log_topic, self._key, kind.type_id)
+        self._late = LogBatch(shared.forwarder, self._log_topic, self._key, kind.type_id, self._in_heartbeat)
+        self._heartbeat = bytes([MessageType.HEARTBEAT])
         self.is_open = True
         self.emitted = 0
         self.newest_ns = 0
@@ -74,14 +78,34 @@ class Output:
         if self.is_open:
             self.batch.add(row)
 
+    def store_late(self, state: bytes) -> None:
+        """Add a serialized late state to its batch."""
+        if self.is_open:
+            self._late.add(state)
+
+    def log_heartbeat(self, stamped: bytes) -> None:
+        """Append a heartbeat, copies of which carry the late states from now on."""
+        self._heartbeat = stamped
+        self.log(stamped)
+
+    def flush(self) -> bool:
+        """Append the rows and late states that wait; return whether there were any."""
+        were_late = self._late.flush()
+        return self.batch.flush() or were_late
+
     def count_dropped(self) -> bool:
         """Count the rows that could be kept nowhere since the last call; return whether there were any."""
-        dropped = self.batch.dropped
+        dropped = self.batch.dropped + self._late.dropped
         if dropped:
             self._shared.counters.add(f"live.{self._records.kind}.dropped", dropped)
             self.batch.dropped = 0
+            self._late.dropped = 0
         return dropped > 0
 
     def take_recovery(self) -> bool:
         """Return, once, whether the log takes its records again after it has refused some for good."""
         return self._shared.forwarder.take_recovery(self._log_topic, self._key)
+
+    def _in_heartbeat(self, batch: bytes) -> bytes:
+        """A consumer of the log that does not know late states sees only a repeated heartbeat."""
+        return VERSION_FRAME + self._heartbeat + Heartbeat(late_batch=batch).SerializeToString()

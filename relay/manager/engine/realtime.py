@@ -15,7 +15,7 @@ from relay.protocol.codes import ErrorCode
 from relay.protocol.id_series import series_base
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import NANOSECONDS
-from relay.protocol.reasons import says_waiting
+from relay.protocol.reasons import LATE, says_waiting
 from relay.protocol.recordings import FEED_STARTING, planned_wait_seconds
 from relay.protocol.topics import split_feed
 from relay.protocol.v1 import market_pb2, work_pb2
@@ -328,7 +328,11 @@ class RealtimeTable:
         elif message.notice:
             if not says_waiting(message.notice):
                 self._faults[job.feed] = message.notice
-            self._watchdog.not_working(job.job_id, now_ns)
+            if message.notice.endswith(LATE):
+                # It stores what it reads, and replaces its connection itself. A restart would lose its backlog.
+                self._watchdog.forget(job.job_id)
+            else:
+                self._watchdog.not_working(job.job_id, now_ns)
         else:
             self._watchdog.forget(job.job_id)
             changed = replace(job, failures=0) if job.failures else job

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from decimal import Decimal
 from functools import cached_property
 from importlib import import_module
@@ -88,7 +88,7 @@ class Kind:
             ``received_at`` and ``number``, and a ``stamp`` as field 15.
         log_topic: where it is logged, keyed by ticker, with the heartbeats of its feed.
         package: the package's ``__name__``.
-        published_by: only of gaps, which the feed of ticks publishes.
+        published_by: only of gaps, which the feed of ticks publishes, and of late states.
         is_repaired: whether a client that missed messages asks for them from the log, or only reports the loss.
         has_state: whether a late joiner can ask for the current value, on ``TICKER|snapshot:name:UUID``.
         value: the class of what the SDK yields.
@@ -97,6 +97,7 @@ class Kind:
         row_seconds: in a request for its past, so much time counts as one row.
         may_be_undated: some exchanges send it without a time, and its ``timestamp`` is then its ``received_at``.
         rule_module: the module with its ``RULE``, if consecutive numbers and spans are not all that proves its time.
+        is_late: it is another kind's :attr:`late`.
     """
 
     name: str
@@ -113,6 +114,7 @@ class Kind:
     row_seconds: int = 1
     may_be_undated: bool = False
     rule_module: str = ""
+    is_late: bool = False
 
     @property
     def feed(self) -> str:
@@ -123,7 +125,21 @@ class Kind:
     def storage(self) -> Storage:
         """Its table. It is loaded on demand, because the gateway and the ingestor have no pyarrow."""
         found: Storage = import_module(f"{self.package}.storage").STORAGE
-        return found
+        return replace(found, table=f"late_{found.table}") if self.is_late else found
+
+    @cached_property
+    def late(self) -> Kind | None:
+        """The kind of its states that came late and have no exchange time. They have a table of their own."""
+        if self.is_late or not (self.may_be_undated and self.has_state):
+            return None
+        return replace(
+            self,
+            name=f"late{self.name}",
+            published_by=self.name,
+            may_be_undated=False,
+            rule_module="relay.protocol.kinds.late",
+            is_late=True,
+        )
 
     @cached_property
     def rule(self) -> Rule:
@@ -134,7 +150,11 @@ class Kind:
         return found
 
     def __reduce__(self) -> tuple[object, ...]:
-        return _of_package, (self.package,)
+        return _late_of_package if self.is_late else _of_package, (self.package,)
+
+
+def _late_of_package(package: str) -> object:
+    return import_module(package).KIND.late
 
 
 def _of_package(package: str) -> object:

@@ -19,15 +19,18 @@ __all__ = [
     "GAP",
     "INDEX",
     "KINDS",
+    "LATE_KINDS",
     "LIQUIDATION",
     "LOG_TOPICS",
     "MARK",
     "OPEN_INTEREST",
     "QUOTE",
+    "STORED_KINDS",
     "TICK",
     "check_kinds",
     "kind_name",
     "kind_word",
+    "readable_kind",
     "series_kind",
 ]
 
@@ -48,6 +51,7 @@ _OTHER_WORDS = {
     "trade": "tick",
     "orderbook": "book",
     "derivativeticker": "derivative",
+    "latederivativeticker": "latederivative",
     "fundingrate": "funding",
     "markcandle": "mark",
     "indexcandle": "index",
@@ -90,6 +94,9 @@ KINDS = check_kinds(import_module(package).KIND for package in with_plugins("rel
 TICK, GAP, BOOK, QUOTE = (KINDS[name] for name in ("tick", "gap", "book", "quote"))
 DERIVATIVE, LIQUIDATION, FUNDING = (KINDS[name] for name in ("derivative", "liquidation", "funding"))
 OPEN_INTEREST, MARK, INDEX = (KINDS[name] for name in ("openinterest", "mark", "index"))
+LATE_KINDS = MappingProxyType({kind.late.name: kind.late for kind in KINDS.values() if kind.late is not None})
+"""Only a read that names one of these gets its rows."""
+STORED_KINDS = MappingProxyType({**KINDS, **LATE_KINDS})
 LOG_TOPICS = tuple(dict.fromkeys(kind.log_topic for kind in KINDS.values() if not kind.no_feed))
 
 
@@ -99,13 +106,18 @@ def kind_name(typed: str) -> str:
     Any other text is returned as it is. Messages and stored files carry only the names themselves.
     """
     word = typed.lower().replace("_", "").replace("-", "").replace(" ", "")
-    names = _OTHER_WORDS | {name: name for name in KINDS}
+    names = _OTHER_WORDS | {name: name for name in STORED_KINDS}
     return names.get(word) or names.get(word.removesuffix("s"), typed)
 
 
 def kind_word(name: str) -> str:
     """Return what errors and alerts call a kind. :func:`kind_name` turns it back."""
     return "trades" if name == TICK.name else name
+
+
+def readable_kind(name: object) -> Kind:
+    """Like :func:`series_kind`, for a read of stored rows, which may also name late states."""
+    return LATE_KINDS[name] if isinstance(name, str) and name in LATE_KINDS else series_kind(name)
 
 
 def series_kind(name: object) -> Kind:

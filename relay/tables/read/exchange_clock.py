@@ -109,6 +109,11 @@ class ExchangeClock:
         smallest, seconds = np.concatenate([self._measured[near] for near in (hour - 1, hour, hour + 1)], axis=1)
         if not seconds.any():
             return np.full(60, _NONE)
+        # A backlog is read at once, so its delay falls by about a minute from each minute to the next.
+        falls = np.append(-np.diff(smallest), 0)
+        is_backlog = (falls > _MINUTE_NS // 2) & (falls < 2 * _MINUTE_NS)
+        smallest[is_backlog] = _NONE
+        seconds[is_backlog] = 0
         around = np.arange(60, 120)[:, None] + [-1, 0, 1]
         is_busy = seconds[around].sum(axis=1) >= _BUSY_SECONDS
         when_busy = smallest[around].min(axis=1) - _BUSY_MARGIN_NS

@@ -19,7 +19,7 @@ from pyiceberg.expressions.parser import parse
 
 from relay.protocol.evidence import REACH_NS, Run, SpanSource, spans_of_rows
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import BOOK, KINDS
+from relay.protocol.kinds.registry import BOOK, KINDS, STORED_KINDS
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.range_array import RangeArray
 from relay.protocol.ranges import Range, union
@@ -131,7 +131,7 @@ def inventory(
     """
     is_wanted = cache(lambda ticker: fnmatchcase(ticker, pattern) and any(fnmatchcase(ticker, p) for p in allowed))
     tables = _Tables(catalog, None if "*" in pattern else pattern, is_wanted)
-    kinds = [one for one in KINDS.values() if one.storage.number and kind in ("", one.name)]
+    kinds = [one for one in (STORED_KINDS if kind else KINDS).values() if one.storage.number and kind in ("", one.name)]
     names = [SPANS_TABLE, GAPS_TABLE, *(one.storage.table for one in kinds)] if kinds else []
     reads = [partial(_series, tables, one, since_ns) for one in kinds]
     if kind in ("", BARS):

@@ -14,7 +14,7 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.kinds.registry import GAP, KINDS, TICK
+from relay.protocol.kinds.registry import STORED_KINDS, TICK
 from relay.protocol.periods import align_up_ns, format_period
 from relay.protocol.ranges import Range, subtract
 from relay.protocol.recordings import BARS
@@ -35,7 +35,7 @@ __all__ = [
 ]
 
 DELETED_PREFIX = "market-relay.deleted."
-_SERIES = {kind.storage.table: (TICK if kind is GAP else kind).name for kind in KINDS.values()}
+_SERIES = {kind.storage.table: kind.feed for kind in STORED_KINDS.values()}
 KIND_OF_TABLE = {
     name: _SERIES.get(name, BARS if name in ("ohlc", "tick_bars") else name)
     for name in MARKED_TABLES

@@ -20,7 +20,7 @@ from relay.protocol.kinds.tick.matching import is_local
 from relay.protocol.ranges import Range
 from relay.tables.read.matching import contents_of
 
-__all__ = ["Unrivaled", "without_rivals"]
+__all__ = ["Unrivaled", "interrupted_tickers", "without_rivals"]
 
 _AHEAD_NS = 2 * 10**9
 """How far the older attempt may be ahead of the newer one in the log."""
@@ -56,7 +56,7 @@ def without_rivals(
     """
     if kind is BOOK or kind.no_feed or not len(rows):
         return Unrivaled(rows, {})
-    if not (tickers := _suspects(rows, kind.storage.number, highest, contested)):
+    if not (tickers := interrupted_tickers(rows, kind.storage.number, highest, contested)):
         return Unrivaled(rows, {})
     places = np.flatnonzero(pc.is_in(rows["ticker"], pa.array(tickers)).to_numpy())
     offered = rows.take(places)
@@ -75,7 +75,9 @@ def without_rivals(
     return Unrivaled(rows if is_kept.all() else rows.filter(is_kept), reach)
 
 
-def _suspects(rows: pa.Table, number: str, highest: Mapping[str, int], contested: Mapping[str, int]) -> list[str]:
+def interrupted_tickers(
+    rows: pa.Table, number: str, highest: Mapping[str, int], contested: Mapping[str, int]
+) -> list[str]:
     """Return the tickers with local numbers whose rows do not simply follow all stored ones."""
     if not is_local(rows[number].to_numpy()).any():
         return []

@@ -91,8 +91,9 @@ class SeriesFileWriter:
         """
         rows = admitted(self.name, rows, self.metadata.properties, fetched_ns=self.fetched_ns)
         contested: dict[str, int] = {}
-        if late_before_ns:
-            kind = KINDS[KIND_OF_TABLE[self.name]]
+        kind = KINDS[KIND_OF_TABLE[self.name]]
+        # The times of late states say nothing about which runs overlap.
+        if late_before_ns and kind.storage.table == self.name:
             rows = without_twins(rows, kind, partial(self.snapshot, kind.storage), before_ns=late_before_ns)
             read = partial(self._read_stored, kind.storage)
             rows, contested = without_rivals(rows, kind, read, highest=self.highest, contested=self.contested)

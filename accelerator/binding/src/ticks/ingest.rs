@@ -15,7 +15,7 @@ type Pair = (i64, i64);
 type Terms = (bool, u64, i64, bool);
 /// `QuoteStart` of `ingestors/engine/feeds/messages.py`.
 type QuoteNumbers = (i64, Option<i64>, Option<i64>, i64, Option<Pair>);
-type QuoteRun = (Vec<Framed>, u64, Vec<u8>, i64, i64, Option<Pair>);
+type QuoteRun = (Vec<Framed>, u64, Vec<u8>, i64, i64, Option<Pair>, Vec<Vec<u8>>);
 /// `RunState` of `relay/protocol/books/journal.py`.
 type BookNumbers = (usize, i64, i64, i64, i64, i64, i64, i64, Pair);
 
@@ -149,7 +149,7 @@ impl IngestLanes {
     fn drain_quotes(&mut self, symbol: &str) -> Option<QuoteRun> {
         let ticks::IngestLanes::Quotes(_, lanes) = &mut self.lanes else { return None };
         let run = lanes.get_mut(symbol.as_bytes())?.drain()?;
-        Some((run.records, run.published, run.last, run.published_ns, run.newest_ns, run.leads.map(pair_of)))
+        Some((run.records, run.published, run.last, run.published_ns, run.newest_ns, run.leads.map(pair_of), run.late))
     }
 
     fn drain_book(&mut self, symbol: &str) -> Option<(Vec<Framed>, BookNumbers, i64)> {

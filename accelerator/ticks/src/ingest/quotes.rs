@@ -9,6 +9,8 @@ use crate::json::scaled;
 use crate::wire::{implicit, put_numbers, put_text};
 
 const TOPIC: (&[u8], u8) = (b"|quote", QUOTE_TYPE);
+/// A lane with so many late quotes declines, which makes Python drain it.
+const LATE_MAX: usize = 10_000;
 
 /// Which quote may come next.
 pub struct QuoteStart {
@@ -42,6 +44,8 @@ pub struct QuoteRun {
     pub newest_ns: i64,
     /// After the last one.
     pub leads: Option<Leads>,
+    /// Those before the last one that came late and have no exchange time. They have no numbers.
+    pub late: Vec<Vec<u8>>,
 }
 
 /// An open lane.
@@ -49,6 +53,7 @@ pub struct QuoteLane {
     outlet: Outlet,
     next: QuoteStart,
     batch: LogBatch,
+    late: Vec<Vec<u8>>,
     last: Vec<u8>,
     published_ns: i64,
     drained_sequence: u64,
@@ -58,7 +63,15 @@ impl QuoteLane {
     /// Opens it.
     pub fn new(outlet: Outlet, next: QuoteStart) -> Self {
         let drained_sequence = outlet.sequence;
-        Self { outlet, next, batch: LogBatch::default(), last: Vec::new(), published_ns: 0, drained_sequence }
+        Self {
+            outlet,
+            next,
+            batch: LogBatch::default(),
+            late: Vec::new(),
+            last: Vec::new(),
+            published_ns: 0,
+            drained_sequence,
+        }
     }
 
     /// Returns what it has accepted since the last call, if anything.
@@ -75,6 +88,7 @@ impl QuoteLane {
             published_ns: self.published_ns,
             newest_ns: self.next.newest_ns,
             leads: self.next.leads,
+            late: std::mem::take(&mut self.late),
         })
     }
 
@@ -120,6 +134,9 @@ impl QuoteLane {
             (10, Some(ask_price)),
             (11, Some(ask_amount)),
         ];
+        if !is_numbered && !self.last.is_empty() {
+            self.late.push(self.last.clone());
+        }
         self.last.clear();
         put_text(1, self.outlet.ticker.as_bytes(), &mut self.last);
         put_numbers(fields, &mut self.last);
@@ -137,7 +154,7 @@ impl QuoteLane {
 
     pub(super) fn has_passed(&self, quote: &Update<'_, Best<'_>>) -> bool {
         match self.next.after_sequence {
-            // Without a run, the first copy was not stored.
+            // Without a run, the first copy came late, and this one may not have.
             _ if self.next.number == 0 => false,
             Some(sequence) => quote.sequence < sequence,
             None => quote.time_ns.zip(self.next.after_ns).is_some_and(|(time_ns, after_ns)| time_ns < after_ns),
@@ -154,6 +171,7 @@ impl QuoteLane {
             && next.after_sequence.is_none_or(|sequence| quote.sequence > sequence)
             && next.after_ns.is_none_or(|after_ns| time_ns > after_ns)
             && !self.batch.is_full()
+            && self.late.len() < LATE_MAX
     }
 }
 

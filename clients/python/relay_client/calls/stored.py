@@ -23,7 +23,7 @@ from relay_client.history.stored_ticks import StoredTicks
 from relay_client.history.tick_flows import read_completeness, read_filled_gaps
 from relay_client.live.async_tick_player import AsyncTickPlayer
 from relay_client.live.options import NumberKind, TopicsLike
-from relay_client.live.tick_player import TickPlayer, open_player, stored_topics
+from relay_client.live.tick_player import TickPlayer, open_player, stored_topic, stored_topics
 from relay_client.ticker_lists import ByTicker, expand_topics
 from relay_client.values.completeness import Completeness, KnownGap
 
@@ -451,4 +451,4 @@ class AsyncStoredCalls:
 def _one_topic(topic: str) -> MarketTopic:
     if not isinstance(topic, str):
         raise SettingsError(f"expected one topic as text, got {type(topic).__name__}; replay() merges several")
-    return stored_topics(topic)[0]
+    return stored_topic(topic)

@@ -22,7 +22,7 @@ from relay_client.client import Client
 from relay_client.common.flow import run
 from relay_client.common.times import parse_time_ns
 from relay_client.history.book_flows import read_update_pages
-from relay_client.live.tick_player import stored_topics
+from relay_client.live.tick_player import stored_topic
 from relay_client.values.symbols import Symbol
 
 if TYPE_CHECKING:
@@ -130,7 +130,7 @@ def _topics(client: Client, tickers: Sequence[str], default: str, timeout: int |
         name, _, kind = text.partition("|")
         kind = kind or default
         texts += [f"{one}|{kind}" for one in client.tickers(name, kind=kind.partition(":")[0], timeout=timeout)]
-    return stored_topics(texts)
+    return list(dict.fromkeys(map(stored_topic, texts)))
 
 
 def _check(topics: Sequence[MarketTopic], form: str) -> None:

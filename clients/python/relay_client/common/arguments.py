@@ -16,7 +16,7 @@ from typing import Any, SupportsIndex
 from relay.errors import PeerError, SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import KINDS, TICK, kind_name, series_kind
+from relay.protocol.kinds.registry import KINDS, LATE_KINDS, TICK, kind_name, series_kind
 from relay.protocol.periods import PERIOD_SECONDS_MAX, parse_period
 from relay.protocol.tickers import check_ticker_pattern, typed_ticker, upper_case
 
@@ -32,6 +32,7 @@ __all__ = [
     "flag",
     "items",
     "seconds",
+    "stored_kind",
     "text",
     "typed_kind",
     "upper_case",
@@ -177,6 +178,11 @@ def checked_kind(kind: object) -> Kind:
         return series_kind(typed_kind(kind))
     except PeerError as error:
         raise SettingsError(str(error), code=error.code) from error
+
+
+def stored_kind(kind: object) -> Kind:
+    """Like :func:`checked_kind`, for a read of stored rows, which may also name late states."""
+    return LATE_KINDS.get(str(typed_kind(kind))) or checked_kind(kind)
 
 
 def checked_ticker(ticker: object) -> str:

@@ -11,7 +11,7 @@ import pyarrow.compute as pc
 
 from relay.errors import SettingsError
 from relay.protocol.contracts import BASE_UNIT, AmountUnit
-from relay.protocol.kinds.registry import KINDS, kind_word
+from relay.protocol.kinds.registry import KINDS, LATE_KINDS, kind_word
 from relay.protocol.topics import MarketTopic
 from relay.tables.rows.decimal_columns import as_floats
 
@@ -45,7 +45,7 @@ def with_kind(batches: Iterable[pa.RecordBatch], kind: str) -> Iterator[pa.Recor
     """Yield rows with the column ``kind`` if another kind has the same columns, so that an import can tell."""
     alike = [one for one in KINDS.values() if kind in KINDS and one.storage.columns == KINDS[kind].storage.columns]
     for rows in batches:
-        yield rows.append_column("kind", pa.repeat(kind, len(rows))) if len(alike) > 1 else rows
+        yield rows.append_column("kind", pa.repeat(kind, len(rows))) if len(alike) > 1 or kind in LATE_KINDS else rows
 
 
 def with_unit(batches: Iterable[pa.RecordBatch], unit: AmountUnit | None) -> Iterator[pa.RecordBatch]:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from relay.protocol.recordings import BARS
 from relay.tables.port import StoredSeries
-from relay_client.common.arguments import checked_kind, checked_pattern, typed_kind
+from relay_client.common.arguments import checked_pattern, stored_kind, typed_kind
 from relay_client.common.flow import Flow
 from relay_client.common.frames import Tabular
 from relay_client.common.times import TimeLike, from_ns, parse_time_ns
@@ -69,7 +69,7 @@ def read_series(
     """Read the inventory; a single ticker that is neither stored nor listed raises UNKNOWN_SYMBOL."""
     context.session.check_usable()
     pattern = checked_pattern(tickers)
-    name = "" if kind is None else BARS if typed_kind(kind) == BARS else checked_kind(kind).name
+    name = "" if kind is None else BARS if typed_kind(kind) == BARS else stored_kind(kind).name
     since_ns = 0 if since is None else parse_time_ns(since, what="since")
     found = yield from context.read(lambda t: t.inventory(pattern, kind=name, since_ns=since_ns), timeout_s=timeout_s)
     if not found and "*" not in pattern:

@@ -14,7 +14,7 @@ from relay.protocol.times import TimeUnit
 from relay.protocol.topics import MarketTopic
 from relay.protocol.v1 import request_pb2
 from relay.tables.time_limits import allowed_s, time_limit
-from relay_client.common.arguments import checked_kind
+from relay_client.common.arguments import stored_kind
 from relay_client.common.flow import Flow, call, run, run_async
 from relay_client.common.times import SpanLike, TimeLike, parse_range
 from relay_client.connection.context import ClientContext
@@ -107,7 +107,7 @@ def read_batches(
     context.session.check_usable()
     reply = yield from context.located(timeout_s=timeout_s)
     if period is None:
-        kind = checked_kind(wanted.kind)
+        kind = stored_kind(wanted.kind)
         report = (yield from read_reports(context, kind, [ticker], span, timeout_s=timeout_s))[ticker]
         yield from check_reported(context, report, timeout_s=timeout_s)
         yield from warn_if_differing(context, ticker, kind.name, span, timeout_s)

@@ -15,7 +15,7 @@ from relay.protocol.kinds.registry import GAP, QUOTE, TICK
 from relay.protocol.ranges import Range
 from relay.protocol.times import TimeUnit
 from relay.tables.read.missing import Evidence, proved_time
-from relay_client.common.arguments import checked_kind, checked_ticker, whole
+from relay_client.common.arguments import checked_ticker, stored_kind, whole
 from relay_client.common.flow import Flow
 from relay_client.common.times import SpanLike, TimeLike, parse_range
 from relay_client.engine.stored.completeness import Completeness, KnownGap, fold_gaps, measure
@@ -82,7 +82,7 @@ def read_records(
     timeout_s: float | None,
 ) -> Flow[StoredRecords[Any]]:
     """Read the records of a kind and range, and how complete they are."""
-    found = checked_kind(kind)
+    found = stored_kind(kind)
     if limit is not None:
         limit = whole("limit", limit, low=1, high=_LIMIT_MAX, code=ErrorCode.INVALID_LIMIT)
     now_ns = time.time_ns()
@@ -95,7 +95,7 @@ def read_records(
     is_imported = len(rows) and "imported_from" in rows.column_names and not rows["imported_from"].null_count
     is_simulated = not is_imported and (yield from has_simulated_rows(context, ticker, timeout_s))
     result = StoredTicks if found is TICK else StoredRecords
-    named = (yield from read_unit_text(context, ticker, timeout_s=timeout_s)) if found is QUOTE else ""
+    named = (yield from read_unit_text(context, ticker, timeout_s=timeout_s)) if found.feed == QUOTE.name else ""
     warning = (yield from warn_if_differing(context, ticker, found.name, span, timeout_s)) if len(rows) else ""
     return result(report.ticker, span, report, rows, found, is_simulated, warning, _unit=named)
 
@@ -114,7 +114,7 @@ def read_completeness(
 ) -> Flow[Completeness]:
     """Read how complete the ticks of a range are, from their numbers and times alone."""
     span = Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns()))
-    found = checked_kind(kind)
+    found = stored_kind(kind)
     ticker = checked_ticker(ticker)
     report = (yield from read_reports(context, found, [ticker], span, timeout_s=timeout_s))[ticker]
     yield from check_reported(context, report, timeout_s=timeout_s)

@@ -12,7 +12,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING
 
 from relay.errors import PeerError, RelayError, SettingsError
-from relay.protocol.kinds.registry import GAP, KINDS
+from relay.protocol.kinds.registry import GAP, KINDS, LATE_KINDS, kind_name
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.topics import MarketTopic, StatisticsTopic, feed_name
 from relay_client.common.arguments import batch_kind, flag, seconds
@@ -27,7 +27,7 @@ from relay_client.values.feed_events import CallbackFailed, FeedEvent
 if TYPE_CHECKING:
     import pyarrow as pa
 
-__all__ = ["Pace", "TickPlayer", "open_player", "sliced", "stored_topics"]
+__all__ = ["Pace", "TickPlayer", "open_player", "sliced", "stored_topic", "stored_topics"]
 
 
 def stored_topics(topics: TopicsLike) -> list[MarketTopic]:
@@ -42,6 +42,14 @@ def stored_topics(topics: TopicsLike) -> list[MarketTopic]:
             raise SettingsError(f"expected topics of ticks or bars to replay, got {topic}")
         found.append(topic)
     return found
+
+
+def stored_topic(text: str) -> MarketTopic:
+    """Return the topic of one series. Unlike one of a replay, it may name late states."""
+    ticker, _, word = text.partition("|")
+    if (kind := kind_name(word)) in LATE_KINDS:
+        return MarketTopic(stored_topics(ticker)[0].ticker, kind)
+    return stored_topics(text)[0]
 
 
 def open_player(

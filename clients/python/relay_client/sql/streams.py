@@ -26,7 +26,7 @@ from relay_client.history.lasting_proofs import Proof
 from relay_client.history.record_pages import PAGE_ROWS, RecordPages
 from relay_client.history.stored_batches import read_batches
 from relay_client.history.tick_flows import read_count
-from relay_client.live.tick_player import stored_topics
+from relay_client.live.tick_player import stored_topic
 from relay_client.sql.bounds import Bounds
 
 if TYPE_CHECKING:
@@ -130,7 +130,7 @@ class RowStream:
         context = self._scope.context
         timeout_s = self._scope.timeout_s
         if self._kind is None:
-            [topic] = stored_topics(f"{series.ticker}|{BARS}:{series.period_seconds}")
+            topic = stored_topic(f"{series.ticker}|{BARS}:{series.period_seconds}")
             times: dict[str, Any] = {"start": span.start_ns, "end": span.end_ns, "last": None, "unit": "ns"}
             return iter(run(read_batches(context, topic, **times, timeout_s=timeout_s)))
         reply = run(context.located(timeout_s=timeout_s))

@@ -10,7 +10,7 @@ from typing import Any
 
 import pyarrow as pa
 
-from relay.protocol.kinds.registry import KINDS, QUOTE
+from relay.protocol.kinds.registry import QUOTE, STORED_KINDS
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.recordings import BARS
 from relay.protocol.scaled import INT64_MAX
@@ -26,7 +26,7 @@ from relay_client.sql.streams import COMPUTED_COLUMNS, RowStream, Scope, stored_
 __all__ = ["TABLES", "WIDE_TYPE", "Views", "narrow_type"]
 
 _MISSING = "missing"
-_KIND_OF_TABLE = {kind.storage.table: kind for kind in KINDS.values() if kind.storage.number}
+_KIND_OF_TABLE = {kind.storage.table: kind for kind in STORED_KINDS.values() if kind.storage.number}
 TABLES = {name: kind.storage.columns for name, kind in _KIND_OF_TABLE.items()} | {
     QUOTE.storage.table: pa.schema([*QUOTE.storage.columns, *COMPUTED_COLUMNS]),
     BARS: pa.schema(map(OHLC_COLUMNS.field, BAR_COLUMNS)),

@@ -105,9 +105,9 @@ class BookEngine:
         if self.journal.levels is not None:
             self._watch(self.journal.levels, was_crossed=False)
 
-    def on_carried(self, proof: ConnectionProof) -> None:
+    def on_carried(self, proof: ConnectionProof, *, is_continued: bool = False) -> None:
         """The book follows this connection from now on."""
-        if self.journal.doubt and self.journal.levels is not None and proof is not self._proof:
+        if self.journal.doubt and self.journal.levels is not None and proof is not self._proof and not is_continued:
             self.fail(self.journal.doubt, self.journal.received_ns)
         self._proof = proof
         self.journal.withhold(proof.doubt)

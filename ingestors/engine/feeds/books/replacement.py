@@ -57,7 +57,8 @@ class ReplacementMessages:
     def trail(self, change: BookChange, journal: BookJournal) -> Trailed:
         """Take a message of a connection that is newer than the book's, and begins with a snapshot."""
         waiting = self._waiting
-        is_older = 0 < journal.time_ns - change.time_ns <= REPLACED_NS
+        waited_ns = max(0, journal.received_ns - change.received_ns)
+        is_older = 0 < journal.time_ns - change.time_ns <= REPLACED_NS + waited_ns
         is_late = is_older and journal.is_dated and change.received_ns - journal.received_ns <= REPLACED_NS
         if change.is_snapshot:
             waiting.clear()

@@ -5,13 +5,13 @@
     message ─► MessageOrder ─► MessageJoiner ─► Numbering ─► rows to store
                                                     └─► StateDoubt ─► messages to publish
 
-A state, such as a quote, is published only while its connection is proved. A late one is still stored if the exchange
-has dated it; one that has only its time of receipt ends the run, unless it was read on time and has waited only here.
+A state, such as a quote, is published only while its connection is proved. A late one stays in its run if the exchange
+has dated it, or if it was read on time and has waited only here. Any other ends the run, and is stored as a late state.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import groupby
 from operator import attrgetter
 from typing import Any, NamedTuple
@@ -130,8 +130,15 @@ class MessageEngine:
         number = (numbering.last_number or 0) if numbering.is_unbroken else 0
         return NextState(number, *after, numbering.newest_ns, timestamps.leads)
 
-    def advance(self, last: Any, newest_ns: int, leads: tuple[int, int] | None) -> None:
-        """Account for messages that were as :attr:`expected`. ``last`` is without an amount unit."""
+    def advance(self, last: Any, newest_ns: int, leads: tuple[int, int] | None, late: Iterable[Any] = ()) -> None:
+        """Account for messages that were as :attr:`expected`.
+
+        Args:
+            last: is without an amount unit.
+            late: those before it that have no number.
+        """
+        for state in late:
+            self._withhold(state)
         self.order.follow(last, leads)
         self._heard += 1
         self._is_at_first_state = False
@@ -142,15 +149,21 @@ class MessageEngine:
         else:
             self.numbering.break_run()
         if self.doubt.reason:
-            self.doubt.withheld = last
+            self._withhold(last)
 
     def follow_state(self) -> None:
         """Treat messages as states: each replaces the one before, so their timestamps must be in order."""
         self.order.timestamps = TimestampCheck()
         self.joiner.is_waiting = True
 
-    def on_messages(self, messages: Sequence[Any], wall_ns: int) -> tuple[list[Any], str]:
-        """Return the numbered messages to publish, and the reason to subscribe again if there is one."""
+    def on_messages(
+        self, messages: Sequence[Any], wall_ns: int, *, are_new: bool = False, are_timely: bool = False
+    ) -> tuple[list[Any], str]:
+        """Return the numbered messages to publish, and the reason to subscribe again if there is one.
+
+        Args:
+            are_new, are_timely: see :class:`~ingestors.engine.feeds.values.Messages`.
+        """
         self.doubt.notice()
         self._heard += 1
         if self._is_unproved:
@@ -161,7 +174,7 @@ class MessageEngine:
         frame: list[Any] = []
         for message in messages:
             try:
-                ordered = self._ordered(message)
+                ordered = self._ordered(message, is_new=are_new)
             except OutOfSequence as error:
                 self.on_interrupted()
                 return ready, str(error) or "a message was out of sequence"
@@ -170,7 +183,7 @@ class MessageEngine:
             elif self.joiner.is_at_seam and not self.order.is_of_states:
                 frame += ordered
             else:
-                ready += self._accepted(ordered, wall_ns)
+                ready += self._accepted(ordered, wall_ns, are_timely=are_timely)
         return self._accepted_events(frame, wall_ns) if frame else ready, ""
 
     def is_passed(self, message: Any) -> bool:
@@ -213,9 +226,13 @@ class MessageEngine:
         """The ticker is subscribed."""
         self._phase = FeedPhase.UP
 
-    def on_carried(self, proof: ConnectionProof) -> bool:
+    def on_carried(self, proof: ConnectionProof, *, is_continued: bool = False) -> bool:
         """Follow this connection from now on. Return whether that discards the last state, which was in doubt."""
         self.doubt.notice()
+        if is_continued and self.doubt.reason:
+            # The next check ends the doubt, and publishes the state that was withheld.
+            self.doubt.proof = proof
+            return False
         is_lost = bool(self.doubt.reason) and proof is not self.doubt.proof
         if is_lost:
             self.on_interrupted(self._phase)
@@ -245,9 +262,14 @@ class MessageEngine:
         self.order.restart(has_passed_on=self.joiner.held is None)
         self.joiner.discard()
         self.joiner.is_waiting = self.order.is_of_states
+        self._withhold(None)
         self.numbering.on_interrupted()
-        self.doubt.withheld = None
         self._quiet.on_interrupted()
+
+    def end_late(self) -> None:
+        """Store the newest late state too, because this attempt will begin no run with it."""
+        if self.doubt.withheld is not None and not self.doubt.withheld.number:
+            self._withhold(None)
 
     def break_run(self) -> None:
         """See :meth:`Numbering.break_run`."""
@@ -271,10 +293,17 @@ class MessageEngine:
         self._witnessed_ns = wall_ns
         self._is_unproved = not is_recent
 
-    def _ordered(self, message: Any) -> Sequence[Any]:
+    def _withhold(self, state: Any) -> None:
+        """Replace the withheld state. A late one is stored only now, because the newest begins the next run."""
+        replaced = self.doubt.withheld
+        if replaced is not None and not replaced.number:
+            self.numbering.keep_late(replaced)
+        self.doubt.withheld = state
+
+    def _ordered(self, message: Any, *, is_new: bool) -> Sequence[Any]:
         if (is_confirmed := self.order.check_time(message)) is not None:
             self.numbering.decide(is_confirmed=is_confirmed)
-        ordered = self.order.take(message, self.numbering.newest_ns)
+        ordered = self.order.take(message, self.numbering.newest_ns, is_new=is_new)
         if ordered:
             self._is_at_first_state = self.present is None
             self.present = ordered[-1]
@@ -290,7 +319,7 @@ class MessageEngine:
                 self.joiner.add(message)
                 self.numbering.newest_ns = max(self.numbering.newest_ns, message.timestamp)
 
-    def _accepted(self, ordered: Sequence[Any], wall_ns: int) -> list[Any]:
+    def _accepted(self, ordered: Sequence[Any], wall_ns: int, *, are_timely: bool = False) -> list[Any]:
         """Pass messages through the joiner and the numbering; return those to publish."""
         numbering = self.numbering
         doubt = self.doubt
@@ -298,14 +327,15 @@ class MessageEngine:
         for message in ordered:
             if not self.joiner.admits(message, numbering.last, is_unbroken=numbering.is_unbroken):
                 continue
-            if doubt.reason and not is_dated(message) and not (numbering.is_unbroken and doubt.is_only_backlog):
-                numbering.break_run()
-            else:
+            if not doubt.reason:
                 numbering.number(message, wall_ns)
-            if doubt.reason:
-                doubt.withheld = message
-            else:
                 ready.append(message)
+                continue
+            self._withhold(message)
+            if is_dated(message) or are_timely or (numbering.is_unbroken and doubt.is_only_backlog):
+                numbering.number(message, wall_ns)
+            else:
+                numbering.break_run()
         return ready
 
     def _accepted_events(self, frame: Sequence[Any], wall_ns: int) -> list[Any]:
@@ -315,9 +345,7 @@ class MessageEngine:
         return self._accepted(events, wall_ns)
 
     def _states_after(self, last: Any, held: Sequence[Any], wall_ns: int) -> list[Any]:
-        # Most of what is held lies well before the seam, and comparing it with the last message would take long.
-        position = self.order.position
-        ready = self._accepted([one for one in held if position(one) >= position(last)], wall_ns)
+        ready = self._accepted(self.joiner.states_from(last, held), wall_ns)
         if not held:
             return ready
         # A new run begins with the present state, as that of any new attempt does.

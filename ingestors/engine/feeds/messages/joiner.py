@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 from ingestors.engine.feeds.joining import Held, Seam
 from ingestors.engine.feeds.messages.order import MessageOrder, is_dated
+from ingestors.engine.feeds.positions import is_shared
 
 __all__ = ["MessageJoiner", "NewEvents"]
 
@@ -69,6 +70,19 @@ class MessageJoiner:
             self._seam = Seam(self._order.highest_position(last, newest_ns), _identity(last))
         return held.take()
 
+    def states_from(self, last: Any, held: Sequence[Any]) -> Sequence[Any]:
+        """Return the released states that may follow the predecessor's last. Comparing them all would take long."""
+        position = self._order.position
+        if not self._order.has_positions:
+            return [one for one in held if position(one) >= position(last)]
+        for index in reversed(range(len(held))):
+            one = held[index]
+            may_match = one.position == last.position or not is_shared(one.position) or one is held[-1]
+            if may_match and _identity(one) == _identity(last):
+                self._seam = None
+                return held[index + 1 :]
+        return [one for one in held if one.position >= last.position]
+
     def admits(self, message: Any, last: Any, *, is_unbroken: bool) -> bool:
         """Return whether a message follows ``last``, the one that was numbered last, whose run may have ended."""
         if self.is_waiting:
@@ -96,7 +110,7 @@ class MessageJoiner:
     def _is_outdated(self, state: Any, last: Any) -> bool:
         """Return whether a replaced connection or a predecessor has delivered a newer state."""
         order = self._order
-        if last is None or not order.is_placed(state):
+        if last is None or not order.is_placed(state) or order.has_positions:
             return False
         lead_ns = last.received_at - state.received_at
         has_waited = 0 <= lead_ns < _OVERLAP_NS
@@ -111,5 +125,5 @@ class MessageJoiner:
 
 def _identity(message: Any) -> list[tuple[str, Any]]:
     """Return the fields of a message that are the same on every connection."""
-    own = ("number", "received_at", "amount_unit", "" if is_dated(message) else "timestamp")
+    own = ("number", "received_at", "amount_unit", "position", "" if is_dated(message) else "timestamp")
     return [(field.name, value) for field, value in message.ListFields() if field.name not in own]

@@ -32,6 +32,9 @@ class Numbering:
         self._quiet = quiet
         self._rows: list[Any] = []
         self._suspects: list[Any] = []
+        self._late: list[Any] = []
+        self._late_number = 0
+        self._is_late_unbroken = False
         self.last: Any = None
         self.last_number: int | None = None
         self.newest_ns = 0
@@ -54,7 +57,8 @@ class Numbering:
         number = (self.last_number or 0) + 1
         is_continued = self.is_unbroken
         if not is_continued:
-            number = max(number + 1, wall_ns // 1000)
+            number = self._first_number(wall_ns)
+            self._is_late_unbroken = False
             self.gap_count += self.last is not None
         message.number = number
         self.last = message
@@ -73,6 +77,13 @@ class Numbering:
                 message.timestamp = self.newest_ns
                 message.received_at = self.newest_ns
             self._keep(message)
+
+    def keep_late(self, state: Any) -> None:
+        """Number a state that came late and has no exchange time. Such states have runs of their own."""
+        self._late_number = self._late_number + 1 if self._is_late_unbroken else self._first_number(state.received_at)
+        self._is_late_unbroken = True
+        state.number = self._late_number
+        self._late.append(state)
 
     def decide(self, *, is_confirmed: bool) -> None:
         """A message has confirmed the suspect time before it, or refuted it."""
@@ -97,6 +108,7 @@ class Numbering:
     def on_interrupted(self) -> None:
         """Messages may be missed from here on, so none can confirm a suspect time."""
         self.break_run()
+        self._is_late_unbroken = False
         self._suspects.clear()
 
     def take_rows(self) -> list[Any]:
@@ -104,6 +116,15 @@ class Numbering:
         rows = self._rows
         self._rows = []
         return rows
+
+    def take_late(self) -> list[Any]:
+        """Return the late states to store since the last call."""
+        late = self._late
+        self._late = []
+        return late
+
+    def _first_number(self, wall_ns: int) -> int:
+        return max((self.last_number or 0) + 2, self._late_number + 2, wall_ns // 1000)
 
     def _keep(self, message: Any) -> None:
         self._rows.append(message)

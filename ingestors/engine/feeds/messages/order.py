@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from ingestors.engine.feeds.ordering import Distinct, Latest, Rising, Sequencer
+from ingestors.engine.feeds.ordering import Distinct, Latest, Merged, Rising, Sequencer
+from ingestors.engine.feeds.positions import Positioned
 from relay.protocol.books.validity import TimestampCheck
 
 __all__ = ["MessageOrder", "is_dated"]
@@ -21,12 +22,14 @@ class MessageOrder:
 
     Attributes:
         timestamps: checks the times of states, each of which replaces the one before; None for events.
+        has_positions: see :mod:`ingestors.engine.feeds.positions`.
     """
 
     def __init__(self, make_sequencer: Callable[[], Sequencer]) -> None:
         self._make_sequencer = make_sequencer
         self._sequencer = make_sequencer()
         self._has_sequences = isinstance(self._sequencer, Rising)
+        self.has_positions = isinstance(self._sequencer, Positioned)
         self.timestamps: TimestampCheck | None = None
 
     @property
@@ -50,13 +53,18 @@ class MessageOrder:
             return None
         return self.timestamps.take(message.timestamp, message.received_at)
 
-    def take(self, message: Any, newest_ns: int) -> Sequence[Any]:
+    def take(self, message: Any, newest_ns: int, *, is_new: bool = False) -> Sequence[Any]:
         """Return what follows from a message, after :meth:`check_time`.
+
+        Args:
+            is_new: no other connection has delivered it, whatever its time.
 
         Raises:
             OutOfSequence: the feed must subscribe again.
         """
         if not (self.is_suspect and is_dated(message)):
+            if is_new and isinstance(self._sequencer, Latest | Merged):
+                return self._sequencer.take_new(message)
             return self._sequencer.take(message)
         # The strategy must not see a suspect time, or it would drop all messages until then.
         time_ns = message.timestamp
@@ -81,13 +89,15 @@ class MessageOrder:
             self._sequencer = self._make_sequencer()
 
     def is_placed(self, message: Any) -> bool:
-        """Return whether a message can be found on another connection, by its sequence or its exchange time."""
-        return self._has_sequences or is_dated(message)
+        """Return whether a message can be found on another connection, by its sequence, position or time."""
+        return self._has_sequences or self.has_positions or is_dated(message)
 
     def position(self, message: Any) -> int:
         """Return a message's sequence, or its time where the exchange sends none."""
+        if self.has_positions:
+            return int(message.position)
         return int(message.sequence if self._has_sequences else message.timestamp)
 
     def highest_position(self, last: Any, newest_ns: int) -> int:
         """Return the highest position of a stream, from its last message and its highest time."""
-        return int(last.sequence if self._has_sequences else newest_ns)
+        return self.position(last) if self._has_sequences or self.has_positions else newest_ns

@@ -1,14 +1,14 @@
-"""Live slots: few are on offer, all can be used, and a feed outlives its lease unless its process is paused."""
+"""Live slots: few are on offer, all can be used, and a feed outlives its lease."""
 
 import pytest
 
 from ingestors.engine.feeds.resumption import takeover_wait_ns
-from ingestors.engine.slots.job_state import ExchangeSlots, JobKey, JobResult
+from ingestors.engine.slots.job_state import Abandon, CancelJob, ExchangeSlots, JobKey, JobResult
 from ingestors.engine.slots.leases import SlotEngine
 from ingestors.engine.slots.log_watermark import Logged
 from ingestors.engine.slots.table import LIVE_OFFERS_MAX
 from relay.protocol.v1 import work_pb2
-from tests.unit.ingestors.engine.test_slots import S, _offers, _ping, _request
+from tests.unit.ingestors.engine.test_slots import S, _offers, _request
 from tests.unit.relay.manager.world import BTC, World
 
 LIVE, KEY = work_pb2.DataRequest.REALTIME_TICKS, JobKey("a", 1)
@@ -32,13 +32,15 @@ def test_few_live_slots_are_on_offer_and_all_can_be_taken():
     assert len(_offers(engine.on_timer(11 * S))) == LIVE_OFFERS_MAX
 
 
-def test_a_feed_ends_after_a_pause_as_long_as_its_lease_and_no_late_ping_renews_it():
+def test_a_feed_that_was_replaced_during_a_pause_reads_on_for_a_limited_time():
     engine = live_engine(1)
     engine.on_message(_request(_offers(engine.on_timer(0))[0], type=LIVE), 0)
-    engine.on_timer(5 * S)
-    assert engine.lease_end_ns(KEY) == 20 * S
-    engine.on_message(_ping(), 21 * S)
-    assert engine.lease_end_ns(KEY) == 20 * S
+    engine.on_timer(S)
+    stop = work_pb2.WorkStop(job_id="a", attempt=1, is_replaced=True)
+    assert engine.on_message(stop, 45 * S) == [Abandon(KEY, reads_on=True)]
+    for now_s in range(45, 81):
+        engine.on_timer(now_s * S)
+    assert engine.on_message(stop, 81 * S) == [Abandon(KEY), CancelJob(KEY, "CANCELLED")]
 
 
 def test_a_feed_goes_on_for_an_hour_without_a_manager_and_is_not_started_again():
