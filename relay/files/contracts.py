@@ -15,7 +15,7 @@ from relay.files.layouts import normal_name
 from relay.protocol.kinds.form import Columns
 from relay.protocol.kinds.registry import OPEN_INTEREST
 from relay.protocol.tickers import ASSET_ALIASES, Ticker
-from relay.protocol.venues import AGGREGATE_MARK, EXCHANGES_WITH_VENUES, market_of_venue
+from relay.protocol.venues import AGGREGATE_MARK, EXCHANGES_WITH_VENUES, market_of_venue, sends_no_time
 
 __all__ = [
     "TARDIS_NAMES",
@@ -196,6 +196,12 @@ def adjusted(
     plan: ColumnPlan, header: Sequence[str], ticker: Ticker, note: Callable[[str], None], rows: Columns
 ) -> Columns:
     """Return the values of a kind's roles as the exchange's feed gives them, where a source is known to differ."""
+    if _has_only_receipts(plan, header, ticker, rows):
+        note(
+            "a row's only time is taken as its time of receipt, from which joins estimate the exchange's; "
+            "pass --columns received=none if it is the exchange's own"
+        )
+        rows = rows | {"received": pc.coalesce(rows.get("received", rows["time"]), rows["time"])}
     if plan.layout == "binance-metrics":
         return _metrics(ticker, note, rows)
     if plan.layout == "deribit-funding":
@@ -212,6 +218,17 @@ def adjusted(
         is_old_bybit = pc.and_(pc.equal(venues, "bybit"), pc.less(rows["time"], _ALL_LIQUIDATIONS_NS))
         rows = rows | {"is_sample": pc.or_(pc.match_substring_regex(venues, "^(binance|okex)"), is_old_bybit)}
     return rows
+
+
+def _has_only_receipts(plan: ColumnPlan, header: Sequence[str], ticker: Ticker, rows: Columns) -> bool:
+    """Return whether some rows have one time only, which is the collector's."""
+    if plan.form is None or plan.is_export or not plan.form.kind.may_be_undated:
+        return False
+    is_undated = sends_no_time(ticker, plan.data_kind)
+    if "received" in rows:
+        return is_undated and rows["received"].null_count > 0
+    is_named_so = bool(header) and normal_name(header[plan.positions["time"]]) in plan.form.aliases["received"]
+    return (is_undated or is_named_so) and "received" not in plan.stated
 
 
 def _of_one_side(

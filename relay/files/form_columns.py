@@ -153,5 +153,7 @@ def _by_name(
         # A column of such a name may also count contracts.
         if sample[at] and all(any(map(str.isalpha, cell)) for cell in sample[at]):
             usual.setdefault("symbol", at)
+    if one.kind.may_be_undated and "time" not in shared and usual["time"] in (None, roles["received"]):
+        usual["time"] = roles.pop("received")
     taken = set(roles.values())
     return {role: usual.get(role) for role in _SHARED if role in shared or usual.get(role) not in taken} | roles

@@ -17,6 +17,7 @@ __all__ = [
     "is_inverse_future",
     "market_of_venue",
     "own_symbols",
+    "sends_no_time",
     "usual_unit",
     "venue_of",
 ]
@@ -34,6 +35,8 @@ _VENUES = {
 _SPOT_SYMBOLS = {"deribit": r"[A-Z0-9]+[_/][A-Z0-9]+", "hyperliquid": r"[^:]*[@/][^:]*"}
 """These have one name, so the symbol decides."""
 EXCHANGES_WITH_VENUES = {exchange for exchange, _ in _VENUES.values()} | set(map(str.upper, _SPOT_SYMBOLS))
+_WITHOUT_TIME = {("BINANCE", False, "quote"), ("KRAKEN", False, "quote"), ("HYPERLIQUID", True, "derivative")}
+"""The exchange, whether the market is a contract, and the kind."""
 _MONTHS = ("JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC")
 _MONTH_CODES = "FGHJKMNQUVXZ"
 _FRIDAY = 4
@@ -44,6 +47,11 @@ AGGREGATE_MARK = "0"
 def has_aggregate_ids(venue: str) -> bool:
     """Return whether the stored trades of a venue are aggregates, while Tardis's files have its single trades."""
     return _VENUES.get(venue) == ("BINANCE", True)
+
+
+def sends_no_time(ticker: Ticker, kind: str) -> bool:
+    """Return whether a market's messages of a data kind lack the time of the change that they report."""
+    return (ticker.exchange, bool(ticker.settle), kind) in _WITHOUT_TIME
 
 
 def market_of_venue(venue: str, symbol: str) -> tuple[str, bool] | None:

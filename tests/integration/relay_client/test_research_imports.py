@@ -122,3 +122,22 @@ def test_arguments_are_refused_and_not_rounded(client):
         client.ticks("BTC/USDT.BINANCE", **SPAN, markouts=timedelta(microseconds=1_500))
     with pytest.raises(SettingsError, match="as a list"):
         client.sql("SELECT ?", 5)
+
+
+@pytest.mark.parametrize(
+    ("ticker", "name", "clock", "bid"),
+    [
+        ("OWN/USDT.BINANCE", "timestamp", "estimated", 110),
+        ("NAMED/USDT.BINANCE", "local_timestamp", "estimated", 110),
+        ("OWN/USD.KRAKEN", "timestamp", "estimated", 110),
+        ("LOCAL/USD.COINBASE", "local_timestamp", "estimated", 110),
+        ("OWN/USD.COINBASE", "timestamp", "exchange", 112),
+    ],
+)
+def test_a_collectors_own_time_is_not_taken_for_the_exchanges(client, store, ticker, name, clock, bid):
+    # The collector's clock is two seconds behind.
+    store(ticker, f"{TRADES},receipt_timestamp", [(1, micros(10.5), 111, 1, "buy", micros(8.5))])
+    quotes = [(micros(at - 2), 100 + at, 1, 101 + at, 1) for at in range(5, 20)]
+    store(ticker, f"{name},bid_price,bid_amount,ask_price,ask_amount", quotes)
+    [row] = client.ticks(ticker, with_quote=True, **SPAN).to_arrow().to_pylist()
+    assert (row["quote_clock"], row["bid_price"]) == (clock, bid)
