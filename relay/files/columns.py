@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from relay.errors import SettingsError
 from relay.files.day_numbers import is_day_number
 from relay.files.forms import KindForm
-from relay.files.layouts import ALIASES, LAYOUTS, REQUIRED, ROLES, SIDES, Layout, normal_name
+from relay.files.layouts import ALIASES, LAYOUTS, REQUIRED, ROLES, SIDES, TAKER_FLAGS, Layout, normal_name
 from relay.files.options import ReadOptions
 from relay.protocol.tickers import Ticker
 
@@ -256,7 +256,10 @@ def roles_by_name(header: Sequence[str], sample: Sample, ticker: Ticker, given: 
         if role == "received_us":
             # By local_timestamp, other files than those of a known layout may mean a time in another zone.
             found = [at for at in found if at == free.get("receipttimestamp")]
-        if role == "is_block":
+        if role == "is_taker" and "side" not in free and given.get("side") is None:
+            # A name such as taker_side leaves no question.
+            found = []
+        if role in ("is_block", "is_taker"):
             found = [at for at in found if not sample[at] or _are_flags(sample[at])]
         if found:
             roles[role] = found[0]
@@ -307,6 +310,10 @@ def _plan(layout: str, roles: _Roles, names: Sequence[str]) -> ColumnPlan:
         )
     positions = {role: at for role, at in roles.items() if at is not None and role in ROLES[kind]}
     for extra in [role for role in SIDES if role in positions][1:]:
+        del positions[extra]
+    flags = [role for role in TAKER_FLAGS if role in positions]
+    unused = flags[:-1] if "side" in positions else flags
+    for extra in unused:
         del positions[extra]
     return ColumnPlan(layout, kind, positions)
 

@@ -13,7 +13,7 @@ import pyarrow.compute as pc
 
 from relay.errors import SettingsError
 from relay.files.bad_rows import LISTED_MAX, BadRows
-from relay.files.layouts import REQUIRED, SIDES
+from relay.files.layouts import REQUIRED, SIDES, TAKER_FLAGS
 from relay.files.numbers import cleaned, expanded, refuse, to_flags, to_integers, to_numbers, unguarded
 from relay.files.rows import any_of, check_rows
 from relay.files.sides import without_signs
@@ -106,6 +106,12 @@ class Converter:
             self._step(batch, role, partial(refuse_nulls, role))
         if self.is_signed:
             batch.columns = without_signs(batch.columns, gives_side=self.sign_gives_side)
+        for role in roles & TAKER_FLAGS.keys():
+            self.note(
+                f"the side is a user's, and is turned where {self.names[role]!r} shows a maker; a trade that the file "
+                "lists for both of its users counts twice, unless it has an id"
+            )
+            batch.columns["taker_buy"] = pc.equal(batch.columns["taker_buy"], batch.columns.pop(role))
         self._step(batch, "", lambda rows: check_rows(self.kind, rows))
         if self.kind == "trades" and not self.keeps_empty:
             # No real trade has an amount of zero, so the file has lost it.
@@ -140,8 +146,8 @@ class Converter:
         text = cells[role]
         if role in SIDES:
             return to_flags(text, *self.side_words, f"; --buy or another role ({', '.join(SIDES)}) may fit")
-        if role in ("is_final", "incomplete", "is_provisional", "is_block", "backfill"):
-            return to_flags(text, *SIDES["taker_buy"])
+        if role in ("is_final", "incomplete", "is_provisional", "is_block", "backfill", *TAKER_FLAGS):
+            return to_flags(text, *TAKER_FLAGS.get(role, SIDES["taker_buy"]))
         if role == "received_us":
             return _receipts_ns(text)
         if role == "exchange_trade_id":

@@ -18,7 +18,7 @@ __all__ = ["json_table"]
 
 DOCUMENT_BYTES_MAX: Final = 512 * 2**20
 """A single document is parsed in memory. JSON Lines are streamed and have no such limit."""
-_ENVELOPES = ("bars", "candles", "trades", "ticks", "data", "result", "list")
+_ENVELOPES = ("bars", "candles", "trades", "ticks", "rates", "data", "result", "list")
 _decode = json.JSONDecoder(parse_float=str, parse_int=str, parse_constant=str).decode
 
 

@@ -9,7 +9,18 @@ from typing import Final
 
 from relay.files.forms import FORM_NAMES, plain_name
 
-__all__ = ["ALIASES", "LAYOUTS", "REQUIRED", "ROLES", "SIDES", "Layout", "count_known", "name_of_extra", "normal_name"]
+__all__ = [
+    "ALIASES",
+    "LAYOUTS",
+    "REQUIRED",
+    "ROLES",
+    "SIDES",
+    "TAKER_FLAGS",
+    "Layout",
+    "count_known",
+    "name_of_extra",
+    "normal_name",
+]
 
 _ALIASES = {
     "time": "timens timeopen timestamp unix unixtimestamp unixtime epoch opentime opentimestamp klineopentime "
@@ -25,6 +36,8 @@ _ALIASES = {
     "maker_side": "makerside",
     "taker_buy": "takerbuy istakerbuy isbuy",
     "buyer_maker": "isbuyermaker buyermaker buyerismaker wasthebuyerthemaker m",
+    "is_taker": "crossed",
+    "is_maker": "",
     "price_decimals": "pricedecimals",
     "amount_decimals": "amountdecimals",
     "exchange_trade_id": "exchangetradeid trdmatchid execid",
@@ -69,6 +82,11 @@ SIDES: Final = {
     "side": (_BUY, _SELL),
 }
 """For each role that gives the side: the values that mean the taker bought, and those that mean the taker sold."""
+TAKER_FLAGS: Final = {
+    "is_taker": ((*_TRUE, "taker"), (*_FALSE, "maker", "m")),
+    "is_maker": (_FALSE, _TRUE),
+}
+"""For each role that says whose side ``side`` is: the values that mean the taker's, and those that mean the maker's."""
 _KNOWN = frozenset(name for names in ALIASES.values() for name in names)
 _ALL_KNOWN = _KNOWN | FORM_NAMES
 

@@ -21,6 +21,7 @@ _HELP = {
     "period": "Period of the bars, such as 1m, if the file does not show it.",
     "bar_time": "Whether a bar's time is its start or end.",
     "volume_unit": "What a volume or amount counts: base, quote, or a contract's size such as 0.01BTC or 100USD.",
+    "rate_unit": "What a funding rate without a per cent sign is: fraction or percent.",
     "buy": "The value of the side column that means a purchase, such as 2; or positive, for signed amounts.",
     "sheet": "The sheet of a workbook that has several.",
     "kind": "What the file holds, if its columns and name do not show it: ohlc, tick, quote, book, funding, mark, …",
@@ -43,6 +44,7 @@ class ReadOptions:
     buy: str = ""
     sheet: str = ""
     kind: str = ""
+    rate_unit: str = ""
 
     @classmethod
     def take(cls, arguments: dict[str, Any]) -> ReadOptions:

@@ -26,6 +26,7 @@ from relay.files.detection import detect, doubt
 from relay.files.layouts import REQUIRED, SIDES
 from relay.files.numbers import cleaned, decimal_mark
 from relay.files.options import ReadOptions
+from relay.files.qualifiers import qualifier_doubts
 from relay.files.records import RecordConverter
 from relay.files.rows import (
     ROW_COLUMNS,
@@ -64,6 +65,7 @@ class MarketFile:
     Attributes:
         plan: which column has which role.
         notes: assumptions that the user should see.
+        doubts: questions about unread columns that may change the meaning of others.
         skipped: rows that were left out, by reason; complete once the file has been read.
         bad_rows: those that ``skip_bad_rows`` has left out.
         ends_with_bad_row: one of them follows the last row so far.
@@ -179,6 +181,8 @@ class MarketFile:
             raise SettingsError("expected --decimal point or comma, and --date-order dmy or mdy")
         if options.bar_time not in ("", "start", "end"):
             raise SettingsError(f"expected --bar-time start or end, got {options.bar_time!r}")
+        if options.rate_unit not in ("", "fraction", "percent"):
+            raise SettingsError(f"expected --rate-unit fraction or percent, got {options.rate_unit!r}")
         self._zone = check_zone(options.timezone)
         self.source = open_raw_table(self.path, options.sheet)
         head = next(self.source.batches(range(self.source.width)), None)
@@ -199,6 +203,7 @@ class MarketFile:
         self._end_period = self._period_of_ends(head) if self.plan.kind == "bars" else 0
         header = list(self.source.header or ())
         check_market(header, sample, self.plan, self._ticker, symbol=options.symbol, layout=options.layout)
+        self.doubts = [] if self.plan.is_export else list(qualifier_doubts(self.plan, header, sample, options))
         self._unit = None
         if self.plan.form is None:
             is_yahoo = "symbol" in self.source.facts and "text" in self.source.container
@@ -283,7 +288,9 @@ class MarketFile:
         self._converter = Converter(*common, keeps_empty=plan.is_export)
         if plan.form is not None and self._has_form:
             adjust = partial(adjusted, plan, self.source.header or (), self._ticker, self._note)
-            self._converter = RecordConverter(*common, keeps_empty=plan.is_export, form=plan.form, adjust=adjust)
+            self._converter = RecordConverter(
+                *common, keeps_empty=plan.is_export, form=plan.form, adjust=adjust, rate_unit=options.rate_unit
+            )
         if plan.kind == "trades":
             self._find_sides(sample)
         return self._converter.convert(self._batch({r: head[at][:_SAMPLE_ROWS] for r, at in positions.items()}, 0))

@@ -42,10 +42,12 @@ class RecordConverter(Converter):
 
     Attributes:
         adjust: corrects the values by role for what is known about the file's source.
+        rate_unit: as the user states it; otherwise a column's name decides.
     """
 
     form: KindForm
     adjust: Callable[[Columns], Columns]
+    rate_unit: str = ""
 
     def convert(self, batch: Batch) -> Batch:
         """Turn the batch's cells into values."""
@@ -82,7 +84,8 @@ class RecordConverter(Converter):
 
     def _cells(self, role: Role, columns: Columns) -> pa.Array:
         cells = columns[role.name]
-        is_percent = any(word in self.names[role.name].lower() for word in _PERCENT_WORDS)
+        unit = self.rate_unit or self.names[role.name].lower()
+        is_percent = any(word in unit for word in _PERCENT_WORDS)
         readers: dict[Cell, Callable[[], pa.Array]] = {
             Cell.NUMBER: lambda: self._numbers(role, cells),
             Cell.SIGNED: lambda: self._numbers(role, cells),

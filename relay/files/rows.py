@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import calendar
 import math
 from collections import Counter
 from collections.abc import Iterable
@@ -17,7 +18,7 @@ from relay.errors import SettingsError
 from relay.files.bad_rows import LISTED_MAX, BadRowsError, listing
 from relay.files.numbers import NUMBER
 from relay.files.source import BadCellError
-from relay.protocol.periods import NANOSECONDS, format_period, origin_seconds
+from relay.protocol.periods import NANOSECONDS, WEEK_SECONDS, format_period, origin_seconds
 from relay.protocol.times import format_ns
 
 __all__ = [
@@ -64,6 +65,7 @@ UNFINISHED: Final = "bars that were unfinished or unsettled"
 OTHER_GRID: Final = (
     "check --period and --timezone; months and days of other zones cannot be stored, but their shorter bars can"
 )
+_DAY_NS = 86_400 * NANOSECONDS
 _ZERO = pa.scalar(Decimal(0), NUMBER)
 _ID_ADVICE = "; if that column is not the exchange's trade id, pass --columns id=none"
 
@@ -136,8 +138,14 @@ def off_grid_error(rows: pa.Table, period_seconds: int) -> SettingsError:
     offsets = grid_offsets(rows["time"], period_seconds)
     off_grid = np.flatnonzero(offsets)
     first = rows.slice(off_grid[0], 1).to_pylist()[0]
+    weekday, rest_ns = divmod(int(offsets[0]) % (WEEK_SECONDS * NANOSECONDS), _DAY_NS)
     if (offsets >= (period_seconds - 1) * NANOSECONDS).all():
         advice = "the times seem to mark the bars' ends, so pass --bar-time end"
+    elif period_seconds % WEEK_SECONDS == 0 and weekday and not rest_ns and (offsets == offsets[0]).all():
+        advice = (
+            f"these weeks begin on a {calendar.day_name[weekday]}, and stored ones on a Monday, so import daily bars, "
+            "from which history makes weeks"
+        )
     elif is_mostly_on_grid(len(off_grid), len(rows)):
         advice = "check --period and --timezone, or pass --skip-off-grid"
     else:

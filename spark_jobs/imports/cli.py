@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import io
 import json
 import signal
-from contextlib import ExitStack
+from contextlib import ExitStack, redirect_stderr
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -44,6 +45,7 @@ _SPARK_FROM_ROWS = 1_000_000
 @click.option("--yes", is_flag=True, help="With --undo, do not ask.")
 @click.option("--skip-off-grid", is_flag=True, help="Skip bars that do not start on their period's UTC grid.")
 @click.option("--skip-bad-rows", is_flag=True, help="Skip rows that cannot be stored; their time stays uncovered.")
+@click.option("--accept-doubts", is_flag=True, help="Import files that seem to be of another market or unit.")
 @click.option("--raw", metavar="TICKER", help="In place of files, parse this market's kept raw messages again.")
 @click.option("--start", help="With --raw: from this date or time on.")
 @click.option("--end", help="With --raw: up to this date or time.")
@@ -156,9 +158,25 @@ def _import(
                 finish_deletions(tables)
             if tables is not None and fill:
                 return _fill(request, ticker, tables, dry_run=dry_run)
-            return import_files(_with_ticker(request, ticker), tables, runner_for)
+            known = tables or _tables_if_any(data, config)
+            return import_files(_with_ticker(request, ticker), tables, runner_for, known=known)
         except PeerError as error:
             raise SettingsError(str(error), code=error.code) from error
+
+
+def _tables_if_any(data: Path | None, config: Path | None) -> TableSettings | None:
+    """Return the tables with which a dry run compares. It also works on a machine that has none."""
+    from relay.config import load_settings
+    from spark_jobs.runtime.data_folder import written_config
+    from spark_jobs.runtime.settings import JobSettings
+
+    try:
+        # A dry run acts on no folder, so it does not announce one.
+        with redirect_stderr(io.StringIO()):
+            config = config or written_config(data, is_batch=True)
+        return load_settings(JobSettings, config_file=config).tables()
+    except SettingsError:
+        return None
 
 
 def _with_ticker(request: ImportRequest, ticker: str | None) -> ImportRequest:

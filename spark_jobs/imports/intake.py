@@ -219,7 +219,7 @@ class Intake:
         was_read_before = True
         for path in {one.resolve(): one for one in request.paths}.values():
             if is_book_file(path):
-                effective |= {"symbol", "kind"} if request.options.kind in ("", BOOK.name) else set()
+                effective |= {"symbol", "kind", "accept_doubts"} if request.options.kind in ("", BOOK.name) else set()
                 was_read_before = False
                 self._stage_book_file(path, request, ticker)
                 continue
@@ -248,6 +248,7 @@ class Intake:
         with progress_bar(f"reading {file_name(path)}") as show:
             for rows in file.tables():
                 self._series_of(str(ticker), BOOK.name).add(report, rows)
+                report.sample.add(rows)
                 show(file.content.fraction_read)
         if report.rows:
             self._series_of(str(ticker), BOOK.name).staging.end_file()
@@ -268,6 +269,8 @@ class Intake:
                 _batches(file, ticker) if reader is None else reader.tables(lambda _: show(file.source.fraction_read()))
             ):
                 self._series_of(str(ticker), plan.data_kind).add(report, rows)
+                if not plan.is_export:
+                    report.sample.add(rows)
                 show(file.source.fraction_read())
         if report.rows:
             self._series_of(str(ticker), plan.data_kind).staging.end_file()
@@ -280,6 +283,7 @@ class Intake:
         if request.complete:
             _check_complete(file)
         report.unread_columns = [] if plan.is_export else file.unread_columns
+        report.doubts = file.doubts
         report.bad_rows = file.bad_rows
         report.period_seconds = file.period_seconds if plan.kind == "bars" else None
         report.skipped = file.skipped

@@ -34,6 +34,7 @@ from relay.tables.verify.stored import VerdictWriter
 from relay.tables.write.bulk import BulkWriter, DataFile, SeriesView
 from spark_jobs.imports.feed_runs import EQUAL, NEW, REPLACING, Extent, check_continuation, joined_extents
 from spark_jobs.imports.intake import Intake, StagedSeries
+from spark_jobs.imports.plausibility import check_plausible
 from spark_jobs.imports.report import FileReport, ImportOutcome, ImportReport
 from spark_jobs.imports.request import ImportRequest, file_name
 from spark_jobs.imports.resolve import ADDED, REPLACED
@@ -50,15 +51,24 @@ RunnerFor = Callable[[int], ChunkRunner]
 
 
 def import_files(
-    request: ImportRequest, tables: TableSettings | None, runner_for: RunnerFor = lambda _: run_here
+    request: ImportRequest,
+    tables: TableSettings | None,
+    runner_for: RunnerFor = lambda _: run_here,
+    *,
+    known: TableSettings | None = None,
 ) -> ImportOutcome:
     """Import files, or with no ``tables`` only check them. ``runner_for`` is given the number of rows.
+
+    Args:
+        known: the tables by which the files' plausibility is judged, if they are not ``tables``.
 
     Raises:
         SettingsError: a file cannot be read, or contradicts another file or the table. Nothing is stored then.
     """
     with closing(Intake(None if tables is None else BulkWriter(tables))) as intake:
         intake.read(request)
+        files = [file for one in intake.series for file in one.files]
+        intake.warnings += check_plausible(files, request, known or tables)
         run = runner_for(sum(one.staging.rows for one in intake.series))
         reports = store_staged(intake.series, request, tables, run)
     counts = {ticker: counted for ticker, counted in intake.counts.items() if counted}

@@ -22,6 +22,7 @@ from relay.protocol.scaled import plain_text
 from relay.protocol.times import TIME_NS_MAX, format_ns
 from spark_jobs.imports.feed_runs import EQUAL, NEW, REPLACING, Extent, extent_of
 from spark_jobs.imports.resolve import ADDED, KEPT
+from spark_jobs.imports.samples import FileSample
 
 __all__ = ["CAPTURE", "FileReport", "ImportOutcome", "ImportReport", "SimulatedCounts"]
 
@@ -56,6 +57,7 @@ class FileReport:
         proved: of a kind without a feed, or of trades without ids, the time of which the file has every row.
         gap_count: of a feed's rows, how often their numbers are not consecutive.
         lost_until_ns: of a book that is lost and not found again, the time at which the file ends.
+        doubts, sample: for the check of plausibility. Captures and exports, which name their market, have none.
     """
 
     path: str
@@ -77,6 +79,8 @@ class FileReport:
     unread_columns: list[str] = field(default_factory=list)
     gap_count: int = 0
     lost_until_ns: int = 0
+    doubts: list[str] = field(default_factory=list)
+    sample: FileSample = field(default_factory=FileSample)
     _last_number: int | None = None
 
     @property

@@ -35,10 +35,13 @@ class ImportRequest:
     skip_bad_rows: bool = False
     capture: CaptureOptions = field(default_factory=CaptureOptions)
     is_own: bool = False
+    accept_doubts: bool = False
 
     def given(self) -> list[str]:
         """Return the names of the options about reading that are set."""
-        flags = [name for name in ("complete", "skip_off_grid", "skip_bad_rows") if getattr(self, name)]
+        flags = [
+            name for name in ("complete", "skip_off_grid", "skip_bad_rows", "accept_doubts") if getattr(self, name)
+        ]
         return [one.name for one in fields(self.options) if getattr(self.options, one.name)] + flags
 
 
@@ -54,13 +57,15 @@ def flags_of(names: Sequence[str]) -> str:
 
 def options_of(plan: ColumnPlan, container: str) -> set[str]:
     """Return the options that have an effect on a file."""
-    names = set(_OF_EVERY_TABLE)
+    names = {*_OF_EVERY_TABLE, "accept_doubts"}
     if "workbook" in container.lower():
         names.add("sheet")
     if plan.kind == "bars":
         names |= _OF_CANDLES
     if plan.kind == "trades":
         names.add("buy")
+    if plan.positions.keys() & {"rate", "funding_rate"}:
+        names.add("rate_unit")
     if plan.form is None:
         names |= {"volume_unit", "complete"}
     elif plan.form.kind.no_feed or (plan.form.form.silence_ns and not plan.is_export):

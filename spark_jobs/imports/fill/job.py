@@ -65,7 +65,7 @@ def fill_from_files(
     """
     with _scratch() as folder:
         scratch = folder_tables(folder)
-        outcome = import_files(request, scratch)
+        outcome = import_files(request, scratch, known=tables)
         if not request.is_own:
             _check_not_simulated({one.ticker for one in outcome.reports}, tables)
         warnings = list(outcome.warnings)

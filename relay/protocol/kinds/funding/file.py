@@ -24,6 +24,10 @@ def _finish(values: Columns) -> Columns:
     rows = values | {"rate": pa.array(map(stored_number, texts.to_pylist()), STORED_NUMBER), "rate_text": texts}
     if "interval_hours" in values:
         rows["interval_seconds"] = pc.multiply(values["interval_hours"], 3_600)
+    elif "funding_interval" in values and "interval_seconds" not in values:
+        # A number without a unit counts hours in some sources and minutes in others.
+        found = pc.extract_regex(values["funding_interval"], r"(?i)^(?P<hours>\d\d?) ?h(?:ours?)?$")
+        rows["interval_seconds"] = pc.multiply(pc.struct_field(found, "hours").cast(pa.int64()), 3_600)
     rows["is_special"] = values.get("is_special", pa.nulls(len(texts), pa.bool_())).fill_null(False)
     return rows
 
@@ -52,14 +56,16 @@ FORMS = (
             Role(
                 "rate",
                 Cell.RATE,
-                "ratetext realizedrate realfundingrate fundingrate lastfundingrate interest1h",
+                # Kraken's fundingRate is in dollars for each contract.
+                "ratetext relativefundingrate realizedrate realfundingrate fundingrate lastfundingrate interest1h",
                 is_needed=True,
             ),
             Role("interval_seconds", Cell.INTEGER),
             Role("interval_hours", Cell.INTEGER, "fundingintervalhours"),
+            Role("funding_interval", Cell.TEXT),
             Role("is_special", Cell.FLAG, "ratetype", words=_IS_SPECIAL),
         ),
-        marks="fundingrate lastfundingrate realfundingrate ratetext interest1h interest8h",
+        marks="fundingrate relativefundingrate lastfundingrate realfundingrate ratetext interest1h interest8h",
         names=r"funding|swaprate",
         folders=r"funding[-_]?rates?|swaprates",
         time_aliases="calctime fundingtime fundingratetimestamp settletime",

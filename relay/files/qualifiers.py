@@ -1,0 +1,102 @@
+"""Finds the columns that were not read although they change the meaning of those that were."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from relay.files.columns import ColumnPlan, Sample
+from relay.files.layouts import normal_name
+from relay.files.options import ReadOptions
+
+__all__ = ["qualifier_doubts"]
+
+
+class _Qualifier(NamedTuple):
+    """A sort of such columns.
+
+    Attributes:
+        names, neutral: patterns of their normalized names, and of the values that change nothing.
+        roles: of which a file must have one to be affected.
+        settled_by: the options, and the roles in ``--columns``, of which one answers the question.
+    """
+
+    names: str
+    neutral: str
+    roles: tuple[str, ...]
+    effect: str
+    remedy: str
+    settled_by: tuple[str, ...] = ()
+
+
+_ONE = r"1([.,]0*)?"
+_FALSE = "false|f|no|n|0"
+_SIDE = "may say that the side is not the taker's"
+_OF_SIDE = ("side", "is_taker", "is_maker")
+_PRICES = ("price", "open", "bid_price", "mark_price")
+_QUALIFIERS = (
+    _Qualifier(
+        "(is)?(taker|aggressor)|takerormaker|makertaker|liquidity(side|indicator)?|role|exectype",
+        f"(?!({_FALSE}|m|maker)$).*",
+        ("side",),
+        _SIDE,
+        "pass --columns is_taker={0}, or is_taker=none if the side is always the taker's",
+        _OF_SIDE,
+    ),
+    _Qualifier(
+        "(is)?maker",
+        "(?!(true|t|yes|1)$).*",
+        ("side",),
+        _SIDE,
+        "pass --columns is_maker={0}, or is_maker=none if the side is always the taker's",
+        _OF_SIDE,
+    ),
+    _Qualifier(
+        "(contract|quanto)?multiplier|contractsize|ctval|(volume|amount|size|qty|quantity)?unit",
+        f"{_ONE}|base",
+        ("amount", "volume"),
+        "may give the amounts another unit",
+        "for trades and bars, pass --volume-unit with base, quote or a contract's size",
+        ("volume_unit",),
+    ),
+    _Qualifier(
+        "(price|amount|size|qty)?(scale|expo|exponent|divisor)|pricemultiplier|(adj|adjustment|split)factor",
+        f"{_ONE}|0",
+        _PRICES,
+        "may scale the numbers",
+        "apply it to the file",
+    ),
+    _Qualifier(
+        "timezone|tz|(utc|gmt|tz)offset",
+        r"(etc/)?(utc|gmt)|z|[-+]?0+(:00)?",
+        ("time",),
+        "may put the times in another zone",
+        "pass --timezone",
+        ("timezone",),
+    ),
+    _Qualifier(
+        "(is)?(cancell?ed|busted|deleted|synthetic|interpolated)",
+        _FALSE,
+        _PRICES,
+        "may mark rows that the market never had",
+        "remove those rows",
+    ),
+)
+
+
+def qualifier_doubts(plan: ColumnPlan, header: Sequence[str], sample: Sample, options: ReadOptions) -> Iterator[str]:
+    """Yield a question about each such column that no option has answered."""
+    unread = [(name, sample[at]) for at, name in enumerate(header) if at not in plan.positions.values()]
+    for one in _QUALIFIERS:
+        is_settled = any(name in plan.stated or getattr(options, name, "") for name in one.settled_by)
+        if is_settled or plan.positions.keys().isdisjoint(one.roles):
+            continue
+        for name, cells in unread:
+            if not re.fullmatch(one.names, normal_name(name)):
+                continue
+            if telling := next((cell for cell in cells if not re.fullmatch(one.neutral, cell.lower())), ""):
+                yield (
+                    f"expected no unread column that changes the meaning of others, found {name!r} with "
+                    f"{telling[:40]!r}, which {one.effect}; {one.remedy.format(name)}"
+                )

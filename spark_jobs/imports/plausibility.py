@@ -1,0 +1,183 @@
+"""Compares the numbers of an import's files with what is known of their market. Spec 0035 has the limits."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import closing
+from decimal import Decimal
+from fractions import Fraction
+from statistics import median_low
+from typing import NamedTuple
+
+import pyarrow as pa
+
+from relay.errors import RelayError, SettingsError
+from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.registry import BOOK, DERIVATIVE, FUNDING, MARK, QUOTE, TICK
+from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range
+from relay.protocol.scaled import plain_text
+from relay.protocol.times import format_ns
+from relay.tables import TableSettings
+from relay.tables.folder_source import FolderSource
+from relay.tables.reader import LakeTables, open_tables
+from spark_jobs.imports.report import FileReport
+from spark_jobs.imports.request import ImportRequest
+from spark_jobs.imports.samples import SampledRow, price_of, whole_books
+
+__all__ = ["check_plausible"]
+
+_ROWS_MIN = 10
+"""What fewer rows suggest gives only a warning."""
+_HOUR_NS = 3_600 * NANOSECONDS
+_REACH_NS = 24 * _HOUR_NS
+_FACTOR_IN_AN_HOUR = Decimal("1.5")
+_FACTOR_IN_A_DAY = Decimal(3)
+_RATE_MAX = Decimal("0.05")
+"""Hyperliquid caps its rates at 4 %."""
+_USUAL_RATE_MAX = Decimal("0.005")
+_NEUTRAL_PERCENT = Decimal("0.01")
+"""The rate of a calm market at most exchanges."""
+_WHOLE_BOOK_NS = 300 * NANOSECONDS
+"""A whole book is stored at least this often."""
+_BOOK_COLUMNS = pa.schema(
+    map(BOOK.storage.columns.field, ("number", "time_ns", "kind", "bid_prices", "price_decimals"))
+)
+_ON_STEPS = ("bars", "trades", QUOTE.name, BOOK.name)
+
+
+class _Doubt(NamedTuple):
+    """A firm doubt refuses the import, and any other is a warning."""
+
+    text: str
+    is_firm: bool = True
+
+
+class _StoredPrices(NamedTuple):
+    distance_ns: int
+    low: Decimal
+    high: Decimal
+
+    def allow(self, price: Decimal) -> bool:
+        factor = _FACTOR_IN_AN_HOUR if self.distance_ns <= _HOUR_NS else _FACTOR_IN_A_DAY
+        return self.low / factor <= price <= self.high * factor
+
+
+def check_plausible(files: Sequence[FileReport], request: ImportRequest, tables: TableSettings | None) -> list[str]:
+    """Return warnings about files that may be of another market or unit.
+
+    Raises:
+        SettingsError: a file probably is, and the user has not accepted that.
+    """
+    doubts = [(file.path, _Doubt(text)) for file in files for text in file.doubts]
+    sampled = [file for file in files if file.sample.rows]
+    if not request.options.rate_unit:
+        doubts += [(file.path, doubt) for file in sampled for doubt in _rate_doubts(file)]
+    warnings = []
+    if tables is not None and sampled:
+        try:
+            with closing(open_tables(tables)) as lake:
+                market = _KnownMarket(lake, request, FolderSource.of(tables))
+                doubts += [(file.path, doubt) for file in sampled for doubt in market.doubts(file)]
+        except RelayError as error:
+            # An import may be what mends a damaged table.
+            warnings.append(f"the files were not compared with the stored prices: {error}")
+    firm = [f"{path}: {doubt.text}" for path, doubt in doubts if doubt.is_firm]
+    if firm and not request.accept_doubts:
+        raise SettingsError("\n".join(firm) + ". If the file is right, pass --accept-doubts. Nothing was stored")
+    return warnings + [f"{path}: {doubt.text}" for path, doubt in doubts]
+
+
+def _rate_doubts(file: FileReport) -> Iterator[_Doubt]:
+    rates = [abs(row.rate) for row in file.sample.rows if row.rate is not None]
+    if not rates or file.kind not in (FUNDING.name, DERIVATIVE.name):
+        return
+    remedy = "pass --rate-unit percent or fraction, or choose another column with --columns"
+    if abs(file.sample.extreme_rate) > _RATE_MAX:
+        yield _Doubt(
+            f"expected funding rates of a few per cent at most, found {file.sample.extreme_rate:.2%}; {remedy}"
+        )
+        return
+    usual = _NEUTRAL_PERCENT if 10 * rates.count(_NEUTRAL_PERCENT) >= len(rates) else median_low(rates)
+    if usual > _USUAL_RATE_MAX:
+        text = f"expected funding rates of about 0.01%, found that {usual:.2%} is usual; {remedy}"
+        # A short file of tickers may repeat one extreme rate.
+        yield _Doubt(text, len(rates) >= _ROWS_MIN and file.kind == FUNDING.name)
+
+
+class _KnownMarket:
+    """What the tables know of the import's market. Simulated listings and prices say nothing about real files."""
+
+    def __init__(self, lake: LakeTables, request: ImportRequest, source: FolderSource) -> None:
+        self._lake = lake
+        self._request = request
+        self._ticker = str(request.ticker)
+        is_simulated = source.simulates(self._ticker)
+        self._has_real_prices = not is_simulated or (not source.is_mixed and self._ticker in lake.imported_tickers())
+        self._states = () if is_simulated else lake.market_changes(self._ticker)
+
+    def doubts(self, file: FileReport) -> Iterator[_Doubt]:
+        if self._has_real_prices:
+            yield from self._price_doubts(file)
+        if self._states and file.kind in _ON_STEPS:
+            yield from self._step_doubts(file)
+
+    def _price_doubts(self, file: FileReport) -> Iterator[_Doubt]:
+        """Doubt a file if it fits the stored prices nowhere, since a single row may be an outlier."""
+        priced = sorted((row.time_ns, row.price) for row in file.sample.rows if row.price)
+        text = ""
+        for time_ns, price in dict.fromkeys([*priced[:1], *priced[len(priced) // 2 :][:1], *priced[-1:]]):
+            nearest = min(self._prices_near(time_ns), default=None)
+            if nearest is None:
+                continue
+            if nearest.allow(price):
+                return
+            text = (
+                f"expected prices near {plain_text(nearest.low)}, as {self._ticker} has around {format_ns(time_ns)}, "
+                f"found {plain_text(price)}, which suggests another market or unit; check --ticker and --decimal"
+            )
+        if text:
+            # With --replace, the user has said that the stored rows are the wrong ones.
+            yield _Doubt(text, file.rows >= _ROWS_MIN and not self._request.replace)
+
+    def _prices_near(self, time_ns: int) -> Iterator[_StoredPrices]:
+        for kind in (TICK, QUOTE, DERIVATIVE, MARK, BOOK):
+            near = self._lake.read_neighbors(kind, self._ticker, within=Range(time_ns, time_ns))
+            for at_ns in set(near["time_ns"].to_pylist()):
+                if abs(at_ns - time_ns) <= _REACH_NS and (price := self._price_at(kind, at_ns)):
+                    yield _StoredPrices(abs(at_ns - time_ns), price, price)
+        around = Range(time_ns - _REACH_NS, time_ns + _REACH_NS + 1)
+        for period in self._lake.stored_periods(self._ticker, within=around):
+            bars = self._lake.read_bars(self._ticker, period, within=around)
+            if len(bars):
+                distances = abs(bars["start"].cast("int64").to_numpy() * 1_000 - time_ns)
+                at = int(distances.argmin())
+                yield _StoredPrices(int(distances[at]), bars["low"][at].as_py(), bars["high"][at].as_py())
+
+    def _price_at(self, kind: Kind, time_ns: int) -> Decimal | None:
+        if kind is BOOK:
+            before = Range(time_ns - _WHOLE_BOOK_NS, time_ns + 1)
+            rows = whole_books(self._lake.snapshot(BOOK).read(self._ticker, before, _BOOK_COLUMNS))
+        else:
+            rows = self._lake.read_records(kind, [self._ticker], within=Range(time_ns, time_ns + 1))
+        return price_of(rows[-1:].to_pylist()[0]) if len(rows) else None
+
+    def _step_doubts(self, file: FileReport) -> Iterator[_Doubt]:
+        """Steps change, so any that was ever listed is allowed, and they prove nothing before the first listing."""
+        is_firm = file.rows >= _ROWS_MIN and file.first_ns >= self._states[0].valid_from
+        caveat = "" if is_firm else ", unless its steps were finer then"
+        remedies = {"price": "--ticker"}
+        if not self._request.options.volume_unit:
+            remedies["amount"] = "--ticker and --volume-unit" if file.kind == "trades" else "--ticker"
+        for name, remedy in remedies.items():
+            steps = [getattr(state, f"{name}_increment") for state in self._states]
+            if all(steps) and (found := _off_step(file.sample.rows, name, set(steps))):
+                text = f"expected {name}s in steps of {steps[-1]}, as {self._ticker} has, found mostly others"
+                yield _Doubt(f"{text}, such as {plain_text(found)}; check {remedy}{caveat}", is_firm)
+
+
+def _off_step(rows: Sequence[SampledRow], name: str, steps: set[str]) -> Decimal | None:
+    """Return a value that is a multiple of no step, if most are none."""
+    values: list[Decimal] = [getattr(row, name) for row in rows if getattr(row, name)]
+    off = [value for value in values if all(Fraction(value) % Fraction(step) for step in steps)]
+    return off[0] if 2 * len(off) > len(values) else None
