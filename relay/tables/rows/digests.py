@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import struct
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 import numpy as np
 import numpy.typing as npt
@@ -17,7 +17,7 @@ from relay.protocol.kinds.matching import TIME_STEP_NS, matching_of
 from relay.protocol.kinds.registry import GAP, TICK
 from relay.protocol.kinds.storage import STORED_NUMBER
 
-__all__ = ["Digest", "bars_digest", "has_digest"]
+__all__ = ["Digest", "bars_digest", "has_digest", "records_digest"]
 
 _Words = npt.NDArray[np.uint64]
 _BAR_VALUES = ("open", "high", "low", "close", "volume")
@@ -33,15 +33,15 @@ class Digest:
         self._rows = 0
         self._sums = np.zeros(2, np.uint64)
 
-    def add(self, kind: Kind, rows: pa.Table) -> None:
-        """Add rows of a kind that :func:`has_digest`."""
+    def add(self, kind: Kind, rows: pa.Table, joined: Sequence[str] = ()) -> None:
+        """Add rows of a kind that :func:`has_digest`, with the columns that were ``joined`` to them."""
         times = rows["time_ns"].to_numpy()
         if kind.has_state:
             # Such a row has no time of the exchange.
             times = np.where(times == rows["received_ns"].to_numpy(), 0, times)
         # Files often lack the exchange's sequence numbers.
         names = [name for name in matching_of(kind).values if name != "sequence"]
-        self.add_columns(times // TIME_STEP_NS, (rows[name] for name in names))
+        self.add_columns(times // TIME_STEP_NS, (rows[name] for name in (*names, *joined)))
 
     def __str__(self) -> str:
         total = struct.pack("<3Q", self._rows, *self._sums.tolist())
@@ -62,6 +62,15 @@ class Digest:
 def has_digest(kind: Kind) -> bool:
     """Return False for gaps and books, whose rows depend on the installation: its checkpoints, and its depth."""
     return kind is TICK or not (kind is GAP or any(pa.types.is_nested(one.type) for one in own_columns(kind)))
+
+
+def records_digest(kind: Kind, rows: pa.Table) -> str:
+    """Return the digest of a result, including the prices and amounts that a join has added to its rows."""
+    stored = kind.storage.columns.names
+    joined = sorted(one.name for one in rows.schema if one.name not in stored and pa.types.is_decimal(one.type))
+    digest = Digest(",".join([kind.name, *joined]))
+    digest.add(kind, rows, joined)
+    return str(digest)
 
 
 def bars_digest(bars: pa.Table, period_seconds: int) -> str:

@@ -141,3 +141,14 @@ def test_a_collectors_own_time_is_not_taken_for_the_exchanges(client, store, tic
     store(ticker, f"{name},bid_price,bid_amount,ask_price,ask_amount", quotes)
     [row] = client.ticks(ticker, with_quote=True, **SPAN).to_arrow().to_pylist()
     assert (row["quote_clock"], row["bid_price"]) == (clock, bid)
+
+
+def test_the_digest_of_a_join_changes_with_its_quotes(client, store):
+    tickers = {"SAME/USDT.OKX": 100, "TWIN/USDT.OKX": 100, "MOVED/USDT.OKX": 107}
+    for ticker, bid in tickers.items():
+        store(ticker, TRADES, [(1, micros(2.5), 100, 1, "buy")])
+        store(ticker, QUOTES, [(micros(at), micros(at + 0.1), bid, 1, bid + 1, at) for at in range(1, 6)])
+    assert len({client.ticks(ticker, **SPAN).digest for ticker in tickers}) == 1
+    for join in ({"with_quote": True}, {"markouts": "1s"}):
+        same, twin, moved = (client.ticks(ticker, **join, **SPAN).digest for ticker in tickers)
+        assert same == twin != moved

@@ -86,14 +86,13 @@ class StoredRecords(Tabular, Generic[T]):
 
     @property
     def digest(self) -> str | None:
-        """A digest of the exchange's values in these rows, as ``relay verify`` prints it; None for books."""
-        from relay.tables.rows.digests import Digest, has_digest
+        """A digest of the exchange's values in these rows, as ``relay verify`` prints it; None for books.
 
-        if not has_digest(self.kind):
-            return None
-        digest = Digest(self.kind.name)
-        digest.add(self.kind, self._rows)
-        return str(digest)
+        Joined quotes and markouts enter it too, so it then differs from that of the plain trades.
+        """
+        from relay.tables.rows.digests import has_digest, records_digest
+
+        return records_digest(self.kind, self._rows) if has_digest(self.kind) else None
 
     def to_arrow(self) -> pa.Table:
         """Return the rows as they are stored."""

@@ -73,17 +73,19 @@ class FundingFiles:
         self._task = task
         self._ranges = ranges
         self._listed: list[Settlement] = []
+        self._stated_ns: dict[int, int] = {}
 
     async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> Counter[str]:  # noqa: ARG002 - see finish
         """Keep the settlements, which are few."""
         messages, left_out = await asyncio.to_thread(_messages, path, self._task.listing, FUNDING)
         self._listed += [Settlement(one.timestamp, Decimal(one.rate), one.is_special) for one in messages]
+        self._stated_ns |= {one.timestamp: one.interval_seconds * NANOSECONDS for one in messages if not one.is_special}
         return left_out
 
     async def finish(self) -> None:
         """Emit the settlements as if an API had returned them."""
         for within in self._ranges:
-            found, proved = settlements_of(set(self._listed), within, settled_ns=0)
+            found, proved = settlements_of(set(self._listed), within, settled_ns=0, stated_ns=self._stated_ns)
             while len(found) > _RECORD_ROWS_MAX:
                 await self._task.emit(rows_record("", found[:_RECORD_ROWS_MAX], ()))
                 del found[:_RECORD_ROWS_MAX]

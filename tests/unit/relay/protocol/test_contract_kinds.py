@@ -81,6 +81,24 @@ def test_funding_covers_neither_the_time_before_its_first_settlement_nor_a_hole(
     assert [((one.start_ns - NOW) // hour_ns, (one.end_ns - NOW) // hour_ns) for one in covered] == [(8, 16), (32, 34)]
 
 
+@pytest.mark.parametrize(
+    ("hours", "stated", "intervals", "proved"),
+    [
+        ((0, 8, 9, 13), (8, 8, 1, 1), [8, 8, 1, 1], [(0, 9)]),
+        ((0, 8, 9, 13, 14), (0,) * 5, [0, 8, 1, 0, 1], [(0, 9), (13, 14)]),
+        ((0, 1, 5, 6), (1, 1, 4, 1), [1, 1, 4, 1], [(0, 6)]),
+        ((0, 1, 2, 6, 10), (0,) * 5, [0, 1, 1, 4, 4], [(0, 10)]),
+    ],
+)
+def test_a_lost_settlement_is_told_from_a_changed_interval(hours, stated, intervals, proved):
+    hour_ns = 3_600 * 10**9
+    stated_ns = {NOW + at * hour_ns: own * hour_ns for at, own in zip(hours, stated, strict=True)}
+    listed = [Settlement(time_ns, Decimal(0)) for time_ns in stated_ns]
+    found, covered = settlements_of(listed, Range(NOW, NOW + 99 * hour_ns), settled_ns=0, stated_ns=stated_ns)
+    assert [one.interval_seconds // 3_600 for one in found] == intervals
+    assert covered == [Range(NOW + first * hour_ns, NOW + last * hour_ns + 1) for first, last in proved]
+
+
 def _stored(released):
     """Return the rows of a log record of 0.3.0."""
     return read_fetched(RawRecord("market-past", 0, 0, T.encode(), encode_record(released))).rows
