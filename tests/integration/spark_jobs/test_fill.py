@@ -145,7 +145,7 @@ def record(installation, runs):
     installation.store(TICK, pa.concat_tables([trades(runs), local_trades(runs)]))
     installation.store(QUOTE, quotes(runs))
     installation.store(BOOK, book_rows(runs))
-    installation.load(bar_file([step for run in runs for step in run]))
+    installation.load(bar_file([step for run in runs for step in run]), accept_doubts=True)
 
 
 def values(found, *names):

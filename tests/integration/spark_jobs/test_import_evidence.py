@@ -218,9 +218,9 @@ def test_deribits_saved_answers_keep_their_numbers_and_rates(tmp_path):
     trade = {"amount": 10.0, "direction": "sell", "instrument_name": "BTC-PERPETUAL", "price": 5.5, "timestamp": T}
     [file] = answer("a.json", {"trades": [trade | {"trade_id": "43", "trade_seq": 29}]}).files
     assert (file.first_rows[0]["id"], file.unread_columns) == (29, ["trade_id"])
-    rates = [{"index_price": 5, "interest_1h": 0.25, "interest_8h": 0.5, "timestamp": T + n * HOUR} for n in range(3)]
+    rates = [{"index_price": 5, "interest_1h": 2e-4, "interest_8h": 0.5, "timestamp": T + n * HOUR} for n in range(3)]
     report = answer("funding.json", rates)
-    assert (report.files[0].first_rows[0]["rate"], report.is_unproved) == ("0.25", False)
+    assert (report.files[0].first_rows[0]["rate"], report.is_unproved) == ("0.0002", False)
     with pytest.raises(SettingsError, match="--kind funding"):
         answer("b.json", rates)
 

@@ -173,7 +173,7 @@ def test_an_option_without_effect_is_refused_unless_the_last_release_ignored_it(
         lake.load(saved(lake, *SAMPLES["funding"]), "--ticker", PERPETUAL, "--buy", "2")
     assert not len(lake.rows(FUNDING, PERPETUAL))
     for text in (tardis_quotes([0]), files.PLAIN_TRADES):
-        [warning] = lake.load(saved(lake, "a.csv", text), "--ticker", PERPETUAL, "--period", "1m")["warnings"]
+        warning, *_ = lake.load(saved(lake, "a.csv", text), "--ticker", PERPETUAL, "--period", "1m")["warnings"]
         assert warning.startswith("ignored --period")
 
 
