@@ -186,6 +186,7 @@ class Listing:
         index_symbol: the exchange's name of a contract's index.
         has_dated_funding: it pays funding although it expires.
         unserved: kinds that the exchange does not serve for this market, or ``BARS``, each with the reason.
+        listed_ns, delisted_ns: the beginning of its present life, and an end other than its expiry, if they are stated.
     """
 
     ticker: Ticker
@@ -207,6 +208,8 @@ class Listing:
     index_symbol: str = ""
     has_dated_funding: bool = False
     unserved: tuple[tuple[str, str], ...] = ()
+    listed_ns: int | None = None
+    delisted_ns: int | None = None
 
     @property
     def exchange_id(self) -> str:

@@ -12,6 +12,7 @@ from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.values import EXACT, BadRow, BarsPage, FetchedBar, Trade
 from relay.errors import PeerError
 from relay.protocol.scaled import parse_number
+from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN
 
 __all__ = [
     "as_list",
@@ -25,6 +26,7 @@ __all__ = [
     "read_bars",
     "read_trades",
     "seconds_ns",
+    "stated_time_ns",
     "whole",
 ]
 
@@ -84,6 +86,13 @@ def increment(value: object) -> Decimal | None:
     except PeerError:
         return None
     return step or None
+
+
+def stated_time_ns(milliseconds: object) -> int | None:
+    """Return a time of a market list; None for its placeholders, which are empty, 0, or in the year 2100 or later."""
+    text = str(milliseconds)
+    time_ns = int(text) * 10**6 if _WHOLE.fullmatch(text) else 0
+    return time_ns if TIME_NS_MIN <= time_ns < TIME_NS_MAX else None
 
 
 def whole(value: object) -> int:

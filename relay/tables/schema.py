@@ -154,6 +154,8 @@ SYMBOL_COLUMNS = pa.schema(
         pa.field("expires_at_ns", pa.int64()),
         pa.field("segment", pa.string()),
         pa.field("unserved", pa.string()),
+        pa.field("listed_at_ns", pa.int64()),
+        pa.field("delisted_at_ns", pa.int64()),
     ]
 )
 """One row a market: what is known of it now. ``valid_from_ns``: since when its facts are these; null in rows older than

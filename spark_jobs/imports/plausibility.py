@@ -14,8 +14,9 @@ import pyarrow as pa
 from relay.errors import RelayError, SettingsError
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import BOOK, DERIVATIVE, FUNDING, MARK, QUOTE, TICK
+from relay.protocol.lives import absences_of
 from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
+from relay.protocol.ranges import Range, intersect
 from relay.protocol.scaled import plain_text
 from relay.protocol.times import format_ns
 from relay.tables import TableSettings
@@ -43,7 +44,7 @@ _WHOLE_BOOK_NS = 300 * NANOSECONDS
 _BOOK_COLUMNS = pa.schema(
     map(BOOK.storage.columns.field, ("number", "time_ns", "kind", "bid_prices", "price_decimals"))
 )
-_ON_STEPS = ("bars", "trades", QUOTE.name, BOOK.name)
+_TRADED = ("bars", "trades", QUOTE.name, BOOK.name)
 
 
 class _Doubt(NamedTuple):
@@ -113,14 +114,28 @@ class _KnownMarket:
         self._request = request
         self._ticker = str(request.ticker)
         is_simulated = source.simulates(self._ticker)
-        self._has_real_prices = not is_simulated or (not source.is_mixed and self._ticker in lake.imported_tickers())
+        self._has_real_prices = not is_simulated or lake.is_imported(self._ticker)
         self._states = () if is_simulated else lake.market_changes(self._ticker)
 
     def doubts(self, file: FileReport) -> Iterator[_Doubt]:
         if self._has_real_prices:
             yield from self._price_doubts(file)
-        if self._states and file.kind in _ON_STEPS:
+        if self._states and file.kind in _TRADED:
             yield from self._step_doubts(file)
+        yield from self._life_doubts(file)
+
+    def _life_doubts(self, file: FileReport) -> Iterator[_Doubt]:
+        """Exchanges go on publishing candles and funding after an end, and their lists lack earlier lives."""
+        first_ns = file.first_ns + (file.period_seconds or 0) * NANOSECONDS
+        for absence in absences_of(self._states):
+            if intersect(Range(min(first_ns, file.last_ns), file.last_ns + 1), [absence.span]):
+                is_inside = absence.span.start_ns < file.first_ns and file.last_ns < absence.span.end_ns
+                has_moved = len({row.price for row in file.sample.rows}) > 1
+                text = (
+                    f"expected rows within the life of {self._ticker}, which {absence}, found rows from "
+                    f"{format_ns(file.first_ns)} to {format_ns(file.last_ns)}; check --ticker and --timezone"
+                )
+                yield _Doubt(text, absence.is_stated and is_inside and has_moved and file.kind in _TRADED)
 
     def _price_doubts(self, file: FileReport) -> Iterator[_Doubt]:
         """Doubt a file if it fits the stored prices nowhere, since a single row may be an outlier."""

@@ -25,6 +25,8 @@ def market_record(listing: Listing, capabilities: Capabilities, *, updated_at_ns
         settle_asset=ticker.settle_asset,
         segment=listing.segment,
         expires_at=listing.expires_ns,
+        listed_at=listing.listed_ns,
+        delisted_at=listing.delisted_ns,
         status=market_pb2.Market.Status.Name(listing.status),
         tick_denom=10**price_decimals,
         base_denom=10**amount_decimals,

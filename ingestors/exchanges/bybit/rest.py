@@ -12,7 +12,7 @@ from ingestors.engine.values import Listing, ListingStatus
 from ingestors.exchanges.ccxt.contracts import ContractRules
 from ingestors.exchanges.ccxt.own_markets import OwnMarketsAdapter
 from ingestors.exchanges.market_list import LeftOutError, Listings
-from ingestors.exchanges.numbers import as_list, as_object, increment, whole
+from ingestors.exchanges.numbers import as_list, as_object, increment, stated_time_ns, whole
 
 __all__ = ["BybitAdapter"]
 
@@ -72,4 +72,6 @@ def _with_terms(listing: Listing, row: Mapping[str, Any], step_key: str) -> List
         status=_STATUSES.get(str(row.get("status")), ListingStatus.HALTED),
         price_increment=increment(row.get("priceFilter", {}).get("tickSize")),
         amount_increment=increment(row.get("lotSizeFilter", {}).get(step_key)),
+        listed_ns=stated_time_ns(row.get("launchTime")),
+        delisted_ns=None if listing.expires_ns else stated_time_ns(row.get("deliveryTime")),
     )

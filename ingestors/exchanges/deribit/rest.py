@@ -11,7 +11,7 @@ from ingestors.engine.values import BARS, Listing, ListingStatus
 from ingestors.exchanges.ccxt.contracts import ContractRules
 from ingestors.exchanges.ccxt.own_markets import OwnMarketsAdapter
 from ingestors.exchanges.market_list import LeftOutError, Listings
-from ingestors.exchanges.numbers import as_list, as_object, increment, whole
+from ingestors.exchanges.numbers import as_list, as_object, increment, stated_time_ns, whole
 
 __all__ = ["DeribitAdapter"]
 
@@ -49,4 +49,5 @@ class DeribitAdapter(OwnMarketsAdapter):
             price_increment=increment(row.get("tick_size")),
             amount_increment=increment(row.get("min_trade_amount")),
             unserved=unserved,
+            listed_ns=stated_time_ns(row.get("creation_timestamp")),
         )

@@ -12,7 +12,7 @@ from ingestors.engine.values import EXACT, Listing, ListingStatus
 from ingestors.exchanges.ccxt.contracts import ContractRules
 from ingestors.exchanges.ccxt.own_markets import OwnMarketsAdapter
 from ingestors.exchanges.market_list import Listings
-from ingestors.exchanges.numbers import as_list, as_object, increment, number, optional_number, whole
+from ingestors.exchanges.numbers import as_list, as_object, increment, number, optional_number, stated_time_ns, whole
 
 __all__ = ["OkxAdapter"]
 
@@ -57,4 +57,6 @@ class OkxAdapter(OwnMarketsAdapter):
             status=_STATUSES.get(str(row.get("state")), ListingStatus.HALTED),
             price_increment=increment(row.get("tickSz") or None),
             amount_increment=increment(row.get("lotSz") or None),
+            listed_ns=stated_time_ns(row.get("listTime")),
+            delisted_ns=None if listing.expires_ns else stated_time_ns(row.get("expTime")),
         )

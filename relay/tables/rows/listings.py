@@ -43,6 +43,8 @@ FACTS = (
     "contract_asset",
     "is_inverse",
     "expires_at_ns",
+    "listed_at_ns",
+    "delisted_at_ns",
 )
 """The columns whose difference counts as a change. The start of history is our finding, not the exchange's."""
 _DELISTED = "DELISTED"

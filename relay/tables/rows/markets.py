@@ -43,6 +43,8 @@ def row_of_market(market: market_pb2.Market) -> dict[str, Any]:
         "contract_asset": market.contract_asset or None,
         "is_inverse": market.is_inverse if market.contract_size else None,
         "expires_at_ns": market.expires_at or None,
+        "listed_at_ns": market.listed_at or None,
+        "delisted_at_ns": market.delisted_at or None,
         "segment": market.segment or None,
         "unserved": json.dumps({one.kind: one.reason for one in market.unserved}) if market.unserved else None,
     }
@@ -70,6 +72,8 @@ def market_of_row(row: dict[str, Any]) -> market_pb2.Market:
         ("contract_asset", "contract_asset"),
         ("is_inverse", "is_inverse"),
         ("expires_at", "expires_at_ns"),
+        ("listed_at", "listed_at_ns"),
+        ("delisted_at", "delisted_at_ns"),
         ("segment", "segment"),
     ):
         if row[column] is not None:

@@ -147,3 +147,12 @@ def test_weeks_that_begin_on_another_day_are_refused_by_that_day(lake):
 def test_the_user_can_state_that_a_quotes_only_time_is_the_exchanges(lake):
     lake.load(priced(lake, "quotes", "100.5"), "--ticker", BTC, "--columns", "received=none")
     assert set(values(lake, QUOTE, BTC, "received_ns")) == {(0,)}
+
+
+def test_prices_that_move_after_the_markets_end_are_refused(lake, monkeypatch):
+    list_as(monkeypatch, delisted_at=(START - 86_400) * 10**9)
+    with pytest.raises(SettingsError, match=r"ended at 2024-01-03.*--ticker"):
+        lake.load(written(lake, "price,amount", ["100,1", "101,1"]), "--ticker", BTC)
+    flat = ImportRequest([priced(lake, "bars", "100")], parse_ticker(BTC))
+    [warning] = import_files(flat, lake.settings).warnings
+    assert "ended at" in warning

@@ -47,6 +47,7 @@ class BarCalls:
         fetch: bool = True,
         last_bars: int | None = None,
         running: bool = False,
+        after_end: bool = False,
     ) -> History: ...
     @overload
     def history(
@@ -65,6 +66,7 @@ class BarCalls:
         fetch: bool = True,
         last_bars: int | None = None,
         running: bool = False,
+        after_end: bool = False,
     ) -> Histories: ...
     def history(
         self,
@@ -82,6 +84,7 @@ class BarCalls:
         fetch: bool = True,
         last_bars: int | None = None,
         running: bool = False,
+        after_end: bool = False,
     ) -> History | Histories:
         """Return bars, after fetching those that are not stored yet.
 
@@ -100,13 +103,14 @@ class BarCalls:
             fetch: False returns what is stored, and asks no exchange.
             last_bars: instead of ``start``, this many closed periods before the end.
             running: add the bar that has not closed yet, if the range reaches to now. Its ``is_final`` is False.
+            after_end: include the candles without trades that an exchange publishes after a market's stated end.
 
         Raises:
             SettingsError: an argument is wrong.
             PeerError: UNKNOWN_SYMBOL if no ticker is listed or stored, or another error that a retry would not fix.
             RetryableError: a service is unavailable, or the deadline has passed; what was fetched is not fetched twice.
         """
-        span = partial(history_query, self._context, start=start, end=end, last=last, unit=unit)
+        span = partial(history_query, self._context, start=start, end=end, last=last, unit=unit, after_end=after_end)
         query_of = partial(
             span, period=period, limit=limit, refresh=refresh, fetch=fetch, last_bars=last_bars, running=running
         )
@@ -190,6 +194,7 @@ class AsyncBarCalls:
         fetch: bool = True,
         last_bars: int | None = None,
         running: bool = False,
+        after_end: bool = False,
     ) -> History: ...
     @overload
     async def history(
@@ -208,6 +213,7 @@ class AsyncBarCalls:
         fetch: bool = True,
         last_bars: int | None = None,
         running: bool = False,
+        after_end: bool = False,
     ) -> Histories: ...
     async def history(
         self,
@@ -225,9 +231,10 @@ class AsyncBarCalls:
         fetch: bool = True,
         last_bars: int | None = None,
         running: bool = False,
+        after_end: bool = False,
     ) -> History | Histories:
         """Return bars; see :meth:`relay_client.Client.history`. ``on_progress`` is called in the loop."""
-        span = partial(history_query, self._context, start=start, end=end, last=last, unit=unit)
+        span = partial(history_query, self._context, start=start, end=end, last=last, unit=unit, after_end=after_end)
         query_of = partial(
             span, period=period, limit=limit, refresh=refresh, fetch=fetch, last_bars=last_bars, running=running
         )

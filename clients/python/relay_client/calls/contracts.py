@@ -14,7 +14,8 @@ from relay.protocol.times import TimeUnit
 from relay_client.common.flow import run, run_async
 from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
-from relay_client.history.fetching import fetched_records, span_of
+from relay_client.history.fetching import span_of
+from relay_client.history.lives import records_in_life, with_life
 from relay_client.history.price_candles import read_price_candles
 from relay_client.history.stored_records import StoredRecords
 from relay_client.history.tick_flows import read_records
@@ -38,9 +39,13 @@ class ContractCalls:
         limit: int | None = None,
         fetch: bool = True,
         timeout: float | None = None,
+        after_end: bool = False,
     ) -> StoredRecords[Funding]:
-        """Return a perpetual's funding settlements. What is not stored is fetched first, unless ``fetch`` is false."""
-        read = partial(fetched_records, limit=limit, fetch=fetch, timeout_s=timeout)
+        """Return a perpetual's funding settlements. What is not stored is fetched first, unless ``fetch`` is false.
+
+        Those that an exchange publishes after the market's stated end are returned only with ``after_end``.
+        """
+        read = partial(records_in_life, limit=limit, fetch=fetch, after_end=after_end, timeout_s=timeout)
         return run(read(self._context, ticker, FUNDING.name, span_of(start, end, last, unit)), timeout)
 
     def open_interest(
@@ -56,7 +61,7 @@ class ContractCalls:
         timeout: float | None = None,
     ) -> StoredRecords[OpenInterest]:
         """Return a contract's open interest every five minutes. What is not stored is fetched, as by ``funding``."""
-        read = partial(fetched_records, limit=limit, fetch=fetch, timeout_s=timeout)
+        read = partial(records_in_life, limit=limit, fetch=fetch, timeout_s=timeout)
         return run(read(self._context, ticker, OPEN_INTEREST.name, span_of(start, end, last, unit)), timeout)
 
     def mark_candles(
@@ -106,7 +111,7 @@ class ContractCalls:
     ) -> StoredRecords[DerivativeTicker]:
         """Return stored mark prices, funding and open interest; the arguments are those of :meth:`ticks`."""
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
-        return run(read(self._context, ticker, DERIVATIVE.name), timeout)
+        return run(with_life(self._context, read(self._context, ticker, DERIVATIVE.name)), timeout)
 
     def liquidations(
         self,
@@ -121,7 +126,7 @@ class ContractCalls:
     ) -> StoredRecords[Liquidation]:
         """Return stored liquidations; the arguments are those of :meth:`ticks`."""
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
-        return run(read(self._context, ticker, LIQUIDATION.name), timeout)
+        return run(with_life(self._context, read(self._context, ticker, LIQUIDATION.name)), timeout)
 
 
 class AsyncContractCalls:
@@ -140,9 +145,13 @@ class AsyncContractCalls:
         limit: int | None = None,
         fetch: bool = True,
         timeout: float | None = None,
+        after_end: bool = False,
     ) -> StoredRecords[Funding]:
-        """Return a perpetual's funding settlements. What is not stored is fetched first, unless ``fetch`` is false."""
-        read = partial(fetched_records, limit=limit, fetch=fetch, timeout_s=timeout)
+        """Return a perpetual's funding settlements. What is not stored is fetched first, unless ``fetch`` is false.
+
+        Those that an exchange publishes after the market's stated end are returned only with ``after_end``.
+        """
+        read = partial(records_in_life, limit=limit, fetch=fetch, after_end=after_end, timeout_s=timeout)
         return await run_async(read(self._context, ticker, FUNDING.name, span_of(start, end, last, unit)), timeout)
 
     async def open_interest(
@@ -158,7 +167,7 @@ class AsyncContractCalls:
         timeout: float | None = None,
     ) -> StoredRecords[OpenInterest]:
         """Return a contract's open interest every five minutes. What is not stored is fetched, as by ``funding``."""
-        read = partial(fetched_records, limit=limit, fetch=fetch, timeout_s=timeout)
+        read = partial(records_in_life, limit=limit, fetch=fetch, timeout_s=timeout)
         return await run_async(
             read(self._context, ticker, OPEN_INTEREST.name, span_of(start, end, last, unit)), timeout
         )
@@ -210,7 +219,7 @@ class AsyncContractCalls:
     ) -> StoredRecords[DerivativeTicker]:
         """Return stored mark prices, funding and open interest; the arguments are those of :meth:`ticks`."""
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
-        return await run_async(read(self._context, ticker, DERIVATIVE.name), timeout)
+        return await run_async(with_life(self._context, read(self._context, ticker, DERIVATIVE.name)), timeout)
 
     async def liquidations(
         self,
@@ -225,4 +234,4 @@ class AsyncContractCalls:
     ) -> StoredRecords[Liquidation]:
         """Return stored liquidations; the arguments are those of :meth:`ticks`."""
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
-        return await run_async(read(self._context, ticker, LIQUIDATION.name), timeout)
+        return await run_async(with_life(self._context, read(self._context, ticker, LIQUIDATION.name)), timeout)

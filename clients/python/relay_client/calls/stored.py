@@ -12,7 +12,8 @@ from relay.protocol.topics import MarketTopic
 from relay_client.common.flow import run, run_async
 from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
-from relay_client.history.fetching import fetched_records, fetched_ticks, span_of
+from relay_client.history.fetching import fetched_ticks, span_of
+from relay_client.history.lives import records_in_life, with_life
 from relay_client.history.quoted_ticks import Markouts, checked_join, quoted_batches, quoted_ticks
 from relay_client.history.replay_reads import ReplayClock, ReplayReads
 from relay_client.history.requests import OnProgress
@@ -97,7 +98,7 @@ class StoredCalls:
         """
         join = checked_join(with_quote=with_quote, markouts=markouts)
         read = partial(fetched_ticks, limit=limit, fetch=fetch, on_progress=on_progress, timeout_s=timeout)
-        reading = read(self._context, cast("str", ticker), span_of(start, end, last, unit))
+        reading = with_life(self._context, read(self._context, cast("str", ticker), span_of(start, end, last, unit)))
         return run(quoted_ticks(self._context, reading, join, timeout_s=timeout), timeout)
 
     def records(
@@ -112,9 +113,13 @@ class StoredCalls:
         unit: TimeUnit | None = None,
         timeout: float | None = None,
         fetch: bool = False,
+        after_end: bool = False,
     ) -> StoredRecords[Any]:
-        """Return the stored records of a data kind, such as "tick". The other arguments are those of :meth:`ticks`."""
-        read = partial(fetched_records, limit=limit, fetch=fetch, timeout_s=timeout)
+        """Return the stored records of a data kind, such as "tick".
+
+        The other arguments are those of :meth:`ticks`, and ``after_end`` is that of :meth:`funding`.
+        """
+        read = partial(records_in_life, limit=limit, fetch=fetch, after_end=after_end, timeout_s=timeout)
         return run(read(self._context, ticker, kind, span_of(start, end, last, unit)), timeout)
 
     def batches(
@@ -314,7 +319,7 @@ class AsyncStoredCalls:
         """Return stored ticks; see :meth:`relay_client.Client.ticks`."""
         join = checked_join(with_quote=with_quote, markouts=markouts)
         read = partial(fetched_ticks, limit=limit, fetch=fetch, on_progress=on_progress, timeout_s=timeout)
-        reading = read(self._context, cast("str", ticker), span_of(start, end, last, unit))
+        reading = with_life(self._context, read(self._context, cast("str", ticker), span_of(start, end, last, unit)))
         return await run_async(quoted_ticks(self._context, reading, join, timeout_s=timeout), timeout)
 
     async def records(
@@ -329,9 +334,10 @@ class AsyncStoredCalls:
         unit: TimeUnit | None = None,
         timeout: float | None = None,
         fetch: bool = False,
+        after_end: bool = False,
     ) -> StoredRecords[Any]:
         """Return stored records; see :meth:`relay_client.Client.records`."""
-        read = partial(fetched_records, limit=limit, fetch=fetch, timeout_s=timeout)
+        read = partial(records_in_life, limit=limit, fetch=fetch, after_end=after_end, timeout_s=timeout)
         return await run_async(read(self._context, ticker, kind, span_of(start, end, last, unit)), timeout)
 
     async def batches(

@@ -12,6 +12,7 @@ from typing import Any
 
 from relay.errors import AccessError, PeerError, RelayError, RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
+from relay.protocol.lives import OUTSIDE_LIFE
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
 from relay.protocol.times import TIME_NS_MIN
 from relay_client.ccxt.feeds import KEPT_ROWS, Feed, Feeds
@@ -385,6 +386,7 @@ class Source:
 
 def _is_failure(warning: str, *harmless: str) -> bool:
     """Before a listing and in the future an exchange has nothing, and ccxt returns what there is."""
+    warning = warning.partition(OUTSIDE_LIFE)[0]
     codes = set(re.findall(r"(?:^|; )([A-Z_]+):", warning))
     return bool(warning) and not (codes and codes <= {ErrorCode.BEFORE_LISTING, ErrorCode.NOT_CLOSED_YET, *harmless})
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from relay.protocol.lives import OUTSIDE_LIFE
 from relay.protocol.ranges import Range
 from relay.protocol.times import format_ns
 from relay_client.cli.options import check_range, connection_options, json_option, open_client, range_options
@@ -30,6 +31,7 @@ _RANGES_SHOWN = 5
 )
 @click.option("--refresh", is_flag=True, help="Ask the exchange again for stored bars, and report how many changed.")
 @click.option("--fetch/--no-fetch", default=True, help="With --no-fetch, show only what is stored.")
+@click.option("--after-end", is_flag=True, help="Include candles without trades after the market's stated end.")
 @json_option
 @click.option("--chart/--no-chart", default=None, help="[default: only in a terminal]")
 @click.option("--strict", is_flag=True, help=f"Exit with {EXIT_PARTIAL} if closed bars are missing.")
@@ -62,7 +64,8 @@ def command(
     if output is not None:
         check_format(output)
     check_range(options["start"], options["last"])
-    asked = {name: options.pop(name) for name in ("start", "end", "last", "period", "limit", "refresh", "fetch")}
+    names = ("start", "end", "last", "period", "limit", "refresh", "fetch", "after_end")
+    asked = {name: options.pop(name) for name in names}
     with open_client(**options) as client:
         bars: History | Histories = client.history(ticker if ticker[1:] else ticker[0], **asked, timeout=timeout)
     each = list(bars.values()) if isinstance(bars, dict) else [bars]
@@ -108,11 +111,14 @@ def _print_notes(bars: History, prefix: str) -> None:
         spans = ", ".join(map(_span, bars.missing[:_RANGES_SHOWN]))
         more = len(bars.missing) - _RANGES_SHOWN
         note(f"missing: {spans}" + (f" and {more} more" if more > 0 else ""))
-    if bars.warning:
-        note(f"because: {bars.warning}")
+    cause, _, life = bars.warning.partition(f"{OUTSIDE_LIFE}: ")
+    if cause:
+        note(f"because: {cause.removesuffix('; ')}")
     elif bars.missing:
         reason = "not closed yet" if bars.query.fetch else "not stored; leave out --no-fetch to fetch them"
         note(f"these bars are {reason}")
+    if life:
+        note(f"warning: {life.replace('after_end=True', '--after-end')}")
 
 
 def _span(span: Range) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 import uuid
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, get_args
 
@@ -25,6 +25,7 @@ from relay_client.values.relay_info import RelayInfo
 
 if TYPE_CHECKING:
     from relay.protocol.ranges import Range
+    from relay.protocol.v1.market_pb2 import Market
     from relay_client.common.lake import Tables
 
 __all__ = ["ClientContext", "Deadline", "answer_of", "open_context", "unexpected"]
@@ -42,6 +43,8 @@ class ClientContext:
         self.event_sessions: weakref.WeakSet[Any] = weakref.WeakSet()
         self.differing: dict[str, tuple[float, dict[str, list[Range]], str]] = {}
         """By ticker, until when it need not be read again, and the time of each kind that a verdict disputes."""
+        self.listings: dict[str, tuple[float, Sequence[Market]]] = {}
+        """By ticker, until when they need not be read again, and the states of its listing."""
         self.trigger_streams: dict[str, Any] = {}
         """By trigger id, the stream that buffers events from its registration until the user asks for them."""
 

@@ -25,6 +25,7 @@ from relay_client.connection.context import ClientContext, Deadline, answer_of, 
 from relay_client.engine.control.answers import error_for
 from relay_client.engine.stored.plan import HistoryQuery, plan_requests
 from relay_client.history.derived import with_derived
+from relay_client.history.lives import bars_in_life
 from relay_client.history.outcome import Outcome, Progress, Request, RequestStatus
 from relay_client.history.requests import PROGRESS_S, OnProgress, RequestRun, new_request
 from relay_client.history.result import Histories, History
@@ -67,6 +68,7 @@ def history_query(
     fetch: bool = True,
     last_bars: int | None = None,
     running: bool = False,
+    after_end: bool = False,
 ) -> HistoryQuery:
     """Return the checked query.
 
@@ -92,7 +94,8 @@ def history_query(
     fetch = flag("fetch", fetch)
     if refresh and not fetch:
         raise SettingsError("expected either refresh=True or fetch=False, got both; leave one out")
-    query = HistoryQuery(parsed_ticker, period_seconds, start_ns, end_ns, limit, refresh, fetch)
+    after_end = flag("after_end", after_end)
+    query = HistoryQuery(parsed_ticker, period_seconds, start_ns, end_ns, limit, refresh, fetch, after_end=after_end)
     if flag("running", running):
         if not fetch:
             raise SettingsError("expected either running=True or fetch=False, got both: a running bar is not stored")
@@ -167,10 +170,17 @@ def history(
 def known_history(
     context: ClientContext, query: HistoryQuery, *, timeout_s: float | None, on_progress: OnProgress | None
 ) -> Flow[History]:
-    """Like :func:`history`, but a ticker that is neither listed nor stored is an error instead of an empty result."""
+    """Like :func:`history`, within the market's life. A ticker that is neither listed nor stored is an error."""
     if query.running:
         closed = partial(known_history, context, timeout_s=timeout_s, on_progress=on_progress)
         return (yield from with_running_bar(context, query, closed, timeout_s=timeout_s))
+    read = partial(_closed_history, context, timeout_s=timeout_s, on_progress=on_progress)
+    return (yield from bars_in_life(context, query, read))
+
+
+def _closed_history(
+    context: ClientContext, query: HistoryQuery, *, timeout_s: float | None, on_progress: OnProgress | None
+) -> Flow[History]:
     try:
         found = yield from history(context, query, timeout_s=timeout_s, on_progress=on_progress)
     except PeerError as error:

@@ -13,7 +13,7 @@ from relay.protocol.ranges import Range, subtract, union
 from relay_client.common.arguments import whole
 from relay_client.common.flow import Flow
 from relay_client.connection.context import ClientContext
-from relay_client.history.fetching import fetched_records
+from relay_client.history.lives import records_in_life
 from relay_client.history.stored_records import StoredRecords
 from relay_client.ticker_lists import takes_lists
 
@@ -45,7 +45,7 @@ def read_price_candles(
     aligned = Range(start_ns, align_up_ns(span.end_ns, seconds))
     if not aligned:
         raise SettingsError(f"no candle of {seconds} s starts in the range; widen it", code=ErrorCode.INVALID_RANGE)
-    found = yield from fetched_records(context, ticker, kind, aligned, limit=None, fetch=fetch, timeout_s=timeout_s)
+    found = yield from records_in_life(context, ticker, kind, aligned, limit=None, fetch=fetch, timeout_s=timeout_s)
     rows = rolled_up(found.to_arrow(), start_ns, seconds)
     ended = Range(start_ns, max(start_ns, align_down_ns(found.completeness.span.end_ns, seconds)))
     held = union(Range(time_ns, time_ns + seconds * NANOSECONDS) for time_ns in rows["time_ns"].to_pylist())

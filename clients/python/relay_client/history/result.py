@@ -39,13 +39,14 @@ class History(Tabular):
         status: OK; NOT_FOUND without any bar; PARTIAL when something that could have been fetched is missing.
         coverage: the ranges that have been fetched; a covered minute without a bar had no trade.
         missing: ranges that have not been fetched: bars that are open or in the future, and what could not be fetched.
-        warning: why something is missing, or empty.
+        warning: why something is missing, and which time is outside the market's life; or empty.
         snapshot_id: the snapshot of ``market.ohlc`` that was read; 0 without a table.
         requests: outcomes of the fetches; empty if everything was stored.
         provisional: ranges that were fetched within the exchange's settling time. Their bars are included but may
             still change or appear; they are in neither ``coverage`` nor ``missing``.
         rows_changed: after ``refresh=True``, how many bars are new or have different values.
         is_simulated: it holds bars from a simulated exchange.
+        ended_at_ns: the market's end as its exchange states it, if the range reaches beyond that.
     """
 
     query: HistoryQuery
@@ -59,6 +60,7 @@ class History(Tabular):
     provisional: tuple[Range, ...] = ()
     rows_changed: int = 0
     is_simulated: bool = False
+    ended_at_ns: int | None = None
 
     def __len__(self) -> int:
         return int(self._bars.num_rows)
@@ -80,9 +82,10 @@ class History(Tabular):
     def __repr__(self) -> str:
         query = self.query
         missing = f", missing {describe(self.missing)}" if self.missing else ""
+        ended = f", ended {from_ns(self.ended_at_ns)}" if self.ended_at_ns else ""
         return (
             f"History({query.ticker}, {query.period_seconds} s, {from_ns(query.start_ns)} to {from_ns(query.end_ns)}: "
-            f"{len(self)} {'simulated ' if self.is_simulated else ''}bars, {self.status}{missing})"
+            f"{len(self)} {'simulated ' if self.is_simulated else ''}bars, {self.status}{missing}{ended})"
         )
 
     @property

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import TICK
 from relay.protocol.ranges import Range, describe
+from relay.protocol.times import format_ns
 from relay_client.common.frames import Tabular
 from relay_client.history.outcome import RequestStatus
 from relay_client.values.completeness import Completeness
@@ -34,7 +35,8 @@ class StoredRecords(Tabular, Generic[T]):
             even with a ``limit``.
         is_simulated: the records are from a simulated exchange.
         warning: after ``fetch=True``, why something is still missing; with quotes, how many trades have none; and
-            which time a stored verdict disputes.
+            which time a stored verdict disputes, or is outside the market's life.
+        ended_at_ns: the market's end as its exchange states it, if the range reaches beyond that.
     """
 
     ticker: str
@@ -45,6 +47,7 @@ class StoredRecords(Tabular, Generic[T]):
     is_simulated: bool = False
     warning: str = ""
     _unit: str = ""
+    ended_at_ns: int | None = None
 
     def __len__(self) -> int:
         return int(self._rows.num_rows)
@@ -67,6 +70,8 @@ class StoredRecords(Tabular, Generic[T]):
         state = f"missing {describe(self.missing)}" if self.missing else self.status
         if self.missing and self.completeness.is_lossless:
             state += "; no loss is known in this range"
+        if self.ended_at_ns:
+            state += f", ended {format_ns(self.ended_at_ns)}"
         what = self.kind.storage.table
         if self.is_simulated:
             what = f"simulated {what}"

@@ -38,6 +38,8 @@ class Symbol:
         expires_at_ns: the expiry of a dated contract.
         segment: the part of the exchange that lists it, such as ``usdm``; empty for spot.
         unserved: kinds that the exchange does not serve for it (``ohlc`` for bars), each with the reason.
+        listed_at_ns, delisted_at_ns: when its present life began, and an end other than its expiry, which may lie
+            ahead. None where the exchange does not state them.
     """
 
     ticker: str
@@ -63,6 +65,8 @@ class Symbol:
     expires_at_ns: int | None = None
     segment: str = ""
     unserved: tuple[tuple[str, str], ...] = ()
+    listed_at_ns: int | None = None
+    delisted_at_ns: int | None = None
 
     @classmethod
     def of(cls, market: market_pb2.Market) -> Symbol:
@@ -91,6 +95,8 @@ class Symbol:
             expires_at_ns=market.expires_at or None,
             segment=market.segment,
             unserved=tuple((one.kind, one.reason) for one in market.unserved),
+            listed_at_ns=market.listed_at or None,
+            delisted_at_ns=market.delisted_at or None,
         )
 
     def base_amount(self, amount: Decimal, price: Decimal) -> Decimal:

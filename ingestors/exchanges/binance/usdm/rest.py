@@ -18,7 +18,7 @@ from ingestors.exchanges.definition import BookSync
 from ingestors.exchanges.derivatives import make_derivative
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.market_list import LeftOutError, Listings, make_ticker, read_listings
-from ingestors.exchanges.numbers import as_list, as_object, whole
+from ingestors.exchanges.numbers import as_list, as_object, stated_time_ns, whole
 from ingestors.exchanges.trade_paging import IdPage, page_by_id, read_rows
 from ingestors.exchanges.trade_parsing import ticks_ns
 from relay.errors import PeerError
@@ -74,6 +74,8 @@ class UsdmAdapter(BinanceAdapter):
             status=_STATUSES.get(str(entry.get("status")), ListingStatus.HALTED),
             expires_ns=whole(entry["deliveryDate"]) * _MILLISECOND_NS if date else None,
             segment=SEGMENT,
+            listed_ns=stated_time_ns(entry.get("onboardDate")),
+            delisted_ns=None if date else stated_time_ns(entry.get("deliveryDate")),
         )
 
 

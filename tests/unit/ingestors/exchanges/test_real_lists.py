@@ -75,6 +75,7 @@ def test_every_inverse_contract_of_bybit_is_offered(folder):
     listings = listed("BYBIT", lambda _, asked: sent if asked["category"] == "inverse" else {"result": {"list": []}})
     assert {one.socket_symbol for one in listings.values()} == {row["symbol"] for row in sent["result"]["list"]}
     assert all(one.unit.is_inverse for one in listings.values())
+    assert all(one.listed_ns and not one.delisted_ns for one in listings.values())
 
 
 @in_loop
@@ -85,6 +86,9 @@ async def test_every_contract_of_binance_is_offered(folder):
         listings = await exchange.segments["usdm"].markets.all()
         await exchange.close()
     assert (len(listings), listings.notice) == (845, "")
+    assert all(one.listed_ns for one in listings.values())
+    ended = {row["symbol"]: row["deliveryDate"] * 10**6 for row in sent["symbols"] if row["status"] == "SETTLING"}
+    assert {one.native_symbol: one.delisted_ns for one in listings.values() if one.delisted_ns} == ended
 
 
 def filler_of(name, server):

@@ -25,6 +25,7 @@ class HistoryQuery:
         refresh: stored ranges are fetched again.
         fetch: missing ranges are fetched.
         running: the bar that has not closed yet follows the others.
+        after_end: candles without trades after the market's stated end are included.
     """
 
     ticker: str
@@ -35,6 +36,7 @@ class HistoryQuery:
     refresh: bool = False
     fetch: bool = True
     running: bool = False
+    after_end: bool = False
 
     @property
     def wanted(self) -> Range:

@@ -1,0 +1,279 @@
+"""Leaves out what exchanges go on publishing after a market's end, and warns of other time outside its life."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from relay.errors import RelayError
+from relay.protocol.codes import ErrorCode
+from relay.protocol.kinds.registry import FUNDING
+from relay.protocol.lives import OUTSIDE_LIFE, Absence, absences_of
+from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, bar_count
+from relay.protocol.ranges import Range, intersect, subtract, union
+from relay.protocol.times import format_ns
+from relay.protocol.v1.market_pb2 import Market
+from relay.tables.time_limits import check_time
+from relay_client.common.arguments import flag, stored_kind, whole
+from relay_client.common.flow import Flow
+from relay_client.engine.stored.plan import HistoryQuery
+from relay_client.history.fetching import fetched_records
+from relay_client.history.outcome import RequestStatus
+from relay_client.history.result import History
+from relay_client.history.rollup import starts_inside
+from relay_client.history.stored_records import StoredRecords
+from relay_client.ticker_lists import ByTicker, takes_lists
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+    from relay_client.common.lake import Tables
+    from relay_client.connection.context import ClientContext
+
+__all__ = ["bars_in_life", "records_in_life", "with_life"]
+
+R = TypeVar("R", bound=StoredRecords[Any])
+_REUSE_S = 60
+_FLAT_NS_MIN = 86_400 * NANOSECONDS
+_REPEATS_MIN = 10
+"""So many flat candles or equal rates suggest an end, if no exchange lists the market as active."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Life:
+    """What the stored listings say about a ticker. ``failure`` says why they cannot be read."""
+
+    absences: Sequence[Absence] = ()
+    is_active: bool = False
+    failure: str = ""
+
+    def touching(self, span: Range) -> list[Absence]:
+        """Return the absences that have begun, and that overlap a range."""
+        return [one for one in self.absences if one.span.start_ns <= time.time_ns() and intersect(span, [one.span])]
+
+    def ended(self, span: Range) -> list[Range]:
+        """Return those of them that the exchange has stated."""
+        return [one.span for one in self.touching(span) if one.is_stated]
+
+    def notes(self, span: Range) -> list[str]:
+        """Return what to say about a range, each to follow the ticker."""
+        if self.failure:
+            return [f"may have ended, for its listing cannot be read: {self.failure}"]
+        return list(map(str, self.touching(span)))
+
+
+def bars_in_life(
+    context: ClientContext, query: HistoryQuery, read: Callable[[HistoryQuery], Flow[History]]
+) -> Flow[History]:
+    """Read a history, and apply its market's life to it."""
+    found = yield from read(query)
+    life = yield from _read_life(context, query.ticker, is_fresh=bool(found.requests))
+    kept = _living_bars(found, life)
+    if query.limit is None or not len(kept) < query.limit == len(found):
+        return kept
+    # Bars that are left out must not use up the limit before the next life.
+    between = intersect(query.wanted, (one for one in life.ended(query.wanted) if one.end_ns < query.end_ns))
+    if not between:
+        return kept
+    limit = query.limit + sum(bar_count(one.start_ns, one.end_ns, query.period_seconds) for one in between)
+    found = yield from read(replace(query, limit=min(limit, context.settings.rows_per_request_max)))
+    kept = _living_bars(found, life)
+    return replace(kept, query=query, _bars=kept.to_arrow().slice(0, query.limit))
+
+
+def with_life(context: ClientContext, reading: Flow[R]) -> Flow[R]:
+    """Read the records of one ticker or several, and warn of time outside their lives. Every row stays."""
+    found = yield from reading
+    if not isinstance(found, ByTicker):
+        return (yield from _warned(context, found))
+    for ticker, records in found.items():
+        found[ticker] = yield from _warned(context, records)
+    return found
+
+
+@takes_lists
+def records_in_life(
+    context: ClientContext,
+    ticker: str,
+    kind: str,
+    span: Range,
+    *,
+    limit: int | None,
+    fetch: bool,
+    after_end: bool = False,
+    timeout_s: float | None,
+) -> Flow[StoredRecords[Any]]:
+    """Like :func:`fetched_records`, with the market's life applied. Only funding loses rows by it."""
+    import pyarrow.compute as pc
+
+    after_end = flag("after_end", after_end)
+    read = partial(fetched_records, context, ticker, kind, span, fetch=fetch, timeout_s=timeout_s)
+    if stored_kind(kind) is not FUNDING:
+        return (yield from with_life(context, read(limit=limit)))
+    if limit is not None:
+        limit = whole("limit", limit, low=1, high=2**40, code=ErrorCode.INVALID_LIMIT)
+    found = yield from read(limit=None)
+    life = yield from _read_life(context, found.ticker, is_fresh=fetch)
+    rows = found.to_arrow()
+    notes = life.notes(span)
+    if ended := life.ended(span):
+        found = _without_missing(found, ended)
+        if not after_end:
+            rows = rows.filter(pc.invert(starts_inside(rows["time"].cast("int64"), ended)))
+            notes += _left_out(len(found) - len(rows), "settlements")
+    elif len(rows) and not life.is_active:
+        notes += yield from context.read(partial(_funding_signs, found=found), timeout_s=timeout_s)
+    warning = _warning(found.warning, found.ticker, notes)
+    return replace(found, warning=warning, ended_at_ns=_last_end_ns(ended), _rows=rows.slice(0, limit))
+
+
+def _warned(context: ClientContext, found: R) -> Flow[R]:
+    life = yield from _read_life(context, found.ticker, is_fresh=False)
+    warning = _warning(found.warning, found.ticker, life.notes(found.span))
+    return replace(found, warning=warning, ended_at_ns=_last_end_ns(life.ended(found.span)))
+
+
+def _read_life(context: ClientContext, ticker: str, *, is_fresh: bool) -> Flow[_Life]:
+    until_s, states = context.listings.get(ticker, (0.0, ()))
+    if is_fresh or time.monotonic() >= until_s:
+        try:
+            states = yield from context.read(partial(_stored_states, ticker=ticker), timeout_s=None)
+        except RelayError as error:
+            check_time()
+            return _Life(failure=str(error))
+        context.listings[ticker] = time.monotonic() + _REUSE_S, states
+    return _Life(absences_of(states), bool(states) and states[-1].status == Market.ACTIVE)
+
+
+def _stored_states(tables: Tables, ticker: str) -> Sequence[Market]:
+    states = tables.market_changes(ticker)
+    # A simulated listing says nothing about imported rows.
+    return () if states and tables.is_imported(ticker) else states
+
+
+def _living_bars(found: History, life: _Life) -> History:
+    query = found.query
+    bars = found.to_arrow()
+    period_ns = query.period_seconds * NANOSECONDS
+    span = query.wanted
+    if len(bars) == query.limit:
+        span = Range(span.start_ns, _starts_ns(bars)[-1].as_py() + period_ns)
+    notes = life.notes(span)
+    if ended := life.ended(span):
+        found = _without_ended(found, intersect(span, (_whole_bars(one, query.period_seconds) for one in ended)))
+        notes += _left_out(len(bars) - len(found), "candles without trades")
+    elif not life.is_active:
+        notes += _flat_signs(bars, period_ns)
+    return replace(found, warning=_warning(found.warning, query.ticker, notes), ended_at_ns=_last_end_ns(ended))
+
+
+def _without_ended(found: History, ended: Sequence[Range]) -> History:
+    import pyarrow.compute as pc
+
+    if not ended:
+        return found
+    bars = found.to_arrow()
+    is_after = starts_inside(bars["start"].cast("int64"), ended)
+    # Trades show a life that no list has, so what is missing before them stays missing.
+    traded_ns = pc.max(_starts_ns(bars).filter(pc.and_not(is_after, _is_flat(bars)))).as_py() or 0
+    empty = _without(ended, [Range(0, traded_ns)])
+    if not found.query.after_end:
+        bars = bars.filter(pc.invert(pc.and_(is_after, _is_flat(bars))))
+    missing = _without(found.missing, empty)
+    is_explained = bool(found.missing) and not missing
+    status = found.status
+    if is_explained or status is RequestStatus.OK:
+        status = RequestStatus.OK if len(bars) else RequestStatus.NOT_FOUND
+    return replace(
+        found,
+        status=status,
+        coverage=tuple(union([*found.coverage, *empty])),
+        provisional=_without(found.provisional, empty),
+        missing=missing,
+        warning="" if is_explained else found.warning,
+        _bars=bars,
+    )
+
+
+def _without_missing(found: R, ended: Sequence[Range]) -> R:
+    """No settlement is missing after an end, nor before it if the next one was not due yet."""
+    report = found.completeness
+    known = list(ended)
+    for row in found.to_arrow().select(["time_ns", "interval_seconds"]).to_pylist():
+        due_ns = row["time_ns"] + (row["interval_seconds"] or 0) * NANOSECONDS
+        known += [Range(row["time_ns"], one.start_ns) for one in ended if row["time_ns"] < one.start_ns <= due_ns]
+    missing = _without(report.missing_ranges, known)
+    covered_ns = sum(one.end_ns - one.start_ns for one in subtract(report.span, missing))
+    lost = _without(report.lost_ranges, known)
+    report = replace(report, covered_ns=covered_ns, missing_ranges=missing, lost_ranges=lost)
+    is_explained = bool(found.missing) and not missing and found.warning.startswith(ErrorCode.NO_DATA)
+    return replace(found, completeness=report, warning="" if is_explained else found.warning)
+
+
+def _funding_signs(tables: Tables, found: StoredRecords[Any]) -> list[str]:
+    """Look for an end in the stored candles of the settlements that repeat the last rate, or else in those alone."""
+    import pyarrow.compute as pc
+
+    rows = found.to_arrow()
+    tail = _tail(rows, pc.equal(rows["rate"], rows["rate"][-1]))
+    span = Range(tail["time_ns"][0].as_py(), found.span.end_ns)
+    if periods := tables.stored_periods(found.ticker, within=span):
+        return _flat_signs(tables.read_bars(found.ticker, max(periods), within=span), max(periods) * NANOSECONDS)
+    if len(tail) < _REPEATS_MIN or tail["fetched_from"].null_count:
+        return []
+    return [f"may have ended: it is not listed as active, and its rate stays the same from {format_ns(span.start_ns)}"]
+
+
+def _flat_signs(bars: pa.Table, period_ns: int) -> list[str]:
+    if not len(bars) or not _is_flat(bars[-1:])[0].as_py():
+        return []
+    tail = _tail(bars, _is_flat(bars))
+    if len(tail) * period_ns <= _FLAT_NS_MIN and not len(tail) == len(bars) >= _REPEATS_MIN:
+        return []
+    since = format_ns(_starts_ns(tail)[0].as_py())
+    return [f"may have ended: its {len(tail):,} candles from {since} on are flat and have no trades"]
+
+
+def _tail(rows: pa.Table, mask: pa.ChunkedArray) -> pa.Table:
+    """Return the rows after the last one that is not in a mask."""
+    [others] = (~mask.to_numpy()).nonzero()
+    return rows.slice(others[-1] + 1) if len(others) else rows
+
+
+def _is_flat(bars: pa.Table) -> pa.ChunkedArray:
+    import pyarrow.compute as pc
+
+    has_no_volume = pc.equal(pc.sign(pc.coalesce(bars["volume"], bars["quote_volume"])), 0)
+    has_no_trades = pc.equal(bars["trades"].fill_null(0), 0)
+    return pc.and_(pc.and_(has_no_volume, has_no_trades), pc.equal(bars["high"], bars["low"])).fill_null(False)
+
+
+def _starts_ns(bars: pa.Table) -> pa.ChunkedArray:
+    import pyarrow.compute as pc
+
+    return pc.multiply(bars["start"].cast("int64"), 1_000)
+
+
+def _whole_bars(span: Range, period_seconds: int) -> Range:
+    start_ns = align_up_ns(span.start_ns, period_seconds)
+    return Range(start_ns, max(start_ns, align_down_ns(span.end_ns, period_seconds)))
+
+
+def _without(ranges: Iterable[Range], others: Sequence[Range]) -> tuple[Range, ...]:
+    return tuple(part for span in ranges for part in subtract(span, others))
+
+
+def _last_end_ns(ended: Sequence[Range]) -> int | None:
+    return ended[-1].start_ns if ended else None
+
+
+def _left_out(count: int, noun: str) -> list[str]:
+    return [f"has {count:,} {noun} after its end, which only after_end=True returns"] if count else []
+
+
+def _warning(other: str, ticker: str, notes: Sequence[str]) -> str:
+    own = f"{OUTSIDE_LIFE}: {ticker} {', and '.join(notes)}" if notes else ""
+    return "; ".join(filter(None, (other, own)))
