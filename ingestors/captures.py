@@ -25,6 +25,7 @@ from relay.errors import SettingsError
 from relay.files.books import SILENCE_MAX_NS, misdated_counts
 from relay.files.capture_lines import CONNECTED, SENT, parse_line
 from relay.files.captures import CaptureOptions, CaptureSink, exchange_of
+from relay.files.collector_lines import as_capture, is_collected
 from relay.files.content import FileContent
 from relay.protocol.books.journal import BookJournal
 from relay.protocol.contracts import AmountUnit
@@ -55,8 +56,13 @@ def read_captures(paths: Iterable[Path], options: CaptureOptions, sink: CaptureS
             raise SettingsError(f"expected a capture, but {path} cannot be read at line {number}: {error}") from error
 
 
-def _lines(path: Path) -> Iterator[bytes]:
-    with FileContent(path).open() as file:
+def _lines(path: Path) -> Iterable[bytes]:
+    content = FileContent(path)
+    return as_capture(_own_lines(content)) if is_collected(content.head) else _own_lines(content)
+
+
+def _own_lines(content: FileContent) -> Iterator[bytes]:
+    with content.open() as file:
         while line := file.readline(_LINE_BYTES_MAX):
             if len(line) == _LINE_BYTES_MAX:
                 raise ValueError(f"expected lines below {_LINE_BYTES_MAX} bytes")

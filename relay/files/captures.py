@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import NamedTuple, Protocol
 
 from relay.errors import SettingsError
+from relay.files.collector_lines import is_collected
 from relay.files.content import FileContent
 from relay.plugins import entry_points_of
 from relay.protocol.ranges import Range
@@ -85,12 +86,13 @@ ReadCapture = Callable[[Iterable[Path], CaptureOptions, CaptureSink], None]
 def is_capture(path: Path) -> bool:
     """Return whether a file is a capture, plain or compressed."""
     try:
-        return _FIRST_LINE.match(FileContent(path).head) is not None
+        head = FileContent(path).head
     except FileNotFoundError:
         # Loading it reports the missing file, which helps more than a request for --ticker.
         return path.suffix == ".gz"
     except (OSError, EOFError, zlib.error, zipfile.BadZipFile, SettingsError):
         return False
+    return _FIRST_LINE.match(head) is not None or is_collected(head)
 
 
 def exchange_of(url: str, names: Iterable[str]) -> str:

@@ -16,6 +16,7 @@ import pyarrow.parquet as pq
 from relay.files.content import FileContent
 from relay.files.delimited import delimited_table
 from relay.files.documents import json_table
+from relay.files.nautilus import is_nautilus, nautilus_table
 from relay.files.parquet import parquet_batches, shortened
 from relay.files.source import BATCH_ROWS, RawTable, check_width
 from relay.files.workbooks import is_workbook, workbook_table
@@ -57,7 +58,8 @@ def _arrow_table(content: FileContent) -> RawTable:
             yield from ((reader.get_batch(index), (index + 1) / count) for index in range(count))
 
     with opened() as file:
-        header = tuple((pq.read_schema(file) if is_parquet else open_ipc(file).schema).names)
+        schema = pq.read_schema(file) if is_parquet else open_ipc(file).schema
+    header = tuple(schema.names)
 
     def batches(positions: Sequence[int]) -> Iterator[list[pa.Array]]:
         names = [header[at] for at in positions]
@@ -67,7 +69,8 @@ def _arrow_table(content: FileContent) -> RawTable:
                     yield [shortened(batch[name].slice(start, BATCH_ROWS)) for name in names]
 
     container = "Parquet" if is_parquet else "Feather"
-    return RawTable(container, header, check_width(len(header)), batches, lambda: content.fraction_read)
+    table = RawTable(container, header, check_width(len(header)), batches, lambda: content.fraction_read)
+    return nautilus_table(table, schema) if is_nautilus(schema) else table
 
 
 def _unpacked(content: FileContent) -> pa.Buffer:

@@ -112,7 +112,14 @@ def check_market(
         or names >= set(_SINGLE)
         or plan.layout in ("binance-trades", "binance-stream-trades")
     )
-    if ticker.settle and is_single and "id" in plan.positions.keys() - plan.stated:
+    if not ticker.settle or "id" not in plan.positions.keys() - plan.stated:
+        return
+    if {"aggressor_side", "ts_event", "receipt_timestamp"} <= names:
+        raise SettingsError(
+            f"expected aggregated trades, whose ids {ticker} has, found NautilusTrader's, which may be single ones; "
+            "pass --columns id=trade_id if they are aggregates, or else --columns id=none"
+        )
+    if is_single:
         raise SettingsError(
             f"expected aggregated trades, whose ids {ticker} has, found single trades; import the aggTrades file, or "
             "store these without their ids: --columns id=none"

@@ -176,7 +176,7 @@ def refuse_nulls(role: str, rows: _Columns) -> None:
 
 
 def _receipts_ns(cells: pa.Array) -> pa.Array:
-    """Convert times of receipt from microseconds, or from seconds as cryptofeed writes them.
+    """Convert times of receipt from microseconds or nanoseconds, or from seconds as cryptofeed writes them.
 
     An invalid cell becomes null, because the trade is still useful.
     """
@@ -192,7 +192,11 @@ def _receipts_ns(cells: pa.Array) -> pa.Array:
         micros = pc.coalesce(
             micros, pc.binary_join_element_wise(pc.struct_field(parts, "whole"), fractions, pa.scalar("", text.type))
         )
-    return pc.multiply(micros.cast(pa.int64()), 1_000)
+    received = pc.multiply(micros.cast(pa.int64()), 1_000)
+    if received.null_count == text.null_count:
+        return received
+    nanos = pc.if_else(pc.match_substring_regex(text, r"^[1-3][0-9]{18}$"), text, None)
+    return pc.coalesce(received, nanos.cast(pa.int64()))
 
 
 def _is_partial_bar(rows: _Columns, needed: Iterable[str]) -> pa.Array:

@@ -24,6 +24,7 @@ from relay.files.contracts import adjusted, check_market, has_other_ids, is_alik
 from relay.files.conversion import FAULT, PARTIAL_BARS, PARTIAL_TRADES, Batch, Converter, is_text
 from relay.files.detection import detect, doubt
 from relay.files.layouts import REQUIRED, SIDES
+from relay.files.nautilus import check_instrument
 from relay.files.numbers import cleaned, decimal_mark
 from relay.files.options import ReadOptions
 from relay.files.qualifiers import qualifier_doubts
@@ -185,6 +186,7 @@ class MarketFile:
             raise SettingsError(f"expected --rate-unit fraction or percent, got {options.rate_unit!r}")
         self._zone = check_zone(options.timezone)
         self.source = open_raw_table(self.path, options.sheet)
+        options = self._options = self._with_facts(options)
         head = next(self.source.batches(range(self.source.width)), None)
         if head is None:
             raise NoRowsError("expected a file of trades or candles, found no rows")
@@ -213,6 +215,16 @@ class MarketFile:
             self._check_density(times)
         if "symbol" in self.source.facts:
             self._check_markets({self.source.facts["symbol"]: self._is_wanted(self.source.facts["symbol"])})
+
+    def _with_facts(self, options: ReadOptions) -> ReadOptions:
+        """Return the options with what the file states in place of those that the user has left out."""
+        facts = self.source.facts
+        if "instrument" in facts and not options.symbol:
+            check_instrument(facts["instrument"], self._ticker)
+        if "bar_time" in facts and not options.bar_time:
+            self._note(f"a bar's time is read as its {facts['bar_time']}; --bar-time changes that")
+        names = facts.keys() & {"kind", "period", "bar_time"}
+        return replace(options, **{name: getattr(options, name) or facts[name] for name in names})
 
     def _check_density(self, times: pa.Array) -> None:
         one = self.plan.form

@@ -75,7 +75,8 @@ class RawTable:
         header: the column names; None if the file has none.
         batches: reads the columns at the given positions, from the start. Cells of text formats are strings.
         fraction_read: how far the latest such read has come, from 0 to 1.
-        facts: what the file states outside its rows: ``symbol``, or ``closed_until`` (the last closed bar's start).
+        facts: what the file states outside its rows: ``symbol``, ``closed_until`` (the last closed bar's start),
+            NautilusTrader's ``instrument``, or the value of the option ``kind``, ``period`` or ``bar_time``.
         has_faults: the position ``width`` can be read too. It says why a row has no cells, and is null for other rows.
     """
 

@@ -10,7 +10,7 @@ from urllib.parse import parse_qs, urlsplit
 import msgspec
 
 from ingestors.engine.feeds.ordering import Distinct, Merged, Rising
-from ingestors.engine.feeds.values import FeedEvent
+from ingestors.engine.feeds.values import FeedEvent, Leave, LostCause
 from ingestors.exchanges.binance.books import BinanceBookProtocol, BinanceQuoteProtocol, read_snapshot
 from ingestors.exchanges.binance.socket import BinanceProtocol
 from ingestors.exchanges.binance.usdm.socket import UsdmBooks, UsdmLiquidations, UsdmMarks, UsdmQuotes, UsdmTrades
@@ -18,10 +18,13 @@ from ingestors.exchanges.capture import CapturedConnection
 from ingestors.exchanges.trade_parsing import head_text
 from relay.errors import SettingsError
 from relay.files.captures import CaptureOptions
+from relay.files.collector_lines import SINGLE_TRADES
 
 __all__ = ["CONNECTION", "is_usdm", "unified"]
 
 _QUOTES = ("USDT", "USDC", "FDUSD", "TUSD", "BUSD", "BTC", "ETH", "BNB", "EUR", "USD", "GBP", "TRY")
+_OFF_BOOK = ("INSURANCE_FUND", "ADL", "NA")
+"""The values of ``X`` in a contract's single trades that no aggregate includes."""
 _LIMITS = (5_000, 1_000, 500, 100)
 _PROTOCOLS: dict[str, tuple[str, Callable[[], BinanceProtocol], str]] = {
     "depthUpdate": ("book", BinanceBookProtocol, "depth@100ms"),
@@ -63,6 +66,8 @@ class _Connection(CapturedConnection):
     def __init__(self, url: str, options: CaptureOptions, names: dict[str, str]) -> None:
         # A contract and its spot market have the same symbol.
         super().__init__(url, options, {} if is_usdm(url) else names)
+        self.has_trade_ids = SINGLE_TRADES not in url
+        self._next_id: int | None = None
 
     @classmethod
     def reads(cls, url: str) -> bool:
@@ -74,6 +79,8 @@ class _Connection(CapturedConnection):
     def on_message(self, text: bytes, received_ns: int) -> Iterable[tuple[str, FeedEvent]]:
         symbol = head_text(text, b"s")
         event = head_text(text, b"e") or ("bookTicker" if b'"B":' in text else "")
+        if event == "trade" and not self.has_trade_ids:
+            return self._single_trade(symbol, text, received_ns)
         protocols = _USDM_PROTOCOLS if is_usdm(self.url) else _PROTOCOLS
         # Aggregates have ids of their own, which must not be mixed with those of single trades.
         is_second = event == "aggTrade" and "trade" in protocols and "@trade" in self.url
@@ -84,12 +91,23 @@ class _Connection(CapturedConnection):
             text = b'{"stream":"%b@%b","data":%b}' % (symbol.lower().encode(), stream.encode(), text)
         return self.parsed(kind, protocol, [symbol], text, received_ns)
 
+    def _single_trade(self, symbol: str, text: bytes, received_ns: int) -> Iterable[tuple[str, FeedEvent]]:
+        """A contract's single trades are stored without their ids, which still show a loss."""
+        number = int(head_text(text, b"t") or 0)
+        if self._next_id not in (None, number):
+            yield "tick", Leave(LostCause.SEQUENCE, "a trade is missing")
+        self._next_id = number + 1
+        if head_text(text, b"X") not in _OFF_BOOK:
+            yield from self.parsed("tick", BinanceProtocol, [symbol], text, received_ns)
+
     def left_out(self, text: bytes) -> tuple[str, str] | None:
         event = head_text(text, b"e")
         symbol = head_text(text, b"s")
         if event not in ("trade", "aggTrade") or not symbol:
             return super().left_out(text)
         ticker = self.names.get(symbol) or self.ticker_of(symbol)
+        if event == "trade" and not self.has_trade_ids:
+            return ticker, "trades outside the book, such as the insurance fund's, skipped"
         if event == "trade":
             return ticker, "single trades skipped, because a contract's trades are those of the stream aggTrade"
         return ticker, "aggregated trades skipped, because the connection also has the single ones"

@@ -3,23 +3,24 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from datetime import datetime
-from urllib.parse import urlsplit
+from urllib.parse import parse_qs, urlsplit
 
 from ingestors.engine.feeds.ordering import Distinct, Merged, Rising
 from ingestors.engine.feeds.values import FeedEvent
 from ingestors.exchanges.bybit.derivatives import BybitDerivatives, BybitLiquidations
-from ingestors.exchanges.bybit.socket import BybitBooks, BybitQuotes, BybitTrades
+from ingestors.exchanges.bybit.socket import BybitBooks, BybitProtocol, BybitQuotes, BybitTrades
 from ingestors.exchanges.capture import CapturedConnection
 from ingestors.exchanges.trade_parsing import head_text
+from relay.files.captures import CaptureOptions
+from relay.files.collector_lines import BOOK_DEPTH
 
 __all__ = ["CONNECTION"]
 
 _SYMBOL = re.compile(r"(\w+?)(USDT|USDC|USDE|USD|EUR|BTC|ETH|DAI|BRL|PERP)(?:-(\d\d[A-Z]{3}\d\d))?")
-_TOPICS = {
+_TOPICS: dict[str, tuple[str, Callable[[], BybitProtocol]]] = {
     "publicTrade": ("tick", BybitTrades),
-    "orderbook.200": ("book", BybitBooks),
     "orderbook.1": ("quote", BybitQuotes),
     "tickers": ("derivative", BybitDerivatives),
     "allLiquidation": ("liquidation", BybitLiquidations),
@@ -28,6 +29,12 @@ _TOPICS = {
 
 class _Bybit(CapturedConnection):
     sequencers = {"quote": Rising, "derivative": Merged, "liquidation": Distinct}  # noqa: RUF012 - the base class declares it
+
+    def __init__(self, url: str, options: CaptureOptions, names: dict[str, str]) -> None:
+        super().__init__(url, options, names)
+        depth = int(parse_qs(urlsplit(url).query).get(BOOK_DEPTH, [BybitBooks.depth])[0])
+        self._topics = dict(_TOPICS)
+        self._topics[f"orderbook.{depth}"] = "book", _books_of(depth)
 
     @classmethod
     def reads(cls, url: str) -> bool:
@@ -45,7 +52,15 @@ class _Bybit(CapturedConnection):
 
     def on_message(self, text: bytes, received_ns: int) -> Iterable[tuple[str, FeedEvent]]:
         topic, _, symbol = head_text(text, b"topic").rpartition(".")
-        return self.parsed(*_TOPICS[topic], [symbol], text, received_ns) if topic in _TOPICS else ()
+        return self.parsed(*self._topics[topic], [symbol], text, received_ns) if topic in self._topics else ()
+
+
+def _books_of(levels: int) -> type[BybitBooks]:
+    class Books(BybitBooks):
+        topic = f"orderbook.{levels}"
+        depth = levels
+
+    return Books
 
 
 def _category(url: str) -> str:
