@@ -52,13 +52,12 @@ class SparkBatch:
     """
 
     def __init__(self, frame: DataFrame, starts: Mapping[str, Mapping[int, int]]) -> None:
-        # Settings restrict topic names to letters, digits, dots, dashes and underscores.
-        firsts = " ".join(
-            f"WHEN '{topic}' THEN get(array({', '.join(f'{offsets[p]}L' for p in sorted(offsets))}), partition)"
-            for topic, offsets in starts.items()
-        )
-        self.frame = frame.where(f"offset >= CASE topic {firsts} END").selectExpr(*_COLUMNS)
+        self.frame = frame.where(f"offset >= {_offset_sql(starts)}").selectExpr(*_COLUMNS)
         self.cores = int(frame.sparkSession.sparkContext.defaultParallelism)
+
+    def limit(self, ends: Mapping[str, Mapping[int, int]]) -> None:
+        """Leave out the records from these offsets on."""
+        self.frame = self.frame.where(f"offset < {_offset_sql(ends)}")
 
     def collect(self) -> pa.Table:
         """Bring the records into the driver."""
@@ -153,6 +152,16 @@ class LocalExecutor:
             text = f"cannot write a micro-batch to {self._folder}: {error}"
             raise RetryableError(text, code=ErrorCode.STORAGE) from error
         return file.name
+
+
+def _offset_sql(by_topic: Mapping[str, Mapping[int, int]]) -> str:
+    """Return an expression for the offset that is given for a record's topic and partition."""
+    # Settings restrict topic names to letters, digits, dots, dashes and underscores.
+    cases = " ".join(
+        f"WHEN '{topic}' THEN get(array({', '.join(f'{offsets[p]}L' for p in sorted(offsets))}), partition)"
+        for topic, offsets in by_topic.items()
+    )
+    return f"CASE topic {cases} END"
 
 
 def _run_on_file(step: StepFunction[Any, Any], shard: tuple[bytes, object, str]) -> ShardOutput:

@@ -1,8 +1,10 @@
-"""Lets busy jobs give way to the other parts of their machine (decision 0070)."""
+"""Lets busy jobs give way to the other parts of their machine, for a while (decision 0070)."""
 
 from __future__ import annotations
 
 import os
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
@@ -14,24 +16,93 @@ __all__ = ["give_way"]
 _LOG = structlog.get_logger(__name__)
 _NICE = 5
 """A third of the usual weight, which counts only while processes wait for a core."""
+_LASTS_S = 30.0
+"""Without a large commit for so long, the jobs are either not busy or starved."""
+_RETRY_S = 0.2
+_AUTOGROUP = Path("/proc/self/autogroup")
+"""With autogroups, Linux shares the cores among sessions, and a thread's own value counts only inside its session."""
+
+
+class _Priority:
+    """The priority of this session. Thread-safe."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._timer: threading.Timer | None = None
+        self._usual = 0
+        self._usual_of_group: int | None = None
+
+    def lower(self, seconds: float) -> None:
+        with self._lock:
+            if self._timer is None:
+                self._lower()
+            else:
+                self._timer.cancel()
+            self._restore_after(seconds)
+
+    def _lower(self) -> None:
+        self._usual_of_group = None
+        with suppress(OSError, IndexError):
+            usual = int(_AUTOGROUP.read_text().split()[-1])
+            if 0 <= usual < _NICE:
+                _AUTOGROUP.write_text(str(_NICE))
+                self._usual_of_group = usual
+        self._usual = os.nice(0)
+        if self._usual < _NICE and _may_return_to(self._usual):
+            _renice(self._usual, _NICE)
+        _LOG.info("priority_lowered", nice=os.nice(0), is_by_session=self._usual_of_group is not None)
+
+    def _restore_after(self, seconds: float) -> None:
+        self._timer = threading.Timer(seconds, self._restore)
+        self._timer.daemon = True
+        self._timer.start()
+
+    def _restore(self) -> None:
+        with self._lock:
+            if self._timer is not threading.current_thread():
+                return
+            if self._usual_of_group is not None:
+                try:
+                    _AUTOGROUP.write_text(str(self._usual_of_group))
+                except OSError:
+                    # Linux allows ten such changes a second on the whole machine.
+                    self._restore_after(_RETRY_S)
+                    return
+            if self._usual < _NICE:
+                _renice(_NICE, self._usual)
+            self._timer = None
+            _LOG.info("priority_restored")
+
+
+_PRIORITY = _Priority()
+
+
+def give_way(seconds: float = _LASTS_S) -> None:
+    """Lower the priority of this process, its JVM and its workers for a time, if they have a session to themselves."""
+    if os.getsid(0) == os.getpid() and _AUTOGROUP.parent.exists():
+        _PRIORITY.lower(seconds)
 
 
 @cache
-def give_way() -> None:
-    """Lower the priority of this process, its JVM and its workers for good, if they have a session to themselves."""
-    session = os.getpid()
-    if os.getsid(0) != session:
-        return
-    # With autogroups, Linux shares the cores among sessions, and a thread's own value counts only inside its session.
-    autogroup = Path("/proc/self/autogroup")
-    with suppress(OSError, IndexError):
-        if int(autogroup.read_text().split()[-1]) < _NICE:
-            autogroup.write_text(str(_NICE))
+def _may_return_to(nice: int) -> bool:
+    """Try it on a thread that then ends. It takes a privilege, or a raised ``RLIMIT_NICE``."""
+
+    def go_and_return() -> None:
+        for value in (_NICE, nice):
+            os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), value)
+
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(go_and_return).exception() is None
+
+
+def _renice(before: int, after: int) -> None:
+    """Change the threads of this session that have one nice value. Others have chosen their own."""
     for path in Path("/proc").glob("[0-9]*"):
-        pid = int(path.name)
+        threads = []
         with suppress(OSError):
-            if os.getsid(pid) == session and os.getpriority(os.PRIO_PROCESS, pid) < _NICE:
-                # A process id would mean its first thread alone.
-                os.setpriority(os.PRIO_PGRP, os.getpgid(pid), _NICE)
-    if (nice := os.nice(0)) >= _NICE:
-        _LOG.info("priority_lowered", nice=nice)
+            if os.getsid(int(path.name)) == os.getpid():
+                threads = [int(task.name) for task in (path / "task").iterdir()]
+        for thread in threads:
+            with suppress(OSError):
+                if os.getpriority(os.PRIO_PROCESS, thread) == before:
+                    os.setpriority(os.PRIO_PROCESS, thread, after)

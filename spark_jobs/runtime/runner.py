@@ -28,6 +28,7 @@ from relay.errors import RetryableError
 from relay.eventlog.access import read_range
 from relay.eventlog.cursor import LogCursor
 from spark_jobs.runtime.executors import LocalExecutor, ShardOutput, SparkBatch
+from spark_jobs.runtime.pace import Pace
 from spark_jobs.runtime.progress import QueryProgress
 from spark_jobs.runtime.records import NO_RECORDS, newest_ms, offset_ranges, record_tables, ticks_in
 from spark_jobs.runtime.stream_job import BatchEnd, StreamJob
@@ -73,6 +74,8 @@ class StreamRunner:
         self.needs_spark = False
         self.newest_ms = 0
         self.local_executor: LocalExecutor | None = None
+        self._pace = Pace()
+        self._is_limited = False
         self._stepped_ms = 0
         self._place = _IN_DRIVER
         self._ticks_a_record: deque[float] = deque(maxlen=2)
@@ -107,7 +110,7 @@ class StreamRunner:
     @property
     def has_backlog(self) -> bool:
         """Whether the last micro-batch has left records that should not wait for the next trigger."""
-        pending = sum(reader.pending for reader in self._inputs)
+        pending = sum(reader.lag for reader in self._inputs)
         if self._spec.trigger_ms >= _PATIENT_MS and self.progress is not None:
             # What arrives while Spark plans a micro-batch is not worth a second commit.
             return pending > min(self.progress.rows // 2, self._spec.batch_records_max // 10)
@@ -116,7 +119,7 @@ class StreamRunner:
     @property
     def lag(self) -> dict[str, int]:
         """Unprocessed records by topic, as of the last look at the log; also after a failure."""
-        return {topic: reader.pending for topic, reader in self._readers.items()}
+        return {topic: reader.lag for topic, reader in self._readers.items()}
 
     def pass_damage(self) -> None:
         """Read as far as one micro-batch of Spark reaches, but in the driver, whose consumer skips a damaged batch."""
@@ -141,21 +144,40 @@ class StreamRunner:
     def process(self, batch_id: int, open_batch: OpenBatch | None, *, each_max: int = 0) -> bool:
         """Process one micro-batch. Without ``open_batch``, return False and do nothing if it needs Spark.
 
+        A paced job may commit it in several parts, and without ``open_batch`` processes only the first.
+
         Args:
             each_max: read at most so many records of each partition, and in the driver whatever their number.
 
         Raises:
             RetryableError: the job has to be restored.
         """
+        is_paced = self._spec.is_paced and not each_max
+        while self._process_part(batch_id, open_batch, each_max=each_max, is_paced=is_paced):
+            if open_batch is None or not self._is_limited:
+                return True
+            # Spark never offers these records again, so the last part has no limit.
+            is_paced = any(reader.is_at_limit for reader in self._inputs)
+        return False
+
+    def _limit(self, each_max: int, *, is_paced: bool) -> None:
+        pending = sum(reader.pending for reader in self._inputs)
+        records_max = self._pace.records_max
+        self._is_limited = is_paced and records_max < min(pending, self._spec.batch_records_max)
+        for reader in self._inputs:
+            if each_max:
+                reader.limit(each_max)
+            elif self._is_limited:
+                reader.limit_share(records_max / pending)
+
+    def _process_part(self, batch_id: int, open_batch: OpenBatch | None, *, each_max: int, is_paced: bool) -> bool:
         started = time.monotonic()
         name = self._spec.name
         self.needs_spark = False
         # The control topic comes last, so that it includes every command issued before these records.
         for reader in self._readers.values():
             reader.refresh(is_following=open_batch is None)
-        if each_max:
-            for reader in self._inputs:
-                reader.limit(each_max)
+        self._limit(each_max, is_paced=is_paced)
         if not any(reader.pending for reader in self._readers.values()):
             # Spark has seen something: records that the driver has read ahead, or a change of the topic.
             self.verify()
@@ -231,6 +253,7 @@ class StreamRunner:
     def _report(self, batch_id: int, rows: int, started: float, refreshed: float) -> None:
         now = time.monotonic()
         self.records += rows
+        self._pace.measure(rows, now - refreshed)
         self.progress = QueryProgress(
             batch_id=batch_id,
             rows=rows,
@@ -257,7 +280,9 @@ class StreamRunner:
         if is_in_driver:
             records = pa.concat_tables([reader.read() for reader in self._inputs])
         else:
-            records = self._follow(pending, self._driver_records_max if local is None else self._followed_records_max)
+            # The consumer would keep in memory what it fetches beyond a limit.
+            lag = sum(reader.lag for reader in self._inputs)
+            records = self._follow(lag, self._driver_records_max if local is None else self._followed_records_max)
         if records is not None:
             parameters = job.parameters(self._read_control(), 0)
             if local is None or (
@@ -276,6 +301,8 @@ class StreamRunner:
         job = self.job
         control = self._read_control()
         batch = open_batch({reader.topic: reader.cursor.offsets for reader in self._inputs})
+        if self._is_limited:
+            batch.limit({reader.topic: reader.end.offsets for reader in self._inputs})
         if self._fits_driver(min(pending, self._spec.batch_records_max), batch):
             records = batch.collect()
             results = self._run_in_driver(job.parameters(control, 0), records)

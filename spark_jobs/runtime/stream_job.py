@@ -89,6 +89,7 @@ class StreamSpec:
         control_topic: read by the driver and turned into parameters.
         save_seconds: time between snapshots; 0 for a job without state, which needs no order across partitions.
         followed_ticks_max: on one machine, the driver reads so many ticks itself even if executors process them.
+        is_paced: micro-batches are also limited by their measured time.
     """
 
     name: str
@@ -101,6 +102,7 @@ class StreamSpec:
     save_seconds: int = 0
     driver_ticks_max: int = 0
     followed_ticks_max: int = 0
+    is_paced: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -69,11 +69,23 @@ class TopicReader:
             offsets[partition] = max(start, oldest)
         self.end = end_cursor(log, topic)
         self.cursor = LogCursor(offsets, self.end.before_ms)
+        self._deferred: dict[int, int] = {}
+        """By partition, the records that :meth:`limit_share` has left out."""
 
     @property
     def pending(self) -> int:
         """Records between the cursor and the end."""
         return sum(self.end.offsets[p] - offset for p, offset in self.cursor.offsets.items())
+
+    @property
+    def lag(self) -> int:
+        """The pending records, and those that wait for a later micro-batch."""
+        return self.pending + sum(self._deferred.values())
+
+    @property
+    def is_at_limit(self) -> bool:
+        """Whether a partition was processed up to where :meth:`limit_share` has cut it."""
+        return any(count and self.cursor.offsets[p] >= self.end.offsets[p] for p, count in self._deferred.items())
 
     def has_news(self, timeout_s: float = 0.0) -> bool:
         """Return whether the read-ahead holds something, waiting at most this long."""
@@ -99,6 +111,7 @@ class TopicReader:
         """
         asked_at = time.monotonic()
         ends = dict(enumerate(self._log.end_offsets(self.topic)))
+        self._deferred = {}
         is_trusted = is_following and time.monotonic() - self._trusted_at < BROKER_RESTART_S
         if ends == self.cursor.offsets:
             self.end = self.cursor
@@ -115,6 +128,12 @@ class TopicReader:
         """Limit the pending records of each partition to ``records_max``, until the next :meth:`refresh`."""
         ends = {p: min(self.end.offsets[p], offset + records_max) for p, offset in self.cursor.offsets.items()}
         self.end = LogCursor(ends, self.end.before_ms)
+
+    def limit_share(self, share: float) -> None:
+        """Limit each partition to a share of its pending records, until the next :meth:`refresh`."""
+        ends = self.end.offsets
+        self._deferred = {p: int((ends[p] - offset) * (1 - share)) for p, offset in self.cursor.offsets.items()}
+        self.end = LogCursor({p: ends[p] - count for p, count in self._deferred.items()}, self.end.before_ms)
 
     def verify(self) -> None:
         """Check that the topic still holds what was processed. May be called from any thread.

@@ -57,6 +57,7 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
             driver_records_max=records_max,
             driver_ticks_max=ticks_max,
             followed_ticks_max=_FOLLOWED_TICKS_MAX if context.settings.driver_ticks_max is None else 0,
+            is_paced=True,
         )
         super().__init__(context, spec, sink_step)
         self._tables = tables

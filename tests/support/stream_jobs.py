@@ -34,6 +34,11 @@ class ShuffledBatch:
     def __init__(self, records: pa.Table, cores: int) -> None:
         self.records, self.cores = records, cores
 
+    def limit(self, ends: Mapping[str, Mapping[int, int]]) -> None:
+        places = self.records.select(["topic", "partition", "offset"]).to_pylist()
+        is_kept = [one["offset"] < ends[one["topic"]][one["partition"]] for one in places]
+        self.records = self.records.filter(pa.array(is_kept, pa.bool_()))
+
     def collect(self) -> pa.Table:
         return self.records
 

@@ -87,6 +87,19 @@ def test_executors_write_one_file_for_each_partition_and_quarantine_bad_records(
         assert snapshot.summary["added-data-files"] == snapshot.summary["changed-partition-count"]
 
 
+@pytest.mark.parametrize("cores", [0, 1])
+def test_a_slow_sink_commits_a_backlog_in_parts(spark, tmp_path, monkeypatch, cores):
+    monkeypatch.setattr("spark_jobs.runtime.pace.Pace.measure", Mock())
+    archive = Archive(tmp_path, spark[0])
+    runner = archive.driven.runner
+    archive.feed()
+    [topic] = runner.cursors
+    runner._pace.records_max = sum(runner.job.context.log.end_offsets(topic)) // 3
+    archive.driven.turn(cores=cores)
+    archive.assert_stored_once()
+    assert len(open_table(archive.catalog, "ticks").snapshots()) >= 2
+
+
 def test_a_local_executor_stores_what_the_driver_has_read_also_after_its_file_has_failed(spark, tmp_path, monkeypatch):
     monkeypatch.setattr(LocalExecutor, "has_room", True)
     archive = Archive(tmp_path)
