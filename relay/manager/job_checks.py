@@ -31,7 +31,7 @@ class JobChecks:
         if now_ns >= self._reconcile_due_ns:
             self._reconcile_due_ns = now_ns + self._reconcile_ns
             table.mark_all()
-            if table.waits_for_coverage(delivered_before_ns=now_ns - _SLOW_COVERAGE_NS):
+            if self._log_watch.has_failed or table.waits_for_coverage(delivered_before_ns=now_ns - _SLOW_COVERAGE_NS):
                 self._log_watch.ask()
         if not self._is_reading and (jobs := table.take_marked(now_ns=now_ns)):
             self._is_reading = True

@@ -108,9 +108,9 @@ class ManagerService:
         self._imported = ImportedTickers(pool, open_tables, is_simulated=settings.simulated)
         self._names = StoredNames(pool, open_tables, now_ns=now_ns)
         prefix = settings.topic_prefix
-        log_watch = LogWatch(pool, topic_prefix=prefix)
+        self._log_watch = LogWatch(pool, topic_prefix=prefix)
         reconcile_ns = settings.reconcile_seconds * NANOSECONDS
-        self._checks = JobChecks(self._lookups, log_watch, counters, reconcile_ns=reconcile_ns)
+        self._checks = JobChecks(self._lookups, self._log_watch, counters, reconcile_ns=reconcile_ns)
         self._control = ControlPublisher(pool, topic_prefix=prefix, term=self._term)
         self._periods = PeriodGrace(settings.realtime_stop_seconds * NANOSECONDS)
         self._replays = RepairService(pool, topic_prefix=prefix, imported=self._imported)
@@ -377,6 +377,7 @@ class ManagerService:
             "role": "leader",
             "unfinished_jobs": len(self._table.jobs) - self._table.refetch_count,
             "failing_recordings": self._failing_recordings,
+            "log_failure": self._log_watch.failure,
         }
 
     def _run_periodic(self, *, now_ns: int) -> None:

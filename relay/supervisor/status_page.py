@@ -33,7 +33,7 @@ __all__ = [
     "verdict",
 ]
 
-_STATUS_FIELDS = ("queries", "tickers", "cluster", "warnings", "failing_recordings")
+_STATUS_FIELDS = ("queries", "tickers", "cluster", "warnings", "failing_recordings", "log_failure")
 _NO_STATUS_PAGE = (403, 404)
 """The simulation and the web server have none. Behind a proxy, the web server refuses all but its health check."""
 _SECONDS_SHOWN_MAX = 120
@@ -217,6 +217,8 @@ def verdict(parts: Sequence[Mapping[str, Any]], warnings: Sequence[str] = (), *,
 
 def _faults(part: Mapping[str, Any]) -> list[str]:
     faults = [] if part["health"] == "ready" else [part["health"]]
+    if failure := part.get("log_failure"):
+        faults.append(printable(failure))
     if recordings := {one["name"] for one in part.get("failing_recordings", ())}:
         faults.append(f"failing recordings: {len(recordings)}")
     if feeds := failing_feeds(part):
