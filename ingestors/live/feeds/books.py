@@ -16,7 +16,7 @@ from collections.abc import Callable
 
 import structlog
 
-from ingestors.engine.feeds.books.joiner import BookJoiner
+from ingestors.engine.feeds.books.joiner import BookJoiner, state_name
 from ingestors.engine.feeds.commands import FeedPhase
 from ingestors.engine.feeds.records import FeedRecords
 from ingestors.engine.feeds.values import Carried, SocketEvent
@@ -169,6 +169,10 @@ class BookFeed(Feed):
         is_known = is_within(best, self._journal.bounds) and not is_crossed(best)
         return Best.of(best, levels.decimals) if is_known else None
 
+    @property
+    def chain(self) -> int | None:
+        return self._driver.engine.breaks if self.phase is FeedPhase.UP else None
+
     def on_mute(self) -> None:
         with self.gate.closed():
             self._driver.engine.fail(MUTE, self._shared.wall_ns())
@@ -210,7 +214,8 @@ class BookFeed(Feed):
         number, time_ns = journal.last_row
         if not journal.is_settled:
             return FeedCut(number=number, time=journal.received_ns)
-        return FeedCut(is_whole=journal.levels is not None, number=number, time=time_ns)
+        last = state_name(journal.sequence, journal.levels)
+        return FeedCut(is_whole=journal.levels is not None, number=number, time=time_ns, last=last)
 
     def _open(self, lane: Lane) -> bool:
         engine = self._driver.engine

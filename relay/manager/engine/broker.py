@@ -6,10 +6,12 @@ must be stored before its DataRequest is sent. Specification: ``proto/spec/0006-
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from relay.manager.engine.fair_queue import FairQueue
 from relay.manager.engine.model import Assignment, Route
+from relay.manager.engine.placement import LiveFeed, Placement
 from relay.manager.engine.slots import Slot, SlotBoard, SlotKey, SlotState
 from relay.protocol.deadlines import LEASE_NS
 from relay.protocol.v1 import work_pb2
@@ -84,6 +86,9 @@ class Broker:
         self._leases: dict[str, Lease] = {}
         self._queues: dict[tuple[str, int], FairQueue] = {}
         self._queue_of: dict[str, tuple[str, int]] = {}
+        self._feeds: dict[str, LiveFeed] = {}
+        """Of the live jobs that wait."""
+        self._placement = Placement()
         self._epochs: dict[str, int] = {}
         self._superseded: dict[str, tuple[int, ...]] = {}
         self._revoked: dict[str, tuple[int, int]] = {}
@@ -118,8 +123,11 @@ class Broker:
         created_ns: int,
         not_before_ns: int = 0,
         is_background: bool = False,
+        feed: LiveFeed | None = None,
     ) -> None:
         """Let a job wait for a slot; ``attempt`` is the number that its next attempt gets."""
+        if feed is not None:
+            self._feeds[job_id] = feed
         self._queue_of[job_id] = key = (exchange, slot_type)
         self._queues.setdefault(key, FairQueue()).push(
             job_id,
@@ -132,6 +140,7 @@ class Broker:
 
     def withdraw(self, job_id: str, *, now_ns: int) -> Lease | None:
         """The job has ended: take it out of the queue, or end its lease and return it, so that it gets CANCEL."""
+        self._feeds.pop(job_id, None)
         key = self._queue_of.pop(job_id, None)
         if key is not None:
             self._queues[key].forget(job_id)
@@ -142,6 +151,7 @@ class Broker:
         """A WorkerReady arrived."""
         if self._is_refused(offer):
             return OfferResult(accepted=False)
+        self._placement.absent.discard(offer.ingestor_id)
         lost = self._supersede(offer) if offer.ingestor_epoch != self._epochs.get(offer.ingestor_id) else ()
         slot = self._slots.get((offer.ingestor_id, offer.slot_id))
         fresh = Slot(offer, route, SlotState.FREE, now_ns, now_ns, takes_over=takes_over)
@@ -174,7 +184,7 @@ class Broker:
 
     def _offered_while_busy(self, slot: Slot, fresh: Slot) -> OfferResult:
         if fresh.assignment.offer_sequence > slot.assignment.offer_sequence:
-            del self._leases[slot.job_id]
+            self._release(slot.job_id)
             self._slots.put(fresh)
             return OfferResult(lost=((slot.job_id, slot.attempt),))
         if fresh.last_seen_ns - slot.dispatched_ns < self._limits.repeat_ns:
@@ -204,13 +214,14 @@ class Broker:
             oldest = next(iter(self._epochs))
             del self._epochs[oldest]
             self._superseded.pop(oldest, None)
+            self._placement.absent.discard(oldest)
         if before is not None:
             older = self._superseded.get(offer.ingestor_id, ())
             self._superseded[offer.ingestor_id] = (*older, before)[-_SUPERSEDED_MAX:]
         old = [s for s in self._slots if s.assignment.ingestor_id == offer.ingestor_id]
         lost = tuple((s.job_id, s.attempt) for s in old if s.state is SlotState.BUSY)
         for job_id, _ in lost:
-            self._note_revoked(self._leases.pop(job_id), before or 0)
+            self._note_revoked(self._release(job_id), before or 0)
         for slot in old:
             self._slots.drop(slot.key)
         return lost
@@ -272,6 +283,7 @@ class Broker:
         if lease is not None:
             self._lapse(lease, now_ns=now_ns)
             self._slots.drop(lease.slot_key)
+            self._placement.absent.add(lease.slot_key[0])
         return lease
 
     def park(self, slot_key: SlotKey, exchange: str, *, until_ns: int, now_ns: int, is_ban: bool) -> None:
@@ -284,6 +296,7 @@ class Broker:
 
     def drop_free(self, ingestor_id: str) -> None:
         """Forget the free slots of an ingestor that shuts down."""
+        self._placement.absent.add(ingestor_id)
         for slot in self._slots.free():
             if slot.assignment.ingestor_id == ingestor_id:
                 self._slots.drop(slot.key)
@@ -294,6 +307,7 @@ class Broker:
         if now_ns >= self._first_end_ns:
             ended = [lease for lease in self._leases.values() if lease.expires_ns <= now_ns]
             for lease in ended:
+                self._placement.absent.add(lease.slot_key[0])
                 self._lapse(lease, now_ns=now_ns)
             self._first_end_ns = min((lease.expires_ns for lease in self._leases.values()), default=0)
         self._revoked = {job_id: one for job_id, one in self._revoked.items() if one[1] > now_ns}
@@ -304,38 +318,57 @@ class Broker:
         """Match waiting jobs with free slots; every pair is a new lease and a consumed offer."""
         made: list[tuple[Lease, Assignment]] = []
         for (exchange, slot_type), queue in self._queues.items():
-            while queue.peek(now_ns) is not None:
-                slot = self._slots.find_free(exchange, slot_type, now_ns=now_ns)
-                entry = queue.pop(now_ns) if slot is not None else None
-                if slot is None or entry is None:
+            while (entry := queue.peek(now_ns)) is not None:
+                feed = self._feeds.get(entry.job_id)
+                if feed is None or feed.has_failed:
+                    slot = next(self._slots.usable(exchange, slot_type, now_ns=now_ns), None)
+                else:
+                    slot = self._slot_for(feed, exchange, lambda _: True, now_ns=now_ns)
+                if slot is None:
                     break
-                made.append((self._lease(entry.job_id, entry.attempt, slot, now_ns=now_ns), slot.assignment))
+                queue.pop(now_ns)
+                self._feeds.pop(entry.job_id, None)
+                made.append((self._lease(entry.job_id, entry.attempt, slot, feed, now_ns=now_ns), slot.assignment))
         return made
 
-    def lease_elsewhere(
-        self, name: str, attempt: int, exchange: str, ingestor_id: str, *, now_ns: int
+    def lease_shadow(
+        self, name: str, attempt: int, feed: LiveFeed, exchange: str, fits: Callable[[str], bool], *, now_ns: int
     ) -> tuple[Lease, Assignment] | None:
-        """Lease a live slot for a shadow, bypassing the queue, on any ingestor but ``ingestor_id``."""
+        """Lease a live slot for a shadow, bypassing the queue, on an ingestor whose id fits."""
+        slot = self._slot_for(feed, exchange, fits, now_ns=now_ns)
+        return None if slot is None else (self._lease(name, attempt, slot, feed, now_ns=now_ns), slot.assignment)
 
-        def fits(slot: Slot) -> bool:
-            return slot.takes_over and slot.assignment.ingestor_id != ingestor_id
+    def expects_offer(self, exchange: str, now_ns: int) -> bool:
+        """Return whether an ingestor is about to offer another live slot."""
+        return bool(self._placement.about_to_offer(exchange, now_ns))
 
-        slot = self._slots.find_free(exchange, work_pb2.WorkerReady.REALTIME, now_ns=now_ns, fits=fits)
-        return None if slot is None else (self._lease(name, attempt, slot, now_ns=now_ns), slot.assignment)
+    def _slot_for(self, feed: LiveFeed, exchange: str, fits: Callable[[str], bool], *, now_ns: int) -> Slot | None:
+        """Return a slot of the best ingestor; None if there is none, or if its next offer is still to come."""
+        offers: dict[str, Slot] = {}
+        for slot in self._slots.usable(exchange, work_pb2.WorkerReady.REALTIME, now_ns=now_ns):
+            if slot.takes_over or not feed.is_shadow:
+                offers.setdefault(slot.assignment.ingestor_id, slot)
+        candidates = [one for one in (*offers, *self._placement.about_to_offer(exchange, now_ns)) if fits(one)]
+        return offers.get(self._placement.choose(feed, candidates)) if candidates else None
 
     def rename(self, name: str, job_id: str) -> Lease:
         """Move the lease held under ``name`` to a job that has no lease, and return it."""
         lease = self._leases[job_id] = replace(self._leases.pop(name), job_id=job_id)
+        self._placement.promote(name, job_id)
         if (slot := self._slots.get(lease.slot_key)) is not None:
             self._slots.put(replace(slot, job_id=job_id))
         return lease
 
-    def restore(self, job_id: str, attempt: int, assignment: Assignment, *, now_ns: int) -> None:
+    def restore(
+        self, job_id: str, attempt: int, assignment: Assignment, *, now_ns: int, feed: LiveFeed | None = None
+    ) -> None:
         """After a restart: trust a stored attempt for one lease, until its worker speaks."""
         self._epochs[assignment.ingestor_id] = assignment.ingestor_epoch
-        self._lease(job_id, attempt, Slot(assignment, (), SlotState.FREE, now_ns, now_ns), now_ns=now_ns)
+        self._lease(job_id, attempt, Slot(assignment, (), SlotState.FREE, now_ns, now_ns), feed, now_ns=now_ns)
 
-    def adopt(self, job_id: str, attempt: int, offer: Assignment, route: Route, *, now_ns: int) -> bool:
+    def adopt(
+        self, job_id: str, attempt: int, offer: Assignment, route: Route, *, now_ns: int, feed: LiveFeed | None = None
+    ) -> bool:
         """Lease a job again to an attempt that has outlived its lease. Return False if its slot cannot be used."""
         slot = self._slots.get((offer.ingestor_id, offer.slot_id))
         is_known = self._epochs.get(offer.ingestor_id, offer.ingestor_epoch) == offer.ingestor_epoch
@@ -343,7 +376,7 @@ class Broker:
             return False
         self.withdraw(job_id, now_ns=now_ns)
         self._epochs[offer.ingestor_id] = offer.ingestor_epoch
-        self._lease(job_id, attempt, Slot(offer, route, SlotState.FREE, now_ns, now_ns), now_ns=now_ns)
+        self._lease(job_id, attempt, Slot(offer, route, SlotState.FREE, now_ns, now_ns), feed, now_ns=now_ns)
         return True
 
     def extend_leases(self, pause_ns: int) -> None:
@@ -351,7 +384,11 @@ class Broker:
         for lease in self._leases.values():
             self._leases[lease.job_id] = replace(lease, expires_ns=lease.expires_ns + pause_ns)
 
-    def _lease(self, job_id: str, attempt: int, slot: Slot, *, now_ns: int) -> Lease:
+    def _lease(self, job_id: str, attempt: int, slot: Slot, feed: LiveFeed | None, *, now_ns: int) -> Lease:
+        if feed is not None:
+            offer = slot.assignment
+            self._placement.add(job_id, feed, offer)
+            self._placement.on_taken(offer, slot_count=self._slots.count_like(offer), now_ns=now_ns)
         lease = Lease(job_id, attempt, slot.key, slot.route, now_ns + self._limits.lease_ns)
         self._keep(lease)
         self._slots.put(
@@ -375,10 +412,14 @@ class Broker:
         self._leases[lease.job_id] = lease
         self._first_end_ns = min(self._first_end_ns, lease.expires_ns)
 
+    def _release(self, job_id: str) -> Lease:
+        self._placement.remove(job_id)
+        return self._leases.pop(job_id)
+
     def _lapse(self, lease: Lease, *, now_ns: int) -> Lease:
         return self._end(lease, SlotState.LAPSED, now_ns=now_ns)
 
     def _end(self, lease: Lease, state: SlotState, *, now_ns: int) -> Lease:
-        del self._leases[lease.job_id]
+        self._release(lease.job_id)
         self._slots.spend(lease.slot_key, job_id=lease.job_id, attempt=lease.attempt, state=state, now_ns=now_ns)
         return lease

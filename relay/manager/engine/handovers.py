@@ -5,7 +5,8 @@
     leaving ──slot──► shadow ──it holds messages──► released ──the old attempt's cut──► the shadow takes over
        ▲                 └───── the shadow ends ───────┘
 
-A standby is a shadow that waits for the old attempt's cut, or for its silence, without a release.
+A standby is a shadow that waits for the old attempt's cut, or for its silence, without a release. Quotes that run apart
+from their book get a standby on its ingestor, which takes over at the first mark.
 
 Only the shadow's attempt number is stored. Whatever goes wrong, the feed falls back to an ordinary new attempt.
 """
@@ -17,11 +18,13 @@ from dataclasses import dataclass
 from relay.manager.engine.broker import Broker, Lease
 from relay.manager.engine.commands import Command, SendWork
 from relay.manager.engine.model import Assignment, RealtimeJob, RealtimeState, Route
+from relay.manager.engine.placement import LiveFeed
 from relay.manager.engine.realtime import RealtimeTable
 from relay.manager.engine.silences import Silences
 from relay.protocol.backoff import backoff_ns
-from relay.protocol.kinds.registry import BOOK, KINDS
+from relay.protocol.kinds.registry import BOOK, KINDS, QUOTE
 from relay.protocol.periods import NANOSECONDS
+from relay.protocol.topics import feed_name
 from relay.protocol.v1 import work_pb2
 
 __all__ = ["Handovers"]
@@ -40,6 +43,8 @@ class _Shadow:
     attempt: int
     slot: Assignment
     holds_from: int | None = None
+    is_working: bool = False
+    """It is ready, or has a book that has no exchange time yet. That is enough for a standby."""
     is_relied_on: bool = False
     mark: work_pb2.FeedCut | None = None
     is_broken: bool = False
@@ -52,9 +57,10 @@ class _Shadow:
 
 @dataclass(slots=True)
 class _Handover:
-    """The handover state of an attempt that is leaving or needs a standby."""
+    """The handover state of an attempt that is leaving, needs a standby, or is to move to the ingestor ``target``."""
 
     attempt: int
+    target: str = ""
     is_leaving: bool = False
     may_stay: bool = False
     shadow: _Shadow | None = None
@@ -74,6 +80,8 @@ class Handovers:
         """The handovers without a shadow, by exchange and job."""
         self._taken_ns: dict[str, int] = {}
         self._promotions: dict[str, work_pb2.IngestorControl] = {}
+        self._young: set[str] = set()
+        """The books whose shadow works but has no mark."""
         self._swept_ns = 0
         self._silences = Silences()
 
@@ -89,7 +97,8 @@ class Handovers:
         """Return whether a job's next heartbeat may begin, advance or end a handover."""
         if job_id in self._handovers or job_id in self._promotions:
             return True
-        return self._realtime.jobs[job_id].feed in self._realtime.standby_feeds
+        job = self._realtime.jobs[job_id]
+        return job.feed in self._realtime.standby_feeds or bool(self._target_of(job))
 
     def on_shadow(self, message: work_pb2.WorkHeartbeat, route: Route, *, now_ns: int) -> list[Command]:
         """Handle a shadow's heartbeat. Control messages that may have been lost are sent again."""
@@ -101,11 +110,7 @@ class Handovers:
         elif (shadow := self._shadow_of(job_id, message.attempt)) is not None:
             self._broker.on_heartbeat(job_id + _SHADOW, message.attempt, route, now_ns=now_ns)
             self._silences.heard(shadow.slot.ingestor_id)
-            if not message.HasField("holds_from"):
-                shadow.is_broken = shadow.is_ready
-                return self._keep(job_id) if shadow.is_broken else []
-            shadow.holds_from = message.holds_from
-            return self._offer(job_id, shadow)
+            return self._on_holding(self._realtime.jobs[job_id], shadow, message)
         return [SendWork(route, work_pb2.WorkStop(job_id=job_id, attempt=message.attempt, reason="no handover"))]
 
     def on_heartbeat(self, message: work_pb2.WorkHeartbeat, *, now_ns: int) -> list[Command]:
@@ -119,10 +124,12 @@ class Handovers:
         handover = self._handovers.get(job.job_id)
         commands: list[Command] = []
         is_wanted = message.is_leaving or job.feed in self._realtime.standby_feeds
-        if handover is not None and (handover.attempt != job.attempt or not is_wanted):
+        target = "" if is_wanted else self._target_of(job)
+        is_wanted |= bool(target)
+        if handover is not None and (handover.attempt != job.attempt or handover.target != target or not is_wanted):
             commands += self._abandon(job.job_id, now_ns=now_ns)
         if is_wanted:
-            commands += self._on_waiting(job, job.assignment, message, now_ns=now_ns)
+            commands += self._on_waiting(job, job.assignment, message, target, now_ns=now_ns)
         if message.standby and self._shadow_of(job.job_id, message.standby) is None:
             keep = _Control(action=_Control.KEEP, request_id=job.job_id, attempt=job.attempt)
             commands += self._to_attempt(keep)
@@ -135,7 +142,7 @@ class Handovers:
             return None
         mark = shadow.mark
         kind = KINDS.get(self._realtime.jobs[job_id].kind)
-        if mark is None and shadow.is_ready and kind is not None and kind.has_state:
+        if mark is None and shadow.is_working and kind is not None and kind.has_state:
             # It stores all that it holds as a new run. Of events, subscribers would get some twice.
             mark = work_pb2.FeedCut(successor=shadow.attempt, is_mark=True)
         return None if mark is None else self.on_cut(job_id, handover.attempt, mark, now_ns=now_ns)
@@ -168,7 +175,7 @@ class Handovers:
         handover.due_ns = now_ns + backoff_ns(NANOSECONDS // 2, handover.failures, max_ns=_RETRY_MAX_NS)
         handover.failures += 1
         self._waiting.setdefault(shadow.slot.exchange, {})[job_id] = handover
-        return self._keep(job_id) if shadow.is_ready else []
+        return self._keep(job_id) if shadow.is_working else []
 
     def sent_again(self, lease: Lease) -> list[Command]:
         """The DataRequest of a shadow never arrived."""
@@ -189,21 +196,38 @@ class Handovers:
                     continue
                 elif started := self._start(job, handover, job.assignment.ingestor_id, alone, now_ns=now_ns):
                     commands += started
+                elif handover.target:
+                    handover.due_ns = now_ns + _NEXT_OFFER_NS
                 elif 0 <= now_ns - self._taken_ns.get(exchange, -_NEXT_OFFER_NS) < _NEXT_OFFER_NS:
                     break
-                elif handover.may_stay or not handover.is_leaving:
+                elif handover.may_stay or not handover.is_leaving or self._broker.expects_offer(exchange, now_ns):
                     handover.due_ns = now_ns + _SWEEP_NS
                 else:
                     commands += self._give_up(job, "no other ingestor has a free slot", now_ns=now_ns)
         return commands
 
+    def _on_holding(self, job: RealtimeJob, shadow: _Shadow, message: work_pb2.WorkHeartbeat) -> list[Command]:
+        """Take what a shadow says about its messages."""
+        is_book = job.kind == BOOK.name
+        has_standby = job.feed in self._realtime.standby_feeds
+        if message.HasField("holds_from"):
+            shadow.holds_from = message.holds_from
+        elif shadow.is_ready or message.notice or not (is_book and has_standby):
+            shadow.is_broken = shadow.is_working
+            return self._keep(job.job_id) if shadow.is_broken else []
+        if is_book and has_standby and not shadow.is_working and job.assignment is not None:
+            self._young.add(job.job_id)
+            self._silences.expect(job.assignment.ingestor_id)
+        shadow.is_working = True
+        return self._offer(job.job_id, shadow)
+
     def _on_waiting(
-        self, job: RealtimeJob, slot: Assignment, message: work_pb2.WorkHeartbeat, *, now_ns: int
+        self, job: RealtimeJob, slot: Assignment, message: work_pb2.WorkHeartbeat, target: str, *, now_ns: int
     ) -> list[Command]:
         """Take the heartbeat of an attempt that needs a shadow."""
         self._silences.heard(slot.ingestor_id)
         if (handover := self._handovers.get(job.job_id)) is None:
-            handover = self._handovers[job.job_id] = _Handover(job.attempt)
+            handover = self._handovers[job.job_id] = _Handover(job.attempt, target)
             self._waiting.setdefault(job.exchange, {})[job.job_id] = handover
         has_begun_to_leave = message.is_leaving and not handover.is_leaving
         handover.is_leaving = message.is_leaving
@@ -212,9 +236,9 @@ class Handovers:
             handover.due_ns = 0
             self._broker.drop_free(slot.ingestor_id)
         shadow = handover.shadow
-        if shadow is None or not shadow.is_ready:
-            if message.is_leaving and message.notice:
-                return self._give_up(job, "it receives nothing, so there is nothing to keep", now_ns=now_ns)
+        if message.is_leaving and message.notice and (shadow is None or not shadow.is_ready):
+            return self._give_up(job, "it receives nothing, so there is nothing to keep", now_ns=now_ns)
+        if shadow is None or not shadow.is_working:
             return []
         if shadow.is_broken and message.standby != shadow.attempt:
             return self._dismiss(job.job_id, now_ns=now_ns)
@@ -222,9 +246,13 @@ class Handovers:
         shadow.mark = message.mark if shadow.is_relied_on and message.HasField("mark") else None
         if shadow.is_relied_on:
             handover.failures = 0
+        if target and shadow.mark is not None and not shadow.is_broken:
+            return self._promote(job.job_id, slot, now_ns=now_ns)
         # Without a mark, as before a feed's first message, the standby could not take over after a crash.
         if shadow.mark is None:
             self._realtime.with_standby.discard(job.job_id)
+            if job.kind == BOOK.name and not handover.is_leaving:
+                self._young.add(job.job_id)
         else:
             self._realtime.with_standby.add(job.job_id)
         return self._offer(job.job_id, shadow) if has_begun_to_leave else []
@@ -234,12 +262,15 @@ class Handovers:
         handover = self._handovers[job_id]
         if shadow.is_broken or (shadow.is_relied_on and not handover.is_leaving):
             return []
+        if handover.is_leaving and not shadow.is_ready:
+            return []
         control = _Control(
             action=_Control.RELEASE if handover.is_leaving else _Control.STANDBY,
             request_id=job_id,
             attempt=handover.attempt,
             successor=shadow.attempt,
-            holds_from=shadow.holds_from,
+            # A quiet book reaches that time only many seconds later, and an earlier mark is better than none.
+            holds_from=shadow.holds_from if handover.is_leaving else 0,
         )
         return self._to_attempt(control)
 
@@ -252,35 +283,69 @@ class Handovers:
         stop = _stop(self._broker.withdraw(job_id + _SHADOW, now_ns=now_ns), "no handover")
         return stop + self.shadow_ended(job_id + _SHADOW, now_ns=now_ns)
 
+    def _target_of(self, job: RealtimeJob) -> str:
+        """Return the ingestor to which quotes should move because it has their book; empty if they should stay."""
+        if job.kind != QUOTE.name or job.assignment is None:
+            return ""
+        book = self._realtime.working_job(feed_name(job.ticker, BOOK.name))
+        if book is None or book.assignment is None or book.assignment.ingestor_id == job.assignment.ingestor_id:
+            return ""
+        handover = self._handovers.get(book.job_id)
+        return "" if handover is not None and handover.is_leaving else book.assignment.ingestor_id
+
     def _would_delay(self, job: RealtimeJob, handover: _Handover) -> bool:
         """Return whether a standby's snapshot would take the requests that other books need for their first."""
         return job.kind == BOOK.name and not handover.is_leaving and self._realtime.awaits_snapshots(job.exchange)
 
     def _replace_silent(self, now_ns: int) -> list[Command]:
         """Promote the standbys of silent ingestors. If such an ingestor still runs, both store the same rows."""
-        if not (gone := self._silences.advance(now_ns)):
-            return []
-        commands: list[Command] = []
-        for job_id in sorted(self._realtime.with_standby):
+        gone = self._silences.advance(now_ns)
+        commands = self._watch_young()
+        if not gone:
+            return commands
+        dead: set[str] = set()
+        for job_id in sorted(self._realtime.with_standby | self._young):
             handover = self._handovers[job_id]
             shadow = handover.shadow
             job = self._running(job_id, handover.attempt)
             if job is None or job.assignment is None or shadow is None:
                 continue
-            if shadow.slot.ingestor_id in gone:
+            standby_id = shadow.slot.ingestor_id
+            if standby_id in gone and shadow.is_ready:
+                dead.add(standby_id)
                 commands += self._dismiss(job_id, now_ns=now_ns)
-            elif (
-                job.assignment.ingestor_id in gone
-                and shadow.mark is not None
-                and self._silences.is_present(shadow.slot.ingestor_id)
-            ):
-                lease = self._broker.revoke(job_id, job.assignment.ingestor_epoch, now_ns=now_ns)
-                commands += self.on_lost(job_id, now_ns=now_ns) or []
-                commands += _stop(lease, "its standby has taken over", is_replaced=True)
-        if commands:
-            for ingestor_id in gone:
-                self._broker.drop_free(ingestor_id)
+            elif job.assignment.ingestor_id in gone and self._silences.is_present(standby_id):
+                dead.add(job.assignment.ingestor_id)
+                commands += self._promote(job_id, job.assignment, now_ns=now_ns)
+            elif job.assignment.ingestor_id in gone and not shadow.is_ready:
+                commands += self._ask(job_id + _SHADOW, shadow.attempt)
+        for ingestor_id in dead:
+            self._broker.drop_free(ingestor_id)
         return commands
+
+    def _watch_young(self) -> list[Command]:
+        """An ingestor sends pulses only once it relies on a standby, so until then it is asked."""
+        commands: list[Command] = []
+        for job_id in sorted(self._young):
+            handover = self._handovers.get(job_id)
+            shadow = None if handover is None else handover.shadow
+            if handover is None or shadow is None or not shadow.is_working or shadow.mark is not None:
+                self._young.remove(job_id)
+            elif not shadow.is_relied_on:
+                commands += self._ask(job_id, handover.attempt)
+        return commands
+
+    def _ask(self, lease_name: str, attempt: int) -> list[Command]:
+        lease = self._broker.lease_of(lease_name, attempt)
+        if lease is None or not lease.route or not self._silences.asks(lease.slot_key[0]):
+            return []
+        return [SendWork(lease.route, _Control(action=_Control.HEARTBEAT))]
+
+    def _promote(self, job_id: str, slot: Assignment, *, now_ns: int) -> list[Command]:
+        """Replace an attempt that may still run with its standby."""
+        lease = self._broker.revoke(job_id, slot.ingestor_epoch, now_ns=now_ns)
+        commands = self.on_lost(job_id, now_ns=now_ns) or []
+        return commands + _stop(lease, "its standby has taken over", is_replaced=True)
 
     def _start(
         self, job: RealtimeJob, handover: _Handover, leaving_id: str, alone: set[str], *, now_ns: int
@@ -288,11 +353,16 @@ class Handovers:
         """Start a shadow. ``alone`` collects the ingestors beside which no slot is free, to search only once."""
         if leaving_id in alone:
             return []
-        found = self._broker.lease_elsewhere(
-            job.job_id + _SHADOW, job.next_attempt, job.exchange, leaving_id, now_ns=now_ns
-        )
+
+        def fits(ingestor_id: str) -> bool:
+            return ingestor_id != leaving_id and handover.target in ("", ingestor_id)
+
+        name = job.job_id + _SHADOW
+        feed = LiveFeed(job.ticker, job.kind, is_shadow=True)
+        found = self._broker.lease_shadow(name, job.next_attempt, feed, job.exchange, fits, now_ns=now_ns)
         if found is None:
-            alone.add(leaving_id)
+            if not handover.target:
+                alone.add(leaving_id)
             return []
         lease, slot = found
         handover.shadow = _Shadow(lease.attempt, slot)

@@ -9,6 +9,7 @@ from relay.manager.engine.broker import Broker, Lease
 from relay.manager.engine.commands import Command, DropRealtime, SaveRealtime, SendWork
 from relay.manager.engine.feed_watchdog import FeedWatchdog
 from relay.manager.engine.model import Assignment, RealtimeJob, RealtimeState, Route
+from relay.manager.engine.placement import LiveFeed
 from relay.manager.engine.slots import offer_of
 from relay.protocol.backoff import backoff_ns
 from relay.protocol.codes import ErrorCode
@@ -117,6 +118,10 @@ class RealtimeTable:
         """Return whether a feed has a slot."""
         return feed in self._running
 
+    def working_job(self, feed: str) -> RealtimeJob | None:
+        """Return a feed's job if it is wanted and works."""
+        return self._jobs[self._by_feed[feed]] if feed in self._working and feed in self._wanted else None
+
     def has_standby(self, feed: str) -> bool:
         """Return whether another ingestor holds a feed's recent messages."""
         return self._by_feed.get(feed) in self.with_standby
@@ -180,7 +185,7 @@ class RealtimeTable:
             if job.state in (_State.QUEUED, _State.RUNNING):
                 self._holders[job.job_id] = job.assignment.ingestor_id if job.assignment else "", job.attempt
             if job.state in (_State.RUNNING, _State.STOPPING) and job.assignment is not None:
-                self._broker.restore(job.job_id, job.attempt, job.assignment, now_ns=now_ns)
+                self._broker.restore(job.job_id, job.attempt, job.assignment, now_ns=now_ns, feed=_live_feed(job))
                 if job.state is _State.RUNNING:
                     self._watchdog.started(job.job_id, now_ns)
                 else:
@@ -415,7 +420,9 @@ class RealtimeTable:
         may_go_on = message.HasField("slot") and job.state in (_State.QUEUED, _State.RUNNING)
         holder, first = self._holders.get(job.job_id, ("", job.next_attempt))
         is_last = holder in ("", slot.ingestor_id) and first <= message.attempt <= job.attempt
-        if may_go_on and is_last and self._broker.adopt(job.job_id, message.attempt, slot, route, now_ns=now_ns):
+        may_adopt = may_go_on and is_last
+        feed = _live_feed(job)
+        if may_adopt and self._broker.adopt(job.job_id, message.attempt, slot, route, now_ns=now_ns, feed=feed):
             self._run(job.job_id, message.attempt, slot, now_ns=now_ns)
             return [self.issued(job.job_id, job.next_attempt - 1), *self.on_heartbeat(message, route, now_ns=now_ns)]
         if message.attempt >= job.attempt and job.state is _State.RUNNING:
@@ -528,6 +535,7 @@ class RealtimeTable:
             created_ns=job.created_ns,
             # The stored time may come from a clock that has been set back since.
             not_before_ns=min(job.not_before_ns, now_ns + self._rules.backoff_max_ns),
+            feed=_live_feed(job),
         )
 
     def _save(self, job: RealtimeJob) -> SaveRealtime:
@@ -548,6 +556,10 @@ class RealtimeTable:
     def _stop_message(self, job: RealtimeJob, route: Route) -> SendWork:
         reason = _NOT_WORKING if job.feed in self._wanted else _NO_DEMAND
         return SendWork(route, work_pb2.WorkStop(job_id=job.job_id, attempt=job.attempt, reason=reason))
+
+
+def _live_feed(job: RealtimeJob) -> LiveFeed:
+    return LiveFeed(job.ticker, job.kind, has_failed=job.failures > 0)
 
 
 def _exchange_of(feed: str) -> str:

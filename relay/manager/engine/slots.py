@@ -22,7 +22,7 @@ not: the worker itself has said that this offer is used up, so a late repeat of 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from enum import Enum
 
@@ -133,6 +133,10 @@ class SlotBoard:
         """Take how many slots like this one its ingestor has, including those that it has not offered yet."""
         self._counts[offer.ingestor_id, offer.exchange, offer.slot_type] = count
 
+    def count_like(self, offer: Assignment) -> int:
+        """Return what :meth:`set_count` was told; 0 if the ingestor does not say."""
+        return self._counts.get((offer.ingestor_id, offer.exchange, offer.slot_type), 0)
+
     def put(self, slot: Slot) -> None:
         """Set a slot."""
         listed = self._free.get(slot.kind, {}).get(slot.key)
@@ -178,16 +182,13 @@ class SlotBoard:
         """Return the slots that are on offer."""
         return [slot for slots in self._free.values() for slot in slots.values()]
 
-    def find_free(
-        self, exchange: str, slot_type: int, *, now_ns: int, fits: Callable[[Slot], bool] = lambda _: True
-    ) -> Slot | None:
-        """Return the slot to use: its exact type before ANY, then the longest free."""
+    def usable(self, exchange: str, slot_type: int, *, now_ns: int) -> Iterator[Slot]:
+        """Yield the slots that a job may take: its exact type before ANY, then the longest free."""
         for wanted in (slot_type, work_pb2.WorkerReady.ANY):
             free = self._free.get((exchange, wanted), {}).values()
             for slot in free:
-                if fits(slot) and not self.is_parked(slot, now_ns=now_ns):
-                    return slot
-        return None
+                if not self.is_parked(slot, now_ns=now_ns):
+                    yield slot
 
     def is_parked(self, slot: Slot, *, now_ns: int) -> bool:
         """Return whether the slot may not be used yet."""

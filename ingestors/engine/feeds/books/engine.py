@@ -46,6 +46,7 @@ class BookEngine:
     Attributes:
         safe: the lowest best bid and the highest best ask that need no new snapshot.
         limit: the most levels that the last snapshot could have on a side.
+        breaks: rises with each doubt, and each message that does not prove that none was missed before it.
     """
 
     def __init__(
@@ -62,6 +63,7 @@ class BookEngine:
         self._is_fetched = is_fetched
         self._is_recorded = is_recorded
         self.limit = 0
+        self.breaks = 0
         self._count = count
         self._buffer = DeltaBuffer()
         self._replacement = ReplacementMessages()
@@ -125,6 +127,7 @@ class BookEngine:
         self._steps.take(monotonic_ns, now_ns)
         if self._proof is not None:
             self.journal.withhold(self._proof.check(monotonic_ns))
+            self.breaks += bool(self.journal.doubt)
             self.journal.on_lead(self._proof.lead_ns(monotonic_ns, now_ns))
 
     def prove_quiet(self, now_ns: int) -> None:
@@ -157,6 +160,7 @@ class BookEngine:
             return
         if self._proof is not None and self._proof.doubt:
             self.journal.withhold(self._proof.doubt)
+            self.breaks += 1
         if self._trails(change):
             return
         if change.is_snapshot:
@@ -258,6 +262,8 @@ class BookEngine:
             self.fail(fault, change.received_ns)
             return
         self._connection = change.connection
+        if change.previous is None and change.verify is None:
+            self.breaks += 1
         if self._first_sequence is None:
             self._first_sequence = change.sequence
         bounds = journal.bounds
@@ -369,6 +375,7 @@ class BookEngine:
         was_valid = journal.levels is not None
         self._connection = snapshot.connection or self._connection
         self._first_sequence = None
+        self.breaks += 1
         self._count("snapshots")
         self.limit = snapshot.limit
         was_crossed = journal.crossed_ns > 0

@@ -17,17 +17,24 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Sequence
 
-from relay.protocol.books.journal import BookJournal
+from relay.protocol.books.journal import CHECKPOINT_NS, BookJournal
 from relay.protocol.books.levels import PriceLevels
 from relay.protocol.deadlines import HOLD_NS
 from relay.protocol.v1.book_pb2 import BookUpdate
 from relay.protocol.v1.work_pb2 import FeedCut
 
-__all__ = ["BookJoiner"]
+__all__ = ["BookJoiner", "state_name"]
 
 _WHOLE = (BookUpdate.SNAPSHOT, BookUpdate.CHECKPOINT)
 _ROWS_AFTER_MARK_MAX = 1_000_000
 """More than an attempt stores within its lease."""
+
+
+def state_name(sequence: int | None, levels: PriceLevels | None) -> bytes:
+    """Return what identifies a book's state in a cut. The best levels guard against sequences that are not shared."""
+    if sequence is None or levels is None:
+        return b""
+    return " ".join(map(str, (sequence, *levels.best()))).encode()
 
 
 class BookJoiner:
@@ -144,7 +151,7 @@ class _HeldBook:
             return None
         held = list(self._rows)
         start = next(index for index, row in enumerate(held) if row.timestamp > cut.time)
-        whole = self._whole_at(held[:start], held[start], cut.time)
+        whole = self._whole_at(held[:start], held[start], cut.time) if start else self._unchanged_since(cut, held)
         rows = [*whole, *held[start:]]
         offset = cut.number + 1 - rows[0].number
         if not (whole and cut.is_whole):
@@ -161,9 +168,20 @@ class _HeldBook:
         run = before[first:]
         if following.number != run[0].number + len(run) or any(row.kind == BookUpdate.INVALID for row in run):
             return []
-        levels = PriceLevels(run[0].price_decimals, run[0].amount_decimals)
-        for row in run:
-            levels.apply_message(row.SerializeToString())
+        return self._snapshot(run, following, time_ns)
+
+    def _unchanged_since(self, cut: FeedCut, held: Sequence[BookUpdate]) -> list[BookUpdate]:
+        """Return the first held book as of an earlier cut, if the predecessor had that very state then."""
+        first = held[0]
+        if not _begins_whole(first) or not first.HasField("sequence") or first.timestamp - cut.time > CHECKPOINT_NS:
+            return []
+        last = next(index for index, row in enumerate(held) if not row.more)
+        parts = held[: last + 1]
+        is_same = state_name(first.sequence, _levels_after(parts)) == cut.last
+        return self._snapshot(parts, first, cut.time) if is_same else []
+
+    def _snapshot(self, run: Sequence[BookUpdate], following: BookUpdate, time_ns: int) -> list[BookUpdate]:
+        levels = _levels_after(run)
         head = BookUpdate(
             ticker=following.ticker,
             kind=BookUpdate.SNAPSHOT,
@@ -186,6 +204,13 @@ class _HeldBook:
             part.more = index + 1 < len(parts)
             part.number = following.number - len(parts) + index
         return parts
+
+
+def _levels_after(run: Sequence[BookUpdate]) -> PriceLevels:
+    levels = PriceLevels(run[0].price_decimals, run[0].amount_decimals)
+    for row in run:
+        levels.apply_message(row.SerializeToString())
+    return levels
 
 
 def _begins_whole(row: BookUpdate) -> bool:

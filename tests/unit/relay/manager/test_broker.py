@@ -290,7 +290,8 @@ def test_the_longest_free_slot_is_found_without_looking_at_the_others() -> None:
         broker.offered(offer(slot_id), ROUTE, now_ns=1_000 - slot_id)
     broker.offered(offer(599), ROUTE, now_ns=SECOND)
     seen = []
-    found = broker.slots.find_free("BINANCE", HISTORICAL, now_ns=SECOND, fits=lambda slot: not seen.append(slot))
+    broker.slots.is_parked = lambda slot, **_: seen.append(slot)
+    found = next(broker.slots.usable("BINANCE", HISTORICAL, now_ns=SECOND))
     assert seen == [found]
     assert found.assignment.slot_id == 599
 

@@ -1,0 +1,103 @@
+"""Which ingestor gets a feed: the one that has its market, or else the one with the least load. No I/O.
+
+A market's feeds are each other's witnesses only inside one process (decision 0085).
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, replace
+
+from relay.manager.engine.model import Assignment
+from relay.protocol.kinds.registry import BOOK, QUOTE
+from relay.protocol.periods import NANOSECONDS
+
+__all__ = ["LiveFeed", "Placement"]
+
+_WEIGHTS = {BOOK.name: 4, QUOTE.name: 2}
+"""The presumed load of a kind, where that of any other is 1."""
+_NEXT_OFFER_NS = 2 * NANOSECONDS
+"""An ingestor offers a few slots at a time. After one was taken, a feed waits so long for the next."""
+
+
+@dataclass(frozen=True, slots=True)
+class LiveFeed:
+    """What a live slot is wanted for.
+
+    Attributes:
+        has_failed: its last attempt did, perhaps because of its ingestor, so it takes any slot.
+    """
+
+    ticker: str
+    kind: str
+    is_shadow: bool = False
+    has_failed: bool = False
+
+    @property
+    def weight(self) -> int:
+        """Its share of an ingestor's load."""
+        return _WEIGHTS.get(self.kind, 1)
+
+
+class Placement:
+    """The feeds and shadows of each ingestor, by the names of their leases.
+
+    Attributes:
+        absent: the ingestors that have let a lease run out or are leaving, and have offered nothing since.
+    """
+
+    def __init__(self) -> None:
+        self._placed: dict[str, tuple[LiveFeed, Assignment]] = {}
+        self._markets: dict[str, set[str]] = {}
+        self._loads: Counter[str] = Counter()
+        self._counts: Counter[tuple[str, str]] = Counter()
+        self._taken_ns: dict[str, dict[str, int]] = {}
+        self.absent: set[str] = set()
+
+    def add(self, name: str, feed: LiveFeed, slot: Assignment) -> None:
+        """A feed has got a slot."""
+        self.remove(name)
+        self._placed[name] = feed, slot
+        self._markets.setdefault(feed.ticker, set()).add(name)
+        self._loads[slot.ingestor_id] += feed.weight
+        self._counts[slot.ingestor_id, slot.exchange] += 1
+
+    def remove(self, name: str) -> None:
+        """A lease has ended."""
+        if name not in self._placed:
+            return
+        feed, slot = self._placed.pop(name)
+        self._markets[feed.ticker].remove(name)
+        if not self._markets[feed.ticker]:
+            del self._markets[feed.ticker]
+        self._loads -= Counter({slot.ingestor_id: feed.weight})
+        self._counts -= Counter([(slot.ingestor_id, slot.exchange)])
+
+    def promote(self, name: str, job_id: str) -> None:
+        """A shadow has become its job's attempt."""
+        feed, slot = self._placed[name]
+        self.remove(name)
+        self.add(job_id, replace(feed, is_shadow=False), slot)
+
+    def on_taken(self, slot: Assignment, *, slot_count: int, now_ns: int) -> None:
+        """An offer was consumed, of an ingestor that has ``slot_count`` live slots for the exchange."""
+        taken = self._taken_ns.setdefault(slot.exchange, {})
+        taken[slot.ingestor_id] = now_ns
+        if self._counts[slot.ingestor_id, slot.exchange] >= slot_count:
+            del taken[slot.ingestor_id]
+
+    def about_to_offer(self, exchange: str, now_ns: int) -> list[str]:
+        """Return the ingestors whose next offer is worth waiting for."""
+        taken = self._taken_ns.get(exchange, {})
+        recent = {name: at_ns for name, at_ns in taken.items() if 0 <= now_ns - at_ns < _NEXT_OFFER_NS}
+        self._taken_ns[exchange] = recent
+        return [name for name in recent if name not in self.absent]
+
+    def choose(self, feed: LiveFeed, ingestor_ids: list[str]) -> str:
+        """Return the best ingestor for a feed; of equal ones, the first."""
+        shares = Counter[str]()
+        for name in self._markets.get(feed.ticker, ()):
+            other, slot = self._placed[name]
+            if feed.is_shadow or not other.is_shadow:
+                shares[slot.ingestor_id] += other.weight
+        return min(ingestor_ids, key=lambda one: (one in self.absent, -shares[one], self._loads[one]))
