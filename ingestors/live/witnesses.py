@@ -10,7 +10,7 @@ import structlog
 
 from ingestors.clock import Clock
 from ingestors.engine.feeds.values import Connected, Messages, SocketEvent, Stalled
-from ingestors.engine.feeds.witness import BOOK_RULES, QUOTE_RULES, ChannelWatch, Sighting
+from ingestors.engine.feeds.witness import BOOK_RULES, QUOTE_RULES, Best, ChannelWatch, Sighting
 from ingestors.engine.pauses import PauseWatch
 from ingestors.engine.request_plan import Need
 from ingestors.engine.timetable import Timetable
@@ -39,6 +39,10 @@ _ALONG_MAX = 400
 """With more channels, only those come along that would be due before the next request: each comparison costs CPU."""
 _BOOK_DELAY_NS = 60 * 10**9
 """Books give way to quotes for so long. Their witnesses only notice a fault, and those of quotes prove time."""
+_BOOK_WAIT_NS = 6 * NANOSECONDS
+"""How long the quotes that end an unproved silence wait for the book's update before they are stored."""
+_ONE_LOOK_NS = 3 * NANOSECONDS // 2
+"""The two channels may show one change in successive looks."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +73,14 @@ class Channel:
 
 @dataclass(slots=True)
 class _Watched:
+    """A channel and its evidence.
+
+    Attributes:
+        best, chain: the feed's at the last look. Quotes that wait for a witness keep those of their silence.
+        unchanged_ns: of quotes: an update of the book has proved that it had ``best`` until then.
+        ended_ns: the last look of a silence whose end waits for a witness; 0 if none does.
+    """
+
     name: str
     channel: Channel
     watch: ChannelWatch
@@ -79,6 +91,10 @@ class _Watched:
     compared_ns: int = 0
     traded_ns: int = 0
     is_unproved: bool = False
+    best: Best | None = None
+    chain: int | None = None
+    unchanged_ns: int = 0
+    ended_ns: int = 0
 
 
 class Witnesses:
@@ -177,7 +193,7 @@ class Witnesses:
 
     def _rest_end_ns(self, one: _Watched, now_ns: int) -> int:
         watch = one.watch
-        if watch.is_suspected or watch.is_mute or not watch.is_settled(now_ns):
+        if one.ended_ns or watch.is_suspected or watch.is_mute or not watch.is_settled(now_ns):
             return now_ns
         if one.channel.prices is None:
             return now_ns + _REST_MAX_NS
@@ -198,6 +214,7 @@ class Witnesses:
             elif channel.prices is not None and channel.source not in self._polls and self._is_due(one, now_ns):
                 self._polls[channel.source] = asyncio.create_task(self._poll(channel.source, channel.prices))
         if channel.prices is not None and channel.kind == QUOTE.name:
+            self._settle(one, now_ns)
             self._vouch(one, now_ns, offset_ns)
         if one.watch.is_mute and channel.feed.best is not None:
             one.watch.is_mute = False
@@ -209,26 +226,65 @@ class Witnesses:
         """Tell a feed of quotes how much of its silence is proved. A book's sequence shows a loss by itself."""
         is_unproved = one.watch.is_unproved(now_ns)
         witnessed_ns = one.watch.proved_ns + offset_ns
-        one.channel.feed.on_witnessed(witnessed_ns, is_recent=not is_unproved, lead_ns=one.channel.clock_lead_ns())
+        may_be_proved = is_unproved and not one.watch.is_suspected and self._has_sibling(one)
+        lead_ns = one.channel.clock_lead_ns()
+        feed = one.channel.feed
+        feed.on_witnessed(witnessed_ns, is_recent=not is_unproved, lead_ns=lead_ns, may_be_proved=may_be_proved)
         if is_unproved != one.is_unproved:
             one.is_unproved = is_unproved
             one.channel.note({"is_unproved": is_unproved})
+
+    def _settle(self, one: _Watched, now_ns: int) -> None:
+        """Decide on a silence that has ended, once the book has proved it or has had its time."""
+        if not one.ended_ns:
+            return
+        feed = one.channel.feed
+        is_proved = one.unchanged_ns >= one.ended_ns - _ONE_LOOK_NS
+        if is_proved or not feed.awaits_witness or now_ns - one.ended_ns >= _BOOK_WAIT_NS:
+            feed.settle(is_proved=is_proved)
+            one.ended_ns = 0
+            one.unchanged_ns = 0
+            one.best = feed.best
+
+    def _has_sibling(self, one: _Watched) -> bool:
+        """Return whether the market's other channel has shown the same best levels at its last look."""
+        other = self._watched.get(one.sibling)
+        return other is not None and one.watch.agrees(one.best, other.best)
 
     def _hears(self, one: _Watched, now_ns: int) -> bool:
         """Return whether a message has come since the last call, or none can be expected."""
         since_ns = one.looked_ns
         one.looked_ns = now_ns
-        heard = one.channel.feed.heard(one.heard)
+        feed = one.channel.feed
+        heard = feed.heard(one.heard)
+        is_chained = one.chain is not None and one.chain == feed.chain
+        one.chain = feed.chain
         if heard is not None and heard == one.heard:
             return False
+        if is_chained:
+            self._on_next_update(one, since_ns)
+        if feed.awaits_witness:
+            one.ended_ns = one.ended_ns or since_ns
+        else:
+            one.best = feed.best
+            one.unchanged_ns = 0
         one.heard = heard
         one.traded_ns = 0
         one.watch.on_heard(since_ns, now_ns)
         return True
 
+    def _on_next_update(self, book: _Watched, since_ns: int) -> None:
+        """An update after ``since_ns`` proves that the book had not changed until then."""
+        quotes = self._watched.get(book.sibling)
+        if quotes is not None and quotes.watch.agrees(quotes.best, book.best):
+            quotes.unchanged_ns = since_ns - book.channel.feed.lag.age_ms * 1_000_000
+
     def _compare(self, one: _Watched, now_ns: int) -> None:
         """Take what the market's other feeds in this process have shown since the last call."""
         watch = one.watch
+        if one.best is not None and not one.ended_ns and one.unchanged_ns > watch.proved_ns:
+            watch.on_sibling(one.best, one.best, one.unchanged_ns, now_ns)
+            one.unchanged_ns = 0
         other = self._watched.get(one.sibling)
         if other is not None and other.watch.proved_ns > one.compared_ns and not other.channel.feed.is_in_doubt:
             one.compared_ns = other.watch.proved_ns
@@ -237,7 +293,7 @@ class Witnesses:
                 watch.on_sibling(one.channel.feed.best, shown, seen_ns, now_ns)
         if (trades := self._feed_of(one.ticker)) is not None:
             if 0 < one.traded_ns < trades.output.newest_ns:
-                watch.on_trade(now_ns)
+                watch.on_trade(now_ns, has_sibling=self._has_sibling(one))
             one.traded_ns = trades.output.newest_ns
 
     def _on_mute(self, one: _Watched) -> None:
@@ -289,6 +345,9 @@ class Witnesses:
         now_ns = self._clock.monotonic_ns()
         for one in asked:
             self._timetable.put(one.name)
+            if not self._is_unfinished:
+                # A message before the last look would have ended its rest.
+                one.looked_ns = max(one.looked_ns, self._looked_ns)
             if self._watched.get(one.name) is one and not self._hears(one, now_ns):
                 self._on_answer(one, quotes.get(one.ticker), asked_ns, now_ns)
 

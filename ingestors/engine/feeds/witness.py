@@ -241,15 +241,19 @@ class ChannelWatch:
         else:
             self._compare(own, shown, seen_ns, now_ns, is_prompt=True)
 
-    def on_trade(self, now_ns: int) -> None:
-        """The market has traded in the last second, which nearly always changes the best amounts."""
+    def on_trade(self, now_ns: int, *, has_sibling: bool = False) -> None:
+        """The market has traded in the last second, which nearly always changes the best amounts.
+
+        Args:
+            has_sibling: the market's other channel shows the same levels, which outweighs a single trade.
+        """
         if not self._has_amounts:
             return
         silence = self._silence
         is_recent = now_ns - silence.traded_ns < _TRADING_PAUSE_NS
         silence.trading_seconds = silence.trading_seconds + 1 if is_recent else 1
         silence.traded_ns = now_ns
-        is_only_witness = silence.is_unanswered and now_ns - self.proved_ns >= _UNWITNESSED_NS
+        is_only_witness = silence.is_unanswered and not has_sibling and now_ns - self.proved_ns >= _UNWITNESSED_NS
         if is_only_witness or silence.trading_seconds >= _TRADING_SECONDS_MAX:
             self._suspect(None, now_ns, is_confirmed=True)
         elif silence.trading_seconds >= _TRADING_SECONDS:
@@ -326,6 +330,10 @@ class ChannelWatch:
         was_mute = self._mutes > 0 and now_ns - self._resubscribed_ns < _UNPROVED_NS
         is_quiet = silence.is_quiet(now_ns) and not (first is None and was_mute)
         return Sighting.PRESENT_STATE if is_quiet else Sighting.NOTHING
+
+    def agrees(self, one: Best | None, other: Best | None) -> bool:
+        """Return whether two states are known, and equal as far as this channel follows them."""
+        return one is not None and other is not None and self._agree(one, other)
 
     def _agree(self, one: Best, other: Best) -> bool:
         return one == other or (not self._has_amounts and one[:2] == other[:2])

@@ -209,8 +209,21 @@ class Feed(ABC):
             self.on_stirred()
         return self._heard()
 
-    def on_witnessed(self, wall_ns: int, *, is_recent: bool, lead_ns: int) -> None:  # noqa: B027
+    def on_witnessed(self, wall_ns: int, *, is_recent: bool, lead_ns: int, may_be_proved: bool = False) -> None:  # noqa: B027
         """Take until when the channel is known not to have been mute, and how far the clock may be ahead."""
+
+    @property
+    def awaits_witness(self) -> bool:
+        """Whether messages have ended an unproved silence, and wait for :meth:`settle` to be stored."""
+        return False
+
+    def settle(self, *, is_proved: bool) -> None:  # noqa: B027
+        """Store the messages that wait for a witness: in their run if the silence is proved, or else in a new one."""
+
+    @property
+    def chain(self) -> int | None:
+        """A number that stays while each update comes promptly and proves that none was missed; None if none does."""
+        return None
 
     def on_mute(self) -> None:  # noqa: B027
         """The channel has left out a change. A ``Stalled`` event follows."""

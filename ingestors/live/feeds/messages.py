@@ -70,6 +70,7 @@ class MessageFeed(Feed):
                 case Carried(_, proof, is_continued):
                     self.proof = proof
                     if self._engine.on_carried(proof, is_continued=is_continued):
+                        self._send(())
                         self._current = b""
                 case Disconnected():
                     self._interrupt()
@@ -102,7 +103,9 @@ class MessageFeed(Feed):
             quiet_until_ns=engine.quiet_until_ns,
             gap_count=engine.gap_count,
         )
-        self.output.log_heartbeat(stamped)
+        # In the log, it would overtake the rows that wait.
+        if not self.awaits_witness:
+            self.output.log_heartbeat(stamped)
 
     def stop(self) -> None:
         self._interrupt(FeedPhase.DOWN)
@@ -149,14 +152,25 @@ class MessageFeed(Feed):
         after = self._engine.order.after
         return None if after is None else after[0]
 
-    def on_witnessed(self, wall_ns: int, *, is_recent: bool, lead_ns: int) -> None:
+    def on_witnessed(self, wall_ns: int, *, is_recent: bool, lead_ns: int, may_be_proved: bool = False) -> None:
         self.witnessed_ns = wall_ns
         if is_recent:
             self._engine.on_witnessed(wall_ns, is_recent=True, lead_ns=lead_ns)
             return
-        # The next message begins a new run, which a lane cannot do.
+        # The next message may begin a new run, which a lane cannot do.
         with self.gate.closed():
-            self._engine.on_witnessed(wall_ns, is_recent=False, lead_ns=lead_ns)
+            self._engine.on_witnessed(wall_ns, is_recent=False, lead_ns=lead_ns, may_be_proved=may_be_proved)
+
+    @property
+    def awaits_witness(self) -> bool:
+        return self._engine.numbering.awaits_witness
+
+    def settle(self, *, is_proved: bool) -> None:
+        if not self.awaits_witness:
+            return
+        with self.gate.closed():
+            self._engine.numbering.settle(is_proved=is_proved)
+            self._send(())
 
     @property
     def holds_from(self) -> int | None:
@@ -182,6 +196,7 @@ class MessageFeed(Feed):
         return place if place is not None and self._engine.order.is_placed(self._engine.numbering.last) else None
 
     def cut(self, *, is_proved: bool) -> FeedCut | None:
+        self.settle(is_proved=False)
         with self.gate.closed():
             self._engine.end_late()
         return super().cut(is_proved=is_proved)
@@ -287,6 +302,7 @@ class MessageFeed(Feed):
             self._subscribe_again()
 
     def _interrupt(self, phase: FeedPhase = FeedPhase.CONNECTING) -> None:
+        self.settle(is_proved=False)
         with self.gate.closed():
             self._engine.on_interrupted(phase)
         self._current = b""

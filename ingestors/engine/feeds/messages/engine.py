@@ -74,6 +74,7 @@ class MessageEngine:
         self._heard = 0
         self._witnessed_ns = INT64_MAX
         self._is_unproved = False
+        self._may_be_proved = False
         self._is_at_first_state = False
         self.present: Any = None
 
@@ -166,10 +167,9 @@ class MessageEngine:
         """
         self.doubt.notice()
         self._heard += 1
+        silent_state = self.present if self._is_unproved else None
         if self._is_unproved:
-            # This is no interruption for a standby, which knows no more about that time.
-            self._is_unproved = False
-            self.numbering.is_unbroken = False
+            self._end_unproved_silence()
         ready: list[Any] = []
         frame: list[Any] = []
         for message in messages:
@@ -184,6 +184,9 @@ class MessageEngine:
                 frame += ordered
             else:
                 ready += self._accepted(ordered, wall_ns, are_timely=are_timely)
+        if silent_state is not None and self.present is silent_state:
+            # The exchange has repeated the state, as on a new connection, and no update of the book will follow.
+            self.numbering.settle(is_proved=True)
         return self._accepted_events(frame, wall_ns) if frame else ready, ""
 
     def is_passed(self, message: Any) -> bool:
@@ -281,17 +284,31 @@ class MessageEngine:
             wall_ns = min(wall_ns, self._witnessed_ns + self._margin_ns - _STALE_NS)
             self._quiet.on_alive(wall_ns, margin_ns=self._margin_ns, newest_ns=self.numbering.newest_ns)
 
-    def on_witnessed(self, wall_ns: int, *, is_recent: bool, lead_ns: int = INT64_MAX) -> None:
+    def on_witnessed(
+        self, wall_ns: int, *, is_recent: bool, lead_ns: int = INT64_MAX, may_be_proved: bool = False
+    ) -> None:
         """The channel was not mute until this local time. Unless that is recent, the next message begins a new run.
 
         Args:
             lead_ns: the wall clock is ahead of the exchange's by at most this.
+            may_be_proved: a witness may follow the next message, so :meth:`Numbering.settle` decides on its run.
         """
         if self._is_at_first_state:
             # Its time may be that of a change long ago, which says nothing about the clocks.
             self._quiet.limit_offset(lead_ns)
         self._witnessed_ns = wall_ns
         self._is_unproved = not is_recent
+        self._may_be_proved = may_be_proved
+
+    def _end_unproved_silence(self) -> None:
+        """This is no interruption for a standby, which knows no more about that time."""
+        numbering = self.numbering
+        self._is_unproved = False
+        numbering.settle(is_proved=False)
+        if self._may_be_proved and numbering.is_unbroken:
+            numbering.await_witness()
+        else:
+            numbering.is_unbroken = False
 
     def _withhold(self, state: Any) -> None:
         """Replace the withheld state. A late one is stored only now, because the newest begins the next run."""

@@ -32,6 +32,7 @@ class Numbering:
         self._quiet = quiet
         self._rows: list[Any] = []
         self._suspects: list[Any] = []
+        self._unwitnessed: list[Any] | None = None
         self._late: list[Any] = []
         self._late_number = 0
         self._is_late_unbroken = False
@@ -44,13 +45,18 @@ class Numbering:
 
     @property
     def is_undecided(self) -> bool:
-        """Whether the last message waits for the next to confirm its timestamp."""
-        return bool(self._suspects)
+        """Whether the last message waits for the next to confirm its timestamp, or for a witness."""
+        return bool(self._suspects) or self.awaits_witness
+
+    @property
+    def awaits_witness(self) -> bool:
+        """Whether rows wait for :meth:`settle`."""
+        return self._unwitnessed is not None
 
     @property
     def is_whole(self) -> bool:
         """Whether the next message would continue the run, and all of it has been stored."""
-        return self.is_unbroken and not self._suspects
+        return self.is_unbroken and not self.is_undecided
 
     def number(self, message: Any, wall_ns: int) -> None:
         """Give a message the next number."""
@@ -64,6 +70,8 @@ class Numbering:
         self.last = message
         self.last_number = number
         self.is_unbroken = True
+        if self._unwitnessed is not None:
+            self._unwitnessed.append(message)
         if not self._order.is_of_states:
             self._keep(message)
         elif self._order.is_suspect and is_dated(message):
@@ -94,6 +102,21 @@ class Numbering:
             self.gap_count += 1
         self._suspects.clear()
 
+    def await_witness(self) -> None:
+        """Continue the run after an unproved silence, but store nothing before :meth:`settle`."""
+        self._unwitnessed = []
+
+    def settle(self, *, is_proved: bool) -> None:
+        """Release the rows that wait for a witness. Unless their silence is proved, they become a new run."""
+        messages = self._unwitnessed
+        self._unwitnessed = None
+        if not messages or is_proved:
+            return
+        for number, message in enumerate(messages, self._first_number(messages[0].received_at)):
+            message.number = number
+        self.last_number = messages[-1].number
+        self.gap_count += 1
+
     def follow(self, last: Any, newest_ns: int) -> None:
         """Go on after messages that a lane or another attempt has numbered."""
         self.last = last
@@ -102,6 +125,7 @@ class Numbering:
 
     def break_run(self) -> None:
         """End the run, so that the time up to the next message counts as unknown even if no message is missed."""
+        self.settle(is_proved=False)
         self.is_unbroken = False
         self.breaks += 1
 
@@ -113,6 +137,8 @@ class Numbering:
 
     def take_rows(self) -> list[Any]:
         """Return the messages to store since the last call."""
+        if self.awaits_witness:
+            return []
         rows = self._rows
         self._rows = []
         return rows

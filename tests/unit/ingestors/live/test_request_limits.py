@@ -109,7 +109,13 @@ async def test_where_each_market_needs_a_request_150_silent_ones_stay_proved_bes
 
     best = Best.of((1, 1, 2, 1), (0, 0))
     feed = SimpleNamespace(
-        heard=lambda _: 1, best=best, is_in_doubt=False, is_waiting=False, on_witnessed=lambda *_, **__: None
+        heard=lambda _: 1,
+        best=best,
+        is_in_doubt=False,
+        is_waiting=False,
+        chain=None,
+        awaits_witness=False,
+        on_witnessed=lambda *_, **__: None,
     )
     witnesses = Witnesses(lambda _: None, CLOCK, Counters())
     prices = BestPrices(fetch, markets_max=1, pause_ns=0)
