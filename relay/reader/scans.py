@@ -100,7 +100,7 @@ def _read_page(tables: PagedTables, request: ReadRequest, header: ReadPart, page
                 request.text, kind=request.data_kind, since_ns=span.start_ns, allowed=request.allowed
             )
             rows = inventory_table(found)
-        case ReadRequest.FILES | ReadRequest.VERDICTS:
+        case ReadRequest.FILES | ReadRequest.VERDICTS | ReadRequest.BOOK_INCOMPLETE | ReadRequest.BOOK_REPEATS:
             rows, span = _read_checks(tables, request, span)
         case _:
             rows = _read_whole(tables, request, header)
@@ -110,6 +110,10 @@ def _read_page(tables: PagedTables, request: ReadRequest, header: ReadPart, page
 
 
 def _read_checks(tables: PagedTables, request: ReadRequest, span: Range) -> tuple[pa.Table, Range]:
+    if request.kind == ReadRequest.BOOK_INCOMPLETE:
+        return _ranges(tables.read_incomplete(request.ticker, within=span)), span
+    if request.kind == ReadRequest.BOOK_REPEATS:
+        return _ranges(tables.read_repeats(request.ticker, within=span)), span
     if request.kind == ReadRequest.FILES:
         said = tables.files_testimonies(_kind(request), list(request.tickers), within=span)
         return pa.table({"witnesses": [testimonies_text([one]) for one in said]}), span
@@ -202,6 +206,10 @@ def _checked(tables: PagedTables, request: ReadRequest) -> list[Range]:
 
 def _kind(request: ReadRequest) -> Kind:
     return readable_kind(request.data_kind or TICK.name)
+
+
+def _ranges(ranges: Iterable[Range]) -> pa.Table:
+    return pa.Table.from_pylist([{"start": one.start_ns, "end": one.end_ns} for one in ranges])
 
 
 def _records(values: Iterable[Any]) -> pa.Table:

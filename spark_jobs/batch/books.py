@@ -9,6 +9,7 @@ from typing import NamedTuple
 import pyarrow as pa
 
 from relay.protocol.books.bars import bar_table
+from relay.protocol.books.confirmation import StoredQuotes
 from relay.protocol.books.journal import CHECKPOINT_NS
 from relay.protocol.books.samples import grid_of, sample_table
 from relay.protocol.kinds.registry import BOOK
@@ -38,6 +39,7 @@ class BookJob:
 
     Attributes:
         view: ``market.books`` at one version, whatever is committed while the job runs.
+        quotes: ``market.quotes``, which can confirm a best level beyond a book's known range.
     """
 
     view: SeriesView
@@ -45,6 +47,7 @@ class BookJob:
     period_seconds: int = 0
     every_ns: int = 0
     depth: int = 0
+    quotes: SeriesView | None = None
 
     def shards(self, tickers: Sequence[str], within: Range) -> list[BookShard]:
         """Return the tasks for the hours that have stored rows. Empty ``tickers`` selects all."""
@@ -78,12 +81,13 @@ class BookJob:
         def read(within: Range, columns: pa.Schema | None) -> tuple[pa.Table, int]:
             return snapshot.page(ticker, within, _PAGE_ROWS, columns)
 
+        quotes = None if self.quotes is None else StoredQuotes(self.quotes.snapshot().pages_of(ticker))
         if self.period_seconds:
-            rows = bar_table(read, ticker, span, self.period_seconds)
+            rows = bar_table(read, ticker, span, self.period_seconds, quotes)
             gaps = sum(seconds < self.period_seconds for seconds in rows["valid_seconds"].to_pylist())
             counts = {"bars": len(rows), "with_gaps": gaps}
         else:
-            rows = sample_table(read, ticker, grid_of(span, self.every_ns), self.depth)
+            rows = sample_table(read, ticker, grid_of(span, self.every_ns), self.depth, quotes=quotes)
             counts = {"samples": len(rows), "in_gaps": rows["is_valid"].to_pylist().count(False)}
         self.output.write(ticker, span.start_ns, [rows])
         return ticker, counts

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
@@ -141,7 +141,11 @@ def _run_book_job(name: str, settings: JobSettings, options: BatchOptions) -> in
     folder = _new_folder(options.output)
     sampling = (0, 0) if is_bars else (checked_every(options.every), options.depth)
     view = _pinned(settings, BOOK)
-    job = BookJob(view, Output(folder, view.properties), period, *sampling)
+    quotes = None
+    # Books need no table of quotes.
+    with suppress(SettingsError):
+        quotes = _pinned(settings, QUOTE)
+    job = BookJob(view, Output(folder, view.properties), period, *sampling, quotes=quotes)
     with storage_errors("reading market.books"):
         shards = job.shards(tickers, within)
     rows = _on_executors(name, settings, job.run, shards, job.output)

@@ -8,6 +8,7 @@ from typing import Any
 
 import pyarrow as pa
 
+from relay.protocol.books.confirmation import StoredQuotes
 from relay.protocol.books.levels import is_within
 from relay.protocol.books.stored import BookCursor, ReadPage, stretches_of
 from relay.protocol.kinds.storage import STORED_NUMBER, STORED_TIME, required
@@ -65,11 +66,13 @@ class _Bar:
         }
 
 
-def bar_table(read: ReadPage, ticker: str, span: Range, period_seconds: int) -> pa.Table:
+def bar_table(
+    read: ReadPage, ticker: str, span: Range, period_seconds: int, quotes: StoredQuotes | None = None
+) -> pa.Table:
     """Return the bars of a range that begins on the period's grid. A period without a two-sided book has none."""
     bars = dict[int, _Bar]()
     period_ns = period_seconds * NANOSECONDS
-    for state, since_ns, until_ns in _states(read, span):
+    for state, since_ns, until_ns in _states(read, span, quotes):
         start_ns = max(since_ns, span.start_ns)
         end_ns = min(until_ns, span.end_ns)
         while start_ns < end_ns:
@@ -82,9 +85,9 @@ def bar_table(read: ReadPage, ticker: str, span: Range, period_seconds: int) -> 
     return pa.Table.from_pylist(rows, BOOK_BAR_COLUMNS)
 
 
-def _states(read: ReadPage, span: Range) -> Iterator[tuple[_State, int, int]]:
+def _states(read: ReadPage, span: Range, quotes: StoredQuotes | None) -> Iterator[tuple[_State, int, int]]:
     """Yield each complete, two-sided state of the book, and from when to when it held."""
-    cursor = BookCursor()
+    cursor = BookCursor(quotes)
     since_ns = 0
     state: _State | None = None
     for stretch in stretches_of(read, Range(span.start_ns, span.end_ns + 1)):

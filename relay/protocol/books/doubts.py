@@ -8,7 +8,7 @@ What the file alone settles is noted too, under the ticker with a suffix, so tha
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from operator import itemgetter
@@ -18,7 +18,8 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.books.levels import PriceLevels
+from relay.protocol.books.journal import CHECKPOINT_NS
+from relay.protocol.books.levels import UNBOUNDED, Bounds, LevelRows, PriceLevels, is_within
 from relay.protocol.books.stored import level_rows, whole_starts
 from relay.protocol.books.validity import CROSSED_NS, is_crossed, shows_loss
 from relay.protocol.books.withdrawals import is_raised, is_update
@@ -26,20 +27,24 @@ from relay.protocol.periods import NANOSECONDS
 from relay.protocol.ranges import Range, union
 from relay.protocol.row_bytes import RowBytes
 
-__all__ = ["WHOLE", "WITHDRAWN", "doubts_of", "is_fresh", "without_settled"]
+__all__ = ["MAYBE_OUTSIDE", "OUTSIDE", "WHOLE", "WITHDRAWN", "doubts_of", "is_fresh", "without_settled"]
 
 T = TypeVar("T")
 WITHDRAWN = "|withdrawn"
 """The quiet time between a run's last update and the loss that ends it. The loss stays a doubt, for older readers."""
 WHOLE = "|whole"
 """Not times but numbers: of the whole books that begin a run of the file, where :func:`is_fresh` does not tell."""
+OUTSIDE = "|outside"
+"""The time in which a best level lies beyond the known range."""
+MAYBE_OUTSIDE = "|maybe-outside"
+"""Time at the ends of a file in which only the rows of other files tell whether it does."""
 _FRESH_MICROSECONDS = 500_000
 _REACH_NS = CROSSED_NS + 2 * NANOSECONDS
 """Missing time begins at most this long after the row that shows its cause."""
 _PAGE_ROWS = 32_768
 _PAGE_BYTES = 8 << 20
 _PLAYED_COLUMNS = [
-    *("time_ns", "kind", "part", "price_decimals", "amount_decimals"),
+    *("time_ns", "kind", "part", "price_decimals", "amount_decimals", "complete_from", "complete_to"),
     *("bid_prices", "bid_amounts", "ask_prices", "ask_amounts"),
 ]
 _Second = tuple[int, int, int, bool, bool]
@@ -53,7 +58,7 @@ def is_fresh(number: Any, time_ns: Any) -> Any:
 
 
 def doubts_of(rows: pa.Table) -> dict[str, list[Range]]:
-    """Return the doubts of each ticker that has any, and the notes :data:`WITHDRAWN` and :data:`WHOLE`.
+    """Return the doubts of each ticker that has any, and its notes.
 
     Raises:
         ValueError: the levels of a row are not those of a book.
@@ -78,8 +83,14 @@ def doubts_of(rows: pa.Table) -> dict[str, list[Range]]:
     last_wholes = np.maximum.accumulate(last_wholes)
     is_playable = (last_wholes >= 0) & (runs[last_wholes] == runs)
     run_codes = codes[np.append(True, ~is_linked)]
-    for run, doubt in _crossings(_ends_of_seconds(rows, runs, is_playable)):
+    is_outside = np.zeros(len(rows), bool)
+    for run, doubt in _crossings(_ends_of_seconds(rows, runs, is_playable, is_outside)):
         found[names[run_codes[run]]].append(doubt)
+    for index, span in _outside(times, is_linked, is_outside):
+        found[names[codes[index]] + OUTSIDE].append(span)
+    is_outside &= ~rows["more"].to_numpy()
+    for index, span in _maybe_outside(rows, codes, runs, wholes, is_outside):
+        found[names[codes[index]] + MAYBE_OUTSIDE].append(span)
     found.update({ticker: union(doubts) for ticker, doubts in found.items()})
     for index, withdrawn in losses.items():
         if withdrawn:
@@ -145,9 +156,60 @@ def _is_doubtful(rows: pa.Table, is_linked: Any, wholes: Any) -> Any:
     return found
 
 
-def _ends_of_seconds(rows: pa.Table, runs: Any, is_playable: Any) -> Iterator[_Second]:
-    """Play the rows that follow a whole book of their run. All runs share the pages, as a sink's file has hundreds."""
+def _outside(times: Any, is_linked: Any, is_outside: Any) -> Iterator[tuple[int, Range]]:
+    """Yield the first index and the time of each series of rows after which a best level is beyond the range."""
+    goes_on = is_outside[:-1] & is_outside[1:] & is_linked
+    firsts = np.flatnonzero(is_outside & ~np.append(False, goes_on))
+    lasts = np.flatnonzero(is_outside & ~np.append(goes_on, False))
+    for first, last in zip(firsts.tolist(), lasts.tolist(), strict=True):
+        is_followed = last < len(is_linked) and is_linked[last]
+        end_ns = times[last + 1] if is_followed else times[last] + 1
+        if end_ns > times[first]:
+            yield first, Range(int(times[first]), int(end_ns))
+
+
+def _maybe_outside(rows: pa.Table, codes: Any, runs: Any, wholes: Any, is_outside: Any) -> Iterator[tuple[int, Range]]:
+    """Yield the time before a run's first whole book and after its last row, if the rows next to it are suspect.
+
+    They are if they leave the range. So is a snapshot within a run, with which feeds and imports renew a range.
+    """
+    times = rows["time_ns"].to_numpy()
+    numbers = rows["number"].to_numpy()
+    is_bounded = pc.or_(rows["complete_from"].is_valid(), rows["complete_to"].is_valid()).to_numpy()
+    for run, group in groupby(wholes[is_bounded[wholes]].tolist(), runs.__getitem__):
+        own = list(group)
+        first = own[0]
+        start, end = runs.searchsorted([run, run + 1]).tolist()
+        begins_ticker = first == 0 or codes[first - 1] != codes[first]
+        may_continue = first > start or (begins_ticker and not is_fresh(numbers[first], times[first]))
+        second = own[1] if len(own) > 1 else end
+        if may_continue and (rows["kind"][first].as_py() == "SNAPSHOT" or is_outside[first:second].any()):
+            yield first, Range(max(0, int(times[first]) - CHECKPOINT_NS), int(times[first]))
+        if is_outside[own[-1] : end].any() and rows["kind"][end - 1].as_py() != "INVALID":
+            yield first, Range(int(times[end - 1]), int(times[own[-1]]) + CHECKPOINT_NS + 1)
+
+
+def _played_outside(levels: PriceLevels, bounds: Bounds, rows: LevelRows, start: int, end: int) -> list[int]:
+    """Apply rows, and return those after which a best level is beyond the bounds."""
+    if bounds == UNBOUNDED:
+        levels.apply_rows(rows, start, end)
+        return []
+    found = []
+    for index in range(start, end):
+        levels.apply_rows(rows, index, index + 1)
+        if not is_within(levels.best(), bounds):
+            found.append(index)
+    return found
+
+
+def _ends_of_seconds(rows: pa.Table, runs: Any, is_playable: Any, is_outside: Any) -> Iterator[_Second]:
+    """Play the rows that follow a whole book of their run. All runs share the pages, as a sink's file has hundreds.
+
+    Args:
+        is_outside: is set for the rows after which a best level is beyond the known range.
+    """
     levels = PriceLevels(0, 0)
+    bounds = UNBOUNDED
     for part in RowBytes(rows).slices(rows_max=_PAGE_ROWS, bytes_max=_PAGE_BYTES):
         mask = is_playable[part]
         if not mask.any():
@@ -158,16 +220,24 @@ def _ends_of_seconds(rows: pa.Table, runs: Any, is_playable: Any) -> Iterator[_S
         times = page["time_ns"].to_numpy()
         starts = np.append(0, np.flatnonzero(np.diff(times // NANOSECONDS) | np.diff(page_runs)) + 1)
         ends = np.append(starts[1:], len(page))
-        wholes = np.append(-1, whole_starts(page))
-        last_wholes = wholes[wholes.searchsorted(ends) - 1]
+        wholes = whole_starts(page)
+        edges = (page[name].take(wholes).to_pylist() for name in ("complete_from", "complete_to"))
+        waiting = deque(zip(wholes.tolist(), *edges, strict=True))
+        outside: list[int] = []
         price_decimals, amount_decimals = (page[name].to_numpy() for name in ("price_decimals", "amount_decimals"))
         played = level_rows(page)
-        columns = starts, ends, last_wholes, page_runs[starts], times[starts], times[ends - 1]
-        for start, end, whole, run, first_ns, last_ns in zip(*(one.tolist() for one in columns), strict=True):
-            if whole >= start:
+        columns = starts, ends, page_runs[starts], times[starts], times[ends - 1]
+        for start, end, run, first_ns, last_ns in zip(*(one.tolist() for one in columns), strict=True):
+            whole = -1
+            while waiting and waiting[0][0] < end:
+                if bounds != UNBOUNDED:
+                    outside += _played_outside(levels, bounds, played, max(start, whole), waiting[0][0])
+                whole, low, high = waiting.popleft()
+                bounds = low, high
                 levels = PriceLevels(int(price_decimals[whole]), int(amount_decimals[whole]))
-            levels.apply_rows(played, max(start, whole), end)
+            outside += _played_outside(levels, bounds, played, max(start, whole), end)
             yield run, first_ns, last_ns, whole >= start, is_crossed(levels.best())
+        is_outside[part][np.flatnonzero(mask)[outside]] = True
 
 
 def _crossings(seconds: Iterable[_Second]) -> Iterator[tuple[int, Range]]:

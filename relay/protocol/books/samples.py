@@ -12,6 +12,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from relay.protocol.books.confirmation import StoredQuotes
 from relay.protocol.books.cost import OrderSize, order_cost
 from relay.protocol.books.journal import CHECKPOINT_NS
 from relay.protocol.books.levels import UNBOUNDED, known_counts, narrowed
@@ -43,23 +44,41 @@ def grid_of(span: Range, every_ns: int) -> range:
 
 
 def sample_table(
-    read: ReadPage, ticker: str, times: Sequence[int], depth: int, order: PricedOrder | None = None
+    read: ReadPage,
+    ticker: str,
+    times: Sequence[int],
+    depth: int,
+    order: PricedOrder | None = None,
+    *,
+    quotes: StoredQuotes | None = None,
+    beyond_range: bool = False,
 ) -> pa.Table:
     """Return a row for each ascending time. Its levels are null unless ``is_valid``: the book is known and complete.
 
     Levels beyond the book's known range are null too. ``complete_from`` and ``complete_to`` are the prices up to which
     a row lacks no level, or null if it has the whole side. An order takes all known levels, whatever the depth.
+
+    Args:
+        beyond_range: also give the received levels beyond those prices, whether or not the row is valid.
     """
-    return _table(_cursors(read, times), ticker, times, depth, order)
+    return _table(_cursors(read, times, quotes), ticker, times, depth, order, beyond_range=beyond_range)
 
 
 def sample_tables(
-    read: ReadPage, ticker: str, times: Sequence[int], depth: int, order: PricedOrder | None, *, rows: int
+    read: ReadPage,
+    ticker: str,
+    times: Sequence[int],
+    depth: int,
+    order: PricedOrder | None,
+    *,
+    rows: int,
+    quotes: StoredQuotes | None = None,
+    beyond_range: bool = False,
 ) -> Iterator[pa.Table]:
     """Yield the rows of :func:`sample_table`, so many at a time."""
-    cursors = _cursors(read, times)
+    cursors = _cursors(read, times, quotes)
     for start in range(0, len(times), rows):
-        yield _table(cursors, ticker, times[start : start + rows], depth, order)
+        yield _table(cursors, ticker, times[start : start + rows], depth, order, beyond_range=beyond_range)
 
 
 def best_levels(read: ReadPage, times: Sequence[int]) -> pa.Table:
@@ -104,11 +123,11 @@ def _rounded(numbers: pa.ChunkedArray) -> pa.ChunkedArray:
     return pc.round(numbers, STORED_NUMBER.scale, "half_to_even").cast(_WIDE_NUMBER)
 
 
-def _cursors(read: ReadPage, times: Sequence[int]) -> Iterator[BookCursor | None]:
+def _cursors(read: ReadPage, times: Sequence[int], quotes: StoredQuotes | None = None) -> Iterator[BookCursor | None]:
     for start, end in pairwise(_jumps(times)):
         if start < end:
             close = times[start:end]
-            yield from sampled(stretches_of(read, Range(close[0], close[-1] + 1)), close)
+            yield from sampled(stretches_of(read, Range(close[0], close[-1] + 1)), close, quotes)
 
 
 def _jumps(times: Sequence[int]) -> Sequence[int]:
@@ -119,7 +138,13 @@ def _jumps(times: Sequence[int]) -> Sequence[int]:
 
 
 def _table(
-    cursors: Iterator[BookCursor | None], ticker: str, times: Sequence[int], depth: int, order: PricedOrder | None
+    cursors: Iterator[BookCursor | None],
+    ticker: str,
+    times: Sequence[int],
+    depth: int,
+    order: PricedOrder | None,
+    *,
+    beyond_range: bool,
 ) -> pa.Table:
     edges: list[int | None] = []
     sequences: list[int | None] = []
@@ -129,15 +154,16 @@ def _table(
     empty = array("q", bytes(16 * depth))
     for _, cursor in zip(times, cursors, strict=False):
         known = cursor if cursor is not None and cursor.is_complete else None
-        bounds = narrowed(known.levels, known.bounds, depth) if known else UNBOUNDED
-        counts = known_counts(known.levels.copy(depth), bounds) if known else (0, 0)
+        shown = cursor if beyond_range else known
+        bounds = narrowed(shown.levels, shown.bounds, depth) if shown else UNBOUNDED
+        counts = known_counts(shown.levels.copy(depth), UNBOUNDED if beyond_range else bounds) if shown else (0, 0)
         edges += bounds
         for is_ask in (True, False):
-            levels = known.levels.side(is_ask, 0, counts[is_ask]) if known else []
+            levels = shown.levels.side(is_ask, 0, counts[is_ask]) if shown else []
             units.extend(chain.from_iterable(levels))
             units.extend(empty[2 * len(levels) :])
-        scales.extend((*known.levels.decimals, 1) if known else (0, 0, 0))
-        sequences.append(known.value("sequence") if known else None)
+        scales.extend((*shown.levels.decimals, known is not None) if shown else (0, 0, 0))
+        sequences.append(shown.value("sequence") if shown else None)
         if order is not None:
             order_prices["buy_price"].append(_order_price(known, order, is_buy=True))
             order_prices["sell_price"].append(_order_price(known, order, is_buy=False))
@@ -160,7 +186,8 @@ def _table(
         is_null = np.array([edge is None for edge in edges[side::2]], bool)
         columns[name] = stored_numbers(prices, of_rows[:, 0], is_null)
     columns["time_ns"] = pa.array(times_ns)
-    columns["mid"] = _mids(columns["bids[0].price"], columns["asks[0].price"])
+    mids = _mids(columns["bids[0].price"], columns["asks[0].price"])
+    columns["mid"] = pc.if_else(columns["is_valid"], mids, None)
     return pa.table(columns | {name: pa.array(prices, STORED_NUMBER) for name, prices in order_prices.items()})
 
 

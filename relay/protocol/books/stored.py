@@ -7,6 +7,7 @@ Quiet time that a later row disproves, and the time in which a book stays crosse
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import pairwise
@@ -16,13 +17,14 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from relay.protocol.books.confirmation import StoredQuotes
 from relay.protocol.books.journal import CHECKPOINT_NS, QUIET_NS
 from relay.protocol.books.levels import UNBOUNDED, Bounds, LevelRows, PriceLevels, guessed_depth, is_within, narrowed
 from relay.protocol.books.validity import CROSSED_NS, is_crossed
-from relay.protocol.books.withdrawals import ReadPage, Withdrawals, by_number, is_update
+from relay.protocol.books.withdrawals import ReadPage, Withdrawals, by_number, is_update, tables_of
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, subtract, union
+from relay.protocol.ranges import Range, intersect, subtract, union
 
 __all__ = [
     "HEAD_COLUMNS",
@@ -31,6 +33,7 @@ __all__ = [
     "ReadPage",
     "Stretch",
     "begins_whole",
+    "incomplete_of",
     "last_update_ns",
     "level_rows",
     "missing_of",
@@ -41,6 +44,7 @@ __all__ = [
 ]
 
 HEAD_COLUMNS = pa.schema(map(BOOK.storage.columns.field, ("number", "time_ns", "kind", "part")))
+_BOUND_COLUMNS = pa.schema(map(BOOK.storage.columns.field, ("time_ns", "complete_from", "complete_to")))
 _STEPS_BACK_MAX = 4
 """Through so many crossed whole books, so that a read in a long halt does not play all of it."""
 _WHOLE = pa.array(["SNAPSHOT", "CHECKPOINT"])
@@ -120,9 +124,11 @@ class BookCursor:
 
     Attributes:
         limits: the bounds and the depth of the last whole book.
+        quotes: they can confirm a best level beyond those bounds.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, quotes: StoredQuotes | None = None) -> None:
+        self.quotes = quotes
         self.levels = PriceLevels(0, 0)
         self.limits = UNBOUNDED, 0
         self._last: tuple[BookPage, int] | None = None
@@ -130,12 +136,13 @@ class BookCursor:
     @property
     def bounds(self) -> Bounds:
         """The prices between which no level is missing now."""
-        return narrowed(self.levels, *self.limits)
+        return narrowed(self.levels, self._confirmed_bounds(), self.limits[1])
 
     @property
     def is_complete(self) -> bool:
         """Whether its best levels are certainly the exchange's."""
-        return is_within(self.levels.best(), self.limits[0])
+        best = self.levels.best()
+        return is_within(best, self.limits[0]) or is_within(best, self._confirmed_bounds())
 
     @property
     def is_at_update(self) -> bool:
@@ -172,6 +179,12 @@ class BookCursor:
             if not more:
                 self._last = page, index
                 yield time_ns
+
+    def _confirmed_bounds(self) -> Bounds:
+        bounds = self.limits[0]
+        if self.quotes is None or is_within(self.levels.best(), bounds):
+            return bounds
+        return self.quotes.confirmed(self.levels, bounds, self.value("time_ns"), self.value("sequence"))
 
 
 def _seconds_of(page: BookPage, start: int, end: int) -> Iterator[tuple[int, int]]:
@@ -315,6 +328,37 @@ def missing_of(read: ReadPage, span: Range) -> list[Range]:
     return list(subtract(span, union(proved)))
 
 
+def incomplete_of(read: ReadPage, span: Range, quotes: StoredQuotes | None = None) -> list[Range]:
+    """Return the parts of a range in which the book is known, but one of its best levels is not."""
+    heads = tables_of(read, Range(max(0, span.start_ns - CHECKPOINT_NS), span.end_ns), _BOUND_COLUMNS)
+    if all(rows["complete_from"].null_count == rows["complete_to"].null_count == len(rows) for rows in heads):
+        return []
+    found: list[Range] = []
+    # The time of a row whose levels are not those of a book is missing anyway.
+    with suppress(ValueError):
+        found.extend(_incomplete(read, span, BookCursor(quotes)))
+    return intersect(span, union(found))
+
+
+def _incomplete(read: ReadPage, span: Range, cursor: BookCursor) -> Iterator[Range]:
+    since_ns: int | None = None
+    for stretch in stretches_of(read, span):
+        if not stretch.is_continued:
+            since_ns = None
+        start = stretch.index_at(span.start_ns)
+        if start > stretch.start:
+            cursor.play(stretch.page, stretch.start, start)
+            since_ns = None if cursor.is_complete else cursor.value("time_ns")
+        for time_ns in cursor.each(stretch, start, stretch.end):
+            if not cursor.is_complete:
+                since_ns = since_ns or time_ns
+            elif since_ns is not None:
+                yield Range(since_ns, time_ns)
+                since_ns = None
+        if since_ns is not None:
+            yield Range(since_ns, stretch.until_ns + 1)
+
+
 def last_update_ns(read: ReadPage, cursor: BookCursor) -> int:
     """Return the time of the update that the cursor's book is after. Its last row may only repeat that book."""
     row_ns: int = cursor.value("time_ns")
@@ -340,9 +384,11 @@ def last_update_ns(read: ReadPage, cursor: BookCursor) -> int:
             return max(times, default=row_ns)
 
 
-def sampled(stretches: Iterable[Stretch], times: Iterable[int]) -> Iterator[BookCursor | None]:
+def sampled(
+    stretches: Iterable[Stretch], times: Iterable[int], quotes: StoredQuotes | None = None
+) -> Iterator[BookCursor | None]:
     """Yield the book at each of the ascending times, None where it is not known. The cursor moves on afterwards."""
-    cursor = BookCursor()
+    cursor = BookCursor(quotes)
     wanted = iter(times)
     time_ns = next(wanted, None)
     for stretch in stretches:

@@ -5,7 +5,7 @@ Rows are never rewritten, so this happens when they are read, and so it also cov
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import numpy as np
@@ -16,11 +16,20 @@ from relay.protocol.books.journal import CHECKPOINT_NS, QUIET_NS
 from relay.protocol.books.validity import STEP_NS, shows_loss
 from relay.protocol.ranges import Range
 
-__all__ = ["ReadPage", "Withdrawals", "by_number", "is_raised", "is_update"]
+__all__ = ["ReadPage", "Withdrawals", "by_number", "is_raised", "is_update", "tables_of"]
 
 ReadPage = Callable[[Range, pa.Schema | None], tuple[pa.Table, int]]
 """Returns a range's first rows by time and number, in some columns or all, and the time up to which they reach."""
 _FROZEN_NS = 2 * STEP_NS
+
+
+def tables_of(read: ReadPage, span: Range, columns: pa.Schema | None) -> Iterator[pa.Table]:
+    """Yield the pages of a range that have rows."""
+    while span:
+        rows, end_ns = read(span, columns)
+        span = Range(end_ns, span.end_ns)
+        if len(rows):
+            yield rows
 
 
 def by_number(rows: pa.Table) -> pa.Table:

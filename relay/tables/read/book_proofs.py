@@ -7,22 +7,26 @@ noted as withdrawn. Only the others are rebuilt, once in each process.
 from __future__ import annotations
 
 import threading
-from collections.abc import Hashable, Sequence
+from collections.abc import Callable, Hashable, Sequence
+from functools import partial
 
 import numpy as np
 import numpy.typing as npt
 from cachetools import LRUCache
 
 from relay.protocol.books.doubts import is_fresh
+from relay.protocol.books.journal import CHECKPOINT_NS
+from relay.protocol.books.overlaps import repeated_numbers
 from relay.protocol.evidence import Run
 from relay.protocol.kinds.registry import BOOK
 from relay.protocol.range_array import RangeArray
 from relay.protocol.ranges import Range, intersect
+from relay.protocol.scaled import INT64_MAX
 from relay.tables.read.doubts import Doubts
 from relay.tables.read.missing import Evidence, proved_time
 from relay.tables.read.series_snapshot import SeriesSnapshot
 
-__all__ = ["RUN_COLUMNS", "Runs", "proved_book"]
+__all__ = ["RUN_COLUMNS", "Runs", "proved_book", "rebuilt_once", "repeats_in"]
 
 RUN_COLUMNS = (*Run._fields, "size_bytes")
 Runs = npt.NDArray[np.int64]
@@ -58,15 +62,23 @@ def proved_book(
         near = tuple(suspects.inside(part))
         key = snapshot.table_id, ticker, own.tobytes(), near, *intersect(within, [part])
         evidence = Evidence(list(map(Run, *own[:-1].tolist())), (), snapshot.pages_of(ticker), near)
-        rebuilt += _rebuilt(key, evidence, within)
+        rebuilt += rebuilt_once(key, partial(proved_time, BOOK, evidence, within))
     return RangeArray.of(parts[is_plain].without(withdrawn), rebuilt).united()
 
 
-def _rebuilt(key: Hashable, evidence: Evidence, within: Range) -> list[Range]:
+def repeats_in(snapshot: SeriesSnapshot, ticker: str | None, within: Range) -> dict[str, list[Range]]:
+    """Return the numbers of the rows that another run repeats, of one ticker or of each. Only overlaps are read."""
+    around = Range(max(0, within.start_ns - CHECKPOINT_NS), min(within.end_ns + CHECKPOINT_NS, INT64_MAX))
+    runs = snapshot.summarized_runs(ticker, around)
+    return {name: repeated_numbers(snapshot.pages_of(name), own, within) for name, own in runs.items()}
+
+
+def rebuilt_once(key: Hashable, rebuild: Callable[[], list[Range]]) -> list[Range]:
+    """Return the ranges that rebuilding a book finds. The key must change with the rows that it reads."""
     with _REBUILT_LOCK:
         proved = _REBUILT.get(key)
     if proved is None:
-        proved = proved_time(BOOK, evidence, within)
+        proved = rebuild()
         if len(proved) < _REBUILT.maxsize:
             with _REBUILT_LOCK:
                 _REBUILT[key] = proved

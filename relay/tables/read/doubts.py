@@ -18,7 +18,7 @@ from cachetools import cached
 from pyiceberg.manifest import ManifestContent, ManifestFile
 from pyiceberg.table import Table
 
-from relay.protocol.books.doubts import WHOLE, WITHDRAWN, without_settled
+from relay.protocol.books.doubts import MAYBE_OUTSIDE, OUTSIDE, WHOLE, WITHDRAWN, without_settled
 from relay.protocol.evidence import REACH_NS
 from relay.protocol.range_array import RangeArray
 from relay.protocol.ranges import Range, union
@@ -57,6 +57,14 @@ class Doubts:
     def withdrawn(self, ticker: str) -> RangeArray:
         """Return the quiet time that a loss has taken from its run. Only another run can still prove it."""
         return self._noted(ticker + WITHDRAWN)
+
+    def outside(self, ticker: str) -> RangeArray:
+        """Return the time in which a run's best level lies beyond its known range."""
+        return self._noted(ticker + OUTSIDE).united()
+
+    def maybe_outside(self, ticker: str) -> RangeArray:
+        """Return the time in which only rebuilding the book tells that."""
+        return self._noted(ticker + MAYBE_OUTSIDE)
 
     def whole_numbers(self, ticker: str) -> npt.NDArray[np.int64]:
         """Return the numbers of some rows with which a whole book begins."""

@@ -8,13 +8,15 @@ import pyarrow as pa
 
 from relay.protocol.evidence import Run, Span, spans_of
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import KINDS, TICK
+from relay.protocol.kinds.registry import BOOK, KINDS, QUOTE, TICK
 from relay.protocol.ranges import Range
 from relay.protocol.recordings import BARS
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.commits.scan_cache import read_cached
 from relay.tables.filters import spans_of_filter, tickers_filter
 from relay.tables.port import FeedRange, StoredSeries
+from relay.tables.read.best_levels import incomplete_time
+from relay.tables.read.book_proofs import repeats_in
 from relay.tables.read.catalog_file import FollowedCatalog
 from relay.tables.read.damage import FileVerdict, check_range
 from relay.tables.read.inventory import inventory, proved_of
@@ -157,6 +159,23 @@ class FeedReads:
     def read_doubts(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]:
         """Return where a range must be rebuilt to tell what it lacks."""
         return self.snapshot(kind).doubts(kind, within).of(ticker)
+
+    def read_incomplete(self, ticker: str, *, within: Range) -> list[Range]:
+        """See :func:`relay.tables.read.best_levels.incomplete_time`."""
+        books = self.snapshot(BOOK)
+        doubts = books.doubts(BOOK, within)
+        return incomplete_time(
+            books,
+            lambda: self.snapshot(QUOTE),
+            ticker,
+            doubts,
+            others=doubts.unchecked_time(ticker),
+            list_runs=lambda: books.summarized_runs(ticker, doubts.around).get(ticker, []),
+        )
+
+    def read_repeats(self, ticker: str, *, within: Range) -> list[Range]:
+        """Return the numbers of a book's rows in a range that another run repeats."""
+        return repeats_in(self.snapshot(BOOK), ticker, within).get(ticker, [])
 
     def read_spans(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
         """Return the spans that touch a range."""

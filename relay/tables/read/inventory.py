@@ -19,7 +19,7 @@ from pyiceberg.expressions.parser import parse
 
 from relay.protocol.evidence import REACH_NS, Run, SpanSource, spans_of_rows
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import BOOK, KINDS, STORED_KINDS
+from relay.protocol.kinds.registry import BOOK, KINDS, QUOTE, STORED_KINDS
 from relay.protocol.periods import NANOSECONDS
 from relay.protocol.range_array import RangeArray
 from relay.protocol.ranges import Range, union
@@ -30,6 +30,7 @@ from relay.tables.catalog import open_table, storage_errors
 from relay.tables.commits.scan_cache import head_manifests, read_cached
 from relay.tables.filters import equal_filter, since_filter, tickers_filter
 from relay.tables.port import FeedRange, StoredSeries, StoredSource
+from relay.tables.read.best_levels import incomplete_time
 from relay.tables.read.book_proofs import RUN_COLUMNS, Runs, proved_book
 from relay.tables.read.doubts import Doubts
 from relay.tables.read.missing import Evidence, proved_time
@@ -108,6 +109,7 @@ class _Proof(NamedTuple):
     Attributes:
         unchecked: what of that time only the numbers of a kind that is rebuilt vouch for.
         end_ns: of its imported files, if a book is lost before it.
+        incomplete: returns when a book has its rows, but no known best level.
     """
 
     ticker: str
@@ -115,6 +117,7 @@ class _Proof(NamedTuple):
     proved: RangeArray
     unchecked: Sequence[Range]
     end_ns: int
+    incomplete: Callable[[], list[Range]]
 
 
 def inventory(
@@ -265,6 +268,7 @@ def _proofs(tables: _Tables, kind: Kind, within: Range, lead_ns: int, *, checked
     snapshot = tables.snapshot(kind) if kind.rule.rebuilding and tallies else None
     doubts = snapshot.doubts(kind, within) if snapshot else Doubts(within, within)
     unchecked_rows = min(sum(file.rows for file in doubts.unchecked), sum(tally.rows for tally in tallies.values()))
+    quotes = cache(partial(tables.snapshot, QUOTE))
     for ticker in {*spans, *(ticker for ticker, _ in tallies)}:
         tally = tallies.pop((ticker, 0), _Tally())
         others = doubts.unchecked_time(ticker)
@@ -272,7 +276,12 @@ def _proofs(tables: _Tables, kind: Kind, within: Range, lead_ns: int, *, checked
         if kind.rule.rebuilding and unchecked_rows > _UNCHECKED_ROWS_MAX:
             others = [Range(loss_ns - 1, loss_ns + 1) for part in tally.losses_ns for loss_ns in part.tolist()]
             unchecked = doubts.unchecked_time(ticker, kind.rule.rebuilding.lasting_ns)
+        incomplete: Callable[[], list[Range]] = list
         if kind is BOOK and snapshot:
+            unnoted = [] if unchecked else doubts.unchecked_time(ticker)
+            incomplete = partial(
+                incomplete_time, snapshot, quotes, ticker, doubts, others=unnoted, list_runs=tally.run_list
+            )
             proved = proved_book(snapshot, ticker, tally.runs, doubts, others=others, within=checked)
         else:
             claims = spans_of_rows(spans[ticker], gaps.get(ticker, ()))
@@ -281,14 +290,15 @@ def _proofs(tables: _Tables, kind: Kind, within: Range, lead_ns: int, *, checked
             proved = RangeArray.of(proved_time(kind, evidence, checked))
         imported = (row["end_ns"] for row in spans[ticker] if row["source"] == SpanSource.IMPORT)
         end_ns = max(imported, default=0) if kind.rule.rebuilding else 0
-        yield _Proof(ticker, tally, proved.inside(Range(within.start_ns, 2**63 - 1)), unchecked, end_ns)
+        yield _Proof(ticker, tally, proved.inside(Range(within.start_ns, 2**63 - 1)), unchecked, end_ns, incomplete)
 
 
 def _series(tables: _Tables, kind: Kind, since_ns: int) -> Iterator[StoredSeries]:
-    for ticker, tally, proved, unchecked, end_ns in _proofs(tables, kind, Range(since_ns, TIME_NS_MAX), _LEAD_NS):
+    proofs = _proofs(tables, kind, Range(since_ns, TIME_NS_MAX), _LEAD_NS)
+    for ticker, tally, proved, unchecked, end_ns, incomplete in proofs:
         if not (tally.rows or tally.run_parts):
             continue
-        known = proved.without(unchecked)
+        known = proved.without([*unchecked, *incomplete()])
         span = Range(tally.first_ns, max(tally.last_ns + 1, end_ns)) if tally.rows else Range(since_ns, since_ns)
         if tally.rows or known:
             yield StoredSeries(ticker, kind.name, 0, span, tally.rows, tally.size_bytes, known, sources=tally.sources())

@@ -26,6 +26,8 @@ from relay.tables.commits.scan_cache import manifests_of
 from relay.tables.read.doubts import Doubts, doubts_near
 from relay.tables.read.rows_before import Times, lone_groups, page_before, places_before, times_until
 from relay.tables.read.series_index import IndexedFile, files_in_turn, indexed_files
+from relay.tables.read.summary_reads import Question, summary_batches
+from relay.tables.rows.summaries import NO_RUN
 from relay.tables.schema import fitted
 from relay.tables.storage.checked_reads import check_local_file
 from relay.tables.storage.files import is_local, plain_path
@@ -189,6 +191,23 @@ class SeriesSnapshot:
                     runs += found
                     unnumbered += count
         return joined(runs), unnumbered
+
+    def summarized_runs(self, ticker: str | None, within: Range) -> dict[str, list[Run]]:
+        """Return the runs that touch a range, of one ticker or of each, from the summaries of the files."""
+        if self._table is None:
+            return {}
+
+        def wanted(summary: pa.Table) -> pa.Table:
+            is_near = (pc.field("max_ns") >= within.start_ns) & (pc.field("min_ns") < within.end_ns)
+            return summary.filter(is_near & (pc.field("ticker") == ticker) if ticker else is_near)
+
+        found: dict[str, list[Run]] = {}
+        with storage_errors(self._what):
+            for totals, _ in summary_batches(self._table, Question(ticker, wanted, 0, within.start_ns, within.end_ns)):
+                for name, *run in zip(*totals.select(["ticker", *Run._fields]).to_pydict().values(), strict=True):
+                    if run[0] != NO_RUN:
+                        found.setdefault(name, []).append(Run(*run))
+        return {name: joined(runs) for name, runs in found.items()}
 
     def neighbors(self, ticker: str, within: Range) -> pa.Table:
         """Return number and time of the last rows before a range and of the first after it."""

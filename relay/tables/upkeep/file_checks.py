@@ -6,10 +6,14 @@ import logging
 import threading
 from collections import defaultdict
 from collections.abc import Sequence
+from itertools import product
 
 from pyiceberg.table import FileScanTask, Table
 
 from relay.errors import RelayError
+from relay.protocol.books.doubts import OUTSIDE
+from relay.protocol.books.journal import CHECKPOINT_NS
+from relay.protocol.books.stored import incomplete_of
 from relay.protocol.evidence import Run
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.ranges import Range, intersect
@@ -51,20 +55,24 @@ def checked_files(
         if stopping.is_set():
             return {}
         try:
-            unknown = _unknown(snapshot, kind, ticker, [span for _, span in parts])
+            notes = _notes(snapshot, kind, ticker, [span for _, span in parts])
         except RelayError as error:
             _LOG.error("file_not_checked ticker=%s error=%s", ticker, str(error)[:500])
             for name, _ in parts:
                 found.pop(name, None)
             continue
-        for name, span in parts:
-            if name in found and (own := intersect(span, unknown)):
-                found[name].setdefault(ticker, []).extend(own)
+        for (name, span), (key, ranges) in product(parts, notes.items()):
+            # A best level stays outside until the next row, which may be in another file.
+            reach = span if key == ticker else Range(span.start_ns, span.end_ns + CHECKPOINT_NS)
+            if name in found and (own := intersect(reach, ranges)):
+                found[name].setdefault(key, []).extend(own)
     return found
 
 
-def _unknown(snapshot: SeriesSnapshot, kind: Kind, ticker: str, spans: Sequence[Range]) -> list[Range]:
+def _notes(snapshot: SeriesSnapshot, kind: Kind, ticker: str, spans: Sequence[Range]) -> FileDoubts:
     """Return what is missing of some ranges, whatever runs there are: they count as one that is in doubt there."""
     hull = Range(min(one.start_ns for one in spans), max(one.end_ns for one in spans))
     run = Run(0, 0, hull.start_ns, hull.end_ns - 1)
-    return missing(kind, Evidence([run], (), snapshot.pages_of(ticker), spans), hull)
+    read = snapshot.pages_of(ticker)
+    outside = incomplete_of(read, Range(hull.start_ns, hull.end_ns + CHECKPOINT_NS))
+    return {ticker: missing(kind, Evidence([run], (), read, spans), hull), ticker + OUTSIDE: outside}

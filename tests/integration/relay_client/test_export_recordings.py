@@ -59,5 +59,21 @@ def test_an_exported_book_has_both_sides_where_the_price_leaves_the_snapshot(rec
         run_import(ImportRequest([capture], None), world.tables)
         done = relay(world, "export", ticker, "--kind=books", "--format=tardis", f"--output={tmp_path / 'book.csv'}")
     assert done.returncode == 0, done.stderr
+    # The quotes confirm every best level but those of two updates of the spot market.
+    assert ("the price has left" in done.stderr) == (name == "spot")
     exported = exported_best_prices(tmp_path / "book.csv")
     assert [at for at, best in raw_best_prices(capture).items() if exported.get(at) != best] == []
+
+
+def test_a_strict_export_fails_where_no_best_bid_is_known(recorded_data, tmp_path):
+    capture = tmp_path / "depth.txt"
+    with gzip.open(recorded_data / "books" / "binance-usdm-btcusdt-2024.gz", "rt") as lines:
+        capture.write_text("".join(line for line in lines if not line[0].isdigit() or "@depth" in line))
+    span = "--start=2024-08-08T23:57:45Z", "--end=2024-08-08T23:58:12Z"
+    output = f"--output={tmp_path / 'book.csv'}"
+    with ready_world(tmp_path) as world:
+        run_import(ImportRequest([capture], None), world.tables)
+        done = relay(world, "export", "BTC/USDT:USDT.BINANCE|book", "--format=tardis", "--strict", *span, output)
+    assert done.returncode == 5, done.stderr
+    assert "the price has left the snapshot's range" in done.stderr
+    assert exported_best_prices(tmp_path / "book.csv")

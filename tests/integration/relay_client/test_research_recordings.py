@@ -65,7 +65,7 @@ class Capture:
         return capture
 
     def books(self, times):
-        """Yield the bids and asks within the snapshot's prices at each ascending time."""
+        """Yield the bids and asks within the snapshot's prices at each ascending time; without any, the quote's bid."""
         bids, asks = ({Decimal(p): Decimal(a) for p, a in self.snapshot[side]} for side in ("bids", "asks"))
         known = min(bids), max(asks)
         updates = [one for one in self.updates if one["u"] > self.snapshot["lastUpdateId"]][::-1]
@@ -78,6 +78,9 @@ class Capture:
                 sorted(one for one in side.items() if one[1] and known[0] <= one[0] <= known[1])
                 for side in (bids, asks)
             ]
+            if not sides[0]:
+                quote = next(one for one in reversed(self.quotes) if one["u"] <= update["u"])
+                sides[0] = [(Decimal(quote["b"]), Decimal(quote["B"]))]
             yield sides[0][::-1], sides[1]
 
 
@@ -109,7 +112,7 @@ def test_the_basis_and_the_cost_of_an_order_on_one_grid(client, captures):
     for ticker, capture in captures.items():
         rows = samples[ticker].to_arrow().to_pylist()
         valid = [row for row in rows if row["is_valid"]]
-        assert len(valid) > len(rows) / 2
+        assert len(valid) > 0.98 * len(rows)
         for row, (bids, asks) in zip(valid, capture.books(row["time_ns"] for row in valid), strict=True):
             assert (row["mid"], row["bids[0].amount"]) == ((bids[0][0] + asks[0][0]) / 2, bids[0][1])
             assert row["buy_price"] == rounded(order_price(asks, value=5_000_000))

@@ -129,6 +129,7 @@ class BookCalls:
         cost_value: int | float | str | Decimal | None = None,
         fetch: bool = False,
         on_progress: OnProgress | None = None,
+        beyond_range: bool = False,
     ) -> BookSamples: ...
     @overload
     def book_samples(
@@ -148,6 +149,7 @@ class BookCalls:
         cost_value: int | float | str | Decimal | None = None,
         fetch: bool = False,
         on_progress: OnProgress | None = None,
+        beyond_range: bool = False,
     ) -> ByTicker[BookSamples]: ...
     def book_samples(
         self,
@@ -166,6 +168,7 @@ class BookCalls:
         cost_value: int | float | str | Decimal | None = None,
         fetch: bool = False,
         on_progress: OnProgress | None = None,
+        beyond_range: bool = False,
     ) -> BookSamples | ByTicker[BookSamples]:
         """Return the stored book's best levels and mid price at regular times, or at given ones.
 
@@ -179,6 +182,8 @@ class BookCalls:
                 order as in :meth:`Book.cost`. It takes every known level, whatever ``depth`` is.
             fetch, on_progress: first fetch what is missing, as :meth:`fetch_records` does. With ``at``, that is the
                 time from each day's first sample to its last.
+            beyond_range: also give the received levels beyond ``complete_from`` and ``complete_to``, between which
+                others may be missing. ``is_valid``, ``mid`` and costs still use only known levels.
         """
         sampling = Sampling.of(
             start=start,
@@ -192,6 +197,7 @@ class BookCalls:
             cost_amount=cost_amount,
             cost_value=cost_value,
             fetch=BookFetch(fetch, on_progress),
+            beyond_range=beyond_range,
         )
         return run(read_book_samples(self._context, ticker, sampling, timeout_s=timeout), timeout)
 
@@ -212,6 +218,7 @@ class BookCalls:
         cost_value: int | float | str | Decimal | None = None,
         fetch: bool = False,
         on_progress: OnProgress | None = None,
+        beyond_range: bool = False,
     ) -> BookBatches:
         """Return the rows of :meth:`book_samples` as Arrow batches, in flat memory and without a limit.
 
@@ -229,6 +236,7 @@ class BookCalls:
             cost_amount=cost_amount,
             cost_value=cost_value,
             fetch=BookFetch(fetch, on_progress),
+            beyond_range=beyond_range,
         )
         return run(read_book_batches(self._context, ticker, sampling, timeout_s=timeout), timeout)
 
@@ -346,6 +354,7 @@ class AsyncBookCalls:
         cost_value: int | float | str | Decimal | None = None,
         fetch: bool = False,
         on_progress: OnProgress | None = None,
+        beyond_range: bool = False,
     ) -> BookSamples: ...
     @overload
     async def book_samples(
@@ -365,6 +374,7 @@ class AsyncBookCalls:
         cost_value: int | float | str | Decimal | None = None,
         fetch: bool = False,
         on_progress: OnProgress | None = None,
+        beyond_range: bool = False,
     ) -> ByTicker[BookSamples]: ...
     async def book_samples(
         self,
@@ -383,6 +393,7 @@ class AsyncBookCalls:
         cost_value: int | float | str | Decimal | None = None,
         fetch: bool = False,
         on_progress: OnProgress | None = None,
+        beyond_range: bool = False,
     ) -> BookSamples | ByTicker[BookSamples]:
         """Return the stored book's best levels at some times; see :meth:`relay_client.Client.book_samples`."""
         sampling = Sampling.of(
@@ -397,6 +408,7 @@ class AsyncBookCalls:
             cost_amount=cost_amount,
             cost_value=cost_value,
             fetch=BookFetch(fetch, on_progress),
+            beyond_range=beyond_range,
         )
         return await run_async(read_book_samples(self._context, ticker, sampling, timeout_s=timeout), timeout)
 
@@ -417,6 +429,7 @@ class AsyncBookCalls:
         cost_value: int | float | str | Decimal | None = None,
         fetch: bool = False,
         on_progress: OnProgress | None = None,
+        beyond_range: bool = False,
     ) -> BookBatches:
         """Return samples of books for ``async for``; see :meth:`relay_client.Client.book_batches`."""
         sampling = Sampling.of(
@@ -431,6 +444,7 @@ class AsyncBookCalls:
             cost_amount=cost_amount,
             cost_value=cost_value,
             fetch=BookFetch(fetch, on_progress),
+            beyond_range=beyond_range,
         )
         return await run_async(read_book_batches(self._context, ticker, sampling, timeout_s=timeout), timeout)
 

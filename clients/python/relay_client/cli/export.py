@@ -108,12 +108,21 @@ def command(
         missing = sources[topic].missing if topic in sources else ()
         lack = f"; missing {describe(missing)}" if missing else ""
         click.echo(f"{topic}: {count} rows{lack}", err=True)
+        if missing:
+            _note_incomplete(sources[topic])
         if missing and topic in added:
             bounds = f"--start {format_ns(missing[0].start_ns)} --end {format_ns(missing[-1].end_ns)}"
             advice = f"relay data fetch {topic.ticker} --kind {topic.kind} {bounds}"
             click.echo(f"  a futures backtest needs them for its funding fees; `{advice}` fetches them", err=True)
     if strict and (len(sources) < len(topics) or any(source.missing for source in sources.values())):
         raise SystemExit(EXIT_PARTIAL)
+
+
+def _note_incomplete(source: StoredBatches) -> None:
+    if source.completeness is not None and source.completeness.incomplete_ranges:
+        times = describe(source.completeness.incomplete_ranges)
+        text = "the price has left the snapshot's range; the received levels are exported, but a better one may exist"
+        click.echo(f"  in {times}, {text}", err=True)
 
 
 def _format_of(output: Path) -> str:

@@ -140,6 +140,12 @@ class RemoteTables(TableReader):
     def read_doubts(self, kind: Kind, ticker: str, *, within: Range) -> list[Range]:
         return subtract(within, from_wire(self._read("NEIGHBORS", ticker, within, data_kind=kind.name)[1].checked))
 
+    def read_incomplete(self, ticker: str, *, within: Range) -> list[Range]:
+        return _ranges(self._read_if_served("BOOK_INCOMPLETE", within, ticker=ticker))
+
+    def read_repeats(self, ticker: str, *, within: Range) -> list[Range]:
+        return _ranges(self._read_if_served("BOOK_REPEATS", within, ticker=ticker))
+
     def read_spans(self, kind: Kind, ticker: str, *, within: Range) -> pa.Table:
         return self._read("SPANS", ticker, within, data_kind=kind.name)[0]
 
@@ -202,6 +208,10 @@ class RemoteTables(TableReader):
         if within is not None:
             fields |= {"start": max(0, within.start_ns), "end": max(0, within.start_ns, within.end_ns)}
         return self._link.read(ReadRequest(kind=kind, ticker=ticker, takes_new_columns=True, **fields))
+
+
+def _ranges(rows: pa.Table | None) -> list[Range]:
+    return [] if rows is None else [Range(row["start"], row["end"]) for row in rows.to_pylist()]
 
 
 def _with_span(row: dict[str, Any]) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from relay.protocol.books.journal import CHECKPOINT_NS
 from relay.protocol.books.levels import LEVELS_MAX
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.registry import BOOK
+from relay.protocol.kinds.registry import BOOK, QUOTE
 from relay.protocol.ranges import Range, subtract, union
 from relay.protocol.times import TIME_NS_MAX, format_ns
 from relay.protocol.v1 import request_pb2
@@ -25,6 +25,7 @@ from relay_client.values.book import Book, BookUnavailableError
 if TYPE_CHECKING:
     import pyarrow as pa
 
+    from relay.protocol.books.confirmation import StoredQuotes
     from relay.protocol.books.stored import ReadPage
     from relay_client.common.lake import Tables
 
@@ -33,8 +34,10 @@ __all__ = [
     "UpdatePages",
     "checked_depth",
     "open_book_rows",
+    "open_quotes",
     "read_book",
     "read_book_updates",
+    "read_incomplete",
     "read_update_pages",
 ]
 
@@ -58,6 +61,13 @@ class UpdatePages(RecordPages):
         """Return the reader of a ticker's stored rows."""
         return lambda span, columns: RecordPages.read(self, ticker, span, _PAGE_ROWS * (16 if columns else 1), columns)
 
+    def quotes_of(self, ticker: str) -> StoredQuotes:
+        """Return the quotes that can confirm a ticker's best levels."""
+        from relay.protocol.books.confirmation import StoredQuotes
+
+        pages = RecordPages(self._context, self._reply, QUOTE)
+        return StoredQuotes(lambda span, columns: pages.read(ticker, span, 16 * _PAGE_ROWS, columns))
+
     def read(self, ticker: str, span: Range, rows: int, columns: pa.Schema | None) -> tuple[pa.Table, int]:  # noqa: ARG002
         from relay.protocol.books.updates import update_pages
 
@@ -75,7 +85,8 @@ def read_book(context: ClientContext, ticker: str, at_ns: int, depth: int, *, ti
     from relay.protocol.books.stored import last_update_ns, sampled, stretches_of
 
     ticker, read = yield from open_book_rows(context, ticker, Range(at_ns, at_ns + 1), timeout_s)
-    [cursor] = yield from call(lambda: list(sampled(stretches_of(read, Range(at_ns, at_ns + 1)), [at_ns])))
+    quotes = yield from open_quotes(context, ticker, timeout_s)
+    [cursor] = yield from call(lambda: list(sampled(stretches_of(read, Range(at_ns, at_ns + 1)), [at_ns], quotes)))
     if cursor is None:
         error = yield from context.read(lambda tables: _unavailable(tables, ticker, at_ns), timeout_s=timeout_s)
         if error.gap == Range(0, TIME_NS_MAX):
@@ -84,7 +95,8 @@ def read_book(context: ClientContext, ticker: str, at_ns: int, depth: int, *, ti
     time_ns = yield from call(lambda: last_update_ns(read, cursor))
     received_ns, sequence = map(cursor.value, ("received_ns", "sequence"))
     unit = yield from read_unit_text(context, ticker, timeout_s=timeout_s)
-    return Book(ticker, cursor.levels, depth, time_ns, received_ns, sequence, cursor.bounds, unit)
+    bounds = yield from call(lambda: cursor.bounds)
+    return Book(ticker, cursor.levels, depth, time_ns, received_ns, sequence, bounds, unit)
 
 
 def read_book_updates(
@@ -102,8 +114,9 @@ def read_book_updates(
     if not len(rows):
         yield from check_readable(context, ticker, timeout_s=timeout_s)
     missing = subtract(span, union(one for _, proved, _ in pages for one in proved))
+    incomplete = yield from read_incomplete(context, ticker, span, timeout_s)
     unit = yield from read_unit_text(context, ticker, timeout_s=timeout_s)
-    return BookUpdates(ticker, span, tuple(missing), is_simulated, rows, unit)
+    return BookUpdates(ticker, span, tuple(union([*missing, *incomplete])), is_simulated, rows, unit)
 
 
 def read_update_pages(
@@ -125,6 +138,17 @@ def open_book_rows(
     reply = yield from context.located(timeout_s=timeout_s)
     yield from warn_if_differing(context, ticker, BOOK.name, span, timeout_s)
     return ticker, UpdatePages(context, reply).rows_of(ticker)
+
+
+def open_quotes(context: ClientContext, ticker: str, timeout_s: float | None) -> Flow[StoredQuotes]:
+    """Return the quotes that can confirm a book's best levels. None is read before it is needed."""
+    reply = yield from context.located(timeout_s=timeout_s)
+    return UpdatePages(context, reply).quotes_of(ticker)
+
+
+def read_incomplete(context: ClientContext, ticker: str, span: Range, timeout_s: float | None) -> Flow[list[Range]]:
+    """Read when a book has its rows, but no known best level."""
+    return context.read(lambda tables: tables.read_incomplete(ticker, within=span), timeout_s=timeout_s)
 
 
 def _unavailable(tables: Tables, ticker: str, at_ns: int) -> BookUnavailableError:

@@ -18,10 +18,10 @@ from relay.protocol.ranges import Range, union
 from relay.protocol.research_arguments import checked_size
 from relay.protocol.time_arguments import checked_every
 from relay.protocol.times import TimeUnit
-from relay_client.common.arguments import check_choice, whole
+from relay_client.common.arguments import check_choice, flag, whole
 from relay_client.common.flow import Flow, call, run_async
 from relay_client.common.times import SpanLike, TimeLike, parse_range, parse_time_ns
-from relay_client.history.book_flows import SAMPLE_DEPTH_MAX, open_book_rows
+from relay_client.history.book_flows import SAMPLE_DEPTH_MAX, open_book_rows, open_quotes
 from relay_client.history.fetched_books import BookFetch, spans_around
 from relay_client.history.stored_books import BookSamples
 from relay_client.history.units import read_unit_text
@@ -32,6 +32,7 @@ from relay_client.values.book import known_unit
 if TYPE_CHECKING:
     import pyarrow as pa
 
+    from relay.protocol.books.confirmation import StoredQuotes
     from relay.protocol.books.samples import PricedOrder
     from relay.protocol.books.stored import ReadPage
     from relay_client.connection.context import ClientContext
@@ -60,6 +61,7 @@ class Sampling:
     is_in_base: bool
     order: OrderSize | None
     fetch: BookFetch
+    beyond_range: bool
 
     @classmethod
     def of(
@@ -76,24 +78,27 @@ class Sampling:
         cost_amount: object,
         cost_value: object,
         fetch: BookFetch,
+        beyond_range: bool,
     ) -> Sampling:
         """Check them."""
         from relay.protocol.books.samples import grid_of
 
         depth = whole("depth", depth, low=1, high=SAMPLE_DEPTH_MAX, code=ErrorCode.INVALID_LIMIT)
         check_choice("amounts", amounts, ("market", "base"))
+        flag("beyond_range", beyond_range)
         is_in_base = amounts == "base"
         order = _order(cost_amount, cost_value, is_in_base=is_in_base)
         if at is None:
             span = Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns()))
             grid = grid_of(span, checked_every(every))
-            return cls(span, grid, grid.step, depth, is_in_base, order, fetch)
+            return cls(span, grid, grid.step, depth, is_in_base, order, fetch, beyond_range)
         if any(one is not None for one in (start, end, last)) or every != "1s":
             raise SettingsError(
                 "expected either at, or a range with every, got both; leave one out", code=ErrorCode.INVALID_RANGE
             )
         times = _times(at, unit)
-        return cls(Range(min(times, default=0), max(times, default=-1) + 1), times, 1, depth, is_in_base, order, fetch)
+        span = Range(min(times, default=0), max(times, default=-1) + 1)
+        return cls(span, times, 1, depth, is_in_base, order, fetch, beyond_range)
 
     def fetched(self, context: ClientContext, ticker: str, timeout_s: float | None) -> Flow[str]:
         """Fetch what the samples lack, if that is wanted. Return why something stays missing."""
@@ -143,6 +148,7 @@ class _Source:
 
     ticker: str
     read: ReadPage
+    quotes: StoredQuotes
     unit_text: str
     converted: AmountUnit | None
     order: PricedOrder | None
@@ -248,14 +254,15 @@ def _source(context: ClientContext, ticker: str, sampling: Sampling, timeout_s: 
     from relay.protocol.books.samples import PricedOrder
 
     ticker, read = yield from open_book_rows(context, ticker, sampling.span, timeout_s)
+    quotes = yield from open_quotes(context, ticker, timeout_s)
     text = yield from read_unit_text(context, ticker, timeout_s=timeout_s)
     if not sampling.is_in_base and sampling.order is None:
-        return _Source(ticker, read, text, None, None)
+        return _Source(ticker, read, quotes, text, None, None)
     if parse_unit(ticker, text) is None:
         yield from check_readable(context, ticker, timeout_s=timeout_s)
     unit = known_unit(ticker, text)
     order = None if sampling.order is None else PricedOrder(sampling.order, unit)
-    return _Source(ticker, read, text, unit if sampling.is_in_base else None, order)
+    return _Source(ticker, read, quotes, text, unit if sampling.is_in_base else None, order)
 
 
 def _fetched_samples(
@@ -287,7 +294,15 @@ def _rows(source: _Source, sampling: Sampling) -> pa.Table:
 
     order = _ascending_order(sampling.times)
     times = sampling.times if order is None else sorted(sampling.times)
-    rows = sample_table(source.read, source.ticker, times, sampling.depth, source.order)
+    rows = sample_table(
+        source.read,
+        source.ticker,
+        times,
+        sampling.depth,
+        source.order,
+        quotes=source.quotes,
+        beyond_range=sampling.beyond_range,
+    )
     return rows if order is None else rows.take(pc.sort_indices(order))
 
 
@@ -298,8 +313,9 @@ def _batches(sources: Sequence[_Source], sampling: Sampling) -> Iterator[pa.Reco
     from relay.protocol.books.samples import in_base_asset, sample_tables
 
     rows = max(1, _BATCH_LEVELS // (max(sampling.depth, 10) * len(sources)))
+    sample = partial(sample_tables, rows=rows, beyond_range=sampling.beyond_range)
     each = [
-        sample_tables(one.read, one.ticker, sampling.times, sampling.depth, one.order, rows=rows) for one in sources
+        sample(one.read, one.ticker, sampling.times, sampling.depth, one.order, quotes=one.quotes) for one in sources
     ]
     for tables in zip(*each, strict=True):
         pairs = zip(tables, sources, strict=True)

@@ -21,6 +21,7 @@ from relay_client.common.flow import Flow
 from relay_client.common.times import SpanLike, TimeLike, parse_range
 from relay_client.connection.context import ClientContext, Deadline
 from relay_client.engine.control.answers import error_for
+from relay_client.engine.stored.completeness import unstored_of
 from relay_client.engine.stored.plan import merge_closest
 from relay_client.history.outcome import Outcome
 from relay_client.history.requests import OnProgress, RequestRun, new_request
@@ -87,7 +88,7 @@ def fetch_cost(
         report = yield from read_completeness(
             context, ticker, kind.name, start=span.start_ns, end=span.end_ns, last=None, unit="ns", timeout_s=timeout_s
         )
-        missing: Sequence[Range] = report.missing_ranges
+        missing: Sequence[Range] = unstored_of(report)
     except PeerError as error:
         if error.code != ErrorCode.UNKNOWN_SYMBOL:
             raise

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from relay.errors import RetryableError
 from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.registry import BOOK
 from relay.protocol.ranges import Range
 from relay.protocol.v1 import request_pb2
 from relay.tables.time_limits import allowed_s, time_limit, under_this_limit
@@ -19,8 +20,9 @@ if TYPE_CHECKING:
 
     from relay.tables.read.rows_before import Times
     from relay.tables.read.series_snapshot import SeriesSnapshot
+    from relay_client.common.lake import Tables
 
-__all__ = ["PAGE_ROWS", "RecordPages"]
+__all__ = ["PAGE_ROWS", "DistinctPages", "RecordPages", "once_each"]
 
 PAGE_ROWS = 250_000
 
@@ -93,3 +95,26 @@ class RecordPages:
             ahead.shutdown(wait=False)
         if len(page):
             yield page
+
+
+class DistinctPages(RecordPages):
+    """The pages that a user gets: without the rows of a book that another run repeats."""
+
+    def _page(self, ticker: str, span: Range, rows: int, columns: pa.Schema | None) -> tuple[pa.Table, int]:
+        if self.kind is not BOOK:
+            return super()._page(ticker, span, rows, columns)
+        if columns is not None and "number" not in columns.names:
+            page, end_ns = self._page(ticker, span, rows, columns.append(BOOK.storage.columns.field("number")))
+            return page.select(columns.names), end_ns
+        page, end_ns = super()._page(ticker, span, rows, columns)
+        with self._context.lake.reader(self._reply) as tables:
+            return once_each(tables, BOOK, ticker, Range(span.start_ns, end_ns), page), end_ns
+
+
+def once_each(tables: Tables, kind: Kind, ticker: str, span: Range, rows: pa.Table) -> pa.Table:
+    """Return the rows of a range, without those of a book that another run repeats."""
+    if kind is not BOOK or not len(rows):
+        return rows
+    from relay.protocol.books.overlaps import without_numbers
+
+    return without_numbers(rows, tables.read_repeats(ticker, within=span))

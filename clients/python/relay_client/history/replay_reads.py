@@ -24,6 +24,7 @@ from relay_client.common.arguments import check_choice, checked_kind, flag
 from relay_client.common.flow import Flow, call
 from relay_client.common.times import TimeLike, parse_range
 from relay_client.connection.context import ClientContext
+from relay_client.engine.stored.completeness import unstored_of
 from relay_client.history.book_flows import UpdatePages, checked_depth
 from relay_client.history.fetching import fetch_rows
 from relay_client.history.flows import history_query, known_history
@@ -152,7 +153,7 @@ class ReplayReads:
             markets, _ = yield from context.read(lambda tables: tables.markets(ticker=ticker), timeout_s=timeout_s)
             price, amount = (markets[0].tick_denom, markets[0].base_denom) if markets else (1, 1)
             decimals = len(str(price)) - 1, len(str(amount)) - 1
-        missing: Sequence[Range] = reports[ticker].missing_ranges
+        missing: Sequence[Range] = unstored_of(reports[ticker])
         dated = None
         if pages.kind.may_be_undated and not self._is_by_receipt and len(self._topics) > 1:
             dated, missing = yield from self._dated(pages, ticker, missing)

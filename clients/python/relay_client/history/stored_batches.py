@@ -20,7 +20,7 @@ from relay_client.common.times import SpanLike, TimeLike, parse_range
 from relay_client.connection.context import ClientContext
 from relay_client.engine.stored.plan import HistoryQuery
 from relay_client.history.derived import Derivable, find_derivable, with_derived
-from relay_client.history.record_pages import PAGE_ROWS, RecordPages
+from relay_client.history.record_pages import PAGE_ROWS, DistinctPages
 from relay_client.history.result import BAR_COLUMNS
 from relay_client.history.table_reads import read_history
 from relay_client.history.tick_flows import check_reported, read_reports
@@ -111,7 +111,7 @@ def read_batches(
         report = (yield from read_reports(context, kind, [ticker], span, timeout_s=timeout_s))[ticker]
         yield from check_reported(context, report, timeout_s=timeout_s)
         yield from warn_if_differing(context, ticker, kind.name, span, timeout_s)
-        read = partial(RecordPages(context, reply, kind).read, ticker, rows=PAGE_ROWS, columns=None)
+        read = partial(DistinctPages(context, reply, kind).read, ticker, rows=PAGE_ROWS, columns=None)
         return StoredBatches(str(wanted), span, kind.storage.columns, report.missing_ranges, report, read)
 
     import pyarrow as pa

@@ -29,7 +29,7 @@ class _StoredBooks(Tabular, Generic[T]):
     """Values of one ticker, ascending by time.
 
     Attributes:
-        missing: the parts of ``span`` in which the book is not known.
+        missing: the parts of ``span`` in which the book, or one of its best levels, is not known.
         warning: why a fetch has left some of them.
     """
 
@@ -82,9 +82,14 @@ class _StoredBooks(Tabular, Generic[T]):
 
 
 class BookUpdates(_StoredBooks[BookUpdate]):
-    """A snapshot at the start and after each missing range, and the deltas between. As a table, each level is a row."""
+    """A snapshot at the start and after each interruption, and the deltas between. As a table, each level is a row."""
 
     __slots__ = ()
+
+    @property
+    def status(self) -> RequestStatus:
+        """OK if nothing is missing, NOT_FOUND if no book is known at all, otherwise PARTIAL."""
+        return RequestStatus.PARTIAL if self.missing and len(self) else super().status
 
     def to_arrow(self) -> pa.Table:
         """Return ``side``, ``price`` and ``amount`` of each level. Those of one update share its ``number``."""
@@ -114,10 +119,10 @@ class BookSamples(_StoredBooks[Book | None]):
         return in_base_asset(self._rows, known_unit(self.ticker, self._unit)) if self._is_in_base else self._rows
 
     def _value(self, row: Mapping[str, Any]) -> Book | None:
-        if not row["is_valid"]:
+        edges = row["complete_from"], row["complete_to"]
+        if not row["is_valid"] and edges == (None, None):
             return None
         depth = sum(name.startswith("bids") for name in row) // 2
-        edges = row["complete_from"], row["complete_to"]
         levels = PriceLevels(decimals_needed([edge for edge in edges if edge is not None]), 0)
 
         def side(name: str) -> bytes:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, cast
 from relay.protocol.codes import ErrorCode
 from relay.protocol.evidence import Run, joined, runs_of, spans_of
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import GAP, QUOTE, TICK
+from relay.protocol.kinds.registry import BOOK, GAP, QUOTE, TICK
 from relay.protocol.ranges import Range
 from relay.protocol.times import TimeUnit
 from relay.tables.read.missing import Evidence, proved_time
@@ -19,6 +19,7 @@ from relay_client.common.arguments import checked_ticker, stored_kind, whole
 from relay_client.common.flow import Flow
 from relay_client.common.times import SpanLike, TimeLike, parse_range
 from relay_client.engine.stored.completeness import Completeness, KnownGap, fold_gaps, measure
+from relay_client.history.record_pages import once_each
 from relay_client.history.stored_records import StoredRecords
 from relay_client.history.stored_ticks import StoredTicks
 from relay_client.history.units import read_unit_text
@@ -144,7 +145,11 @@ def read_reports(
 def read_count(context: ClientContext, kind: Kind, ticker: str, span: Range, *, timeout_s: float | None) -> Flow[int]:
     """Read how many rows a range has, mostly from file statistics. Unlike a report, this rebuilds no book."""
     runs, unnumbered = yield from context.read(lambda t: t.read_runs(kind, ticker, within=span), timeout_s=timeout_s)
-    return unnumbered + sum(run.last - run.first + 1 for run in runs)
+    count = unnumbered + sum(run.last - run.first + 1 for run in runs)
+    if kind is BOOK and len(runs) > 1:
+        repeats = yield from context.read(lambda t: t.read_repeats(ticker, within=span), timeout_s=timeout_s)
+        count -= sum(one.end_ns - one.start_ns for one in repeats)
+    return count
 
 
 def check_reported(context: ClientContext, report: Completeness, *, timeout_s: float | None) -> Flow[None]:
@@ -178,11 +183,13 @@ def _read_rows(
     import pyarrow as pa
 
     if limit is None:
-        return read_measured(tables, kind, ticker, span, now_ns=now_ns)
+        report, rows = read_measured(tables, kind, ticker, span, now_ns=now_ns)
+        return report, once_each(tables, kind, ticker, span, rows)
     report = reports_of(tables, kind, [ticker], span, now_ns=now_ns)[ticker]
     pages = []
     while span and limit > 0:
         rows, end_ns = tables.read_page(kind, ticker, within=span, rows=min(max(limit, _CACHED_ROWS), 2**31))
+        rows = once_each(tables, kind, ticker, Range(span.start_ns, end_ns), rows)
         pages.append(rows.slice(0, limit))
         span = Range(end_ns, span.end_ns)
         limit = limit - len(rows)
@@ -241,8 +248,17 @@ def _claims(tables: Tables, kind: Kind, tickers: Sequence[str], span: Range, now
     ) -> Completeness:
         known = proved_time(kind, replace(rebuilt, runs=[*runs, *near], spans=spans_of(spans, gaps)), span)
         folded = fold_gaps(_gap_rows(gaps))
+        incomplete = tables.read_incomplete(ticker, within=span) if kind is BOOK else []
         return measure(
-            ticker, span, runs=runs, neighbors=near, known=known, gaps=folded, unnumbered=unnumbered, now_ns=now_ns
+            ticker,
+            span,
+            runs=runs,
+            neighbors=near,
+            known=known,
+            gaps=folded,
+            unnumbered=unnumbered,
+            incomplete=incomplete,
+            now_ns=now_ns,
         )
 
     found: dict[str, _Report] = {}

@@ -8,6 +8,7 @@ from functools import partial
 import numpy as np
 import pyarrow as pa
 
+from relay.protocol.books.confirmation import StoredQuotes
 from relay.protocol.books.stored import BookCursor, BookPage, Stretch
 from relay_client.values.book import Book
 
@@ -17,11 +18,11 @@ __all__ = ["PlayedBooks"]
 class PlayedBooks:
     """Follows one ticker's book from page to page."""
 
-    def __init__(self, ticker: str, depth: int, unit: str) -> None:
+    def __init__(self, ticker: str, depth: int, unit: str, quotes: StoredQuotes | None = None) -> None:
         self._ticker = ticker
         self._depth = depth
         self._unit = unit
-        self._cursor = BookCursor()
+        self._cursor = BookCursor(quotes)
 
     def add(self, updates: pa.Table) -> Callable[[int, int], Iterator[Book]]:
         """Take the next page, and return what makes the books from one of its positions up to another.
@@ -48,7 +49,7 @@ class PlayedBooks:
 
 
 def _copy(cursor: BookCursor) -> BookCursor:
-    copy = BookCursor()
+    copy = BookCursor(cursor.quotes)
     copy.levels = cursor.levels.copy(0)
     copy.limits = cursor.limits
     return copy

@@ -16,6 +16,7 @@ from relay.protocol.ranges import Range
 from relay.protocol.scaled import INT64_MAX
 from relay.tables.rows.receipts import RECEIPT_COLUMNS
 from relay_client.history.arrivals import ArrivalBuffer
+from relay_client.history.book_flows import UpdatePages
 from relay_client.history.dated_rows import IS_ESTIMATED
 from relay_client.history.replay_reads import StoredTrack
 from relay_client.history.stored_records import records_of
@@ -37,7 +38,8 @@ def pages_of_track(track: StoredTrack) -> Callable[[int], Page]:
     kind = track.pages.kind
     decimals = track.decimals
     next_rows = _next_rows(track)
-    books = None if track.book_depth is None else PlayedBooks(track.ticker, track.book_depth, track.unit)
+    quotes = track.pages.quotes_of(track.ticker) if isinstance(track.pages, UpdatePages) else None
+    books = None if track.book_depth is None else PlayedBooks(track.ticker, track.book_depth, track.unit, quotes)
 
     def read(start_ns: int) -> Page:
         nonlocal decimals

@@ -23,7 +23,7 @@ from relay_client.common.flow import run
 from relay_client.history.exchange_times import CLOCK_COLUMNS, exchange_clock, known_times, with_exchange_times
 from relay_client.history.inventory import read_series
 from relay_client.history.lasting_proofs import Proof
-from relay_client.history.record_pages import PAGE_ROWS, RecordPages
+from relay_client.history.record_pages import PAGE_ROWS, DistinctPages, RecordPages
 from relay_client.history.stored_batches import read_batches
 from relay_client.history.tick_flows import read_count
 from relay_client.live.tick_player import stored_topic
@@ -134,7 +134,7 @@ class RowStream:
             times: dict[str, Any] = {"start": span.start_ns, "end": span.end_ns, "last": None, "unit": "ns"}
             return iter(run(read_batches(context, topic, **times, timeout_s=timeout_s)))
         reply = run(context.located(timeout_s=timeout_s))
-        pages = RecordPages(context, reply, self._kind)
+        pages = DistinctPages(context, reply, self._kind)
         names = [name for name in self.schema.names[1:] if name not in COMPUTED_COLUMNS.names]
         if len(names) < len(self.schema) - 1:
             proof = Proof(context, reply, self._kind, series.ticker, series.covered)

@@ -10,10 +10,11 @@ from typing import Any
 
 import pyarrow as pa
 
-from relay.protocol.kinds.registry import QUOTE, STORED_KINDS
+from relay.protocol.kinds.registry import BOOK, QUOTE, STORED_KINDS
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.recordings import BARS
 from relay.protocol.scaled import INT64_MAX
+from relay.tables.read.book_proofs import repeats_in
 from relay.tables.schema import OHLC_COLUMNS
 from relay_client.common.extras import extra
 from relay_client.common.flow import run
@@ -195,6 +196,10 @@ class Views:
         if not files or any(map(_GLOB.search, files)):
             return None
         self._files += files
+        if kind is BOOK:
+            for ticker, span in dict.fromkeys(wanted):
+                repeats = repeats_in(snapshot, ticker, span)
+                conditions += [_without(name, numbers) for name, numbers in repeats.items() if numbers]
         # By field id, as Iceberg demands: older files lack columns, and another engine may have renamed one.
         ids = {name: field_id for name, field_id in snapshot.field_ids if name in types}
         fields = [
@@ -237,6 +242,11 @@ def narrow_type(scale: int) -> str:
 def _condition(need: Bounds) -> str:
     times = f"time_ns >= {need.start_ns} AND time_ns < {need.end_ns}"
     return times if need.tickers is None else f"{times} AND ticker IN ({', '.join(map(_literal, need.tickers))})"
+
+
+def _without(ticker: str, numbers: Sequence[Range]) -> str:
+    repeated = " OR ".join(f"number BETWEEN {one.start_ns} AND {one.end_ns - 1}" for one in numbers)
+    return f"NOT (ticker = {_literal(ticker)} AND ({repeated}))"
 
 
 def _literal(text: str) -> str:

@@ -47,18 +47,19 @@ class BookUnavailableError(PeerError):
 class Side(Sequence[Level]):
     """The bids or the asks, best first. A level becomes decimals when it is read."""
 
-    __slots__ = ("_count", "_is_ask", "_levels")
+    __slots__ = ("_count", "_is_ask", "_levels", "_start")
 
-    def __init__(self, levels: PriceLevels, *, is_ask: bool, count: int | None = None) -> None:
+    def __init__(self, levels: PriceLevels, *, is_ask: bool, count: int | None = None, start: int = 0) -> None:
         self._levels = levels
         self._is_ask = is_ask
-        self._count = levels.counts[is_ask] if count is None else count
+        self._start = start
+        self._count = levels.counts[is_ask] - start if count is None else count
 
     def __len__(self) -> int:
         return self._count
 
     def __iter__(self) -> Iterator[Level]:
-        return map(self._level, self._levels.side(self._is_ask, 0, self._count))
+        return map(self._level, self._levels.side(self._is_ask, self._start, self._start + self._count))
 
     @overload
     def __getitem__(self, index: int) -> Level: ...
@@ -70,7 +71,7 @@ class Side(Sequence[Level]):
         at = index if index >= 0 else index + len(self)
         if not 0 <= at < self._count:
             raise IndexError(f"expected one of the side's {len(self)} levels, got {index}")
-        return self._level(self._levels.side(self._is_ask, at, at + 1)[0])
+        return self._level(self._levels.side(self._is_ask, self._start + at, self._start + at + 1)[0])
 
     def __eq__(self, other: object) -> bool:
         return list(self) == list(other) if isinstance(other, Sequence) else NotImplemented
@@ -92,7 +93,7 @@ class Side(Sequence[Level]):
 class Book(Tabular):
     """The exchange's book after one update. It never changes. As a table, it has one row for each level.
 
-    It has only the levels within :attr:`complete_range`, so each is at its true place.
+    Its sides have only the levels within :attr:`complete_range`, so each is at its true place.
 
     Attributes:
         time_ns: the exchange's time of that update, or the time of receipt if it has none.
@@ -132,6 +133,16 @@ class Book(Tabular):
     def asks(self) -> Side:
         """The lowest price first."""
         return Side(self._levels, is_ask=True, count=self._known_counts()[1])
+
+    @property
+    def bids_beyond(self) -> Side:
+        """The received bids below :attr:`complete_range`. Each is right, but others around it may be missing."""
+        return Side(self._levels, is_ask=False, start=self._known_counts()[0])
+
+    @property
+    def asks_beyond(self) -> Side:
+        """The received asks above it, likewise."""
+        return Side(self._levels, is_ask=True, start=self._known_counts()[1])
 
     @property
     def amount_unit(self) -> AmountUnit | None:

@@ -66,6 +66,7 @@ class Completeness:
             range that ends now, which are still on their way to the table.
         evidence: "ids" if the exchange's consecutive trade ids prove the time. "connection" if an unbroken connection
             does, or the exchange's recent trades after a reconnect. Then only time is reported as missing, no count.
+        incomplete_ranges: the parts of ``missing_ranges`` in which a book has all its rows, but no known best level.
     """
 
     ticker: str
@@ -80,6 +81,7 @@ class Completeness:
     missing_ranges: tuple[Range, ...] = ()
     lost_ranges: tuple[Range, ...] = ()
     evidence: str = "ids"
+    incomplete_ranges: tuple[Range, ...] = ()
 
     def __repr__(self) -> str:
         # Rounded down, so that a range with a hole never shows 100 %.

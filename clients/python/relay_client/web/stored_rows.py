@@ -11,10 +11,10 @@ from relay.protocol.kinds.registry import BOOK
 from relay.protocol.ranges import Range, subtract, union
 from relay_client.common.flow import Flow, call
 from relay_client.connection.context import ClientContext
-from relay_client.history.book_flows import open_book_rows
+from relay_client.history.book_flows import open_book_rows, open_quotes, read_incomplete
 from relay_client.history.lasting_proofs import Proof
 from relay_client.history.outcome import RequestStatus
-from relay_client.history.record_pages import RecordPages
+from relay_client.history.record_pages import DistinctPages
 from relay_client.history.units import read_unit
 from relay_client.market_flows import check_readable, has_simulated_rows
 from relay_client.values.completeness import Completeness
@@ -46,7 +46,7 @@ def spool_records(context: ClientContext, kind: Kind, report: Completeness, span
     imported: list[bool] = []
 
     def pages() -> Iterator[pa.Table]:
-        for page in RecordPages(context, reply, kind).each(ticker, span, rows=_PAGE_ROWS):
+        for page in DistinctPages(context, reply, kind).each(ticker, span, rows=_PAGE_ROWS):
             imported.append("imported_from" in page.column_names and not page["imported_from"].null_count)
             yield page
 
@@ -77,7 +77,11 @@ def spool_updates(context: ClientContext, ticker: str, span: Range) -> Flow[Stor
             yield updates
 
     spool = yield from call(lambda: Spool(pages(), BOOK.storage.columns))
-    return (yield from _of_book(context, ticker, span, spool, subtract(span, proved)))
+    incomplete = yield from read_incomplete(context, ticker, span, None)
+    found = yield from _of_book(context, ticker, span, spool, union([*subtract(span, proved), *incomplete]))
+    if spool.rows and incomplete:
+        found.summary["status"] = RequestStatus.PARTIAL
+    return found
 
 
 def spool_samples(context: ClientContext, ticker: str, span: Range, *, every_ns: int, depth: int) -> Flow[StoredRows]:
@@ -85,11 +89,13 @@ def spool_samples(context: ClientContext, ticker: str, span: Range, *, every_ns:
     from relay.protocol.books.samples import grid_of, sample_table, sample_tables
 
     ticker, read = yield from open_book_rows(context, ticker, span, None)
+    quotes = yield from open_quotes(context, ticker, None)
     times = grid_of(span, every_ns)
+    rows = min(_SAMPLES_MAX, _SAMPLED_LEVELS // depth)
     unknown: list[Range] = []
 
     def pages() -> Iterator[pa.Table]:
-        for page in sample_tables(read, ticker, times, depth, None, rows=min(_SAMPLES_MAX, _SAMPLED_LEVELS // depth)):
+        for page in sample_tables(read, ticker, times, depth, None, rows=rows, quotes=quotes):
             invalid = page["time_ns"].to_numpy()[~page["is_valid"].to_numpy()].tolist()
             unknown.extend(union(Range(time_ns, min(time_ns + every_ns, span.end_ns)) for time_ns in invalid))
             yield page

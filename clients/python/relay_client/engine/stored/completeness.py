@@ -12,10 +12,10 @@ from itertools import pairwise
 from relay.protocol.evidence import LOCAL_NUMBERS, Run, joined
 from relay.protocol.id_series import series_base
 from relay.protocol.intervals import IntervalSet
-from relay.protocol.ranges import Range, subtract
+from relay.protocol.ranges import Range, subtract, union
 from relay_client.values.completeness import Completeness, KnownGap, MissingIds
 
-__all__ = ["Completeness", "KnownGap", "MissingIds", "fold_gaps", "measure", "past_of"]
+__all__ = ["Completeness", "KnownGap", "MissingIds", "fold_gaps", "measure", "past_of", "unstored_of"]
 
 _PENDING_NS = 30 * 10**9
 """How far a healthy archive may be behind the present: a quiet feed's margin, its heartbeat and a commit."""
@@ -53,6 +53,7 @@ def measure(
     known: Sequence[Range],
     gaps: Iterable[KnownGap] = (),
     unnumbered: int = 0,
+    incomplete: Sequence[Range] = (),
     now_ns: int,
 ) -> Completeness:
     """Return the report.
@@ -62,12 +63,16 @@ def measure(
         known: the proved time, ascending.
         gaps: from :func:`fold_gaps`. They only explain what is missing, and prove nothing.
         unnumbered: how many trades in the range were imported without ids.
+        incomplete: when a book has no known best level.
     """
     around = joined([*runs, *neighbors])
     # The local clock may be behind. The present is later than anything that is stored.
     now_ns = max([now_ns, *(run.last_ns + 1 for run in around[-1:]), *(part.end_ns + 1 for part in known[-1:])])
     span = past_of(asked, now_ns)
     unproved = subtract(span, known)
+    if incomplete:
+        incomplete = subtract(span, [*unproved, *subtract(span, incomplete)])
+        unproved = union([*unproved, *incomplete])
     times = IntervalSet((part.start_ns, part.end_ns - 1) for part in unproved)
     touching = [gap for gap in gaps if times.present(gap.from_ns, _last_ns(gap, span))]
     first, last = (runs[0].first, runs[-1].last) if runs else (None, None)
@@ -96,7 +101,15 @@ def measure(
         missing_ranges=tuple(unproved),
         lost_ranges=tuple(lost),
         evidence="connection" if is_local else "ids",
+        incomplete_ranges=tuple(incomplete),
     )
+
+
+def unstored_of(report: Completeness) -> Sequence[Range]:
+    """Return the missing time that may lack rows. Only that is fetched, or interrupts a replay."""
+    if not report.incomplete_ranges:
+        return report.missing_ranges
+    return subtract(report.span, [*subtract(report.span, report.missing_ranges), *report.incomplete_ranges])
 
 
 def _interrupted(open_gaps: list[KnownGap], message: KnownGap) -> list[KnownGap]:

@@ -51,12 +51,22 @@ export class Ladder {
     const spread = element("tr", { class: "muted spread" }, element("td", {}, "Spread"), element("td", {}, prices.text(spreadOf(book))));
     patch(byId("ladder"), [
       ...asks.toReversed().map((one) => row(one, "ask", largest)),
+      ...unknown(book, "ask"),
       spread,
+      ...unknown(book, "bid"),
       ...bids.map((one) => row(one, "bid", largest)),
     ]);
     if (!this.#isCentred) centre();
     this.#isCentred = true;
   }
+}
+
+/** Says why a side is empty, if the exchange may have levels there. @param {Book} book @param {"bid" | "ask"} side */
+function unknown(book, side) {
+  const edge = book.complete_range?.[side === "bid" ? 0 : 1];
+  if (book[`${side}s`].length || !edge) return [];
+  const text = `The best ${side} is not known: the price has left the snapshot's range, which ends at ${prices.text(edge)}.`;
+  return [element("tr", {}, element("td", { class: "empty", colspan: "2" }, text))];
 }
 
 /** @typedef {{price: string, amount: string, isCut: boolean}} Row */

@@ -152,7 +152,8 @@ export class Player {
 
   #drawBadge() {
     const isMissing = this.moment && partsOf(this.moment).every(({ missing }) => missing);
-    const label = !this.moment ? "Past" : isMissing ? "Missing" : this.#playing ? "Playing" : "Stored";
+    const stored = this.moment?.book.value?.is_complete === false ? "Book incomplete" : "Stored";
+    const label = !this.moment ? "Past" : isMissing ? "Missing" : this.#playing ? "Playing" : stored;
     if (byId("feed").textContent !== label) byId("feed").textContent = label;
     byId("feed").className = `badge ${isMissing ? "down" : "warn"}`;
     byId("play").ariaLabel = this.#playing ? "Pause" : "Play";

@@ -8,7 +8,7 @@ interface Bars { warning: string; coverage: TimeRange[]; provisional: TimeRange[
 interface Trade { time: string; price: string; amount: string; taker_buy: boolean | null; is_liquidation?: boolean }
 interface Tick extends Trade { trade_id: string; backfill?: boolean }
 type Level = [price: string, amount: string];
-interface Book { bids: Level[]; asks: Level[] }
+interface Book { bids: Level[]; asks: Level[]; is_complete?: boolean; complete_range?: (string | null)[] }
 interface DerivativeTicker {
   mark_price: string | null; index_price: string | null; funding_rate: string | null; open_interest: string | null;
   funding_interval_seconds: number | null; funding_time: string | null;

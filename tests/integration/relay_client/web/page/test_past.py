@@ -78,6 +78,19 @@ def test_steps_show_the_stored_market_and_nothing_live(page, world):
     assert not [url for url in asked if re.search("stream|statistics|triggers|fetch[-?]", url)]
 
 
+def test_an_unknown_best_level_is_named(page):
+    def without_bids(route):
+        moment = route.fetch().json()
+        moment["book"]["value"] |= {"bids": [], "is_complete": False, "complete_range": ["100", None]}
+        route.fulfill(json=moment)
+
+    page.route(re.compile("/api/moment"), without_bids)
+    page.goto(address(ONLY_BOOK.ticker, ONLY_BOOK.states[0].time_ns))
+    expect(page.locator("#feed")).to_have_text("Book incomplete")
+    expect(page.locator("#ladder .empty")).to_contain_text("The best bid is not known")
+    page.unroute_all(behavior="wait")
+
+
 def test_missing_time_is_named_and_playing_ends_after_the_last_row(page):
     page.set_viewport_size({"width": 390, "height": 800})
     page.goto(address(ONLY_BOOK.ticker, START_NS - 5_000 * MS))

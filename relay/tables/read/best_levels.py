@@ -1,0 +1,72 @@
+"""The time in which a stored book has all its rows, but no known best level. Every report gets it here.
+
+Fills and fetches do not ask, so they never replace such rows. The notes of the files give the answer. A book is rebuilt
+only where they are in doubt, where runs overlap, or where quotes may confirm it, and once in each process.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+
+import numpy as np
+
+from relay.protocol.books.confirmation import QUOTE_REACH_NS, StoredQuotes
+from relay.protocol.books.journal import CHECKPOINT_NS
+from relay.protocol.books.overlaps import overlapping
+from relay.protocol.books.stored import incomplete_of
+from relay.protocol.evidence import Run, joined
+from relay.protocol.range_array import RangeArray
+from relay.protocol.ranges import Range, intersect, union
+from relay.tables.read.book_proofs import rebuilt_once
+from relay.tables.read.doubts import Doubts
+from relay.tables.read.series_snapshot import SeriesSnapshot
+
+__all__ = ["incomplete_time"]
+
+_NEAR_NS = 60 * 10**9
+"""To play on for this long costs less than to begin again at a whole book."""
+
+
+def incomplete_time(
+    books: SeriesSnapshot,
+    open_quotes: Callable[[], SeriesSnapshot],
+    ticker: str,
+    doubts: Doubts,
+    *,
+    others: Sequence[Range],
+    list_runs: Callable[[], Sequence[Run]],
+) -> list[Range]:
+    """Return when, in the range of the doubts, a best level lies beyond the known range and no quote confirms it.
+
+    Args:
+        others: time to rebuild beside the noted doubts.
+        list_runs: returns the ticker's runs in and around the range.
+    """
+    outside = doubts.outside(ticker)
+    maybe = doubts.maybe_outside(ticker)
+    if not RangeArray.of(outside, maybe, others).inside(doubts.within):
+        return []
+    quotes = open_quotes()
+    runs = joined(list_runs())
+    # A file cannot tell whether its first snapshot renews a range or begins a run.
+    maybe = maybe[~np.isin(maybe.ends, [run.first_ns for run in runs])]
+    suspects = RangeArray.of(outside, maybe, others).inside(doubts.within)
+    shared = [Range(max(one.first_ns, kept.first_ns), one.last_ns + 1) for one, kept in overlapping(runs)]
+    unsure = RangeArray.of(maybe, others, shared).united()
+    found: list[Range] = []
+    for padded in RangeArray(suspects.starts, suspects.ends + _NEAR_NS).united():
+        window = Range(padded.start_ns, padded.end_ns - _NEAR_NS)
+        quote_files = quotes.locations(ticker, _padded(window, QUOTE_REACH_NS))
+        if not quote_files and not unsure.inside(window):
+            found += outside.inside(window)
+            continue
+        files = quote_files | books.locations(ticker, _padded(window, CHECKPOINT_NS))
+        key = books.table_id, ticker, window, hash(frozenset(files))
+        rebuild = partial(incomplete_of, books.pages_of(ticker), window, StoredQuotes(quotes.pages_of(ticker)))
+        found += rebuilt_once(key, rebuild)
+    return intersect(doubts.within, union(found))
+
+
+def _padded(span: Range, by_ns: int) -> Range:
+    return Range(max(0, span.start_ns - by_ns), span.end_ns + by_ns)
