@@ -75,8 +75,8 @@ class Capture:
                 for side, name in ((bids, "b"), (asks, "a")):
                     side.update((Decimal(price), Decimal(amount)) for price, amount in update[name])
             sides = [
-                sorted(one for one in side.items() if one[1] and known[0] <= one[0] <= known[1])
-                for side in (bids, asks)
+                sorted(one for one in bids.items() if one[1] and one[0] >= known[0]),
+                sorted(one for one in asks.items() if one[1] and one[0] <= known[1]),
             ]
             if not sides[0]:
                 quote = next(one for one in reversed(self.quotes) if one["u"] <= update["u"])
