@@ -79,6 +79,9 @@ class Numbering:
         elif is_continued and message.timestamp < self.newest_ns - STEP_NS:
             self.gap_count += 1
             self.newest_ns = message.timestamp
+            if not is_dated(message):
+                # The local clock was set back, so it has no usable time.
+                self._late.append(message)
         else:
             if is_continued and not is_dated(message) and message.timestamp < self.newest_ns:
                 # It came on a faster connection than the one before it, and readers sort by time.
