@@ -61,10 +61,10 @@ def keep_as_raw(capture: Path, ticker: str, folder: Path) -> None:
             f"BINANCE|{kind}|0", lines[0].url, source | flags, wall_ns=lambda: times[0], on_full=lambda: None
         )
         stream.add(_listing(ticker))
-        answers = stream.opened(0, "")
+        answers = stream.opened(0, "") if kind == "book" else None
         connection = stream.opened(1, "/stream")
         for line in lines:
-            if line.arrow == ANSWER and kind == "book":
+            if line.arrow == ANSWER and answers is not None:
                 answers.put(line_of(f"{line.url}#{ticker}", ANSWER, line.time_ns, line.text))
             elif not line.arrow and channel in line.text[:40]:
                 connection.received([line.text], line.time_ns)

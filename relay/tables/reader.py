@@ -188,6 +188,15 @@ class LakeTables(FeedReads):
             bars = _bars(table, bars_filter(ticker, period_seconds, within), _at_snapshot(table, snapshot_id))
         return bars if limit is None else bars.slice(0, limit)
 
+    def bar_fetches(self, tickers: Sequence[str], period_seconds: int, *, within: Range) -> pa.Table:
+        """Return whether and when the bars of some tickers were fetched, by start, from one scan."""
+        columns = pa.schema(map(OHLC_COLUMNS.field, (*OHLC_KEY, "is_fetched", "fetched_at_ns")))
+        with storage_errors("reading market.ohlc"):
+            if (table := open_table(self._catalog.current(), OHLC_TABLE)) is None:
+                return columns.empty_table()
+            scan = table.scan(row_filter=bars_of_filter(tickers, period_seconds, within))
+            return read_scan(scan, columns, order_by="start").sort_by("start")
+
     def read_bars_since(
         self,
         ticker: str,

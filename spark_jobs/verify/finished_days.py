@@ -120,7 +120,7 @@ class _Day:
         due = {one.ticker for one in known if reasons.is_withdrawn(one)}
         checked = [one for one in watched if one.ticker not in due and (has_turn or reasons.names_a_file(one))]
         due.update(one.ticker for one in reasons.with_other_files(self._tables, checked))
-        trades_due = {one.ticker for one in watched if reasons.has_other_candles(self._tables, one)}
+        trades_due = {one.ticker for one in reasons.with_other_candles(self._tables, watched)}
         if not (is_complete or due or trades_due):
             return
         contents = day_contents(self._night.catalog.current(), self._span)

@@ -4,19 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+import pyarrow.compute as pc
+
 from relay.errors import RelayError
 from relay.protocol.kinds.registry import KINDS, TICK
+from relay.protocol.ranges import Range
 from relay.tables.errors import file_named_by
+from relay.tables.port import SeriesRange
 from relay.tables.reader import LakeTables
-from relay.tables.verify.candles import read_candles
+from relay.tables.verify.candles import StoredCandles, read_candles
 from relay.tables.verify.day_contents import DayContents
 from relay.tables.verify.testimony import Difference, Testimony
 from relay.tables.verify.verdicts import CANDLES, VerifiedDay
 
-__all__ = ["FAILURE", "has_other_candles", "has_other_rows", "is_withdrawn", "names_a_file", "with_other_files"]
+__all__ = ["FAILURE", "has_other_rows", "is_withdrawn", "names_a_file", "with_other_candles", "with_other_files"]
 
 FAILURE = "failure"
 """Stands in place of the witnesses of a market whose verification has failed."""
+_MARKETS_AT_ONCE = 100
 
 
 def is_withdrawn(verdict: VerifiedDay) -> bool:
@@ -46,11 +51,35 @@ def with_other_files(tables: LakeTables, verdicts: Sequence[VerifiedDay]) -> Ite
                 yield verdict
 
 
-def has_other_candles(tables: LakeTables, verdict: VerifiedDay) -> bool:
-    """Return whether the candles of its trades were fetched, replaced, damaged or mended since."""
-    said = verdict.testimony(CANDLES)
-    if verdict.kind != TICK.name or said is None or verdict.rows is None:
-        return False
+def with_other_candles(tables: LakeTables, verdicts: Sequence[VerifiedDay]) -> Iterator[VerifiedDay]:
+    """Yield the verdicts on one day's trades whose candles were fetched, replaced, damaged or mended since."""
+    of_trades = (one for one in verdicts if one.kind == TICK.name and one.rows is not None)
+    compared = [(one, said) for one in of_trades if (said := one.testimony(CANDLES)) is not None]
+    for start in range(0, len(compared), _MARKETS_AT_ONCE):
+        some = compared[start : start + _MARKETS_AT_ONCE]
+        fingerprints = _fingerprints(tables, [one.ticker for one, _ in some], some[0][0].span)
+        for verdict, said in some:
+            may_differ = _damage(said) or fingerprints.get(verdict.ticker) != said.basis
+            if may_differ and _has_other_candles(tables, verdict, said):
+                yield verdict
+
+
+def _fingerprints(tables: LakeTables, tickers: Sequence[str], span: Range) -> dict[str, str]:
+    """Markets share their files of candles, so those are read once. There is no result if one is damaged."""
+    try:
+        covered = tables.coverage_of([SeriesRange(ticker, 60, span) for ticker in tickers])
+        rows = tables.bar_fetches(tickers, 60, within=span)
+    except RelayError as error:
+        if file_named_by(error) is None:
+            raise
+        return {}
+    return {
+        ticker: StoredCandles(rows.filter(pc.equal(rows["ticker"], ticker)), own).fingerprint()
+        for ticker, own in zip(tickers, covered, strict=True)
+    }
+
+
+def _has_other_candles(tables: LakeTables, verdict: VerifiedDay, said: Testimony) -> bool:
     try:
         fingerprint = read_candles(tables, verdict.ticker, verdict.span).fingerprint()
     except RelayError as error:

@@ -66,7 +66,7 @@ class RowWitnesses:
             ask = partial(raw_testimony, replace(day, span=hour), self.raw_folder, self.settings)
             later = _asked(day, RAW, ask)
             # An hour without stored rows must not hide why another could not be checked.
-            if later.silence != NOT_KEPT:
+            if later.difference_count or later.silence != NOT_KEPT:
                 said = said.extended(later)
                 yield day.with_testimony(said)
         yield day.with_testimony(said)

@@ -8,11 +8,9 @@ from ingestors.engine.connections.reconnect import ConnectGate
 from ingestors.engine.feeds.proof import ConnectionProof
 from ingestors.engine.feeds.trades import FeedEngine
 from ingestors.engine.outcomes import CallOutcome, OutcomeKind
-from ingestors.engine.slots.leases import SlotEngine
 from ingestors.live.service import LiveService
 from relay.eventlog import TICK_TOPIC
 from relay.manager.engine.feed_watchdog import FeedWatchdog
-from relay.manager.engine.realtime import RealtimeTable
 from relay.manager.engine.reconciler import Reconciler
 from relay.manager.engine.sink_watch import SinkWatch
 from relay.manager.service import ManagerService
@@ -26,7 +24,7 @@ from tests.simulation.world import World
 BUSY = "BUSY/USDT.BINANCE"
 
 
-def _leases_end_during_a_refused_handshake(world):
+def _feeds_end_during_a_refused_handshake(world):
     # The feeds have to return to the same ingestor: another one would hide that it no longer connects.
     min(world.ingestors, key=lambda ingestor: len(ingestor.live.tickers())).kill()
     exchange = world.exchanges["BINANCE"]
@@ -36,11 +34,10 @@ def _leases_end_during_a_refused_handshake(world):
     usual = exchange.handshake
     exchange.handshake = MINUTE
     world.scheduler.run(6 * SECOND)
-    (survivor,) = (one.process for one in world.ingestors if not one.process.is_dead)
-    survivor.pause()
-    world.scheduler.run(30 * SECOND)
     exchange.handshake = usual
-    survivor.resume()
+    for ingestor in world.ingestors:
+        for task in list(ingestor.live._tasks.values()):
+            task.cancel()
 
 
 def _gate_keeps_its_own_flag(monkeypatch):
@@ -132,6 +129,7 @@ def _a_market_is_noticed_late(world):
 def _the_log_is_lost(world):
     """As when a backup is restored: the feeds resume after trades that never reach the tables."""
     world.scheduler.run(30 * SECOND)
+    world.faults.without_room.append((world.scheduler.now, world.scheduler.now + MINUTE))
     world.tables.is_lagging = True
     world.scheduler.run(MINUTE)
     world.log.records = deque(one for one in world.log.records if one[0] != TICK_TOPIC)
@@ -153,7 +151,7 @@ def _a_silent_connection_keeps_its_books(monkeypatch):
 
 CASES = [
     (_sockets_are_half_open, _a_silent_connection_keeps_its_books, "the current book of BUSY/USDT.BINANCE"),
-    (_leases_end_during_a_refused_handshake, _gate_keeps_its_own_flag, "progress: BUSY/USDT.BINANCE"),
+    (_feeds_end_during_a_refused_handshake, _gate_keeps_its_own_flag, "progress: BUSY/USDT.BINANCE"),
     (_ids_start_again, _every_lower_id_is_a_repeat, "BUSY/USDT.BINANCE"),
     (_ids_start_again_during_a_downtime, _every_lower_id_is_a_repeat, "progress: BUSY/USDT.BINANCE"),
     (_the_archive_lags, _health_ignores_the_tables, "health: "),
@@ -221,33 +219,16 @@ def test_new_ids_that_pass_the_old_ones_during_a_downtime_are_all_stored():
     assert newest == list(range(1, len(newest) + 1)) != []
 
 
-def _attempts_after_a_sleep():
+def test_a_sleep_costs_no_feed_its_attempt():
     with World(1).running() as world:
         world.faults.begin("sleep", 90 * SECOND)
         world.scheduler.run(2 * MINUTE)
-        return max(job.attempt for job in world.manager.service._realtime.jobs.values())
-
-
-def test_a_sleep_costs_each_feed_few_attempts():
-    assert _attempts_after_a_sleep() <= 3
-
-
-def test_leases_that_are_lost_in_a_loop_after_a_sleep_are_caught(monkeypatch):
-    on_request = SlotEngine._on_request
-    lost = RealtimeTable.lost
-
-    def forgetting_offers(self, request, now_ns):
-        if (slot := self._slots.takeable(request.slot_id, request.offer_sequence)) is not None:
-            slot.first_offered_ns = None
-        return on_request(self, request, now_ns)
-
-    monkeypatch.setattr(SlotEngine, "_on_request", forgetting_offers)
-    monkeypatch.setattr(RealtimeTable, "lost", lambda self, job_id, _="", *, now_ns: lost(self, job_id, now_ns=now_ns))
-    assert _attempts_after_a_sleep() > 3
+        assert {job.attempt for job in world.manager.service._realtime.jobs.values()} == {1}
 
 
 def test_a_book_whose_snapshot_the_log_has_refused_is_stored_whole_again():
     def scenario(world):
+        world.faults.without_room.append((world.scheduler.now, world.scheduler.now + 40 * SECOND))
         world.log.refused.add("market-book")
         world.faults.begin("refused_handshakes", SECOND, exchange=world.exchanges["BYBIT"])
         world.scheduler.run(40 * SECOND)

@@ -141,13 +141,13 @@ class World:
         violations = [
             *self.scheduler.errors,
             *checks.safety(self),
-            *self.deliveries.violations(watched_from),
             *checks.progress(self, watched_from, watched_until),
             *sorted(fetching.intersection(checks.fetching(self, watched_from))),
             *checks.repair(self, watched_from, self.markets.keys() - late),
             *checks.growth(self),
             *self.health.violations,
             *self.live_books.violations,
+            *self.deliveries.violations(watched_from),
         ]
         if late:
             self.scheduler.run(2 * MINUTE)

@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 
 from ingestors.engine.connections.commands import PlanCommand
-from ingestors.engine.feeds.messages.order import is_dated
 from ingestors.engine.feeds.values import BadTrade, BookChange, Carried, LatestTrade, Messages, Replaced, Trades
 from relay.protocol.deadlines import DRAIN_MAX_NS, REPLACED_NS
 
@@ -28,7 +27,7 @@ class Drain:
 
     Attributes:
         joined_ns: the tickers that wait, and when the successor confirmed each.
-        owed: the sequence of each one's first undated state on the successor, until the old connection has reached it.
+        owed: the sequence of each one's first state on the successor, until the old connection has reached it.
         late_ns: when the old connection has last delivered late frames; None if it never has.
     """
 
@@ -77,7 +76,7 @@ class Drain:
         return passed
 
     def compare(self, sequence_of: Callable[[str], int | None]) -> None:
-        """Take how far the old connection has come. Nothing else shows that undated states are later than its pongs."""
+        """Take how far the old connection has come. Nothing else shows that it is mute, or later than its pongs."""
         for ticker, first in tuple(self.owed.items()):
             sequence = sequence_of(ticker)
             if sequence is None or sequence >= first:
@@ -118,7 +117,7 @@ class Drain:
 
     def _owe(self, event: Messages) -> None:
         for message in event.messages:
-            if not is_dated(message) and (sequence := getattr(message, "sequence", 0)):
+            if sequence := getattr(message, "sequence", 0):
                 self.owed.setdefault(event.ticker, sequence)
 
 

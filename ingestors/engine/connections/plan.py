@@ -538,13 +538,15 @@ class ConnectionPlan:
         # The newest, because it is the one that stays.
         connection = max(connections, key=lambda one: one.number)
         watch.stalled(now_ns)
+        held: list[PlanCommand] = []
         for each in connections:
             each.confirmed.discard(ticker)
-            each.drain.release(ticker)
+            if ticker in each.drain.joined_ns:
+                held += self._abandon(each, ticker, LostCause.SILENCE)
         connection.subscribe_again(ticker, now_ns)
         if watch.stalls > 1:
             self._hand_over(connection, due_ns=now_ns)
-        return [Stalled(ticker), *connection.send_due(now_ns)]
+        return [*held, Stalled(ticker), *connection.send_due(now_ns)]
 
     def _on_trades(
         self, connection: ConnectionState, event: Trades, received_ns: int, now_ns: int

@@ -10,6 +10,7 @@ import threading
 import time
 import zipfile
 from contextlib import closing
+from dataclasses import replace
 from decimal import Decimal
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from math import inf
@@ -246,6 +247,19 @@ def test_a_night_that_is_too_short_samples_other_hours_of_raw_messages_and_state
         clock.monotonic.return_value = 0
         verify_finished_days(site.tables, DAY, tell=notes.append, rows=RowWitnesses(site.tables, None, site.raw))
     assert [re.search(r"raw messages in (\d+)", one.summary)[1] for one in notes] == ["33", "66", "99"]
+
+
+def test_a_difference_in_raw_messages_counts_although_they_prove_no_time(site, monkeypatch):
+    def without_time(*given):
+        return replace(raw_messages.raw_testimony(*given), checked=(), silence=raw_messages.NOT_KEPT)
+
+    monkeypatch.setattr(row_witnesses, "raw_testimony", without_time)
+    levels = {"bid_price": 90, "ask_price": 91, "ask_amount": 1, "bid_amount": 1}
+    quotes = [levels | {"number": at, "sequence": at, "time_ns": DAY.start_ns + at * S} for at in range(1, 6)]
+    site.keep_raw(quotes, "0", "quote")
+    quotes[2]["bid_amount"] = 2
+    site.store(quotes, kind=QUOTE)
+    assert [one.time_ns for one in said(site.night(), "raw").differences] == [quotes[2]["time_ns"]]
 
 
 @pytest.mark.parametrize(("kept", "checked_s"), [(51, 100), (2, 2)])

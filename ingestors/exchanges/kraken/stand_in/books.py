@@ -10,6 +10,9 @@ from ingestors.simulation.trade_texts import iso_microseconds, number_writer
 
 __all__ = ["BookView", "ticker_message"]
 
+_STAMP_NS = 150_000_000
+_STEP_BACK_NS = 3_900_000_000
+_STEP_BACK_EVERY = 50
 _LOT_PLACES = 8
 _LEVEL = '%s{"price":%s,"qty":%s}'
 
@@ -40,15 +43,17 @@ class BookView:
 
 
 def ticker_message(stream: BookStream, kind: str) -> bytes:
-    """Return the ticker with the book's best levels."""
+    """Return the ticker with the book's best levels. Its timestamp often stays, and sometimes steps back."""
     book = stream.state
+    steps = book.time_ns // _STAMP_NS
+    stamp_ns = steps * _STAMP_NS - (_STEP_BACK_NS if steps % _STEP_BACK_EVERY == 0 else 0)
     price = number_writer(book.decimals[0])
     amount = number_writer(book.decimals[1], _LOT_PLACES)
     bid = max(book.bids, default=0)
     ask = min(book.asks, default=0)
     row = (
         f'"symbol":"{stream.name}","bid":{price(bid)},"bid_qty":{amount(book.bids.get(bid, 0))},'
-        f'"ask":{price(ask)},"ask_qty":{amount(book.asks.get(ask, 0))},"timestamp":"{iso_microseconds(book.time_ns)}"'
+        f'"ask":{price(ask)},"ask_qty":{amount(book.asks.get(ask, 0))},"timestamp":"{iso_microseconds(stamp_ns)}"'
     )
     return f'{{"channel":"ticker","type":"{kind}","data":[{{{row}}}]}}'.encode()
 
