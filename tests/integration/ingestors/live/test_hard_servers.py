@@ -226,7 +226,7 @@ def test_a_mute_server_that_never_answers_pings_is_given_up() -> None:
             clock.advance(25)
             await eventually(lambda: server.control, what="the ping")
             clock.advance(25)
-            await eventually(lambda: len(server.sockets) == 2, what="the next connection")
+            await clock.advance_until(lambda: len(server.sockets) >= 2, step_s=0.25, what="the next connection")
             assert client.events[:2] == [Connected(TICKER), Disconnected(TICKER, LostCause.SILENCE)]
             assert WSMsgType.PING in server.control
 

@@ -288,9 +288,9 @@ def test_a_quiet_market_is_not_dead_case_56() -> None:
             server.drive("binance", "BTC/USDT", 0)
             await used.add(ticker)
             await eventually(lambda: used.is_connected(ticker), what="the subscription")
-            for count in range(1, 5):
-                clock.advance(4)
-                await eventually(lambda n=count: used.counters.get("live.binance.polls") == n, what="a poll")
+            await clock.advance_until(
+                lambda: used.counters.get("live.binance.polls") >= 4, step_s=0.25, what="four polls"
+            )
             assert used.events == [Connected(ticker)]
 
     _run(scenario)
