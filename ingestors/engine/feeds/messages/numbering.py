@@ -61,10 +61,6 @@ class Numbering:
     def number(self, message: Any, wall_ns: int) -> None:
         """Give a message the next number."""
         number = (self.last_number or 0) + 1
-        if self._order.is_of_states and not is_dated(message) and message.timestamp < self.newest_ns - STEP_NS:
-            # The host's clock was set back, which says nothing against the state itself.
-            self.newest_ns = message.timestamp
-            self.is_unbroken = False
         is_continued = self.is_unbroken
         if not is_continued:
             number = self._first_number(wall_ns)
