@@ -25,7 +25,7 @@ from relay.errors import SettingsError
 from relay.files.books import SILENCE_MAX_NS, misdated_counts
 from relay.files.capture_lines import CONNECTED, SENT, parse_line
 from relay.files.captures import CaptureOptions, CaptureSink, exchange_of
-from relay.files.collector_lines import as_capture, is_collected
+from relay.files.collector_lines import Addresses, as_capture, is_collected
 from relay.files.content import FileContent
 from relay.protocol.books.journal import BookJournal
 from relay.protocol.contracts import AmountUnit
@@ -58,7 +58,7 @@ def read_captures(paths: Iterable[Path], options: CaptureOptions, sink: CaptureS
 
 def _lines(path: Path) -> Iterable[bytes]:
     content = FileContent(path)
-    return as_capture(_own_lines(content)) if is_collected(content.head) else _own_lines(content)
+    return as_capture(_own_lines(content), _collected_from) if is_collected(content.head) else _own_lines(content)
 
 
 def _own_lines(content: FileContent) -> Iterator[bytes]:
@@ -67,6 +67,17 @@ def _own_lines(content: FileContent) -> Iterator[bytes]:
             if len(line) == _LINE_BYTES_MAX:
                 raise ValueError(f"expected lines below {_LINE_BYTES_MAX} bytes")
             yield line
+
+
+def _connection_of(exchange: str) -> type[CapturedConnection] | None:
+    package = registered_exchanges().get(exchange)
+    module = f"{package}.capture"
+    return import_module(module).CONNECTION if package and find_spec(module) else None
+
+
+def _collected_from(head: bytes) -> Addresses | None:
+    kinds = filter(None, map(_connection_of, registered_exchanges()))
+    return next(filter(None, (kind.collected_from(head) for kind in kinds)), None)
 
 
 class _Reader:
@@ -145,9 +156,7 @@ class _Reader:
     def _connect(self, url: str) -> None:
         self.end_connection()
         name = exchange_of(url, registered_exchanges())
-        package = registered_exchanges().get(name)
-        module = f"{package}.capture"
-        kind = import_module(module).CONNECTION if package and find_spec(module) else None
+        kind = _connection_of(name)
         if kind is not None and kind.reads(url):
             self._connection = kind(url, self._options, self._names.setdefault(name, {}))
             self._connection.units = self._units

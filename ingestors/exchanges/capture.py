@@ -13,6 +13,7 @@ from ingestors.engine.feeds.values import FeedEvent, LiveTrade
 from ingestors.engine.values import Listing
 from ingestors.exchanges.trade_parsing import head_text
 from relay.files.captures import CapturedTick, CaptureOptions
+from relay.files.collector_lines import Addresses
 from relay.protocol.contracts import AmountUnit
 from relay.protocol.scaled import from_scaled
 from relay.protocol.tickers import parse_ticker
@@ -75,6 +76,11 @@ class CapturedConnection(ABC):
     def reads(cls, url: str) -> bool:  # noqa: ARG003
         """Return whether this class can read the messages of a connection to ``url``."""
         return True
+
+    @classmethod
+    def collected_from(cls, head: bytes) -> Addresses | None:  # noqa: ARG003
+        """Return where the first messages in a file of hftbacktest's collector came from; None if from elsewhere."""
+        return None
 
     def needs_unit(self, ticker: str) -> bool:  # noqa: ARG002
         """Return whether only a market list tells what a ticker's amounts count."""

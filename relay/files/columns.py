@@ -35,6 +35,7 @@ _AMOUNTS = frozenset({"amount", "size", "qty", "quantity", "volume", "vol", "hom
 _MARKET_PARTS = frozenset(
     {"exchange", "venue", "asset", "coin", "base", "quote", "currency", "currencypair", "contract"}
 )
+_DELAY_SECONDS_MAX = 300
 _OF_EXPORTS = ("received_ns", "backfill", "sequence")
 _EXPORTS = ({"ticker", "tradenumber", "timens", "receivedns"}, {"ticker", "periodseconds", "start", "isfinal"})
 _NOT_OF_PRICES = frozenset(
@@ -255,7 +256,8 @@ def roles_by_name(header: Sequence[str], sample: Sample, ticker: Ticker, given: 
             found = []
         if role == "received_us":
             # By local_timestamp, other files than those of a known layout may mean a time in another zone.
-            found = [at for at in found if at == free.get("receipttimestamp")]
+            times = () if (time := roles.get("time")) is None else sample[time]
+            found = [at for at in found if at == free.get("receipttimestamp") or _are_receipts(sample[at], times)]
         if role == "is_taker" and "side" not in free and given.get("side") is None:
             # A name such as taker_side leaves no question.
             found = []
@@ -282,6 +284,13 @@ def roles_by_name(header: Sequence[str], sample: Sample, ticker: Ticker, given: 
     ):
         roles["clock"] = given.get("clock")
     return roles
+
+
+def _are_receipts(cells: Sequence[str], times: Sequence[str]) -> bool:
+    """Return whether a column begins with a time since 1970 that is too near the row's own to be in another zone."""
+    if not (cells and times and re.fullmatch(r"\d{16}|\d{19}", cells[0]) and re.match(r"\d{10}", times[0])):
+        return False
+    return abs(int(cells[0][:10]) - int(times[0][:10])) < _DELAY_SECONDS_MAX
 
 
 def _are_flags(cells: Sequence[str]) -> bool:

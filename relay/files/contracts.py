@@ -21,6 +21,7 @@ __all__ = [
     "TARDIS_NAMES",
     "adjusted",
     "check_market",
+    "check_nautilus_market",
     "check_tardis_market",
     "counts_contracts",
     "doubles_rows",
@@ -44,6 +45,8 @@ _OF_BOTH_SIDES = ("bybit", "hyperliquid")
 _INTEREST_NAMES = ("openinterest", "openinterestamount", "oi", "openinterestvalue")
 _SPOT_WIDTHS = {"binance-trades": 7, "binance-aggtrades": 8}
 """Of archives without a header. Those of futures lack the last column."""
+_CONTRACT_ENDINGS = {"BINANCE": r".+([-_]PERP|_\d{6})", "BYBIT": ".+-(LINEAR|INVERSE|OPTION)", "OKX": ".+-.+-.+"}
+"""Of NautilusTrader's symbols."""
 _SINGLE = ["id", "price", "qty", "quote_qty", "time", "is_buyer_maker"]
 _AGGREGATED = [
     "agg_trade_id",
@@ -66,6 +69,16 @@ def check_tardis_market(venue: str, symbol: str, ticker: Ticker) -> None:
     # Each exchange has its own units.
     if ticker.settle and exchange not in ("", ticker.exchange) and ticker.exchange in EXCHANGES_WITH_VENUES:
         raise SettingsError(f"expected a file of {ticker}, found one of {venue}; correct --ticker")
+
+
+def check_nautilus_market(instrument: str, ticker: Ticker) -> None:
+    """Refuse a file of another exchange, or of a spot market that has the name of a contract, or the reverse."""
+    symbol, _, venue = instrument.rpartition(".")
+    endings = _CONTRACT_ENDINGS.get(venue)
+    if endings and (venue != ticker.exchange or bool(re.fullmatch(endings, symbol)) != bool(ticker.settle)):
+        raise SettingsError(
+            f"expected a file of {ticker}, found one of {instrument!r:.60}; correct --ticker, or insist with --symbol"
+        )
 
 
 def check_market(

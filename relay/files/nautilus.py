@@ -17,9 +17,8 @@ from relay.errors import SettingsError
 from relay.files.source import RawTable
 from relay.protocol.kinds.form import Columns
 from relay.protocol.periods import NANOSECONDS
-from relay.protocol.tickers import Ticker
 
-__all__ = ["check_instrument", "is_nautilus", "nautilus_table"]
+__all__ = ["is_nautilus", "nautilus_table"]
 
 _PRICE = re.compile(r"((bid|ask)_)?price(_\d)?|open|high|low|close|value")
 _SIZE = re.compile(r"((bid|ask)_)?size(_\d)?|volume")
@@ -29,7 +28,6 @@ _SECONDS = {"SECOND": 1, "MINUTE": 60, "HOUR": 3_600, "DAY": 86_400, "WEEK": 604
 _RENAMED = {"ts_init": "receipt_timestamp", "action": "is_snapshot"}
 _UNUSED = re.compile(r"order_id|flags|sequence|(bid|ask)_count_\d")
 _KIND_BY_COLUMN = {"open": "ohlc", "trade_id": "tick", "bid_price": "quote", "action": "book", "bid_price_0": "book"}
-_CONTRACT_ENDINGS = {"BINANCE": r".+([-_]PERP|_\d{6})", "BYBIT": ".+-(LINEAR|INVERSE|OPTION)", "OKX": ".+-.+-.+"}
 _SIDES = pa.array([None, "buy", "sell"])
 _DELETE = 3
 _CLEAR = 4
@@ -62,16 +60,6 @@ def nautilus_table(table: RawTable, schema: pa.Schema) -> RawTable:
     header = tuple(map(_usual_name, names))
     container = f"NautilusTrader's {table.container}"
     return replace(table, container=container, header=header, width=len(header), batches=batches, facts=facts)
-
-
-def check_instrument(instrument: str, ticker: Ticker) -> None:
-    """Refuse a file of another exchange, or of a spot market that has the name of a contract, or the reverse."""
-    symbol, _, venue = instrument.rpartition(".")
-    endings = _CONTRACT_ENDINGS.get(venue)
-    if endings and (venue != ticker.exchange or bool(re.fullmatch(endings, symbol)) != bool(ticker.settle)):
-        raise SettingsError(
-            f"expected a file of {ticker}, found one of {instrument!r:.60}; correct --ticker, or insist with --symbol"
-        )
 
 
 def _usual_name(name: str) -> str:

@@ -20,11 +20,18 @@ from relay.files.bad_rows import BAD_ROWS, BadRows, BadRowsError
 from relay.files.clock_changes import Turns, find_turns
 from relay.files.columns import ColumnPlan, listed
 from relay.files.containers import open_raw_table
-from relay.files.contracts import adjusted, check_market, has_other_ids, is_alike, is_row_count, without_contract_word
+from relay.files.contracts import (
+    adjusted,
+    check_market,
+    check_nautilus_market,
+    has_other_ids,
+    is_alike,
+    is_row_count,
+    without_contract_word,
+)
 from relay.files.conversion import FAULT, PARTIAL_BARS, PARTIAL_TRADES, Batch, Converter, is_text
 from relay.files.detection import detect, doubt
 from relay.files.layouts import REQUIRED, SIDES
-from relay.files.nautilus import check_instrument
 from relay.files.numbers import cleaned, decimal_mark
 from relay.files.options import ReadOptions
 from relay.files.qualifiers import qualifier_doubts
@@ -220,7 +227,7 @@ class MarketFile:
         """Return the options with what the file states in place of those that the user has left out."""
         facts = self.source.facts
         if "instrument" in facts and not options.symbol:
-            check_instrument(facts["instrument"], self._ticker)
+            check_nautilus_market(facts["instrument"], self._ticker)
         if "bar_time" in facts and not options.bar_time:
             self._note(f"a bar's time is read as its {facts['bar_time']}; --bar-time changes that")
         names = facts.keys() & {"kind", "period", "bar_time"}

@@ -18,13 +18,15 @@ from ingestors.exchanges.capture import CapturedConnection
 from ingestors.exchanges.trade_parsing import head_text
 from relay.errors import SettingsError
 from relay.files.captures import CaptureOptions
-from relay.files.collector_lines import SINGLE_TRADES
+from relay.files.collector_lines import Addresses
 
 __all__ = ["CONNECTION", "is_usdm", "unified"]
 
 _QUOTES = ("USDT", "USDC", "FDUSD", "TUSD", "BUSD", "BTC", "ETH", "BNB", "EUR", "USD", "GBP", "TRY")
 _OFF_BOOK = ("INSURANCE_FUND", "ADL", "NA")
 """The values of ``X`` in a contract's single trades that no aggregate includes."""
+_SINGLE_TRADES = "single-trades"
+"""In a connection's query: it has no aggregates, so a contract's single trades are stored."""
 _LIMITS = (5_000, 1_000, 500, 100)
 _PROTOCOLS: dict[str, tuple[str, Callable[[], BinanceProtocol], str]] = {
     "depthUpdate": ("book", BinanceBookProtocol, "depth@100ms"),
@@ -66,12 +68,30 @@ class _Connection(CapturedConnection):
     def __init__(self, url: str, options: CaptureOptions, names: dict[str, str]) -> None:
         # A contract and its spot market have the same symbol.
         super().__init__(url, options, {} if is_usdm(url) else names)
-        self.has_trade_ids = SINGLE_TRADES not in url
+        self.has_trade_ids = _SINGLE_TRADES not in url
         self._next_id: int | None = None
 
     @classmethod
     def reads(cls, url: str) -> bool:
         return re.search(r"//dstream|binancefuture|binance\.us", url) is None
+
+    @classmethod
+    def collected_from(cls, head: bytes) -> Addresses | None:
+        symbols = sorted({one.decode().upper() for one in re.findall(rb'"stream": ?"([^"@]+)@', head)})
+        if not symbols:
+            return None
+        if len(symbols) > 1 or "USD_" in symbols[0]:
+            raise SettingsError(
+                "expected one spot or USD-M market in this file of hftbacktest's collector, found "
+                f"{', '.join(symbols):.80}; split a file of several markets, and convert one of COIN-M to a table"
+            )
+        depth = f"depth?symbol={symbols[0]}"
+        # Spot's depth, trades and quotes lack these fields.
+        if re.search(rb'"pu":|"X":|"e": ?"(bookTicker|markPriceUpdate)"', head):
+            query = "" if b"@aggTrade" in head else _SINGLE_TRADES
+            return Addresses(f"wss://fstream.binance.com/stream?{query}", f"https://fapi.binance.com/{depth}")
+        query = "" if b"@aggTrade" in head and b"@trade" not in head else "streams=@trade"
+        return Addresses(f"wss://stream.binance.com/stream?{query}", f"https://api.binance.com/{depth}")
 
     def ticker_of(self, symbol: str) -> str:
         return f"{unified(symbol, is_contract=is_usdm(self.url))}.BINANCE"

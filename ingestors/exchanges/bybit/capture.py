@@ -14,11 +14,13 @@ from ingestors.exchanges.bybit.socket import BybitBooks, BybitProtocol, BybitQuo
 from ingestors.exchanges.capture import CapturedConnection
 from ingestors.exchanges.trade_parsing import head_text
 from relay.files.captures import CaptureOptions
-from relay.files.collector_lines import BOOK_DEPTH
+from relay.files.collector_lines import Addresses
 
 __all__ = ["CONNECTION"]
 
 _SYMBOL = re.compile(r"(\w+?)(USDT|USDC|USDE|USD|EUR|BTC|ETH|DAI|BRL|PERP)(?:-(\d\d[A-Z]{3}\d\d))?")
+_BOOK_DEPTH = "book-depth"
+"""In a connection's query: which of its channels of books is stored."""
 _TOPICS: dict[str, tuple[str, Callable[[], BybitProtocol]]] = {
     "publicTrade": ("tick", BybitTrades),
     "orderbook.1": ("quote", BybitQuotes),
@@ -32,13 +34,20 @@ class _Bybit(CapturedConnection):
 
     def __init__(self, url: str, options: CaptureOptions, names: dict[str, str]) -> None:
         super().__init__(url, options, names)
-        depth = int(parse_qs(urlsplit(url).query).get(BOOK_DEPTH, [BybitBooks.depth])[0])
+        depth = int(parse_qs(urlsplit(url).query).get(_BOOK_DEPTH, [BybitBooks.depth])[0])
         self._topics = dict(_TOPICS)
         self._topics[f"orderbook.{depth}"] = "book", _books_of(depth)
 
     @classmethod
     def reads(cls, url: str) -> bool:
         return _category(url) in ("spot", "linear", "inverse")
+
+    @classmethod
+    def collected_from(cls, head: bytes) -> Addresses | None:
+        if not re.search(rb'"topic": ?"(orderbook|publicTrade)\.', head):
+            return None
+        depth = max(map(int, re.findall(rb'"orderbook\.(\d{2,4})\.', head)), default=BybitBooks.depth)
+        return Addresses(f"wss://stream.bybit.com/v5/public/linear?{_BOOK_DEPTH}={depth}")
 
     def ticker_of(self, symbol: str) -> str:
         if (found := _SYMBOL.fullmatch(symbol)) is None:

@@ -10,6 +10,7 @@ from ingestors.exchanges.capture import CapturedConnection
 from ingestors.exchanges.hyperliquid.derivatives import HyperliquidDerivatives
 from ingestors.exchanges.hyperliquid.socket import HyperliquidBooks, HyperliquidQuotes, HyperliquidTrades
 from ingestors.exchanges.trade_parsing import head_text
+from relay.files.collector_lines import Addresses
 
 __all__ = ["CONNECTION"]
 
@@ -23,6 +24,11 @@ _CHANNELS = {
 
 class _Hyperliquid(CapturedConnection):
     sequencers = {"quote": Latest, "derivative": Merged}  # noqa: RUF012 - the base class declares it
+
+    @classmethod
+    def collected_from(cls, head: bytes) -> Addresses | None:
+        is_own = head_text(head, b"channel") in (*_CHANNELS, "subscriptionResponse") and b'"coin"' in head
+        return Addresses("wss://api.hyperliquid.xyz/ws") if is_own else None
 
     def ticker_of(self, symbol: str) -> str:
         if symbol.startswith("@") or ":" in symbol:

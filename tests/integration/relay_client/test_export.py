@@ -301,7 +301,7 @@ def test_an_export_of_any_kind_is_imported_with_equal_rows(world, tmp_path, kind
     samples = {"tick": [("trades.csv", OWN_TRADES)], "book": [SAMPLES["book"], ("wide.csv", WIDE_BOOK)]}
     for name, text in samples.get(kind) or [SAMPLES[kind]]:
         (tmp_path / name).write_text(text)
-        run_import(ImportRequest([tmp_path / name], parse_ticker(ticker)), world.tables)
+        run_import(ImportRequest([tmp_path / name], parse_ticker(ticker), accept_doubts=True), world.tables)
 
     def stored(tables):
         rows = open_tables(tables).read_records(KINDS[kind], [ticker], within=Range(0, 2**62))

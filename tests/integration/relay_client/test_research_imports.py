@@ -136,7 +136,7 @@ def test_arguments_are_refused_and_not_rounded(client):
 )
 def test_a_collectors_own_time_is_not_taken_for_the_exchanges(client, store, ticker, name, clock, bid):
     # The collector's clock is two seconds behind.
-    store(ticker, f"{TRADES},receipt_timestamp", [(1, micros(10.5), 111, 1, "buy", micros(8.5))])
+    store(ticker, f"{TRADES},local_timestamp", [(1, micros(10.5), 111, 1, "buy", micros(8.5))])
     quotes = [(micros(at - 2), 100 + at, 1, 101 + at, 1) for at in range(5, 20)]
     store(ticker, f"{name},bid_price,bid_amount,ask_price,ask_amount", quotes)
     [row] = client.ticks(ticker, with_quote=True, **SPAN).to_arrow().to_pylist()

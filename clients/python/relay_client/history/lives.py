@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from relay.errors import RelayError
 from relay.protocol.codes import ErrorCode
@@ -86,12 +86,13 @@ def bars_in_life(
 
 def with_life(context: ClientContext, reading: Flow[R]) -> Flow[R]:
     """Read the records of one ticker or several, and warn of time outside their lives. Every row stays."""
-    found = yield from reading
-    if not isinstance(found, ByTicker):
-        return (yield from _warned(context, found))
-    for ticker, records in found.items():
-        found[ticker] = yield from _warned(context, records)
-    return found
+    found: Any = yield from reading
+    if isinstance(found, ByTicker):
+        for ticker, records in found.items():
+            found[ticker] = yield from _warned(context, records)
+    else:
+        found = yield from _warned(context, found)
+    return cast("R", found)
 
 
 @takes_lists

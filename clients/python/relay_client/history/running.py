@@ -76,7 +76,8 @@ def with_running_bar(
         return found
     bars = found.to_arrow()
     bucket = Range(start_ns, start_ns + period * NANOSECONDS)
-    if len(found) and found[-1].start >= bar.start:
+    is_after_end = found.ended_at_ns is not None and bar.volume == 0 and not query.after_end
+    if is_after_end or (len(found) and found[-1].start >= bar.start):
         return found
     relay = yield from context.located(timeout_s=None)
     return replace(
