@@ -117,6 +117,8 @@ class Attempt:
 
     def stop(self) -> None:
         """Unsubscribe, and end the feed."""
+        if self.feed.is_overtaken:
+            self.feed.silence()
         self.market.connections.remove(self._ticker)
         self.feed.stop()
 

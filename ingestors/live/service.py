@@ -15,6 +15,7 @@ from ingestors.clock import Clock
 from ingestors.engine.budget import MINUTE_NS
 from ingestors.engine.feeds.commands import GapFillRules
 from ingestors.engine.feeds.resumption import takeover_wait_ns
+from ingestors.engine.feeds.roles import Behind
 from ingestors.engine.request_plan import Need
 from ingestors.engine.slots.job_state import JobKey, JobResult
 from ingestors.exchanges.definition import BookSync, LocalNumbers
@@ -32,6 +33,7 @@ from ingestors.live.witnesses import Witnesses
 from relay.errors import RelayError
 from relay.eventlog import EventLog
 from relay.protocol.codes import ErrorCode
+from relay.protocol.deadlines import RELEASE_NS
 from relay.protocol.kinds.feeds import feed_fault
 from relay.protocol.kinds.registry import BOOK, KINDS, LIQUIDATION, LOG_TOPICS, TICK
 from relay.protocol.recordings import FEED_STARTING
@@ -199,10 +201,7 @@ class LiveService:
         if market is None:
             what = "a live feed" if kind == TICK.name else f"a live feed of the kind {kind}"
             raise RelayError(f"expected an exchange with {what}, got {exchange}", code=ErrorCode.UNKNOWN_EXCHANGE)
-        # The manager runs one attempt for a feed, so an earlier one here has lost its lease or is stopping.
-        while (earlier := self._tasks.get(name)) is not None:
-            earlier.cancel()
-            await asyncio.wait([earlier])
+        await self._end_earlier(name)
         self._tasks[name] = cast("asyncio.Task[Any]", asyncio.current_task())
         try:
             listing = await market.find(ticker)
@@ -240,6 +239,14 @@ class LiveService:
             await market.connections.close()
         self._shared.sink.close()
         self._shared.forwarder.close()
+
+    async def _end_earlier(self, name: str) -> None:
+        """The manager runs one attempt for a feed, so an earlier one here has lost its lease or is stopping."""
+        while (earlier := self._tasks.get(name)) is not None:
+            if name in self._attempts and isinstance(self._attempts[name].role, Behind):
+                await asyncio.wait([earlier], timeout=RELEASE_NS / 1e9)
+            earlier.cancel()
+            await asyncio.wait([earlier])
 
     def _feed_of(self, name: str) -> Feed | None:
         attempt = self._attempts.get(name)

@@ -88,7 +88,7 @@ def test_a_paused_ingestor_stores_what_came_before_another_took_over(seed, stand
         _pause(world, world.ingestors[paused])
         missing = _missing_after_check(world, subscriber)
         # The moment at which one run follows the other is not proved.
-        assert all(seconds < 5 for feed, seconds in missing.items() if "BUSY" in feed and feed not in UNDATED)
+        assert all(seconds < 10 for feed, seconds in missing.items() if "BUSY" in feed and feed not in UNDATED)
         assert not (standby and missing)
 
 
