@@ -33,10 +33,11 @@ from relay_client.history.checks import Disagreement
 from relay_client.history.fetching import RecordFetch, TickFetch
 from relay_client.history.inventory import Inventory
 from relay_client.history.outcome import Outcome, Progress, Request, RequestStatus
+from relay_client.history.quote_clocks import ClockWarning
 from relay_client.history.result import Bar, Histories, History
 from relay_client.history.sized_bars import TradeBars
 from relay_client.history.stored_batches import StoredBatches
-from relay_client.history.stored_books import BookSamples, BookUpdates
+from relay_client.history.stored_books import BookSamples, BookUpdates, QuoteSamples
 from relay_client.history.stored_records import StoredRecords
 from relay_client.history.stored_ticks import StoredTicks
 from relay_client.live.async_subscription import AsyncSubscription
@@ -110,6 +111,7 @@ __all__ = [
     "CaughtUp",
     "Client",
     "ClientSettings",
+    "ClockWarning",
     "Completeness",
     "Cost",
     "DataDiffersWarning",
@@ -145,6 +147,7 @@ __all__ = [
     "Priority",
     "Progress",
     "Quote",
+    "QuoteSamples",
     "Record",
     "RecordFetch",
     "Recording",

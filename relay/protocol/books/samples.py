@@ -16,6 +16,7 @@ from relay.protocol.books.confirmation import StoredQuotes
 from relay.protocol.books.cost import OrderSize, order_cost
 from relay.protocol.books.journal import CHECKPOINT_NS
 from relay.protocol.books.levels import UNBOUNDED, known_counts, narrowed
+from relay.protocol.books.received import sampled_by_receipt
 from relay.protocol.books.stored import BookCursor, ReadPage, sampled, stretches_of
 from relay.protocol.contracts import AmountUnit
 from relay.protocol.kinds.quote.value import QUOTE_NUMBERS
@@ -52,6 +53,7 @@ def sample_table(
     *,
     quotes: StoredQuotes | None = None,
     beyond_range: bool = False,
+    by_receipt: bool = False,
 ) -> pa.Table:
     """Return a row for each ascending time. Its levels are null unless ``is_valid``: the book is known and complete.
 
@@ -60,8 +62,10 @@ def sample_table(
 
     Args:
         beyond_range: also give the received levels beyond those prices, whether or not the row is valid.
+        by_receipt: the times are on the host's clock.
     """
-    return _table(_cursors(read, times, quotes), ticker, times, depth, order, beyond_range=beyond_range)
+    cursors = _cursors(read, times, quotes, by_receipt=by_receipt)
+    return _table(cursors, ticker, times, depth, order, beyond_range=beyond_range)
 
 
 def sample_tables(
@@ -74,9 +78,10 @@ def sample_tables(
     rows: int,
     quotes: StoredQuotes | None = None,
     beyond_range: bool = False,
+    by_receipt: bool = False,
 ) -> Iterator[pa.Table]:
     """Yield the rows of :func:`sample_table`, so many at a time."""
-    cursors = _cursors(read, times, quotes)
+    cursors = _cursors(read, times, quotes, by_receipt=by_receipt)
     for start in range(0, len(times), rows):
         yield _table(cursors, ticker, times[start : start + rows], depth, order, beyond_range=beyond_range)
 
@@ -123,10 +128,16 @@ def _rounded(numbers: pa.ChunkedArray) -> pa.ChunkedArray:
     return pc.round(numbers, STORED_NUMBER.scale, "half_to_even").cast(_WIDE_NUMBER)
 
 
-def _cursors(read: ReadPage, times: Sequence[int], quotes: StoredQuotes | None = None) -> Iterator[BookCursor | None]:
+def _cursors(
+    read: ReadPage, times: Sequence[int], quotes: StoredQuotes | None = None, *, by_receipt: bool = False
+) -> Iterator[BookCursor | None]:
     for start, end in pairwise(_jumps(times)):
-        if start < end:
-            close = times[start:end]
+        if start == end:
+            continue
+        close = times[start:end]
+        if by_receipt:
+            yield from sampled_by_receipt(read, close, quotes)
+        else:
             yield from sampled(stretches_of(read, Range(close[0], close[-1] + 1)), close, quotes)
 
 

@@ -15,6 +15,7 @@ import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from relay.protocol.books.received import OFFSET_MAX_NS
 from relay.protocol.books.withdrawals import ReadPage
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import BOOK, TICK
@@ -31,8 +32,6 @@ UNKNOWN = -1
 _SECOND_NS = 10**9
 _MINUTE_NS = 60 * _SECOND_NS
 _HOUR_NS = 60 * _MINUTE_NS
-OFFSET_MAX_NS = 5 * _MINUTE_NS
-"""A message whose two times lie further apart says nothing about the way of others."""
 _REACH_NS = 3 * OFFSET_MAX_NS + _MINUTE_NS
 """No minute further from a time can change its conversion."""
 _BUSY_SECONDS = 30

@@ -5,7 +5,7 @@ The SDK and the Spark jobs share this; each brings its own way to read pages.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import cache, partial
@@ -21,8 +21,9 @@ from relay.protocol.books.stored import HEAD_COLUMNS, ReadPage
 from relay.protocol.kinds.quote.value import QUOTE_NUMBERS
 from relay.protocol.kinds.storage import STORED_NUMBER
 from relay.protocol.ranges import Range
-from relay.tables.read.exchange_clock import ESTIMATED, EXCHANGE, UNKNOWN, ExchangeClock
+from relay.tables.read.exchange_clock import ESTIMATED, EXCHANGE, OFFSET_MAX_NS, UNKNOWN, ExchangeClock
 from relay.tables.read.rows_before import Times
+from relay.tables.rows.receipts import DELAY_MAX_NS, has_receipt
 
 __all__ = [
     "QUOTE_REACH_NS",
@@ -32,11 +33,14 @@ __all__ = [
     "QuoteSources",
     "ReadQuotes",
     "mid_prices",
+    "quotes_at",
     "quotes_before",
 ]
 
 ReadQuotes = Callable[[Range, Times, Sequence[str]], tuple[pa.Table, int]]
 """Does what :meth:`SeriesSnapshot.before` does, for a range, ascending times and the names of columns."""
+_EachPage = Callable[[Range, Sequence[str]], Iterable[pa.Table]]
+"""Yields the pages of a range that have rows, with the named columns."""
 
 QUOTE_REACH_NS = 86_400 * 10**9
 """The oldest quote that is joined."""
@@ -47,6 +51,7 @@ _PART_ROWS = 1_000_000
 """Of the trades that are joined at once. The row group of quotes at the edge of two parts is read by both."""
 _NO_TIMES = np.empty(0, np.int64)
 _TIMES = ("time_ns", "received_ns")
+_SAMPLED = (*_TIMES, *QUOTE_NUMBERS)
 _PRICES = ("bid_price", "ask_price")
 _CLOCKS = pa.array([None, EXCHANGE, ESTIMATED, "book"])
 """The values of ``quote_clock``, each less direct than the one before."""
@@ -85,7 +90,7 @@ class QuoteLookup:
 
     def before(self, times: Times, names: Sequence[str]) -> pa.Table:
         """Return one row for each time, in any order of times: these columns, ``time_ns`` and ``received_ns``."""
-        columns = [*_TIMES, *names]
+        columns = list(dict.fromkeys([*_TIMES, *names]))
         order = None if (times[1:] >= times[:-1]).all() else np.argsort(times, kind="stable")
         ascending = times if order is None else times[order]
         jumps = np.flatnonzero(np.diff(ascending) > _JUMP_NS) + 1
@@ -96,6 +101,34 @@ class QuoteLookup:
         places = np.empty_like(order)
         places[order] = np.arange(len(order))
         return found.take(places)
+
+    def received_by(self, times: Times, pages: _EachPage) -> pa.Table:
+        """Return the last quote that had arrived by each time of the host's clock, or nulls."""
+        order = np.argsort(times, kind="stable")
+        ascending = times[order]
+        jumps = np.flatnonzero(np.diff(ascending) > 2 * OFFSET_MAX_NS) + 1
+        parts = [part for close in np.split(ascending, jumps) if len(close) for part in self._arrived(close, pages)]
+        quotes = pa.concat_tables([_schema(_SAMPLED).empty_table(), *parts]).take(np.argsort(order))
+        stated, received = (quotes[name].fill_null(0).to_numpy() for name in _TIMES)
+        ages = times - received
+        is_known = (np.abs(received - stated) < DELAY_MAX_NS) & (ages >= 0) & (ages <= QUOTE_REACH_NS)
+        is_known &= stated + ages < self._proved.end_after(stated)
+        return quotes.take(pa.array(np.arange(len(times)), mask=~is_known))
+
+    def _arrived(self, times: Times, pages: _EachPage) -> Iterator[pa.Table]:
+        """Yield the quotes for ascending times of receipt. One that was not received live gives nulls."""
+        span = Range(max(0, int(times[0]) - OFFSET_MAX_NS), int(times[-1]) + OFFSET_MAX_NS)
+        carried = self.before(np.array([span.start_ns]), _SAMPLED)
+        for page in pages(span, [*_SAMPLED, "fetched_from"]):
+            is_live = has_receipt(page)
+            arrivals = np.maximum.accumulate(np.where(is_live, page["received_ns"], page["time_ns"]))
+            live = page.select(_SAMPLED).cast(carried.schema).take(pa.array(np.arange(len(page)), mask=~is_live))
+            answered, times = np.split(times, [times.searchsorted(arrivals[-1])])
+            yield pa.concat_tables([carried, live]).take(arrivals.searchsorted(answered, "right"))
+            carried = live[-1:]
+            if not len(times):
+                return
+        yield carried.take(np.zeros(len(times), np.int64))
 
     def _walk(self, times: Times, columns: Sequence[str]) -> Iterator[pa.Table]:
         """Yield the quotes for ascending times, page by page.
@@ -190,10 +223,12 @@ class QuoteJoin:
 
     Attributes:
         markouts: by the name of its column, how long after the trade a mid price is taken.
+        mid_of: the ticker whose mid prices those are; None for that of the trades.
     """
 
     with_quote: bool
     markouts: Mapping[str, int]
+    mid_of: str | None = None
 
     @property
     def columns(self) -> list[pa.Field]:
@@ -207,21 +242,27 @@ class QuoteJoin:
         start_ns = max(0, trades.start_ns + min(offsets) - QUOTE_REACH_NS)
         return Range(start_ns, trades.end_ns + max(offsets) + QUOTE_REACH_NS)
 
-    def apply(self, trades: pa.Table, sources: QuoteSources) -> pa.Table:
-        """Return the trades with the added columns. ``quote_clock`` is null where all others are."""
+    def apply(self, trades: pa.Table, sources: QuoteSources, mids: QuoteSources | None = None) -> pa.Table:
+        """Return the trades with the added columns. ``quote_clock`` is null where all others are.
+
+        Args:
+            mids: the sources of ``mid_of``.
+        """
         if len(trades) <= _PART_ROWS:
-            return self._joined(trades, sources)
+            return self._joined(trades, sources, mids)
         parts = [trades.slice(start, _PART_ROWS) for start in range(0, len(trades), _PART_ROWS)]
         # While one part's quotes are checked, which takes one core, those of the next are decoded.
         with ThreadPoolExecutor(2, "join") as pool:
-            return pa.concat_tables(pool.map(partial(self._joined, sources=sources), parts))
+            return pa.concat_tables(pool.map(partial(self._joined, sources=sources, mids=mids), parts))
 
-    def _joined(self, trades: pa.Table, sources: QuoteSources) -> pa.Table:
+    def _joined(self, trades: pa.Table, sources: QuoteSources, mids: QuoteSources | None) -> pa.Table:
         times = trades["time_ns"].to_numpy()
-        found = [_from_quotes(times + offset_ns, sources, _PRICES) for offset_ns in self.markouts.values()]
-        if self.with_quote:
-            found.append(_from_quotes(times, sources, QUOTE_NUMBERS))
-        found = _with_book(found, sources.books)
+        later = [_from_quotes(times + offset_ns, mids or sources, _PRICES) for offset_ns in self.markouts.values()]
+        met = [_from_quotes(times, sources, QUOTE_NUMBERS)] if self.with_quote else []
+        if mids is None:
+            found = _with_book(later + met, sources.books)
+        else:
+            found = _with_book(later, mids.books) + _with_book(met, sources.books)
         added = {name: found[-1].rows[name] for name in QUOTE_NUMBERS} if self.with_quote else {}
         for name, one in zip(self.markouts, found, strict=False):
             added[name] = mid_prices(one.rows["bid_price"], one.rows["ask_price"])
@@ -248,6 +289,11 @@ def quotes_before(times: Times, sources: QuoteSources) -> pa.Table:
     return _from_quotes(times, sources, QUOTE_NUMBERS).rows
 
 
+def quotes_at(times: Times, sources: QuoteSources) -> pa.Table:
+    """Return the last proved quote up to and including each exchange time, with its stored times; or nulls."""
+    return _from_quotes(times + 1, sources, _SAMPLED).rows
+
+
 def _from_quotes(times: Times, sources: QuoteSources, names: Sequence[str]) -> _Found:
     """Look up the quotes that have an exchange time, and then those that have only a time of receipt."""
     quotes = sources.quotes.before(times, names)
@@ -269,7 +315,7 @@ def _from_quotes(times: Times, sources: QuoteSources, names: Sequence[str]) -> _
 
 def _with_book(found: list[_Found], read: ReadPage) -> list[_Found]:
     """Fill what the quotes have left open with the book strictly before it. The book is played once for all."""
-    times = np.unique(np.concatenate([one.open_times for one in found]))
+    times = np.unique(np.concatenate([_NO_TIMES, *(one.open_times for one in found)]))
     times = times[times > 0]
     if not len(times) or not _has_rows(read, Range(max(0, int(times[0]) - CHECKPOINT_NS - 1), int(times[-1]))):
         return found

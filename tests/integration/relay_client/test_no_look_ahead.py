@@ -7,12 +7,13 @@ from decimal import Decimal
 import pyarrow.parquet as pq
 import pytest
 
+from relay.errors import SettingsError
 from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
 from relay.protocol.ranges import Range
 from relay.tables.read.quote_joins import QuoteJoin
 from relay.tables.reader import open_tables
 from relay.tables.write.bulk import BulkWriter
-from relay_client import Gap, Quote
+from relay_client import ClockWarning, Gap, Quote
 from spark_jobs.batch.research import JoinJob, join_shards, traded_times
 from spark_jobs.batch.shards import Output
 from spark_jobs.imports.job import ImportRequest, run_import
@@ -191,3 +192,61 @@ def test_the_hosts_clock_changes_no_real_quote_by_any_route(tmp_path, recorded_d
             assert all(len(asks) == 1 for asks in joined)
     check_against_the_market(world.tables, joined_by_the_job(world.tables, tmp_path / "joined"))
     assert answers[0] == answers[1] == answers[2]
+
+
+@each_clock
+def test_quotes_have_their_exchange_time_and_warn_once_of_their_index(client, ticker):
+    with pytest.warns(ClockWarning, match='clock="exchange"') as caught:
+        quotes = client.quotes(ticker, **ALWAYS)
+    assert [str(one.message) for one in caught] == [quotes.warning]
+    rows = quotes.to_arrow()
+    assert rows.column_names == [*QUOTE.storage.columns.names, "exchange_time_ns", "quote_clock"]
+    assert rows["time_ns"] == rows["received_ns"]
+    assert rows["exchange_time_ns"][5].as_py() == START_NS + 5 * SECOND + MS
+    with pytest.warns(ClockWarning):
+        assert client.batches(f"{ticker}|quote", **ALWAYS).to_reader().read_all().to_pylist() == rows.to_pylist()
+    assert not client.quotes(ticker, **ALWAYS, clock="stored").warning
+    assert "quote_clock" not in client.records(ticker, kind="late_quotes", **ALWAYS).to_arrow().column_names
+
+
+@each_clock
+def test_the_exchanges_clock_gives_the_quotes_and_holes_of_a_replay(client, ticker):
+    span = {"start": START_NS + 20 * SECOND, "end": START_NS + 150 * SECOND, "unit": "ns"}
+    player = client.replay([ticker, f"{ticker}|quote"], **span)
+    played = [(item.time_ns, item.is_time_estimated) for item in player if isinstance(item, Quote)]
+    quotes = client.quotes(ticker, **span, clock="exchange")
+    assert [(one.time_ns, one.is_time_estimated) for one in quotes] == played
+    assert quotes.missing == (Range(START_NS + 99 * SECOND + MS, START_NS + 110 * SECOND + MS + 1),)
+    assert not quotes.warning
+    assert client.quotes(ticker, **span, clock="exchange", limit=3).to_arrow() == quotes.to_arrow()[:3]
+    assert client.batches(f"{ticker}|quote", **span, clock="exchange").to_reader().read_all() == quotes.to_arrow()
+
+
+def test_quotes_without_an_estimate_warn_and_give_no_samples_on_the_exchanges_clock(client):
+    with pytest.warns(ClockWarning, match="where quote_clock is null"):
+        client.quotes(FETCHED.ticker, **SPAN, clock="exchange")
+    samples = client.quote_samples(FETCHED.ticker, **SPAN)
+    assert not any(samples)
+    assert "try the other clock" in samples.warning
+
+
+def test_quotes_of_several_markets_are_sampled_on_one_grid_of_either_clock(client):
+    tickers = [market.ticker for market in MARKETS]
+    found = client.quote_samples(tickers, start=START_NS, end=START_NS + 200 * SECOND, unit="ns")
+    for ticker, shift_s in zip(tickers, SHIFTS.values(), strict=True):
+        assert found[ticker].to_arrow()["ask_price"].to_pylist() == ASKS
+        times = [START_NS + (step + shift_s) * SECOND for step in reversed(range(200))]
+        received = client.quote_samples(ticker, at=times, unit="ns", clock="receipt")
+        assert received.to_arrow()["ask_price"].to_pylist() == ASKS[::-1]
+        assert received[0]["exchange_time_ns"] == START_NS + 198 * SECOND + MS
+    assert not len(client.quote_samples(tickers[0], at=[]))
+    assert not len(client.quote_samples(tickers[0], at=[], clock="receipt"))
+
+
+def test_markouts_take_another_markets_mid_price(client):
+    rows = client.ticks(FETCHED.ticker, **SPAN, with_quote=True, markouts="1500ms", mid_of=MARKETS[0].ticker).to_arrow()
+    assert rows["mid_1500ms"][5].as_py() == Decimal("106.5")
+    assert rows["ask_price"].null_count == len(rows)
+    assert "no mid price of" in client.ticks(MARKETS[0].ticker, **SPAN, markouts="1s", mid_of=FETCHED.ticker).warning
+    with pytest.raises(SettingsError, match="expected markouts"):
+        client.ticks(FETCHED.ticker, **SPAN, mid_of=BOOKED.ticker)

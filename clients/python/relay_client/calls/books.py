@@ -7,7 +7,7 @@ import time
 from contextlib import suppress
 from decimal import Decimal
 from functools import partial
-from typing import overload
+from typing import cast, overload
 
 from relay.errors import PeerError, SettingsError
 from relay.protocol.contracts import AmountUnit
@@ -23,14 +23,19 @@ from relay_client.history.book_flows import checked_depth
 from relay_client.history.book_samples import (
     Amounts,
     BookBatches,
+    SampleClock,
     SampleTimes,
     Sampling,
     read_book_batches,
     read_book_samples,
+    sample_times,
 )
 from relay_client.history.fetched_books import BookFetch, fetched_book, fetched_book_updates
+from relay_client.history.lives import with_life
+from relay_client.history.quote_clocks import QuoteClock, clocked_records
+from relay_client.history.quote_samples import read_quote_samples
 from relay_client.history.requests import OnProgress
-from relay_client.history.stored_books import BookSamples, BookUpdates
+from relay_client.history.stored_books import BookSamples, BookUpdates, QuoteSamples
 from relay_client.history.stored_records import StoredRecords
 from relay_client.history.tick_flows import read_records
 from relay_client.history.units import read_unit
@@ -130,6 +135,7 @@ class BookCalls:
         fetch: bool = False,
         on_progress: OnProgress | None = None,
         beyond_range: bool = False,
+        clock: SampleClock = "exchange",
     ) -> BookSamples: ...
     @overload
     def book_samples(
@@ -150,6 +156,7 @@ class BookCalls:
         fetch: bool = False,
         on_progress: OnProgress | None = None,
         beyond_range: bool = False,
+        clock: SampleClock = "exchange",
     ) -> ByTicker[BookSamples]: ...
     def book_samples(
         self,
@@ -169,6 +176,7 @@ class BookCalls:
         fetch: bool = False,
         on_progress: OnProgress | None = None,
         beyond_range: bool = False,
+        clock: SampleClock = "exchange",
     ) -> BookSamples | ByTicker[BookSamples]:
         """Return the stored book's best levels and mid price at regular times, or at given ones.
 
@@ -184,6 +192,8 @@ class BookCalls:
                 time from each day's first sample to its last.
             beyond_range: also give the received levels beyond ``complete_from`` and ``complete_to``, between which
                 others may be missing. ``is_valid``, ``mid`` and costs still use only known levels.
+            clock: with ``receipt``, all times are the host's, and a sample has what had arrived by then. Rows that
+                were not received live count as missing.
         """
         sampling = Sampling.of(
             start=start,
@@ -198,6 +208,7 @@ class BookCalls:
             cost_value=cost_value,
             fetch=BookFetch(fetch, on_progress),
             beyond_range=beyond_range,
+            clock=clock,
         )
         return run(read_book_samples(self._context, ticker, sampling, timeout_s=timeout), timeout)
 
@@ -219,6 +230,7 @@ class BookCalls:
         fetch: bool = False,
         on_progress: OnProgress | None = None,
         beyond_range: bool = False,
+        clock: SampleClock = "exchange",
     ) -> BookBatches:
         """Return the rows of :meth:`book_samples` as Arrow batches, in flat memory and without a limit.
 
@@ -237,6 +249,7 @@ class BookCalls:
             cost_value=cost_value,
             fetch=BookFetch(fetch, on_progress),
             beyond_range=beyond_range,
+            clock=clock,
         )
         return run(read_book_batches(self._context, ticker, sampling, timeout_s=timeout), timeout)
 
@@ -271,13 +284,68 @@ class BookCalls:
         unit: TimeUnit | None = None,
         limit: int | None = None,
         timeout: float | None = None,
+        clock: QuoteClock | None = None,
     ) -> StoredRecords[Quote]:
-        """Return stored best bids and asks.
+        """Return stored best bids and asks, each with ``exchange_time_ns`` and ``quote_clock``.
 
-        The arguments are those of :meth:`ticks`.
+        Args:
+            start, end, last, unit, limit, timeout: as in :meth:`ticks`.
+            clock: for quotes without an exchange time. With ``exchange``, their ``time``, the range and ``missing``
+                go by its estimate. ``stored`` keeps the time of receipt, as the default does with a
+                :class:`ClockWarning`.
         """
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
-        return run(read(self._context, ticker, QUOTE.name), timeout)
+        reading = with_life(self._context, read(self._context, ticker, QUOTE.name))
+        return run(clocked_records(self._context, reading, clock, limit), timeout)
+
+    @overload
+    def quote_samples(
+        self,
+        ticker: str,
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        every: SpanLike = "1s",
+        at: SampleTimes | None = None,
+        clock: SampleClock = "exchange",
+        timeout: float | None = None,
+    ) -> QuoteSamples: ...
+    @overload
+    def quote_samples(
+        self,
+        ticker: list[str] | tuple[str, ...],
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        every: SpanLike = "1s",
+        at: SampleTimes | None = None,
+        clock: SampleClock = "exchange",
+        timeout: float | None = None,
+    ) -> ByTicker[QuoteSamples]: ...
+    def quote_samples(
+        self,
+        ticker: str | list[str] | tuple[str, ...],
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        every: SpanLike = "1s",
+        at: SampleTimes | None = None,
+        clock: SampleClock = "exchange",
+        timeout: float | None = None,
+    ) -> QuoteSamples | ByTicker[QuoteSamples]:
+        """Return the stored best bid and ask, and their mid price, at regular times or at given ones.
+
+        The arguments are those of :meth:`book_samples`, and give the same times. Missing time gives nulls.
+        """
+        times = sample_times(start=start, end=end, last=last, unit=unit, every=every, at=at)
+        read = partial(read_quote_samples, clock=clock, timeout_s=timeout)
+        return run(read(self._context, cast("str", ticker), QUOTE.name, *times), timeout)
 
     def amount_unit(self, ticker: str, *, timeout: float | None = None) -> AmountUnit | None:
         """Return what an amount of 1 is in a market's trades, books and bars, such as 0.01 BTC.
@@ -355,6 +423,7 @@ class AsyncBookCalls:
         fetch: bool = False,
         on_progress: OnProgress | None = None,
         beyond_range: bool = False,
+        clock: SampleClock = "exchange",
     ) -> BookSamples: ...
     @overload
     async def book_samples(
@@ -375,6 +444,7 @@ class AsyncBookCalls:
         fetch: bool = False,
         on_progress: OnProgress | None = None,
         beyond_range: bool = False,
+        clock: SampleClock = "exchange",
     ) -> ByTicker[BookSamples]: ...
     async def book_samples(
         self,
@@ -394,6 +464,7 @@ class AsyncBookCalls:
         fetch: bool = False,
         on_progress: OnProgress | None = None,
         beyond_range: bool = False,
+        clock: SampleClock = "exchange",
     ) -> BookSamples | ByTicker[BookSamples]:
         """Return the stored book's best levels at some times; see :meth:`relay_client.Client.book_samples`."""
         sampling = Sampling.of(
@@ -409,6 +480,7 @@ class AsyncBookCalls:
             cost_value=cost_value,
             fetch=BookFetch(fetch, on_progress),
             beyond_range=beyond_range,
+            clock=clock,
         )
         return await run_async(read_book_samples(self._context, ticker, sampling, timeout_s=timeout), timeout)
 
@@ -430,6 +502,7 @@ class AsyncBookCalls:
         fetch: bool = False,
         on_progress: OnProgress | None = None,
         beyond_range: bool = False,
+        clock: SampleClock = "exchange",
     ) -> BookBatches:
         """Return samples of books for ``async for``; see :meth:`relay_client.Client.book_batches`."""
         sampling = Sampling.of(
@@ -445,6 +518,7 @@ class AsyncBookCalls:
             cost_value=cost_value,
             fetch=BookFetch(fetch, on_progress),
             beyond_range=beyond_range,
+            clock=clock,
         )
         return await run_async(read_book_batches(self._context, ticker, sampling, timeout_s=timeout), timeout)
 
@@ -475,10 +549,58 @@ class AsyncBookCalls:
         unit: TimeUnit | None = None,
         limit: int | None = None,
         timeout: float | None = None,
+        clock: QuoteClock | None = None,
     ) -> StoredRecords[Quote]:
         """Return stored best bids and asks; see :meth:`relay_client.Client.quotes`."""
         read = partial(read_records, start=start, end=end, last=last, limit=limit, unit=unit, timeout_s=timeout)
-        return await run_async(read(self._context, ticker, QUOTE.name), timeout)
+        reading = with_life(self._context, read(self._context, ticker, QUOTE.name))
+        return await run_async(clocked_records(self._context, reading, clock, limit), timeout)
+
+    @overload
+    async def quote_samples(
+        self,
+        ticker: str,
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        every: SpanLike = "1s",
+        at: SampleTimes | None = None,
+        clock: SampleClock = "exchange",
+        timeout: float | None = None,
+    ) -> QuoteSamples: ...
+    @overload
+    async def quote_samples(
+        self,
+        ticker: list[str] | tuple[str, ...],
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        every: SpanLike = "1s",
+        at: SampleTimes | None = None,
+        clock: SampleClock = "exchange",
+        timeout: float | None = None,
+    ) -> ByTicker[QuoteSamples]: ...
+    async def quote_samples(
+        self,
+        ticker: str | list[str] | tuple[str, ...],
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        every: SpanLike = "1s",
+        at: SampleTimes | None = None,
+        clock: SampleClock = "exchange",
+        timeout: float | None = None,
+    ) -> QuoteSamples | ByTicker[QuoteSamples]:
+        """Return the stored best bid and ask at some times; see :meth:`relay_client.Client.quote_samples`."""
+        times = sample_times(start=start, end=end, last=last, unit=unit, every=every, at=at)
+        read = partial(read_quote_samples, clock=clock, timeout_s=timeout)
+        return await run_async(read(self._context, cast("str", ticker), QUOTE.name, *times), timeout)
 
     async def amount_unit(self, ticker: str, *, timeout: float | None = None) -> AmountUnit | None:
         """Return what an amount of 1 is in a market; see :meth:`relay_client.Client.amount_unit`."""

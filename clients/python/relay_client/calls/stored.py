@@ -14,6 +14,7 @@ from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
 from relay_client.history.fetching import fetched_ticks, span_of
 from relay_client.history.lives import records_in_life, with_life
+from relay_client.history.quote_clocks import QuoteClock, clocked_batches, clocked_records
 from relay_client.history.quoted_ticks import Markouts, checked_join, quoted_batches, quoted_ticks
 from relay_client.history.replay_reads import ReplayClock, ReplayReads
 from relay_client.history.requests import OnProgress
@@ -51,6 +52,7 @@ class StoredCalls:
         on_progress: OnProgress | None = None,
         with_quote: bool = False,
         markouts: Markouts = (),
+        mid_of: str | None = None,
     ) -> StoredTicks: ...
     @overload
     def ticks(
@@ -67,6 +69,7 @@ class StoredCalls:
         on_progress: OnProgress | None = None,
         with_quote: bool = False,
         markouts: Markouts = (),
+        mid_of: str | None = None,
     ) -> ByTicker[StoredTicks]: ...
     def ticks(
         self,
@@ -82,6 +85,7 @@ class StoredCalls:
         on_progress: OnProgress | None = None,
         with_quote: bool = False,
         markouts: Markouts = (),
+        mid_of: str | None = None,
     ) -> StoredTicks | ByTicker[StoredTicks]:
         """Return stored ticks of a span by exchange time, and how complete they are.
 
@@ -95,8 +99,9 @@ class StoredCalls:
             with_quote: add to the frame the quote strictly before each trade, or else the book's best levels; null
                 where neither is proved: ``bid_price``, ``bid_amount``, ``ask_price``, ``ask_amount``, ``quote_clock``.
             markouts: spans such as ``["1s", "1m"]``; add the mid price so long after each trade, as ``mid_1s``.
+            mid_of: another ticker, whose mid price the markouts take. The quote stays that of the trade's market.
         """
-        join = checked_join(with_quote=with_quote, markouts=markouts)
+        join = checked_join(with_quote=with_quote, markouts=markouts, mid_of=mid_of)
         read = partial(fetched_ticks, limit=limit, fetch=fetch, on_progress=on_progress, timeout_s=timeout)
         reading = with_life(self._context, read(self._context, cast("str", ticker), span_of(start, end, last, unit)))
         return run(quoted_ticks(self._context, reading, join, timeout_s=timeout), timeout)
@@ -120,7 +125,8 @@ class StoredCalls:
         The other arguments are those of :meth:`ticks`, and ``after_end`` is that of :meth:`funding`.
         """
         read = partial(records_in_life, limit=limit, fetch=fetch, after_end=after_end, timeout_s=timeout)
-        return run(read(self._context, ticker, kind, span_of(start, end, last, unit)), timeout)
+        reading = read(self._context, ticker, kind, span_of(start, end, last, unit))
+        return run(clocked_records(self._context, reading, None, limit), timeout)
 
     def batches(
         self,
@@ -133,18 +139,20 @@ class StoredCalls:
         timeout: float | None = None,
         with_quote: bool = False,
         markouts: Markouts = (),
+        mid_of: str | None = None,
+        clock: QuoteClock | None = None,
     ) -> StoredBatches:
         """Return a stored range of any size as an iterable of Arrow batches, in constant memory. Nothing is fetched.
 
         Args:
             topic: ``TICKER`` for its ticks, ``TICKER|KIND`` or ``TICKER|ohlc:1m``.
-            start, end, last, unit, timeout, with_quote, markouts: as in :meth:`ticks`.
+            start, end, last, unit, timeout, with_quote, markouts, mid_of: as in :meth:`ticks`.
+            clock: as in :meth:`quotes`.
         """
-        join = checked_join(with_quote=with_quote, markouts=markouts)
+        join = checked_join(with_quote=with_quote, markouts=markouts, mid_of=mid_of)
         read = partial(read_batches, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
-        return run(
-            quoted_batches(self._context, read(self._context, _one_topic(topic)), join, timeout_s=timeout), timeout
-        )
+        reading = clocked_batches(self._context, read(self._context, _one_topic(topic)), clock)
+        return run(quoted_batches(self._context, reading, join, timeout_s=timeout), timeout)
 
     def trade_bars(
         self,
@@ -284,6 +292,7 @@ class AsyncStoredCalls:
         on_progress: OnProgress | None = None,
         with_quote: bool = False,
         markouts: Markouts = (),
+        mid_of: str | None = None,
     ) -> StoredTicks: ...
     @overload
     async def ticks(
@@ -300,6 +309,7 @@ class AsyncStoredCalls:
         on_progress: OnProgress | None = None,
         with_quote: bool = False,
         markouts: Markouts = (),
+        mid_of: str | None = None,
     ) -> ByTicker[StoredTicks]: ...
     async def ticks(
         self,
@@ -315,9 +325,10 @@ class AsyncStoredCalls:
         on_progress: OnProgress | None = None,
         with_quote: bool = False,
         markouts: Markouts = (),
+        mid_of: str | None = None,
     ) -> StoredTicks | ByTicker[StoredTicks]:
         """Return stored ticks; see :meth:`relay_client.Client.ticks`."""
-        join = checked_join(with_quote=with_quote, markouts=markouts)
+        join = checked_join(with_quote=with_quote, markouts=markouts, mid_of=mid_of)
         read = partial(fetched_ticks, limit=limit, fetch=fetch, on_progress=on_progress, timeout_s=timeout)
         reading = with_life(self._context, read(self._context, cast("str", ticker), span_of(start, end, last, unit)))
         return await run_async(quoted_ticks(self._context, reading, join, timeout_s=timeout), timeout)
@@ -338,7 +349,8 @@ class AsyncStoredCalls:
     ) -> StoredRecords[Any]:
         """Return stored records; see :meth:`relay_client.Client.records`."""
         read = partial(records_in_life, limit=limit, fetch=fetch, after_end=after_end, timeout_s=timeout)
-        return await run_async(read(self._context, ticker, kind, span_of(start, end, last, unit)), timeout)
+        reading = read(self._context, ticker, kind, span_of(start, end, last, unit))
+        return await run_async(clocked_records(self._context, reading, None, limit), timeout)
 
     async def batches(
         self,
@@ -351,13 +363,14 @@ class AsyncStoredCalls:
         timeout: float | None = None,
         with_quote: bool = False,
         markouts: Markouts = (),
+        mid_of: str | None = None,
+        clock: QuoteClock | None = None,
     ) -> StoredBatches:
         """Return a stored range for ``async for``; see :meth:`relay_client.Client.batches`."""
-        join = checked_join(with_quote=with_quote, markouts=markouts)
+        join = checked_join(with_quote=with_quote, markouts=markouts, mid_of=mid_of)
         read = partial(read_batches, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
-        return await run_async(
-            quoted_batches(self._context, read(self._context, _one_topic(topic)), join, timeout_s=timeout), timeout
-        )
+        reading = clocked_batches(self._context, read(self._context, _one_topic(topic)), clock)
+        return await run_async(quoted_batches(self._context, reading, join, timeout_s=timeout), timeout)
 
     async def trade_bars(
         self,

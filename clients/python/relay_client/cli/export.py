@@ -157,7 +157,7 @@ def _check(topics: Sequence[MarketTopic], form: str) -> None:
 
 def _source(client: Client, topic: MarketTopic, span: dict[str, Any], timeout: int | None) -> StoredBatches | None:
     if span["start"] or span["last"]:
-        return client.batches(str(topic), **span, timeout=timeout)
+        return client.batches(str(topic), **span, timeout=timeout, clock="stored")
     series = client.inventory(str(topic.ticker), kind=topic.kind, timeout=timeout)
     stored = next((one for one in series if one.period_seconds == (topic.period_seconds or 0)), None)
     whole = None if stored is None else stored.span
@@ -168,7 +168,7 @@ def _source(client: Client, topic: MarketTopic, span: dict[str, Any], timeout: i
     end_ns = parse_time_ns(span["end"], what="end") if span["end"] else whole.end_ns if whole else 0
     if not whole or end_ns <= whole.start_ns:
         return None
-    found = client.batches(str(topic), start=whole.start_ns, end=end_ns, unit="ns", timeout=timeout)
+    found = client.batches(str(topic), start=whole.start_ns, end=end_ns, unit="ns", timeout=timeout, clock="stored")
     if stored is None:
         return found
     judged = Range(stored.inner.start_ns, end_ns) if span["end"] else stored.inner
@@ -206,11 +206,11 @@ def _write(
             if form == "tardis":
                 parts = _update_batches(client, topic, source.span) if topic.kind == "book" else parts
                 symbol = _native_symbol(client, topic, timeout)
-                parts = _with_exchange_times(client, topic, counting_copies(parts, copies.append), clocks)
+                parts = _counting_clocks(topic, counting_copies(parts, copies.append), clocks)
                 parts = tardis_batches(topic.kind, parts, exchange=venue_of(topic.ticker), symbol=symbol)
             else:
                 parts = with_unit(parts, client.amount_unit(str(topic.ticker))) if names_units else parts
-                parts = _with_exchange_times(client, topic, parts, clocks)
+                parts = _counting_clocks(topic, parts, clocks)
             for rows in parts:
                 counts[topic] += len(rows)
                 yield rows
@@ -238,21 +238,18 @@ def _write(
         counts[topic] = write_batches(rows, freqtrade_path(output, topic), "feather")
 
 
-def _with_exchange_times(
-    client: Client, topic: MarketTopic, batches: Iterator[pa.RecordBatch], clocks: Counter[str | None]
+def _counting_clocks(
+    topic: MarketTopic, batches: Iterator[pa.RecordBatch], clocks: Counter[str | None]
 ) -> Iterator[pa.RecordBatch]:
-    """Yield quotes with their exchange times, and count them by ``quote_clock``. Other kinds pass unchanged."""
-    from relay_client.history.exchange_times import exchange_clock, with_exchange_times
+    """Yield quotes with the columns of their clock last, and count them by it. Other kinds pass unchanged."""
+    from relay_client.history.exchange_times import CLOCK_COLUMNS
 
     if topic.kind != QUOTE.name:
         yield from batches
         return
-    context = client._context
-    clock = exchange_clock(context, run(context.located(timeout_s=None)), str(topic.ticker))
     for rows in batches:
-        dated = with_exchange_times(rows, clock)
-        clocks.update({one["values"]: one["counts"] for one in dated["quote_clock"].value_counts().to_pylist()})
-        yield dated
+        clocks.update({one["values"]: one["counts"] for one in rows["quote_clock"].value_counts().to_pylist()})
+        yield rows.select(sorted(rows.schema.names, key=lambda name: name in CLOCK_COLUMNS.names))
 
 
 def _note_clocks(topic: MarketTopic, clocks: Counter[str | None]) -> None:

@@ -48,7 +48,7 @@ def frame_order(columns: pa.Schema) -> list[str]:
     if "close" in names:
         places = {"close": -1, "quote_volume": 1, "volume": 2}
     elif names[:1] == ["bid_price"]:
-        places = {"ask_amount": 1, "ask_price": 2}
+        places = {"ask_amount": 1, "ask_price": 2, "exchange_time_ns": 3, "quote_clock": 4}
     elif names[:1] == ["price"]:
         places = {"quote_amount": 1, "taker_buy": 2}
     return sorted(names, key=lambda name: places.get(name, 0))

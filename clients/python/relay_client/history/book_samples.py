@@ -7,7 +7,7 @@ from array import array
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any, Literal, get_args
 
 from relay.errors import PeerError, SettingsError
 from relay.protocol.books.cost import OrderSize
@@ -37,9 +37,20 @@ if TYPE_CHECKING:
     from relay.protocol.books.stored import ReadPage
     from relay_client.connection.context import ClientContext
 
-__all__ = ["Amounts", "BookBatches", "SampleTimes", "Sampling", "read_book_batches", "read_book_samples"]
+__all__ = [
+    "Amounts",
+    "BookBatches",
+    "SampleClock",
+    "SampleTimes",
+    "Sampling",
+    "missing_samples",
+    "read_book_batches",
+    "read_book_samples",
+    "sample_times",
+]
 
 Amounts = Literal["market", "base"]
+SampleClock = Literal["exchange", "receipt"]
 SampleTimes = TimeLike | Iterable[TimeLike]
 _SAMPLED_LEVELS_MAX = 10_000_000
 _BATCH_LEVELS = 200_000
@@ -62,6 +73,7 @@ class Sampling:
     order: OrderSize | None
     fetch: BookFetch
     beyond_range: bool
+    by_receipt: bool
 
     @classmethod
     def of(
@@ -79,26 +91,17 @@ class Sampling:
         cost_value: object,
         fetch: BookFetch,
         beyond_range: bool,
+        clock: SampleClock,
     ) -> Sampling:
         """Check them."""
-        from relay.protocol.books.samples import grid_of
-
         depth = whole("depth", depth, low=1, high=SAMPLE_DEPTH_MAX, code=ErrorCode.INVALID_LIMIT)
         check_choice("amounts", amounts, ("market", "base"))
         flag("beyond_range", beyond_range)
         is_in_base = amounts == "base"
         order = _order(cost_amount, cost_value, is_in_base=is_in_base)
-        if at is None:
-            span = Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns()))
-            grid = grid_of(span, checked_every(every))
-            return cls(span, grid, grid.step, depth, is_in_base, order, fetch, beyond_range)
-        if any(one is not None for one in (start, end, last)) or every != "1s":
-            raise SettingsError(
-                "expected either at, or a range with every, got both; leave one out", code=ErrorCode.INVALID_RANGE
-            )
-        times = _times(at, unit)
-        span = Range(min(times, default=0), max(times, default=-1) + 1)
-        return cls(span, times, 1, depth, is_in_base, order, fetch, beyond_range)
+        check_choice("clock", clock, get_args(SampleClock))
+        span, times, step_ns = sample_times(start=start, end=end, last=last, unit=unit, every=every, at=at)
+        return cls(span, times, step_ns, depth, is_in_base, order, fetch, beyond_range, clock == "receipt")
 
     def fetched(self, context: ClientContext, ticker: str, timeout_s: float | None) -> Flow[str]:
         """Fetch what the samples lack, if that is wanted. Return why something stays missing."""
@@ -202,6 +205,42 @@ def read_book_batches(
     return BookBatches(kept, sampling.span, schema, left_out, partial(_batches, sources, sampling), "; ".join(warnings))
 
 
+def sample_times(
+    *,
+    start: TimeLike | None,
+    end: TimeLike | None,
+    last: SpanLike | None,
+    unit: TimeUnit | None,
+    every: SpanLike,
+    at: SampleTimes | None,
+) -> tuple[Range, Sequence[int], int]:
+    """Return a call's range, its times in the caller's order, and the nanoseconds that a sample stands for."""
+    from relay.protocol.books.samples import grid_of
+
+    if at is None:
+        span = Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns()))
+        grid = grid_of(span, checked_every(every))
+        return span, grid, grid.step
+    if any(one is not None for one in (start, end, last)) or every != "1s":
+        raise SettingsError(
+            "expected either at, or a range with every, got both; leave one out", code=ErrorCode.INVALID_RANGE
+        )
+    times = _times(at, unit)
+    span = Range(min(times, default=0), max(times, default=-1) + 1)
+    return span, times, 1
+
+
+def missing_samples(
+    context: ClientContext, ticker: str, rows: pa.Table, span: Range, step_ns: int
+) -> Flow[tuple[Range, ...]]:
+    """Return the time of the samples that are not valid. If that is all of them, check that the ticker is known."""
+    unknown = rows["time_ns"].to_numpy()[~rows["is_valid"].to_numpy().astype(bool)].tolist()
+    if len(unknown) < len(rows):
+        return tuple(union(Range(time_ns, min(time_ns + step_ns, span.end_ns)) for time_ns in unknown))
+    yield from check_readable(context, ticker, timeout_s=None)
+    return (span,) if unknown else ()
+
+
 def _order(amount: object, value: object, *, is_in_base: bool) -> OrderSize | None:
     if amount is not None and value is not None:
         raise SettingsError("expected cost_amount or cost_value, got both; leave one out")
@@ -277,14 +316,9 @@ def _samples(context: ClientContext, ticker: str, sampling: Sampling, timeout_s:
     is_simulated = yield from has_simulated_rows(context, source.ticker, timeout_s)
     rows = yield from call(partial(_rows, source, sampling))
     span = sampling.span
-    pairs = zip(sampling.times, rows["is_valid"].to_pylist(), strict=True)
-    unknown = [time_ns for time_ns, is_valid in pairs if not is_valid]
-    missing = union(Range(time_ns, min(time_ns + sampling.step_ns, span.end_ns)) for time_ns in unknown)
-    if len(unknown) == len(rows):
-        yield from check_readable(context, source.ticker, timeout_s=timeout_s)
-        missing = [span] if unknown else []
+    missing = yield from missing_samples(context, source.ticker, rows, span, sampling.step_ns)
     is_converted = source.converted is not None
-    return BookSamples(source.ticker, span, tuple(missing), is_simulated, rows, source.unit_text, is_converted)
+    return BookSamples(source.ticker, span, missing, is_simulated, rows, source.unit_text, is_converted)
 
 
 def _rows(source: _Source, sampling: Sampling) -> pa.Table:
@@ -302,6 +336,7 @@ def _rows(source: _Source, sampling: Sampling) -> pa.Table:
         source.order,
         quotes=source.quotes,
         beyond_range=sampling.beyond_range,
+        by_receipt=sampling.by_receipt,
     )
     return rows if order is None else rows.take(pc.sort_indices(order))
 
@@ -313,7 +348,7 @@ def _batches(sources: Sequence[_Source], sampling: Sampling) -> Iterator[pa.Reco
     from relay.protocol.books.samples import in_base_asset, sample_tables
 
     rows = max(1, _BATCH_LEVELS // (max(sampling.depth, 10) * len(sources)))
-    sample = partial(sample_tables, rows=rows, beyond_range=sampling.beyond_range)
+    sample = partial(sample_tables, rows=rows, beyond_range=sampling.beyond_range, by_receipt=sampling.by_receipt)
     each = [
         sample(one.read, one.ticker, sampling.times, sampling.depth, one.order, quotes=one.quotes) for one in sources
     ]

@@ -23,14 +23,17 @@ _LOG = logging.getLogger(__name__)
 
 
 class DatedRows:
-    """One topic of a replay. It reads the first and the last rows, to see on which clock the range must be cut.
+    """One topic of a replay or a read. Its first and last rows show on which clock the range must be cut.
 
     Attributes:
         stored_span: the replay's range on the clock of the stored rows.
         warning: says so once a row was found whose exchange time cannot be estimated.
     """
 
-    def __init__(self, pages: RecordPages, ticker: str, span: Range, clock: ExchangeClock) -> None:
+    def __init__(
+        self, pages: RecordPages, ticker: str, span: Range, clock: ExchangeClock, *, logs: bool = True
+    ) -> None:
+        self._logs = logs
         self._topic = f"{ticker}|{pages.kind.name}"
         self._span = span
         self._clock = clock
@@ -44,7 +47,7 @@ class DatedRows:
             start_ns, end_ns = _or_else(clock.to_receipt(asked), asked).tolist()
             self.stored_span = Range(start_ns, max(start_ns, end_ns))
             for rows in edges:
-                self._dated(rows)
+                self.dated(rows)
 
     @property
     def read_span(self) -> Range:
@@ -69,7 +72,7 @@ class DatedRows:
         Args:
             end_ns: the stored time that these rows reach; ``INT64_MAX`` for the last ones.
         """
-        rows = self._dated(rows)
+        rows = self.dated(rows)
         # Where a series changes between the two clocks, its rows keep their order and wait.
         times = np.maximum.accumulate(np.maximum(rows["time_ns"].to_numpy(), self._reached_ns))
         if len(times):
@@ -78,7 +81,7 @@ class DatedRows:
             self._reached_ns = INT64_MAX
         return rows, times, self._reached_ns
 
-    def _dated(self, rows: pa.Table) -> pa.Table:
+    def dated(self, rows: pa.Table) -> pa.Table:
         """Return the rows of the range. One whose exchange time cannot be estimated keeps its time of receipt."""
         found = self._clock.times_of(rows)
         is_unknown = found == UNKNOWN
@@ -90,7 +93,8 @@ class DatedRows:
                 "update that was received within an hour lets it be estimated. Such rows are played by the host's "
                 'clock, and may come early; record the trades too, or use clock="receipt"'
             )
-            _LOG.warning("%s", self.warning)
+            if self._logs:
+                _LOG.warning("%s", self.warning)
         rows = rows.append_column(IS_ESTIMATED, pa.array(is_undated(rows) & ~is_unknown))
         for name, column in (("time_ns", pa.array(times)), ("time", pa.array(times // 1_000, STORED_TIME))):
             rows = rows.set_column(rows.schema.get_field_index(name), rows.schema.field(name), column)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pyarrow as pa
 
-from relay.protocol.kinds.registry import TICK
+from relay.protocol.kinds.registry import QUOTE, TICK
 from relay.protocol.v1 import request_pb2
 from relay.tables.read.exchange_clock import ESTIMATED, EXCHANGE, UNKNOWN, ExchangeClock, is_undated
 from relay.tables.read.rows_before import Times
@@ -16,10 +16,11 @@ from relay_client.history.record_pages import PAGE_ROWS, RecordPages
 if TYPE_CHECKING:
     from relay_client.connection.context import ClientContext
 
-__all__ = ["CLOCK_COLUMNS", "exchange_clock", "known_times", "with_exchange_times"]
+__all__ = ["CLOCK_COLUMNS", "QUOTE_COLUMNS", "exchange_clock", "known_times", "with_exchange_times"]
 
 CLOCK_COLUMNS = pa.schema([("exchange_time_ns", pa.int64()), ("quote_clock", pa.string())])
 """Of a quote: its time at the exchange, and whether that is stated or estimated. Both are null if it is neither."""
+QUOTE_COLUMNS = pa.schema([*QUOTE.storage.columns, *CLOCK_COLUMNS])
 
 
 def exchange_clock(context: ClientContext, reply: request_pb2.ProbeReply, ticker: str) -> ExchangeClock:

@@ -14,7 +14,7 @@ from relay.protocol.kinds.registry import QUOTE, TICK
 from relay.protocol.ranges import Range, subtract
 from relay.protocol.research_arguments import checked_markouts
 from relay.protocol.time_arguments import SpanLike
-from relay_client.common.arguments import flag, items
+from relay_client.common.arguments import checked_ticker, flag, items
 from relay_client.common.flow import Flow, call
 from relay_client.history.book_flows import UpdatePages
 from relay_client.history.lasting_proofs import Proof
@@ -22,6 +22,7 @@ from relay_client.history.record_pages import RecordPages
 from relay_client.history.stored_batches import StoredBatches
 from relay_client.history.stored_ticks import StoredTicks
 from relay_client.history.tick_flows import read_reports
+from relay_client.market_flows import check_readable
 from relay_client.ticker_lists import ByTicker
 
 if TYPE_CHECKING:
@@ -30,21 +31,23 @@ if TYPE_CHECKING:
     from relay.tables.read.quote_joins import QuoteJoin, QuoteSources
     from relay_client.connection.context import ClientContext
 
-__all__ = ["Markouts", "checked_join", "quoted_batches", "quoted_ticks", "stored_quotes"]
+__all__ = ["Markouts", "checked_join", "quoted_batches", "quoted_ticks", "stored_quotes", "while_proved"]
 
 Markouts = SpanLike | Iterable[SpanLike]
 _Sources = Callable[[Sequence[Range]], "QuoteSources"]
 """From the time in which quotes are proved."""
 
 
-def checked_join(*, with_quote: bool, markouts: Markouts) -> QuoteJoin | None:
+def checked_join(*, with_quote: bool, markouts: Markouts, mid_of: str | None = None) -> QuoteJoin | None:
     """Return what a call's arguments add to trades; None for nothing."""
     given = [markouts] if isinstance(markouts, str | timedelta) else items("markouts", markouts)
+    if mid_of is not None and not given:
+        raise SettingsError('expected markouts with mid_of, got none; add some, such as markouts=["1s"]')
     if not (flag("with_quote", with_quote) or given):
         return None
     from relay.tables.read.quote_joins import QuoteJoin
 
-    return QuoteJoin(with_quote, checked_markouts(given))
+    return QuoteJoin(with_quote, checked_markouts(given), None if mid_of is None else checked_ticker(mid_of))
 
 
 def quoted_ticks(
@@ -76,14 +79,14 @@ def quoted_batches(
             f"expected trades for with_quote and markouts, got {batches.topic}; name only the ticker",
             code=ErrorCode.INVALID_TOPIC,
         )
-    sources, proof = yield from stored_quotes(context, ticker, join.quote_span(batches.span), timeout_s)
-    add = partial(_joined, join=join, sources=sources, proof=proof)
+    markets = yield from _markets(context, ticker, batches.span, join, timeout_s)
+    add = partial(_joined, join=join, markets=markets)
     return batches.mapped(add, pa.schema([*batches.schema, *join.columns]))
 
 
 def _quoted(context: ClientContext, ticks: StoredTicks, join: QuoteJoin, timeout_s: float | None) -> Flow[StoredTicks]:
-    sources, proof = yield from stored_quotes(context, ticks.ticker, join.quote_span(ticks.span), timeout_s)
-    rows = yield from call(partial(_joined, ticks.to_arrow(), join=join, sources=sources, proof=proof))
+    markets = yield from _markets(context, ticks.ticker, ticks.span, join, timeout_s)
+    rows = yield from call(partial(_joined, ticks.to_arrow(), join=join, markets=markets))
     warnings = [ticks.warning] if ticks.warning else []
     # A markout alone gives a trade a clock, too.
     known = rows["bid_price"].fill_null(rows["ask_price"]) if join.with_quote else rows["quote_clock"]
@@ -93,6 +96,8 @@ def _quoted(context: ClientContext, ticks: StoredTicks, join: QuoteJoin, timeout
             "or the quotes have no exchange time and no trade or book update that was received live lets it be "
             'estimated; completeness(kind="quote") and completeness(kind="book") show what is missing'
         )
+    if join.mid_of and len(rows) and all(rows[name].null_count == len(rows) for name in join.markouts):
+        warnings.append(f"no mid price of {join.mid_of} is known at these times; record its quotes or its book")
     return replace(ticks, _rows=rows, warning="; ".join(warnings))
 
 
@@ -112,13 +117,33 @@ def stored_quotes(
     return lambda proved: QuoteSources(QuoteLookup(read, proved), clock, books), proof
 
 
-def _joined(trades: pa.Table, *, join: QuoteJoin, sources: _Sources, proof: Proof) -> pa.Table:
-    rows = join.apply(trades, sources(proof.proved))
-    if not len(trades):
-        return rows
+def _markets(
+    context: ClientContext, ticker: str, span: Range, join: QuoteJoin, timeout_s: float | None
+) -> Flow[list[tuple[_Sources, Proof]]]:
+    """Return the quotes of the trades' market, and then those of ``mid_of``."""
+    markets = [(yield from stored_quotes(context, ticker, join.quote_span(span), timeout_s))]
+    if join.mid_of is not None:
+        yield from check_readable(context, join.mid_of, timeout_s=timeout_s)
+        markets.append((yield from stored_quotes(context, join.mid_of, join.quote_span(span), timeout_s)))
+    return markets
+
+
+def _joined(trades: pa.Table, *, join: QuoteJoin, markets: Sequence[tuple[_Sources, Proof]]) -> pa.Table:
     times = trades["time_ns"]
-    needed = join.quote_span(Range(times[0].as_py(), times[-1].as_py() + 1))
-    if not (lost := proof.lost(needed)):
+    needed = join.quote_span(Range(times[0].as_py(), times[-1].as_py() + 1)) if len(trades) else Range(0, 0)
+    return while_proved(partial(join.apply, trades), markets, needed)
+
+
+def while_proved(
+    look_up: Callable[..., pa.Table], markets: Sequence[tuple[_Sources, Proof]], needed: Range
+) -> pa.Table:
+    """Call a function with each market's sources; and again without the needed time that was deleted meanwhile."""
+    rows = look_up(*(sources(proof.proved) for sources, proof in markets))
+    losses = [proof.lost(needed) for _, proof in markets]
+    if not any(losses):
         return rows
-    left = subtract(needed, [*subtract(needed, proof.proved), *lost])
-    return join.apply(trades, sources(left))
+    left = [
+        sources(subtract(needed, [*subtract(needed, proof.proved), *lost]))
+        for (sources, proof), lost in zip(markets, losses, strict=True)
+    ]
+    return look_up(*left)

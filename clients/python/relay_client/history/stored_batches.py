@@ -52,16 +52,22 @@ class StoredBatches:
     missing: tuple[Range, ...]
     completeness: Completeness | None
     _read: Callable[[Range], _Page]
+    _stored_span: Range | None = None
+
+    @property
+    def _read_span(self) -> Range:
+        """The range on the clock of the stored rows."""
+        return self._stored_span or self.span
 
     def __iter__(self) -> Iterator[pa.RecordBatch]:
-        start_ns = self.span.start_ns
-        while start_ns < self.span.end_ns:
+        start_ns = self._read_span.start_ns
+        while start_ns < self._read_span.end_ns:
             batches, start_ns = self._batches(start_ns)
             yield from batches
 
     async def __aiter__(self) -> AsyncIterator[pa.RecordBatch]:
-        start_ns = self.span.start_ns
-        while start_ns < self.span.end_ns:
+        start_ns = self._read_span.start_ns
+        while start_ns < self._read_span.end_ns:
             batches, start_ns = await run_async(call(partial(self._batches, start_ns)))
             for batch in batches:
                 yield batch
@@ -86,7 +92,7 @@ class StoredBatches:
         return replace(self, schema=schema, _read=read)
 
     def _batches(self, start_ns: int) -> tuple[list[pa.RecordBatch], int]:
-        rows, end_ns = self._read(Range(start_ns, self.span.end_ns))
+        rows, end_ns = self._read(Range(start_ns, self._read_span.end_ns))
         return list(filter(len, rows.cast(self.schema).combine_chunks().to_batches())), end_ns
 
 

@@ -19,7 +19,7 @@ from relay_client.values.book import Book, known_unit
 if TYPE_CHECKING:
     import pyarrow as pa
 
-__all__ = ["BookSamples", "BookUpdates"]
+__all__ = ["BookSamples", "BookUpdates", "QuoteSamples"]
 
 T = TypeVar("T")
 
@@ -134,3 +134,16 @@ class BookSamples(_StoredBooks[Book | None]):
         levels.apply_json(side("bids"), side("asks"), 0)
         low, high = (None if edge is None else to_scaled(edge, levels.decimals[0]) for edge in edges)
         return Book(self.ticker, levels, depth, row["time_ns"], 0, row["sequence"], (low, high), self._unit)
+
+
+class QuoteSamples(_StoredBooks[Mapping[str, Any] | None]):
+    """The best bid and ask at each of some times. An item is a row by its column names, or None where none is known."""
+
+    __slots__ = ()
+
+    def to_arrow(self) -> pa.Table:
+        """Return ``time``, ``is_valid``, the prices and amounts, ``mid``, and the quote's own times and clock."""
+        return self._rows
+
+    def _value(self, row: Mapping[str, Any]) -> Mapping[str, Any] | None:
+        return row if row["is_valid"] else None

@@ -26,7 +26,9 @@ _ROWS_AT_ONCE = 4_096
 
 @dataclass(frozen=True, slots=True, repr=False, eq=False)
 class StoredRecords(Tabular, Generic[T]):
-    """The stored records of one ticker and kind, ascending by exchange time.
+    """The stored records of one ticker and kind, ascending by ``time``.
+
+    That is the exchange's time, or the time of receipt where the exchange sends none.
 
     Attributes:
         ticker: ``BASE/QUOTE.EXCHANGE``.
@@ -48,6 +50,7 @@ class StoredRecords(Tabular, Generic[T]):
     warning: str = ""
     _unit: str = ""
     ended_at_ns: int | None = None
+    _missing: tuple[Range, ...] | None = None
 
     def __len__(self) -> int:
         return int(self._rows.num_rows)
@@ -80,7 +83,7 @@ class StoredRecords(Tabular, Generic[T]):
     @property
     def missing(self) -> tuple[Range, ...]:
         """The parts of the range that are not proved to be stored in full."""
-        return self.completeness.missing_ranges
+        return self.completeness.missing_ranges if self._missing is None else self._missing
 
     @property
     def status(self) -> RequestStatus:
@@ -115,4 +118,7 @@ def records_of(kind: Kind, rows: pa.Table, unit: str = "") -> Iterator[Any]:
     named = {"amount_unit": unit} if unit else {}
     for batch in rows.to_batches(max_chunksize=256):
         for row in batch.to_pylist():
-            yield kind.value(kind, kind.message(**kind.storage.series_fields(row), **named))
+            record = kind.value(kind, kind.message(**kind.storage.series_fields(row), **named))
+            if row.get("quote_clock") == "estimated" and row.get("exchange_time_ns") == row["time_ns"]:
+                record.mark_time_as_estimated()
+            yield record

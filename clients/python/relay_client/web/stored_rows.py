@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import BOOK
+from relay.protocol.kinds.registry import BOOK, QUOTE
 from relay.protocol.ranges import Range, subtract, union
 from relay_client.common.flow import Flow, call
 from relay_client.connection.context import ClientContext
@@ -41,16 +41,19 @@ class StoredRows:
 
 def spool_records(context: ClientContext, kind: Kind, report: Completeness, span: Range) -> Flow[StoredRows]:
     """Read what ``records`` does, given the range's report."""
+    from relay_client.history.exchange_times import QUOTE_COLUMNS, exchange_clock, with_exchange_times
+
     ticker = report.ticker
     reply = yield from context.located(timeout_s=None)
+    clock = exchange_clock(context, reply, ticker)
     imported: list[bool] = []
 
     def pages() -> Iterator[pa.Table]:
         for page in DistinctPages(context, reply, kind).each(ticker, span, rows=_PAGE_ROWS):
             imported.append("imported_from" in page.column_names and not page["imported_from"].null_count)
-            yield page
+            yield with_exchange_times(page, clock) if kind is QUOTE else page
 
-    spool = yield from call(lambda: Spool(pages(), kind.storage.columns))
+    spool = yield from call(lambda: Spool(pages(), QUOTE_COLUMNS if kind is QUOTE else kind.storage.columns))
     lost: list[Range] = []
     if spool.rows != report.stored:
         proof = Proof(context, reply, kind, ticker, subtract(report.span, report.missing_ranges))
