@@ -33,6 +33,7 @@ nav:
       - docs/public-archives.md
       - docs/files.md
       - docs/export.md
+      - docs/backtests.md
       - docs/ccxt.md
       - docs/web.md
       - docs/tables.md

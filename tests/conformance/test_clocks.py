@@ -9,6 +9,8 @@ from contextlib import contextmanager
 
 import numpy as np
 import pandas as pd
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 
 from relay.protocol.tickers import parse_ticker
@@ -167,3 +169,23 @@ def test_an_export_and_its_import(world, tmp_path, form, suffix, column, unit_ns
     with holding(tmp_path, files, SPOT) as other:
         quotes = other.opened.quotes(SPOT, **SPAN, clock="exchange").to_df()
     judge(world, SPOT, quotes, quotes.time_ns)
+
+
+def test_a_catalog_of_nautilus_and_its_import(world, tmp_path):
+    [file] = exported(world, tmp_path / "catalog", SPOT, "nautilus").glob("data/quote_tick/*/*")
+    rows = pq.read_table(file).combine_chunks()
+    numbers = {name: rows[name.replace("amount", "size")].chunk(0).view(pa.decimal128(38, 16)) for name in NUMBERS}
+    judge(world, SPOT, pa.table(numbers).to_pandas(), rows["ts_event"])
+    with holding(tmp_path, [file], SPOT) as other:
+        quotes = other.opened.quotes(SPOT, **SPAN).to_df()
+    judge(world, SPOT, quotes, quotes.time_ns)
+
+
+def test_the_events_of_hftbacktest(world, tmp_path):
+    data = np.load(exported(world, tmp_path / "events", SPOT, "hftbacktest") / "000000.npz")["data"]
+    assert (data["local_ts"] >= data["exch_ts"]).all()
+    data = data[
+        (data["ev"] & 255 == 2) & (data["exch_ts"] // 10**9 >= START_S) & (data["exch_ts"] // 10**9 < SPAN["end"])
+    ]
+    met = world.opened.quote_samples(SPOT, at=(data["exch_ts"] - 1).tolist(), unit="ns").to_df()
+    check_spread(pd.DataFrame({"price": data["px"], "taker_buy": data["ev"] & 1 << 29 > 0}), met.mid)

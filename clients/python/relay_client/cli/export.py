@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 __all__ = ["command"]
 
 EXIT_PARTIAL = 5
+_WHOLE_MARKET = ("nautilus", "hftbacktest")
 _Sources = dict[MarketTopic, "StoredBatches"]
 
 
@@ -42,16 +43,16 @@ _Sources = dict[MarketTopic, "StoredBatches"]
     "--output",
     required=True,
     type=click.Path(path_type=Path),
-    help="File; - for standard output; for freqtrade a folder.",
+    help="File; - for standard output; for a backtester a folder.",
 )
 @click.option(
     "--format",
     "form",
-    type=click.Choice(["parquet", "csv", "freqtrade", "tardis"]),
+    type=click.Choice(["parquet", "csv", "freqtrade", "tardis", *_WHOLE_MARKET]),
     help="[default: by the file's name]",
 )
 @click.option("--period", help="Export bars of this period, such as 1m.")
-@click.option("--kind", help="Export this data kind. [default: tick]")
+@click.option("--kind", help="Export this data kind. [default: tick; for nautilus and hftbacktest, all]")
 @click.option("--start", help="ISO 8601 with Z or an offset, or a UTC date. [default: the first stored row]")
 @click.option("--end", help="Export rows before this time. [default: now]")
 @click.option("--last", metavar="SPAN", help="Instead of --start: 15m, 1h, 7d before the end.")
@@ -74,20 +75,30 @@ def command(
     relay export BTC/USDT.BINANCE --last 7d --output trades.parquet
     relay export '*/USDT.BINANCE' --period 5m --format freqtrade --output user_data/data/binance
     relay export BTC/USDT.BINANCE --format tardis --output trades.csv.gz
+    relay export BTC/USDT.BINANCE --last 1h --format nautilus --output catalog
 
     \b
     Exit codes: 0 done, also when ranges are missing (reported on standard error); 2 wrong arguments;
     3 unknown ticker, or no rows; 4 try again; 5 with --strict when something is missing.
     """
     form = form or _format_of(output)
+    if options["last"] is not None:
+        check_range(options["start"], options["last"])
+    span = {name: options.pop(name) for name in ("start", "end", "last")}
+    if form in _WHOLE_MARKET:
+        from relay_client.cli.export_backtest import BacktestExport
+
+        with open_client(**options) as client:
+            kinds = "bars" if period else kind
+            export = BacktestExport(client, tickers, form=form, kinds=kinds, span=span, timeout=timeout)
+            if not export.write(output, strict=strict):
+                raise SystemExit(EXIT_PARTIAL)
+        return
     kind = kind and kind_name(kind)
     if period and kind is not None and kind != "ohlc":
         raise SettingsError(f"expected either --period or --kind {kind_word(kind)}, got both")
     if kind == "ohlc" and not period:
         raise SettingsError("expected --period for bars, such as --period 1m")
-    if options["last"] is not None:
-        check_range(options["start"], options["last"])
-    span = {name: options.pop(name) for name in ("start", "end", "last")}
     with open_client(**options) as client:
         topics = _topics(client, tickers, f"ohlc:{period}" if period else kind or "tick", timeout)
         _check(topics, form)

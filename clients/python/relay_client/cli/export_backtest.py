@@ -1,0 +1,206 @@
+"""The formats of ``relay export`` that hold everything of one market for a backtester."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import click
+
+from relay.errors import PeerError, SettingsError, StorageError
+from relay.protocol.codes import ErrorCode
+from relay.protocol.kinds.registry import kind_name, kind_word
+from relay.protocol.ranges import Range, describe
+from relay.protocol.scaled import plain_text
+from relay.protocol.tickers import Ticker, parse_ticker
+from relay.protocol.v1.market_pb2 import Market
+from relay_client.cli.options import note_simulation
+from relay_client.client import Client
+from relay_client.common.arguments import checked_ticker
+from relay_client.common.files import STANDARD_OUTPUT
+from relay_client.common.flow import run
+from relay_client.common.times import parse_range, parse_time_ns
+from relay_client.export.events import Events, Instrument
+from relay_client.export.hftbacktest import write_arrays
+from relay_client.export.nautilus import instrument_id, write_catalog
+from relay_client.history.book_flows import open_book_rows
+from relay_client.market_flows import has_simulated_rows
+
+__all__ = ["BacktestExport"]
+
+_KINDS = {"nautilus": ("book", "quote", "tick", "funding"), "hftbacktest": ("book", "tick")}
+_Missing = Mapping[str, Sequence[Range]]
+
+
+class BacktestExport:
+    """One market and range. ``kinds`` is the text of ``--kind``, and ``span`` has the options of the range."""
+
+    def __init__(
+        self,
+        client: Client,
+        tickers: Sequence[str],
+        *,
+        form: str,
+        kinds: str | None,
+        span: Mapping[str, Any],
+        timeout: int | None,
+    ) -> None:
+        if len(tickers) > 1 or {"*", "|"}.intersection(tickers[0]):
+            raise SettingsError(f"expected one ticker for {form}, got {' '.join(tickers):.80}; export each by itself")
+        self._client = client
+        self._form = form
+        self._timeout = timeout
+        self._ticker = checked_ticker(tickers[0])
+        self._kinds = _kinds(form, parse_ticker(self._ticker), kinds)
+        self._span = self._range(span)
+
+    def write(self, output: Path, *, strict: bool) -> bool:
+        """Write the folder and report on it. Return False, having written nothing, if ``strict`` refuses it."""
+        if output == STANDARD_OUTPUT or output.is_file():
+            raise SettingsError(f"expected a folder for {self._form}, got {output}; name one with --output")
+        try:
+            output.mkdir(parents=True, exist_ok=True)
+            with TemporaryDirectory(prefix=".unfinished-", dir=output) as scratch:
+                events = Events(Path(scratch))
+                missing = {kind: self._read(kind, events) for kind in self._kinds}
+                if not events.counts.total():
+                    raise self._no_rows()
+                self._report(events, missing)
+                if strict and any(missing.values()):
+                    self._note("nothing is written; choose a complete range, fewer kinds with --kind, or no --strict")
+                    return False
+                files = Path(scratch, "files")
+                self._write_files(events, missing, files)
+                _move(files, output)
+        except OSError as error:
+            raise StorageError(f"cannot write {output}: {error}") from error
+        note_simulation(self._client, [self._ticker])
+        return True
+
+    def _range(self, given: Mapping[str, Any]) -> Range:
+        """Without a start, it is the stored time of the first kind that has any."""
+        if given["start"] or given["last"]:
+            return Range(*parse_range(**given, unit=None, now_ns=time.time_ns()))
+        for kind in self._kinds:
+            for stored in self._client.inventory(self._ticker, kind=kind, timeout=self._timeout):
+                # Nothing proves the instants at which a feed begins and ends.
+                whole = stored.span if kind == "funding" else stored.inner
+                end_ns = parse_time_ns(given["end"], what="end") if given["end"] else whole.end_ns
+                if whole.start_ns < end_ns:
+                    return Range(whole.start_ns, end_ns)
+        raise self._no_rows()
+
+    def _no_rows(self) -> PeerError:
+        return PeerError(
+            f"expected stored rows of {self._ticker}, found none in the range; `relay data list` shows what is stored",
+            code=ErrorCode.INVALID_RANGE,
+        )
+
+    def _read(self, kind: str, events: Events) -> Sequence[Range]:
+        """Add a kind to the events, and return its missing time."""
+        span = self._span
+        within: dict[str, Any] = {"start": span.start_ns, "end": span.end_ns, "unit": "ns", "timeout": self._timeout}
+        if kind == "funding":
+            rates = self._client.records(self._ticker, kind=kind, **within)
+            events.add(kind, rates.to_arrow().to_batches())
+            return rates.missing
+        batches = self._client.batches(
+            f"{self._ticker}|{kind}", **within, clock="exchange" if kind == "quote" else None
+        )
+        if kind == "book":
+            _, read = run(open_book_rows(self._client._context, self._ticker, span, self._timeout), self._timeout)
+            events.add_book(read, span)
+        else:
+            events.add(kind, batches)
+        return batches.missing
+
+    def _report(self, events: Events, missing: _Missing) -> None:
+        for kind, ranges in missing.items():
+            parts = [f"{self._ticker}|{kind}: {events.counts[kind]} rows"]
+            if ranges:
+                parts.append(f"missing {describe(ranges)}")
+            if count := events.left_out[kind]:
+                parts.append(f"{count} without a price or an amount are left out")
+            if count := events.without_receipt[kind]:
+                parts.append(f"{count} messages have no time of receipt, and arrive after {events.delay_ns / 1e6:g} ms")
+            click.echo("; ".join(parts), err=True)
+        if events.shift_ns:
+            self._note(f"the host's clock was behind, so {events.shift_ns / 1e6:g} ms are added to its times")
+
+    def _write_files(self, events: Events, missing: _Missing, folder: Path) -> None:
+        is_simulated = run(has_simulated_rows(self._client._context, self._ticker, self._timeout))
+        instrument = self._instrument(events, self._listing(is_simulated=is_simulated))
+        folder.mkdir()
+        if self._form == "nautilus":
+            name = instrument_id(instrument)
+            write_catalog(events, instrument, folder)
+        else:
+            name = "market"
+            write_arrays(events, folder)
+        facts = {
+            "ticker": self._ticker,
+            "start_ns": self._span.start_ns,
+            "end_ns": self._span.end_ns,
+            "tick_size": float(instrument.price_step),
+            "lot_size": float(instrument.amount_step),
+            "contract_size": float(instrument.unit.size),
+            "is_inverse": instrument.unit.is_inverse,
+            "is_simulated": is_simulated,
+            "shift_ns": events.shift_ns,
+            "missing": {kind: [[one.start_ns, one.end_ns] for one in ranges] for kind, ranges in missing.items()},
+        }
+        (folder / f"{name}.json").write_text(json.dumps(facts, indent=2) + "\n")
+
+    def _listing(self, *, is_simulated: bool) -> Market:
+        """Return the stored listing, or an empty one. A simulated listing says nothing about imported rows."""
+        if self._client.probe().simulates(self._ticker) and not is_simulated:
+            return Market()
+        read = self._client._context.read(lambda tables: tables.markets(ticker=self._ticker), timeout_s=self._timeout)
+        markets, _ = run(read)
+        return markets[0] if markets else Market()
+
+    def _instrument(self, events: Events, market: Market) -> Instrument:
+        unit = self._client.amount_unit(self._ticker, timeout=self._timeout)
+        if unit is None:
+            raise SettingsError(
+                f"expected the contract size of {self._ticker}, but no market list states it; serve its exchange, or "
+                "export it as tardis"
+            )
+        steps = {}
+        for what, listed in (("price", market.price_increment), ("amount", market.amount_increment)):
+            steps[what] = events.step(what, listed)
+            if float(steps[what]) != float(listed or 0):
+                self._note(
+                    f"the {what} step {plain_text(steps[what])} is taken from the rows; {listed or 'none'} is listed"
+                )
+        ticker = parse_ticker(self._ticker)
+        return Instrument(ticker, market.native_symbol, unit, steps["price"], steps["amount"], market.expires_at)
+
+    def _note(self, text: str) -> None:
+        click.echo(f"{self._ticker}: {text}", err=True)
+
+
+def _kinds(form: str, ticker: Ticker, given: str | None) -> list[str]:
+    is_perpetual = ticker.settle is not None and ticker.settle == ticker.settle_asset
+    possible = [kind for kind in _KINDS[form] if kind != "funding" or is_perpetual]
+    wanted = {kind_name(word.strip()) for word in given.split(",")} if given else set(possible)
+    if not wanted.issubset(possible):
+        words = ", ".join(map(kind_word, possible))
+        raise SettingsError(f"expected some of {words} for {form}, got {given}; export others as parquet or csv")
+    return [kind for kind in possible if kind in wanted]
+
+
+def _move(files: Path, output: Path) -> None:
+    """Move the files and a catalog's folders of the instrument. A backtest would mix them with earlier ones."""
+    sources = [*files.glob("data/*/*"), *files.glob("*.npz"), *files.glob("*.json")]
+    targets = {source: output / source.relative_to(files) for source in sources}
+    for target in targets.values():
+        if target.exists():
+            raise SettingsError(f"expected no earlier export, found {target}; remove it, or name another folder")
+    for source, target in targets.items():
+        target.parent.mkdir(parents=True, exist_ok=True)
+        source.rename(target)

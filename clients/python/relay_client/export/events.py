@@ -1,0 +1,179 @@
+"""A market's rows as the events of a backtest, each with the exchange's time and a local one."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from decimal import Decimal
+from pathlib import Path
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.protocol.books.stored import ReadPage
+from relay.protocol.books.updates import level_table, update_pages
+from relay.protocol.contracts import AmountUnit
+from relay.protocol.kinds.quote.value import QUOTE_NUMBERS
+from relay.protocol.kinds.storage import STORED_NUMBER
+from relay.protocol.ranges import Range
+from relay.protocol.tickers import Ticker
+from relay.tables.read.exchange_clock import is_undated
+from relay.tables.rows.receipts import has_receipt
+from relay_client.common.files import write_batches
+
+__all__ = ["Events", "Instrument"]
+
+_UPDATES_AT_ONCE = 2_048
+_SCALE = 10**STORED_NUMBER.scale
+_LEVELS = pa.schema(
+    dict.fromkeys(("time_ns", "received_ns", "number", "sequence"), pa.int64())
+    | {"is_snapshot": pa.bool_(), "side": pa.string(), "price": STORED_NUMBER, "amount": STORED_NUMBER}
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Instrument:
+    """A market for a backtester. ``native_symbol`` and ``expires_at_ns`` are empty if it is not listed."""
+
+    ticker: Ticker
+    native_symbol: str
+    unit: AmountUnit
+    price_step: Decimal
+    amount_step: Decimal
+    expires_at_ns: int
+
+
+class Events:
+    """Keeps events in a folder, because their steps and local times are known only after the last one.
+
+    Attributes:
+        counts: by kind, its events. Each changed level of a book is one.
+        without_receipt: by kind, the rows that were not received live.
+        left_out: by kind, the rows that lack a price or an amount.
+        shift_ns: what is added to each time of receipt, so that none is before its exchange time.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self.counts = Counter[str]()
+        self.without_receipt = Counter[str]()
+        self.left_out = Counter[str]()
+        self.shift_ns = 0
+        self._delay_sum_ns = 0.0
+        self._delay_count = 0
+        self._divisors = {"price": 0, "amount": 0}
+
+    @property
+    def delay_ns(self) -> int:
+        """The mean delay after the shift. Rows without a time of receipt get it."""
+        return round(self._delay_sum_ns / max(1, self._delay_count)) + self.shift_ns
+
+    def step(self, what: str, listed: str) -> Decimal:
+        """Return the largest step of which the listed one and every ``price``, or every ``amount``, are multiples."""
+        divisor = math.gcd(self._divisors[what], _units(Decimal(listed or 0)))
+        return Decimal(divisor or _SCALE) / _SCALE
+
+    def add(self, kind: str, batches: Iterable[pa.RecordBatch]) -> None:
+        """Take all trades, quotes or funding rates, ascending by exchange time."""
+        self._keep(kind, (self._surveyed(kind, self._usable(kind, pa.table(rows))) for rows in batches))
+
+    def add_book(self, read: ReadPage, span: Range) -> None:
+        """Take the changed levels of a book. A row without a side empties it: at a hole, and before a snapshot."""
+        self._keep("book", self._book_levels(read, span))
+
+    def read(self, kind: str) -> Iterator[pa.RecordBatch]:
+        """Yield a kind's events with ``local_ns``. Neither that nor ``time_ns`` ever falls."""
+        if not self.counts[kind]:
+            return
+        reached_ns = 0
+        with pa.OSFile(str(self._folder / kind)) as file:
+            batches = pa.ipc.open_file(file)
+            for rows in map(batches.get_batch, range(batches.num_record_batches)):
+                times = rows["time_ns"].to_numpy()
+                received = rows["received_ns"].to_numpy()
+                local = np.where(received > 0, received + self.shift_ns, times + self.delay_ns)
+                local = np.maximum.accumulate(np.maximum(local, times).clip(reached_ns))
+                reached_ns = int(local[-1])
+                yield rows.append_column("local_ns", pa.array(local))
+
+    def _keep(self, kind: str, pages: Iterable[pa.Table]) -> None:
+        self.counts[kind] = write_batches(map(self._divided, filter(len, pages)), self._folder / kind, "feather")
+
+    def _divided(self, rows: pa.Table) -> pa.Table:
+        for name in {"price", "amount", *QUOTE_NUMBERS}.intersection(rows.column_names):
+            what = name.rpartition("_")[2]
+            numbers = rows[name].unique().drop_null().to_pylist()
+            self._divisors[what] = math.gcd(self._divisors[what], *map(_units, numbers))
+        return rows.combine_chunks()
+
+    def _usable(self, kind: str, rows: pa.Table) -> pa.Table:
+        usable = rows
+        for name in {"amount", *QUOTE_NUMBERS}.intersection(rows.column_names):
+            usable = usable.filter(pc.equal(pc.sign(usable[name]), 1))
+        self.left_out[kind] += len(rows) - len(usable)
+        return usable
+
+    def _surveyed(self, kind: str, rows: pa.Table) -> pa.Table:
+        """Note the delays. Return the rows with a ``received_ns`` of 0 where they were not received live."""
+        if not len(rows) or kind == "funding":
+            # A rate is due at its settlement, whenever it was fetched.
+            return _with(rows, "received_ns", np.zeros(len(rows), np.int64))
+        is_live = has_receipt(rows)
+        is_measured = is_live & ~is_undated(rows)
+        if kind == "book":
+            # A snapshot may repeat a book that arrived long before.
+            is_measured &= pc.equal(rows["kind"], "DELTA").to_numpy()
+        received = rows["received_ns"].to_numpy()
+        delays = (received - rows["time_ns"].to_numpy())[is_measured]
+        self.shift_ns = max(self.shift_ns, -int(delays.min(initial=0)))
+        self._delay_sum_ns += float(delays.sum(dtype=float))
+        self._delay_count += len(delays)
+        self.without_receipt[kind] += int((~is_live).sum())
+        return _with(rows, "received_ns", np.where(is_live, received, 0))
+
+    def _book_levels(self, read: ReadPage, span: Range) -> Iterator[pa.Table]:
+        proved_ns = 0
+        for page, proved, _ in update_pages(read, span):
+            updates = self._surveyed("book", page)
+            for part in proved:
+                if span.start_ns < proved_ns < min(part.start_ns, span.end_ns):
+                    count = int(updates["time_ns"].to_numpy().searchsorted(proved_ns))
+                    yield from _levels(updates[:count])
+                    yield _hole(proved_ns)
+                    updates = updates[count:]
+                proved_ns = part.end_ns
+            yield from _levels(updates)
+        if span.start_ns < proved_ns < span.end_ns:
+            yield _hole(proved_ns)
+
+
+def _levels(updates: pa.Table) -> Iterator[pa.Table]:
+    for start in range(0, len(updates), _UPDATES_AT_ONCE):
+        part = updates.slice(start, _UPDATES_AT_ONCE)
+        part = _with(part, "number", np.arange(len(part)))
+        levels = level_table(part).select(_LEVELS.names).cast(_LEVELS)
+        snapshots = part.filter(pc.equal(part["kind"], "SNAPSHOT")).select(_LEVELS.names[:4]).to_pylist()
+        rows = pa.concat_tables([_clearing(snapshots), levels.filter(levels["side"].is_valid())])
+        # Removals come first, so that a book which is changed level by level is never crossed in between.
+        order = np.lexsort((pc.sign(rows["amount"]).fill_null(-1).to_numpy(), rows["number"].to_numpy()))
+        yield rows.take(order)
+
+
+def _hole(time_ns: int) -> pa.Table:
+    return _clearing([{"time_ns": time_ns, "received_ns": 0, "number": 0}])
+
+
+def _clearing(heads: Sequence[dict[str, int]]) -> pa.Table:
+    return pa.Table.from_pylist([head | {"is_snapshot": True} for head in heads], _LEVELS)
+
+
+def _with(rows: pa.Table, name: str, cells: object) -> pa.Table:
+    return rows.set_column(rows.schema.get_field_index(name), name, pa.array(cells, pa.int64()))
+
+
+def _units(number: Decimal) -> int:
+    numerator, denominator = number.as_integer_ratio()
+    return int(numerator * _SCALE // denominator)
