@@ -34,11 +34,13 @@ class Derivable(NamedTuple):
 
     Attributes:
         settled: those of the ranges that need no provisional bar.
+        sources: the ranges by the period of the bars that they are made from, or by 0 for trades.
     """
 
     ranges: list[Range]
     shortest_seconds: int
     settled: list[Range]
+    sources: dict[int, list[Range]]
 
 
 def find_derivable(
@@ -46,7 +48,7 @@ def find_derivable(
 ) -> Flow[Derivable]:
     """Find from the evidence alone which of some missing buckets :func:`with_derived` can supply."""
     if not (lacking := intersect(Range(0, align_down_ns(now_ns, period)), missing)):
-        return Derivable([], period, [])
+        return Derivable([], period, [], {})
     hull = Range(lacking[0].start_ns, lacking[-1].end_ns)
 
     def of_bars(tables: Tables) -> dict[int, SeriesCoverage]:
@@ -55,11 +57,15 @@ def find_derivable(
     found = yield from context.read(of_bars, timeout_s=timeout_s)
     report = (yield from read_reports(context, TICK, [ticker], hull, timeout_s=timeout_s))[ticker]
     settled = proved_buckets(report, lacking, period)
-    ranges = list(settled)
-    for shorter in found.values():
-        ranges += _within(lacking, whole_buckets(union(shorter.delivered), period))
+    sources: dict[int, list[Range]] = {}
+    left = lacking
+    for seconds, shorter in found.items():
+        sources[seconds] = _within(left, whole_buckets(union(shorter.delivered), period))
+        left = subtract(hull, [*subtract(hull, left), *sources[seconds]])
         settled += _within(lacking, whole_buckets(union(shorter.covered), period))
-    return Derivable(union(ranges), min(found, default=period), union(settled))
+    sources[0] = proved_buckets(report, left, period) if left else []
+    ranges = union(span for spans in sources.values() for span in spans)
+    return Derivable(ranges, min(found, default=period), union(settled), sources)
 
 
 def with_derived(context: ClientContext, found: History, *, now_ns: int) -> Flow[History]:

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from relay_client.common.lake import Tables
     from relay_client.connection.context import ClientContext
 
-__all__ = ["bars_in_life", "records_in_life", "with_life"]
+__all__ = ["bars_in_life", "reaches_beyond_end", "records_in_life", "with_life"]
 
 R = TypeVar("R", bound=StoredRecords[Any])
 _REUSE_S = 60
@@ -82,6 +82,12 @@ def bars_in_life(
     found = yield from read(replace(query, limit=min(limit, context.settings.rows_per_request_max)))
     kept = _living_bars(found, life)
     return replace(kept, query=query, _bars=kept.to_arrow().slice(0, query.limit))
+
+
+def reaches_beyond_end(context: ClientContext, ticker: str, span: Range) -> Flow[bool]:
+    """Read whether a range has time after an end that the exchange has stated."""
+    life = yield from _read_life(context, ticker, is_fresh=False)
+    return bool(life.ended(span))
 
 
 def with_life(context: ClientContext, reading: Flow[R]) -> Flow[R]:

@@ -1,15 +1,21 @@
 """The endpoints that say how a program reads what the page shows."""
 
+import time
 from typing import Annotated
 
 from fastapi import APIRouter, Query
 
 from relay.access.table import Role
-from relay.protocol.periods import format_period
-from relay.protocol.ranges import Range
+from relay.protocol.kinds.registry import FUNDING, TICK
+from relay.protocol.periods import align_up_ns, format_period
+from relay.protocol.ranges import Range, subtract
 from relay_client.async_client import AsyncClient
 from relay_client.common.arguments import checked_kind, checked_period
-from relay_client.common.flow import run_async
+from relay_client.common.flow import Flow, run_async
+from relay_client.connection.context import ClientContext
+from relay_client.history.derived import find_derivable
+from relay_client.history.lives import reaches_beyond_end
+from relay_client.history.tick_flows import read_count
 from relay_client.web.encoding import safe_name
 from relay_client.web.problems import parameter
 from relay_client.web.queries import MomentQuery, SeriesQuery, file_name
@@ -32,12 +38,13 @@ def code_routes(client: AsyncClient) -> APIRouter:
         if not query.period:
             with parameter("kind"):
                 kind = checked_kind(query.kind)
-            return record_snippets(ticker, kind, within, safe_name(file_name(span, kind.storage.table), "parquet"))
+            has_ended = kind is FUNDING and await run_async(reaches_beyond_end(client._context, ticker, within))
+            file = safe_name(file_name(span, kind.storage.table), "parquet")
+            return record_snippets(ticker, kind, within, file, has_ended=has_ended)
         with parameter("period"):
             period = checked_period(query.period)
-        read = client._context.read(lambda tables: tables.stored_periods(ticker, within=within), timeout_s=None)
         file = safe_name(file_name(span, format_period(period)), "parquet")
-        return bar_snippets(ticker, period, within, file, await run_async(read))
+        return await run_async(_bar_code(client._context, ticker, period, within, file))
 
     @router.get("/book-code")
     async def book_code(query: Annotated[MomentQuery, Query()]) -> Snippets:
@@ -46,3 +53,19 @@ def code_routes(client: AsyncClient) -> APIRouter:
         return book_snippets(*query.moment())
 
     return router
+
+
+def _bar_code(context: ClientContext, ticker: str, period: int, span: Range, file: str) -> Flow[Snippets]:
+    starts = Range(align_up_ns(span.start_ns, period), align_up_ns(span.end_ns, period))
+    stored = yield from context.read(lambda t: t.series_coverage(ticker, period, within=starts), timeout_s=None)
+    lacking = subtract(starts, stored.delivered)
+    made = yield from find_derivable(context, ticker, period, lacking, now_ns=time.time_ns(), timeout_s=None)
+    trades = 0
+    if missing := subtract(starts, [*stored.delivered, *made.ranges]):
+        trades = yield from read_count(
+            context, TICK, ticker, Range(missing[0].start_ns, missing[-1].end_ns), timeout_s=None
+        )
+    has_ended = yield from reaches_beyond_end(context, ticker, starts)
+    return bar_snippets(
+        ticker, period, span, file, sources=made.sources, has_partial_trades=trades > 0, has_ended=has_ended
+    )

@@ -12,8 +12,11 @@ from relay.access.table import Role
 from relay.errors import RelayError
 from relay.protocol.periods import format_period
 from relay_client.async_client import AsyncClient
+from relay_client.common.arguments import checked_ticker
+from relay_client.common.flow import run_async
 from relay_client.history.outcome import Progress
 from relay_client.history.result import History
+from relay_client.market_flows import has_simulated_rows
 from relay_client.web.book_routes import book_routes
 from relay_client.web.encoding import Format, plain, simulated_header, table_response, unit_summary
 from relay_client.web.moment_routes import moment_routes
@@ -79,6 +82,15 @@ def market_routes(client: AsyncClient, settings: WebSettings) -> APIRouter:
         with parameter("exchange"):
             found = await asyncio.to_thread(plain, await client.statistics(exchange, contracts=contracts))
         return JSONResponse(found, headers=simulated_header(is_simulated=(await client.probe()).is_simulated))
+
+    @router.get("/simulated", include_in_schema=False)
+    async def simulated(ticker: _Text) -> dict[str, bool]:
+        """Whether a market's stored prices are invented, and whether its live ones are."""
+        require(Role.READ, ticker=ticker)
+        with parameter("ticker"):
+            ticker = checked_ticker(ticker)
+        is_stored = await run_async(has_simulated_rows(client._context, ticker, None))
+        return {"stored": is_stored, "live": (await client.probe()).simulates(ticker)}
 
     return router
 

@@ -4,26 +4,27 @@ from __future__ import annotations
 
 import json
 import shlex
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from textwrap import indent
 
 from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import BOOK, TICK
 from relay.protocol.periods import NANOSECONDS, align_up_ns, format_period, origin_seconds
-from relay.protocol.ranges import Range
+from relay.protocol.ranges import Range, subtract
 from relay.protocol.times import format_ns
 
 __all__ = ["Snippets", "bar_snippets", "book_snippets", "record_snippets"]
 
 _CALLS = {
     "tick": ("trades", "ticks"),
-    "book": ("updates", "book_updates"),
     "quote": ("quotes", "quotes"),
     "derivative": ("states", "derivative_tickers"),
     "liquidation": ("liquidations", "liquidations"),
 }
 """The name of the result, and the SDK's call. Other kinds are read with ``records``, because their calls fetch."""
 _BOOK_DEPTH = 25
+_BAR_COLUMNS = ("start", "open", "high", "low", "close", "volume", "incomplete")
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,24 +36,52 @@ class Snippets:
     command: str
 
 
-def record_snippets(ticker: str, kind: Kind, span: Range, file: str) -> Snippets:
-    """Return the ways to the rows of a data kind. ``file`` is the name of the export."""
+def record_snippets(ticker: str, kind: Kind, span: Range, file: str, *, has_ended: bool) -> Snippets:
+    """Return the ways to the rows of a data kind. ``file`` is the name of the export.
+
+    Args:
+        has_ended: the range has funding after the market's end, which the tables keep.
+    """
     result, call = _CALLS.get(kind.name, ("rows", "records"))
     more = {"kind": _text(kind.name)} if call == "records" else {}
+    if has_ended:
+        more["after_end"] = "True"
     order = f"time_ns, {kind.storage.number}"
     sql = f"SELECT *\nFROM {kind.storage.table}\n{_where(ticker, 'time', span)}\nORDER BY {order}"
+    python = _python(result, call, ticker, _range(span) | more)
     if kind is BOOK:
-        sql = f"-- The updates as they are stored. Python and the command begin with the whole book.\n{sql}"
+        python = _batches("rows", f"{ticker}|book", span, "The stored rows. book_updates() begins with the whole book.")
     options = [] if kind is TICK else ["--kind", kind.name]
-    return Snippets(_python(result, call, ticker, _range(span) | more), sql, _export(ticker, options, span, file))
+    return Snippets(python, sql, _export(ticker, options, span, file))
 
 
-def bar_snippets(ticker: str, period: int, span: Range, file: str, stored_periods: Sequence[int]) -> Snippets:
-    """Return the ways to bars. The SQL makes a period that is not stored from shorter bars or trades, like the SDK."""
+def bar_snippets(
+    ticker: str,
+    period: int,
+    span: Range,
+    file: str,
+    *,
+    sources: Mapping[int, Sequence[Range]],
+    has_partial_trades: bool,
+    has_ended: bool,
+) -> Snippets:
+    """Return the ways to bars.
+
+    Args:
+        sources: the buckets that are not stored but can be made, by the period of their parts, or by 0 for trades.
+        has_partial_trades: a missing bucket may have some of its trades.
+        has_ended: the range reaches beyond the market's end.
+    """
     name = format_period(period)
-    python = _python("bars", "history", ticker, _range(span) | {"period": _text(name), "fetch": "False"})
+    arguments = _range(span) | {"period": _text(name), "fetch": "False"}
+    if has_ended:
+        arguments["after_end"] = "True"
+    python = _python("bars", "history", ticker, arguments)
+    if has_partial_trades:
+        note = "history() also makes incomplete bars where trades are missing."
+        python = _batches("bars", f"{ticker}|ohlc:{name}", span, note)
     command = _export(ticker, ["--period", name], span, file)
-    return Snippets(python, _bar_query(ticker, period, span, stored_periods), command)
+    return Snippets(python, _bar_query(ticker, period, span, sources), command)
 
 
 def book_snippets(ticker: str, at_ns: int) -> Snippets:
@@ -76,6 +105,12 @@ def _python(result: str, call: str, ticker: str, arguments: dict[str, str], show
     return "\n".join(lines)
 
 
+def _batches(result: str, topic: str, span: Range, note: str) -> str:
+    code = _python(result, "batches", topic, _range(span), shown=f'"missing:", {result}.missing')
+    reading, _, ending = code.rpartition("\n")
+    return f"# {note}\n{reading}\n    frame = {result}.to_reader().read_pandas()\nprint(frame)\n{ending}"
+
+
 def _range(span: Range) -> dict[str, str]:
     return {"start": _text(format_ns(span.start_ns)), "end": _text(format_ns(span.end_ns))}
 
@@ -89,26 +124,40 @@ def _export(ticker: str, options: Sequence[str], span: Range, file: str) -> str:
     return " \\\n  ".join(map(shlex.join, [["relay", "export", ticker, *options], times, ["--output", file]]))
 
 
-def _bar_query(ticker: str, period: int, span: Range, stored_periods: Sequence[int]) -> str:
+def _bar_query(ticker: str, period: int, span: Range, sources: Mapping[int, Sequence[Range]]) -> str:
     whole = Range(align_up_ns(span.start_ns, period), align_up_ns(span.end_ns, period))
-    if period in stored_periods:
-        rows = f"FROM ohlc\n{_where(ticker, 'start', whole)}\n  AND period_seconds = {period}"
-        return f"SELECT start, open, high, low, close, volume\n{rows}\nORDER BY start"
-    origin = origin_seconds(period)
-    parts = [one for one in stored_periods if not period % one and not (origin - origin_seconds(one)) % one]
-    if parts:
+    columns = ", ".join(_BAR_COLUMNS)
+    stored = f"FROM ohlc\n{_where(ticker, 'start', whole)}\n  AND period_seconds = {period}"
+    made = [_made_bars(ticker, period, part, ranges) for part, ranges in sources.items() if ranges]
+    if not made:
+        return f"SELECT {columns}\n{stored}\nORDER BY start"
+    parts = "\nUNION ALL\n".join([f"SELECT {columns}, false AS is_made\n{stored}", *made])
+    return (
+        "-- Bars are made only for the times that are now stored in full.\n"
+        f"SELECT DISTINCT ON (start) {columns}\nFROM (\n{indent(parts, '  ')}\n)\nORDER BY start, incomplete, is_made"
+    )
+
+
+def _made_bars(ticker: str, period: int, part: int, ranges: Sequence[Range]) -> str:
+    hull = Range(ranges[0].start_ns, ranges[-1].end_ns)
+    if part:
         column = "start"
-        values = ["arg_min(open, start)", "max(high)", "min(low)", "arg_max(close, start)", "sum(volume)"]
-        rows = f"FROM ohlc\n{_where(ticker, column, whole)}\n  AND period_seconds = {max(parts)}"
+        # Bars without trades repeat an earlier close, so they give prices only to a bucket that has no others.
+        prices = ["arg_min(open, start)", "max(high)", "min(low)", "arg_max(close, start)"]
+        values = [f"coalesce({one} FILTER (trades > 0 OR volume IS DISTINCT FROM 0), {one})" for one in prices]
+        values += ["CASE WHEN count(volume) = count(*) THEN sum(volume) END", "bool_or(incomplete)"]
+        rows = f"FROM ohlc\n{_where(ticker, column, hull)}\n  AND period_seconds = {part}"
     else:
         column = "time"
         order = "ORDER BY time_ns, trade_number"
-        values = [f"first(price {order})", "max(price)", "min(price)", f"last(price {order})", "sum(amount)"]
-        rows = f"FROM ticks\n{_where(ticker, column, whole)}"
-    start = f"time_bucket(INTERVAL {period} SECOND, {column}, TIMESTAMPTZ '{format_ns(origin * NANOSECONDS)}')"
-    named = zip([start, *values], ("start", "open", "high", "low", "close", "volume"), strict=True)
-    columns = ",\n".join(f"  {value} AS {name}" for value, name in named)
-    return f"SELECT\n{columns}\n{rows}\nGROUP BY 1\nORDER BY 1"
+        values = [f"first(price {order})", "max(price)", "min(price)", f"last(price {order})", "sum(amount)", "false"]
+        rows = f"FROM ticks\n{_where(ticker, column, hull)}"
+    for hole in subtract(hull, ranges):
+        rows += f"\n  AND NOT ({column} >= '{format_ns(hole.start_ns)}' AND {column} < '{format_ns(hole.end_ns)}')"
+    origin = format_ns(origin_seconds(period) * NANOSECONDS)
+    start = f"time_bucket(INTERVAL {period} SECOND, {column}, TIMESTAMPTZ '{origin}')"
+    columns = ",\n  ".join([start, *values, "true"])
+    return f"SELECT\n  {columns}\n{rows}\nGROUP BY 1"
 
 
 def _where(ticker: str, column: str, span: Range) -> str:

@@ -33,8 +33,10 @@ def test_every_format_has_the_header_until_an_import_has_removed_the_simulated_r
     world.manager.store(minutes(0, 5))
     for route in ("/api/history", "/api/ticks"):
         assert [header(route, form) for form in ("json", "csv", "arrow", "parquet")] == ["true"] * 4
+    assert http.get("/api/simulated", params={"ticker": BTC}).json() == {"stored": True, "live": True}
     SimulatedRows(world.tables).mark({BTC: ImportMark(is_clean=True)})
     assert header("/api/history", "csv") == "false"
+    assert http.get("/api/simulated", params={"ticker": BTC}).json() == {"stored": False, "live": True}
 
 
 def test_a_firing_has_its_pattern_and_is_marked_as_late_and_simulated(world, http):

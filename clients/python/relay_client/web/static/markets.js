@@ -109,6 +109,8 @@ export function show(session) {
     if (!at && !hasFeed) byId("feed").textContent = "No feed";
     throw error;
   }));
+  // The read of the bars reports a failure that both have.
+  poll("label", 10, () => showLabel(session.label, ticker, !at).catch(() => {}));
   poll("depth", 2, () => heat.refresh(field("heat").checked && !field("heat").disabled));
   if (ticker.includes(":")) showPanes(ticker);
   if (!roles.includes("triggers")) return;
@@ -121,6 +123,15 @@ export function show(session) {
     const levels = (await get("triggers")).flatMap((trigger) => trigger.levels);
     chart.showAlerts(levels.filter(([name]) => name === ticker).map(([, price]) => price));
   });
+}
+
+/** Says in the header whether the shown prices are invented. @param {string} label @param {string} ticker @param {boolean} isLive */
+async function showLabel(label, ticker, isLive) {
+  const { stored, live } = await get("simulated", { ticker });
+  const imported = isLive ? "Imported history, simulated live prices" : "Imported data";
+  const origin = stored ? "Simulated data" : imported;
+  const own = label.startsWith("Simulated") ? "" : label;
+  byId("label").textContent = live ? [own, origin].filter(Boolean).join(" · ") : label;
 }
 
 /** Returns the past time that the address names. */

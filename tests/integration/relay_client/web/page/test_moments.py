@@ -4,6 +4,7 @@ import shlex
 from decimal import Decimal
 from itertools import pairwise
 
+import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
@@ -100,6 +101,11 @@ def run_python(code):
     return list(names.values())[-1]
 
 
+def rows_of(code):
+    result = run_python(code)
+    return result.to_arrow() if hasattr(result, "to_arrow") else pa.table(result)
+
+
 def run_shell(command):
     program, *arguments = shlex.split(command.replace("\\\n", ""))
     done = run_command(arguments, environment={})
@@ -108,6 +114,7 @@ def run_shell(command):
 
 
 SECONDS = {"start": format_ns(MIDNIGHT_NS - 10_000 * MS), "end": format_ns(MIDNIGHT_NS + 10_000 * MS)}
+AROUND_HOLES = {"start": format_ns(START_NS + 1_000 * MS), "end": format_ns(MIDNIGHT_NS + 600_000 * MS)}
 MORNING = {"start": format_ns(hours(0, 6).start_ns), "end": format_ns(hours(0, 6).end_ns)}
 
 
@@ -120,12 +127,22 @@ MORNING = {"start": format_ns(hours(0, 6).start_ns), "end": format_ns(hours(0, 6
         ({"ticker": ETH.ticker, "period": "5s", **SECONDS}, "close"),
         ({"ticker": BTC, "period": "1m", **MORNING}, "volume"),
         ({"ticker": BTC, "period": "2h", **MORNING}, "volume"),
+        ({"ticker": ETH.ticker, "period": "5s", **AROUND_HOLES}, "volume"),
+        ({"ticker": ETH.ticker, "kind": "book", **AROUND_HOLES}, "number"),
     ],
-    ids=["trades", "quotes from a nanosecond", "bars of trades", "stored bars", "bars of shorter bars"],
+    ids=[
+        "trades",
+        "quotes from a nanosecond",
+        "bars of trades",
+        "stored bars",
+        "bars of shorter bars",
+        "bars around holes",
+        "book",
+    ],
 )
 def test_python_sql_and_the_command_read_the_same_rows(http, world, tmp_path, selection, column):
     code = http.get("/api/code", params=selection).raise_for_status().json()
-    values = run_python(code["python"]).to_arrow()[column].to_pylist()
+    values = rows_of(code["python"])[column].to_pylist()
     with world.client() as client:
         queried = client.sql(code["sql"])
     run_shell(code["command"])
