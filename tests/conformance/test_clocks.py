@@ -6,6 +6,7 @@ Takers pay a positive spread, and order-flow imbalance correlates best with the 
 import gzip
 import re
 from contextlib import contextmanager
+from pathlib import Path
 
 import numpy as np
 import pandas as pd
@@ -171,6 +172,7 @@ def test_an_export_and_its_import(world, tmp_path, form, suffix, column, unit_ns
     judge(world, SPOT, quotes, quotes.time_ns)
 
 
+@pytest.mark.filterwarnings("error::relay_client.ClockWarning")
 def test_a_catalog_of_nautilus_and_its_import(world, tmp_path):
     [file] = exported(world, tmp_path / "catalog", SPOT, "nautilus").glob("data/quote_tick/*/*")
     rows = pq.read_table(file).combine_chunks()
@@ -189,3 +191,10 @@ def test_the_events_of_hftbacktest(world, tmp_path):
     ]
     met = world.opened.quote_samples(SPOT, at=(data["exch_ts"] - 1).tolist(), unit="ns").to_df()
     check_spread(pd.DataFrame({"price": data["px"], "taker_buy": data["ev"] & 1 << 29 > 0}), met.mid)
+
+
+def test_the_manuals_feature(world, capsys):
+    page = (Path(__file__).parents[2] / "docs" / "research.md").read_text()
+    code = re.search(r"## A feature from quotes.*?(with Client.*?)```", page, re.DOTALL)[1]
+    exec(code.replace('last="10m"', "**SPAN"), {"Client": world.client, "SPAN": SPAN})
+    assert float(capsys.readouterr().out.split()[-1]) > 0.2

@@ -12,7 +12,7 @@ EXEMPT = {
         f"relay/files/{name}.py" for name in ("layouts", "columns", "documents", "contracts", "books", "book_messages")
     ),
     "Tardis's names": ("relay/protocol/venues.py",),
-    "NautilusTrader's names": ("relay/files/nautilus.py", "relay_client/export/nautilus.py"),
+    "NautilusTrader's names": ("relay_client/export/nautilus.py",),
     "defaults": (
         "relay/protocol/tickers.py",
         "relay/protocol/settling.py",

@@ -75,12 +75,12 @@ def export(client, ticker, form, folder, *, kinds=None, strict=False):
 def test_a_catalog_states_its_holes_and_has_no_row_before_it_happened(client, tmp_path, capsys):
     assert export(client, BEHIND, "nautilus", tmp_path)
     facts = json.loads((tmp_path / "BEHINDUSDT.BINANCE.json").read_text())
-    assert facts["shift_ns"] == 1_981 * MS
+    assert facts["shift_ns"] == 1_981 * MS + 1
     assert facts["missing"]["book"] == [[facts["start_ns"], facts["end_ns"]]]
     assert "|book: 0 rows; missing" in capsys.readouterr().err
     for name in ("quote_tick", "trade_tick"):
         rows = pq.read_table(tmp_path / "data" / name).to_pandas()
-        assert (rows.ts_init - rows.ts_event).between(0, 10 * MS).all()
+        assert (rows.ts_init - rows.ts_event).between(1, 10 * MS + 1).all()
     with pytest.raises(SettingsError, match="expected no earlier export"):
         export(client, BEHIND, "nautilus", tmp_path)
 
@@ -127,7 +127,8 @@ def test_a_refused_export_writes_nothing(client, tmp_path):
 def recorded(request, recorded_data, tmp_path_factory):
     ticker, name = request.param
     with ready_world(tmp_path_factory.mktemp("recorded")) as world:
-        run_import(ImportRequest([recorded_data / "books" / name], None), world.tables)
+        stated = parse_ticker(ticker) if name.endswith(".csv.gz") else None
+        run_import(ImportRequest([recorded_data / "books" / name], stated), world.tables)
         yield world, ticker
 
 

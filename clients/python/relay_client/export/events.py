@@ -27,7 +27,7 @@ from relay_client.common.files import write_batches
 __all__ = ["Events", "Instrument"]
 
 _UPDATES_AT_ONCE = 2_048
-_SCALE = 10**STORED_NUMBER.scale
+_SCALE: int = 10**STORED_NUMBER.scale
 _LEVELS = pa.schema(
     dict.fromkeys(("time_ns", "received_ns", "number", "sequence"), pa.int64())
     | {"is_snapshot": pa.bool_(), "side": pa.string(), "price": STORED_NUMBER, "amount": STORED_NUMBER}
@@ -53,7 +53,7 @@ class Events:
         counts: by kind, its events. Each changed level of a book is one.
         without_receipt: by kind, the rows that were not received live.
         left_out: by kind, the rows that lack a price or an amount.
-        shift_ns: what is added to each time of receipt, so that none is before its exchange time.
+        shift_ns: what is added to each time of receipt, so that all are after their exchange times.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -128,7 +128,7 @@ class Events:
             is_measured &= pc.equal(rows["kind"], "DELTA").to_numpy()
         received = rows["received_ns"].to_numpy()
         delays = (received - rows["time_ns"].to_numpy())[is_measured]
-        self.shift_ns = max(self.shift_ns, -int(delays.min(initial=0)))
+        self.shift_ns = max(self.shift_ns, 1 - int(delays.min(initial=1)))
         self._delay_sum_ns += float(delays.sum(dtype=float))
         self._delay_count += len(delays)
         self.without_receipt[kind] += int((~is_live).sum())
