@@ -116,6 +116,9 @@ class Drain:
         return [*(event for event in events if not isinstance(event, Carried)), *carried]
 
     def _owe(self, event: Messages) -> None:
+        if self.late_ns is not None and self.late_ns - self.joined_ns[event.ticker] > REPLACED_NS:
+            # A late connection need only reach its successor's start, which this message is far beyond.
+            return
         for message in event.messages:
             if sequence := getattr(message, "sequence", 0):
                 self.owed.setdefault(event.ticker, sequence)

@@ -50,6 +50,9 @@ class Positioned:
     def take(self, message: Quote) -> Sequence[Quote]:
         levels = _levels(message)
         if self._recent and levels == self._recent[-1][0]:
+            if not is_shared(message.position):
+                # A new connection has come level with the old one.
+                self._position = message.position
             return ()
         if message.position <= self._position and self._is_repeat(message, levels):
             return ()

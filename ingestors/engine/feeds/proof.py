@@ -176,10 +176,7 @@ class ConnectionProof:
 
     def on_frame(self, now_ns: int) -> None:
         """A frame of any kind is being processed."""
-        if now_ns - self._frame_ns > _UNWATCHED_NS and not self._unanswered:
-            # The ingestor was paused and sent no ping, so what it reads now may have waited all that time.
-            self._ping_number += 1
-            self._unanswered.append((self._ping_number, self._frame_ns))
+        self._allow_for_pause(now_ns)
         self.check(now_ns)
         self._frame_ns = now_ns
         self._pings_in_silence = 0
@@ -225,6 +222,7 @@ class ConnectionProof:
 
     def on_ping(self, now_ns: int) -> int:
         """A ping is sent; return its number."""
+        self._allow_for_pause(now_ns)
         self._ping_number += 1
         self._unanswered.append((self._ping_number, now_ns))
         self._pinged_ns = now_ns
@@ -237,6 +235,12 @@ class ConnectionProof:
         if self._round_trip_ns is None or self._pinged_ns is None or self._pings_in_silence < _PINGS_MAX:
             return False
         return now_ns - self._pinged_ns >= _DEAD_NS
+
+    def _allow_for_pause(self, now_ns: int) -> None:
+        """A paused ingestor has sent no ping, so what it reads before the next pong may have waited all that time."""
+        if now_ns - self._frame_ns > _UNWATCHED_NS and not self._unanswered:
+            self._ping_number += 1
+            self._unanswered.append((self._ping_number, self._frame_ns))
 
     def _judge(self, now_ns: int) -> None:
         delay_ns = self._delay_ns = max(self._ping_delay_ns(now_ns), self._timestamp_delay_ns(now_ns))

@@ -13,11 +13,13 @@ from ingestors.engine.feeds.messages.engine import MessageEngine
 from ingestors.engine.feeds.records import FeedRecords
 from ingestors.engine.feeds.values import BadTrade, Carried, Connected, Disconnected, Messages, SocketEvent, Stalled
 from ingestors.engine.feeds.witness import Best
+from ingestors.engine.pauses import PAUSE_NS
 from ingestors.engine.values import Listing
 from ingestors.exchanges.quotes import best_of
 from ingestors.live.dependencies import FeedDependencies, for_ever
 from ingestors.live.feeds.feed import Feed
 from ingestors.live.lanes import Lane
+from relay.protocol.deadlines import LEASE_NS, WORK_HEARTBEAT_NS
 from relay.protocol.kinds.registry import KINDS, QUOTE
 from relay.protocol.topics import SNAPSHOT_MARK
 from relay.protocol.v1.book_pb2 import Quote
@@ -85,7 +87,7 @@ class MessageFeed(Feed):
 
     def on_timer(self, now_ns: int) -> None:
         self._check(now_ns)
-        self.rests_while = self.proof.doubt
+        self.rests_while = None if self._may_be_overtaken(now_ns) else self.proof.doubt
 
     def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
         self._check(self._shared.monotonic_ns())
@@ -269,7 +271,7 @@ class MessageFeed(Feed):
         engine = self._engine
         if not self._kind.has_state or engine.state is FeedPhase.DOWN:
             return
-        if self.is_overtaken and engine.doubt.reason:
+        if engine.doubt.reason and self._may_be_overtaken(now_ns):
             # The end of the doubt could begin a run, which would displace that of the other attempt.
             return
         with self.gate.closed():
@@ -277,6 +279,12 @@ class MessageFeed(Feed):
             self._send(engine.check(now_ns, wall_ns, self.market.end(engine.exchange_ns, wall_ns)))
         if engine.state is not self._told:
             self.heartbeat()
+
+    def _may_be_overtaken(self, now_ns: int) -> bool:
+        """After a pause that may have ended its lease, the manager needs a moment to say so."""
+        pause = self._shared.pauses.recent(now_ns, PAUSE_NS)
+        was_long = pause is not None and pause.end_ns - pause.start_ns >= LEASE_NS - WORK_HEARTBEAT_NS
+        return self.is_overtaken or was_long
 
     def _on_connected(self) -> None:
         if self._is_resubscribing and self._engine.present is not None:

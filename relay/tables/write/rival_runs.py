@@ -117,7 +117,8 @@ class _Sides:
         self._received = self._column("received_ns")[self._firsts]
         self._is_stored = self._firsts < len(old)
         self._is_kept = self._is_stored.copy()
-        starts = [0, *(np.flatnonzero(np.diff(numbers) > 1) + 1).tolist()]
+        # One attempt skips a single number where its times step back. Those two runs are no rivals.
+        starts = [0, *(np.flatnonzero(np.diff(numbers) > 2) + 1).tolist()]
         self._runs = [slice(*ends) for ends in zip(starts, [*starts[1:], len(numbers)], strict=True)]
 
     def resolve(self) -> Any:

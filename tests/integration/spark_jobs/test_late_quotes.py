@@ -80,6 +80,15 @@ def test_those_that_another_ingestor_has_received_on_time_are_dropped(feed):
     assert feed.sequences(QUOTE.late) == [1, 2, 3, 4]
 
 
+def test_quotes_stay_whose_time_comes_again_after_the_clock_was_set_back(feed):
+    quotes = []
+    for sequence, second in ((1, 10), (2, 11), (4, 8), (5, 12)):
+        times = dict.fromkeys(("timestamp", "received_at"), BASE_NS + second * SECOND)
+        quotes.append(Quote(ticker=TICKER, number=BASE_NS // 1_000 + sequence, sequence=sequence, **times))
+    feed.store(record_batch(QUOTE.type_id, [one.SerializeToString() for one in quotes]))
+    assert sorted(feed.sequences(QUOTE)) == [1, 2, 4, 5]
+
+
 def test_a_deletion_of_quotes_takes_them_too(feed):
     feed.store(late(45, [1, 2]))
     deletion = Deletion(TICKER, "quote", 0, HOUR.start_ns, HOUR.end_ns, at_ns=HOUR.end_ns)

@@ -76,7 +76,7 @@ class Numbering:
             self._keep(message)
         elif self._order.is_suspect and is_dated(message):
             self._suspects.append(message)
-        elif is_continued and message.timestamp < self.newest_ns - STEP_NS:
+        elif is_continued and self._steps_back(message, wall_ns):
             self.gap_count += 1
             self.newest_ns = message.timestamp
             if not is_dated(message):
@@ -151,6 +151,11 @@ class Numbering:
         late = self._late
         self._late = []
         return late
+
+    def _steps_back(self, state: Any, wall_ns: int) -> bool:
+        """An earlier time of receipt alone is no step: the state may have waited in a shadow."""
+        time_ns: int = state.timestamp if is_dated(state) else max(state.timestamp, wall_ns)
+        return time_ns < self.newest_ns - STEP_NS
 
     def _first_number(self, wall_ns: int) -> int:
         return max((self.last_number or 0) + 2, self._late_number + 2, wall_ns // 1000)

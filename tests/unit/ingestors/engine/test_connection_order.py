@@ -71,6 +71,17 @@ def test_a_connection_to_kraken_is_replaced_without_a_lost_or_doubled_quote(over
         assert amounts_of_one_run(engine.take_rows()) == amounts
 
 
+def test_a_connection_to_kraken_that_is_far_behind_is_replaced_without_a_lost_quote():
+    amounts = list(range(1, 211))
+    stamps = [T0 + min(index, 199) * MS for index in range(210)]
+    late = kraken_quotes(stamps, amounts)[:200]
+    for quote in late:
+        quote.received_at += 40_000 * MS
+    sequencer = Positioned()
+    both = [*late, *kraken_quotes(stamps, amounts, first=199)]
+    assert [one.bid_amount for quote in both for one in sequencer.take(quote)] == amounts
+
+
 @pytest.mark.parametrize(("overlap", "held"), [(1, 1), (2, 5), (8, 12), (8, 5), (3, 1)])
 def test_a_feed_of_kraken_is_handed_over_within_its_run(overlap, held):
     amounts = list(range(1, 61))
@@ -85,6 +96,20 @@ def test_a_feed_of_kraken_is_handed_over_within_its_run(overlap, held):
         shadow.succeed(rows[-1], rows[-1].timestamp, T0, is_whole=True)
         shadow.on_messages(quotes[held:], T0)
         assert amounts_of_one_run(rows + shadow.take_rows()) == amounts
+
+
+def test_a_standby_continues_the_run_of_a_connection_that_was_seconds_late():
+    amounts = list(range(1, 61))
+    stamps = ticker_stamps(1)
+    last = kraken_quotes(stamps, amounts)[20]
+    last.number = 7
+    last.timestamp += 2_700 * MS
+    last.received_at = last.timestamp
+    shadow = engine_of(Positioned)
+    shadow.joiner.hold()
+    shadow.on_messages(kraken_quotes(stamps, amounts), T0)
+    shadow.succeed(last, last.timestamp, T0 + 6_000 * MS, is_whole=True)
+    assert amounts_of_one_run([last, *shadow.take_rows()]) == amounts[20:]
 
 
 def test_a_dated_quote_is_kept_if_it_returns_within_a_millisecond_or_steps_back():
