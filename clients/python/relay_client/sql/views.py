@@ -14,7 +14,6 @@ from relay.protocol.kinds.registry import BOOK, QUOTE, STORED_KINDS
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.recordings import BARS
 from relay.protocol.scaled import INT64_MAX
-from relay.tables.read.book_proofs import repeats_in
 from relay.tables.schema import OHLC_COLUMNS
 from relay_client.common.extras import extra
 from relay_client.common.flow import run
@@ -197,6 +196,9 @@ class Views:
             return None
         self._files += files
         if kind is BOOK:
+            # It needs the extra `tables`, which a client of a reader lacks.
+            from relay.tables.read.book_proofs import repeats_in
+
             for ticker, span in dict.fromkeys(wanted):
                 repeats = repeats_in(snapshot, ticker, span)
                 conditions += [_without(name, numbers) for name, numbers in repeats.items() if numbers]
