@@ -153,6 +153,10 @@ def test_the_guide_fills_orders_on_our_book(recorded, tmp_path, place, package, 
     theirs = np.load(tmp_path / "books.npz")
     with world.client() as client:
         ours = client.book_samples(ticker, at=theirs["times"].tolist(), unit="ns", depth=1, beyond_range=True).to_df()
+        updates = client.book_updates(ticker, start=ours.time_ns.min(), end=ours.time_ns.max(), unit="ns")
     assert len(ours) > 1_000
+    if package == "nautilus_trader":
+        assert set(updates.to_arrow()["time_ns"].to_pylist()) <= set(ours.time_ns)
+    assert ours["bids[0].price"].hasnans == any(one.end_ns - one.start_ns > 10**10 for one in updates.missing)
     best = ours[["bids[0].price", "bids[0].amount", "asks[0].price", "asks[0].amount"]]
     np.testing.assert_allclose(theirs["best"], best, rtol=1e-12)

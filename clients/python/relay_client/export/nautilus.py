@@ -133,7 +133,8 @@ def _deltas(rows: pa.RecordBatch) -> _Columns:
     signs = pc.sign(rows["amount"]).fill_null(-1).to_numpy()
     is_last = np.diff(rows["number"].to_numpy(), append=-1) != 0
     actions = np.select([signs < 0, signs == 0, is_snapshot], [_CLEAR, _DELETE, _ADD], _UPDATE)
-    flags = np.where(is_last, _LAST_FLAG, 0) | np.where(is_snapshot, _SNAPSHOT_FLAG, 0)
+    # Version 1.221 ends an update only at a row that has no other flag.
+    flags = np.select([is_last, is_snapshot], [_LAST_FLAG, _SNAPSHOT_FLAG], 0)
     return {
         "action": pa.array(actions, pa.uint8()),
         "side": _sides(pc.equal(rows["side"], "bid")),
