@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import select
 import socket as sockets
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -28,6 +29,8 @@ _CLOSE_SECONDS = 1
 _NEXT_ADDRESS_SECONDS = 0.25
 """RFC 8305: how long an address may take before the next one is tried beside it."""
 _BATCH_MAX = 128
+_PEER_CLOSED = getattr(select, "POLLRDHUP", select.POLLHUP)
+"""Only Linux has the first."""
 _WHOLE = (WSMsgType.TEXT, WSMsgType.BINARY)
 _GOING = (WSMsgType.TEXT, WSMsgType.BINARY, WSMsgType.CONTINUATION)
 _QUIET = logging.getLogger(f"{__name__}.frames")
@@ -110,12 +113,12 @@ class LiveSocket(WSListener):
 
     def send_text(self, data: bytes) -> None:
         """Send a message."""
-        if self._transport is not None:
+        if self._transport is not None and _is_writable(self._transport):
             self._transport.send(WSMsgType.TEXT, data)
 
     def send_ping(self, ping_number: int) -> None:
         """Send a ping, whose answer repeats the number."""
-        if self._transport is not None:
+        if self._transport is not None and _is_writable(self._transport):
             self._transport.send_ping(b"%d" % ping_number)
 
     def set_reading(self, is_on: bool) -> None:
@@ -169,6 +172,8 @@ class LiveSocket(WSListener):
         elif kind == WSMsgType.PONG and (payload := frame.get_payload_as_bytes()).isdigit():
             self._owner.socket_pong(self._number, int(payload), received_ns)
         else:
+            if kind == WSMsgType.PING and _is_writable(transport):
+                transport.send_pong(frame.get_payload_as_bytes())
             self._owner.socket_alive(self._number, received_ns)
 
     def _deliver(self) -> None:
@@ -192,6 +197,16 @@ class LiveSocket(WSListener):
             self._owner.socket_messages(self._number, [data], received_ns)
         else:
             self._owner.socket_alive(self._number, received_ns)
+
+
+def _is_writable(transport: WSTransport) -> bool:
+    """A write to a peer that has closed would fail, and end the connection before its last messages are read."""
+    stream = transport.underlying_transport
+    if stream.is_closing() or (socket := stream.get_extra_info("socket")) is None or socket.fileno() < 0:
+        return False
+    poller = select.poll()
+    poller.register(socket.fileno(), _PEER_CLOSED)
+    return not poller.poll(0)
 
 
 async def _ended(transport: WSTransport) -> None:
@@ -235,7 +250,7 @@ async def open_socket(
                 url,
                 websocket_handshake_timeout=_OPEN_SECONDS,
                 max_frame_size=bounds.message_bytes_max,
-                enable_auto_pong=True,
+                enable_auto_pong=False,
                 extra_headers={"User-Agent": USER_AGENT, **(headers or {})},
                 ssl_context=trust_store(),
                 socket_factory=connect,

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from relay.files.columns import ColumnPlan, Sample
 from relay.files.layouts import normal_name
 from relay.files.options import ReadOptions
+from relay.protocol.kinds.registry import LATE_KINDS
 
 __all__ = ["qualifier_doubts"]
 
@@ -81,6 +82,13 @@ _QUALIFIERS = (
         _PRICES,
         "may mark rows that the market never had",
         "remove those rows",
+    ),
+    _Qualifier(
+        "kind",
+        f"(?!({'|'.join(LATE_KINDS)})$).*",
+        ("time",),
+        "says that nobody knows when these rows held",
+        "do not import them, and move late states with a backup",
     ),
 )
 

@@ -52,7 +52,7 @@ def web_part(
     }
     if not settings.live:
         environment["RELAY_WEB_LABEL"] = (
-            f"Simulated, except {settings.replay_ticker}" if settings.replay_file else "Simulated data"
+            f"Simulated, except {settings.replay_ticker}" if settings.replay_file else "Simulated exchanges"
         )
     command = (*RELAY, "web", "--address", _HOST, "--port", str(port), "--parent-pid", str(parent_pid or os.getpid()))
     return Part("web", command, ready_url=f"http://{_HOST}:{port}/health", environment=environment)

@@ -5,7 +5,9 @@ import csv
 import pytest
 
 from relay.errors import SettingsError
+from relay.protocol.tickers import parse_ticker
 from relay.tables.writer import open_writable_tables
+from spark_jobs.imports.job import ImportRequest, run_import
 from tests.integration.relay_client.test_commands import relay
 from tests.support.client_world import ready_world
 from tests.support.feed_rows import feed_rows
@@ -51,9 +53,11 @@ def test_they_cannot_be_fetched_or_replayed(client):
         client.replay(f"{TICKER}|late_quotes", **SPAN)
 
 
-def test_an_export_marks_them(world, tmp_path):
+def test_an_export_marks_them_so_that_no_import_takes_them_for_quotes(world, tmp_path):
     path = tmp_path / "late.csv"
     result = relay(world, "export", TICKER, "--kind", "late_quotes", "--output", str(path))
     assert result.returncode == 0, result.stderr
     rows = csv.DictReader(path.read_text().splitlines())
     assert [(row["number"], row["kind"]) for row in rows] == [("11", "latequote"), ("12", "latequote")]
+    with pytest.raises(SettingsError, match="nobody knows when"):
+        run_import(ImportRequest([path], parse_ticker(TICKER)), world.tables)

@@ -7,6 +7,7 @@ from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1.market_pb2 import Market
 from spark_jobs.imports.job import ImportRequest, run_import
 from tests.integration.relay.tables.test_symbol_changes import Job
+from tests.integration.relay_client.test_commands import relay
 from tests.support.client_world import ready_world
 from tests.support.lake import FIRST_DAY_NS
 from tests.support.reader import running_reader
@@ -36,9 +37,9 @@ def store(folder, tables, ticker, traded):
 
 
 @pytest.fixture(scope="module")
-def client(tmp_path_factory):
+def world(tmp_path_factory):
     folder = tmp_path_factory.mktemp("lives")
-    with ready_world(folder) as world, running_reader(world.tables) as reader:
+    with ready_world(folder) as world, running_reader(world.tables) as world.reader:
         job = Job(world.tables)
         job.list_markets("", at(20), ENDED, REUSED, status=Market.DELISTED, listed_at=at(0), delisted_at=at(9.5))
         job.list_markets("", at(90), REUSED, listed_at=at(80))
@@ -47,8 +48,25 @@ def client(tmp_path_factory):
         for ticker in (ENDED, GONE, QUIET):
             store(folder, world.tables, ticker, range(10))
         store(folder, world.tables, REUSED, [*range(10), *range(80, 96)])
-        with world.client(reader_endpoint=reader) as opened:
-            yield opened
+        yield world
+
+
+@pytest.fixture(scope="module")
+def client(world):
+    with world.client(reader_endpoint=world.reader) as opened:
+        yield opened
+
+
+@pytest.mark.parametrize(("kind", "living", "stored"), [("ohlc:1h", 10, 96), ("funding", 2, 12)])
+def test_batches_and_exports_end_with_the_market_too(world, client, tmp_path, kind, living, stored):
+    path = tmp_path / "rows.csv"
+    topic = f"{ENDED}|{kind}"
+    found = client.batches(topic, start=at(0), end=at(200), unit="ns")
+    assert (sum(map(len, found)), found.missing, found.ended_at_ns) == (living, (), at(9.5))
+    for options, count in (([], living), (["--after-end"], stored)):
+        result = relay(world, "export", topic, "--output", str(path), "--strict", *options)
+        assert (result.returncode, len(path.read_text().splitlines()) - 1) == (0, count), result.stderr
+        assert "ended at 2023-11-14T09:30:00Z" in result.stderr
 
 
 def test_rows_after_a_stated_end_are_left_out_and_not_missing(client):

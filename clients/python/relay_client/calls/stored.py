@@ -13,7 +13,7 @@ from relay_client.common.flow import run, run_async
 from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
 from relay_client.history.fetching import fetched_ticks, span_of
-from relay_client.history.lives import records_in_life, with_life
+from relay_client.history.lives import batches_in_life, records_in_life, with_life
 from relay_client.history.quote_clocks import QuoteClock, clocked_batches, clocked_records
 from relay_client.history.quoted_ticks import Markouts, checked_join, quoted_batches, quoted_ticks
 from relay_client.history.replay_reads import ReplayClock, ReplayReads
@@ -141,6 +141,7 @@ class StoredCalls:
         markouts: Markouts = (),
         mid_of: str | None = None,
         clock: QuoteClock | None = None,
+        after_end: bool = False,
     ) -> StoredBatches:
         """Return a stored range of any size as an iterable of Arrow batches, in constant memory. Nothing is fetched.
 
@@ -148,10 +149,13 @@ class StoredCalls:
             topic: ``TICKER`` for its ticks, ``TICKER|KIND`` or ``TICKER|ohlc:1m``.
             start, end, last, unit, timeout, with_quote, markouts, mid_of: as in :meth:`ticks`.
             clock: as in :meth:`quotes`.
+            after_end: as in :meth:`history` and :meth:`funding`.
         """
         join = checked_join(with_quote=with_quote, markouts=markouts, mid_of=mid_of)
         read = partial(read_batches, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
-        reading = clocked_batches(self._context, read(self._context, _one_topic(topic)), clock)
+        wanted = _one_topic(topic)
+        reading = batches_in_life(self._context, wanted, read(self._context, wanted), after_end=after_end)
+        reading = clocked_batches(self._context, reading, clock)
         return run(quoted_batches(self._context, reading, join, timeout_s=timeout), timeout)
 
     def trade_bars(
@@ -365,11 +369,14 @@ class AsyncStoredCalls:
         markouts: Markouts = (),
         mid_of: str | None = None,
         clock: QuoteClock | None = None,
+        after_end: bool = False,
     ) -> StoredBatches:
         """Return a stored range for ``async for``; see :meth:`relay_client.Client.batches`."""
         join = checked_join(with_quote=with_quote, markouts=markouts, mid_of=mid_of)
         read = partial(read_batches, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
-        reading = clocked_batches(self._context, read(self._context, _one_topic(topic)), clock)
+        wanted = _one_topic(topic)
+        reading = batches_in_life(self._context, wanted, read(self._context, wanted), after_end=after_end)
+        reading = clocked_batches(self._context, reading, clock)
         return await run_async(quoted_batches(self._context, reading, join, timeout_s=timeout), timeout)
 
     async def trade_bars(

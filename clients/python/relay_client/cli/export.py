@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -35,6 +36,7 @@ __all__ = ["command"]
 EXIT_PARTIAL = 5
 _WHOLE_MARKET = ("nautilus", "hftbacktest")
 _Sources = dict[MarketTopic, "StoredBatches"]
+_Read = Callable[..., "StoredBatches"]
 
 
 @click.command("export")
@@ -56,6 +58,7 @@ _Sources = dict[MarketTopic, "StoredBatches"]
 @click.option("--start", help="ISO 8601 with Z or an offset, or a UTC date. [default: the first stored row]")
 @click.option("--end", help="Export rows before this time. [default: now]")
 @click.option("--last", metavar="SPAN", help="Instead of --start: 15m, 1h, 7d before the end.")
+@click.option("--after-end", is_flag=True, help="Include flat candles and funding after a market's stated end.")
 @click.option("--strict", is_flag=True, help=f"Exit with {EXIT_PARTIAL} when a part of the range is missing.")
 @connection_options
 def command(
@@ -67,6 +70,7 @@ def command(
     timeout: int | None,
     *,
     strict: bool,
+    after_end: bool = False,
     **options: Any,
 ) -> None:
     """Write stored data of TICKER, or of a pattern such as '*/USDT.BINANCE', in bounded memory. Nothing is fetched.
@@ -88,6 +92,8 @@ def command(
     if form in _WHOLE_MARKET:
         from relay_client.cli.export_backtest import BacktestExport
 
+        if after_end:
+            raise SettingsError(f"expected no --after-end for {form}; export those rows as parquet or csv")
         with open_client(**options) as client:
             kinds = "bars" if period else kind
             export = BacktestExport(client, tickers, form=form, kinds=kinds, span=span, timeout=timeout)
@@ -102,12 +108,15 @@ def command(
     with open_client(**options) as client:
         topics = _topics(client, tickers, f"ohlc:{period}" if period else kind or "tick", timeout)
         _check(topics, form)
-        sources = {topic: found for topic in topics if (found := _source(client, topic, span, timeout)) is not None}
-        added = _for_backtests(client, sources, timeout) if form == "freqtrade" else {}
+        read = partial(client.batches, timeout=timeout, clock="stored", after_end=after_end)
+        found = {topic: _source(client, read, topic, span, timeout) for topic in topics}
+        sources = {topic: source for topic, source in found.items() if source is not None}
+        added = _for_backtests(read, sources) if form == "freqtrade" else {}
         sources |= added
         topics = list(dict.fromkeys([*topics, *added]))
         counts = dict.fromkeys(topics, 0)
         _write(client, sources, form, output, counts, timeout)
+        _note_lives(sources, after_end=after_end)
         if not any(counts.values()):
             raise PeerError(
                 "expected stored rows, found none in the range; `relay data list` shows what is stored, and "
@@ -127,6 +136,14 @@ def command(
             click.echo(f"  a futures backtest needs them for its funding fees; `{advice}` fetches them", err=True)
     if strict and (len(sources) < len(topics) or any(source.missing for source in sources.values())):
         raise SystemExit(EXIT_PARTIAL)
+
+
+def _note_lives(sources: _Sources, *, after_end: bool) -> None:
+    for topic, source in sources.items():
+        if source.warning:
+            click.echo(f"warning: {source.warning}", err=True)
+        if source.ended_at_ns is not None and topic.kind in ("ohlc", "funding") and not after_end:
+            click.echo("  flat candles and funding after the end are exported only with --after-end", err=True)
 
 
 def _note_incomplete(source: StoredBatches) -> None:
@@ -166,9 +183,11 @@ def _check(topics: Sequence[MarketTopic], form: str) -> None:
         raise SettingsError("expected one data kind in a file, got several; export each by itself")
 
 
-def _source(client: Client, topic: MarketTopic, span: dict[str, Any], timeout: int | None) -> StoredBatches | None:
+def _source(
+    client: Client, read: _Read, topic: MarketTopic, span: dict[str, Any], timeout: int | None
+) -> StoredBatches | None:
     if span["start"] or span["last"]:
-        return client.batches(str(topic), **span, timeout=timeout, clock="stored")
+        return read(str(topic), **span)
     series = client.inventory(str(topic.ticker), kind=topic.kind, timeout=timeout)
     stored = next((one for one in series if one.period_seconds == (topic.period_seconds or 0)), None)
     whole = None if stored is None else stored.span
@@ -179,20 +198,20 @@ def _source(client: Client, topic: MarketTopic, span: dict[str, Any], timeout: i
     end_ns = parse_time_ns(span["end"], what="end") if span["end"] else whole.end_ns if whole else 0
     if not whole or end_ns <= whole.start_ns:
         return None
-    found = client.batches(str(topic), start=whole.start_ns, end=end_ns, unit="ns", timeout=timeout, clock="stored")
+    found = read(str(topic), start=whole.start_ns, end=end_ns, unit="ns")
     if stored is None:
         return found
     judged = Range(stored.inner.start_ns, end_ns) if span["end"] else stored.inner
     return replace(found, missing=tuple(intersect(judged, found.missing)))
 
 
-def _for_backtests(client: Client, sources: _Sources, timeout: int | None) -> _Sources:
+def _for_backtests(read: _Read, sources: _Sources) -> _Sources:
     """Return the funding rates and mark candles for the time of each perpetual's bars."""
     from relay_client.export.freqtrade_futures import companions
 
     spans = {topic: span for bars, source in sources.items() for topic, span in companions(bars, source.span).items()}
     return {
-        topic: client.batches(str(topic), start=span.start_ns, end=span.end_ns, unit="ns", timeout=timeout)
+        topic: read(str(topic), start=span.start_ns, end=span.end_ns, unit="ns")
         for topic, span in spans.items()
         if topic not in sources
     }

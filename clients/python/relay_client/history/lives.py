@@ -30,10 +30,12 @@ from relay_client.ticker_lists import ByTicker, takes_lists
 if TYPE_CHECKING:
     import pyarrow as pa
 
+    from relay.protocol.topics import MarketTopic
     from relay_client.common.lake import Tables
     from relay_client.connection.context import ClientContext
+    from relay_client.history.stored_batches import StoredBatches
 
-__all__ = ["bars_in_life", "reaches_beyond_end", "records_in_life", "with_life"]
+__all__ = ["bars_in_life", "batches_in_life", "reaches_beyond_end", "records_in_life", "with_life"]
 
 R = TypeVar("R", bound=StoredRecords[Any])
 _REUSE_S = 60
@@ -84,6 +86,32 @@ def bars_in_life(
     return replace(kept, query=query, _bars=kept.to_arrow().slice(0, query.limit))
 
 
+def batches_in_life(
+    context: ClientContext, topic: MarketTopic, reading: Flow[StoredBatches], *, after_end: bool
+) -> Flow[StoredBatches]:
+    """Read batches, and apply their market's life to them. No end is inferred, because no row is read yet."""
+    after_end = flag("after_end", after_end)
+    found = yield from reading
+    ticker = str(topic.ticker)
+    life = yield from _read_life(context, ticker, is_fresh=False)
+    ended = life.ended(found.span)
+    found = replace(found, warning=_warning("", ticker, life.notes(found.span)), ended_at_ns=_last_end_ns(ended))
+    if ended and topic.period_seconds:
+        ended = intersect(found.span, (_whole_bars(one, topic.period_seconds) for one in ended))
+        # A hole before further candles stays missing, because those may be of a life that no list has.
+        tails = [part for one in ended for part in intersect(one, found.missing) if part.end_ns == one.end_ns]
+        found = replace(found, missing=_without(found.missing, tails))
+        keep = partial(_bars_outside, ended=ended)
+    elif ended and topic.kind == FUNDING.name:
+        read = partial(fetched_records, limit=None, fetch=False, timeout_s=None)
+        report = _without_missing((yield from read(context, ticker, topic.kind, found.span)), ended).completeness
+        found = replace(found, missing=report.missing_ranges, completeness=report)
+        keep = partial(_settlements_outside, ended=ended)
+    else:
+        return found
+    return found if after_end or not ended else found.mapped(keep, found.schema)
+
+
 def reaches_beyond_end(context: ClientContext, ticker: str, span: Range) -> Flow[bool]:
     """Read whether a range has time after an end that the exchange has stated."""
     life = yield from _read_life(context, ticker, is_fresh=False)
@@ -114,8 +142,6 @@ def records_in_life(
     timeout_s: float | None,
 ) -> Flow[StoredRecords[Any]]:
     """Like :func:`fetched_records`, with the market's life applied. Only funding loses rows by it."""
-    import pyarrow.compute as pc
-
     after_end = flag("after_end", after_end)
     read = partial(fetched_records, context, ticker, kind, span, fetch=fetch, timeout_s=timeout_s)
     if stored_kind(kind) is not FUNDING:
@@ -129,7 +155,7 @@ def records_in_life(
     if ended := life.ended(span):
         found = _without_missing(found, ended)
         if not after_end:
-            rows = rows.filter(pc.invert(starts_inside(rows["time"].cast("int64"), ended)))
+            rows = _settlements_outside(rows, ended)
             notes += _left_out(len(found) - len(rows), "settlements")
     elif len(rows) and not life.is_active:
         notes += yield from context.read(partial(_funding_signs, found=found), timeout_s=timeout_s)
@@ -188,7 +214,7 @@ def _without_ended(found: History, ended: Sequence[Range]) -> History:
     traded_ns = pc.max(_starts_ns(bars).filter(pc.and_not(is_after, _is_flat(bars)))).as_py() or 0
     empty = _without(ended, [Range(0, traded_ns)])
     if not found.query.after_end:
-        bars = bars.filter(pc.invert(pc.and_(is_after, _is_flat(bars))))
+        bars = _bars_outside(bars, ended)
     missing = _without(found.missing, empty)
     is_explained = bool(found.missing) and not missing
     status = found.status
@@ -203,6 +229,19 @@ def _without_ended(found: History, ended: Sequence[Range]) -> History:
         warning="" if is_explained else found.warning,
         _bars=bars,
     )
+
+
+def _bars_outside(bars: pa.Table, ended: Sequence[Range]) -> pa.Table:
+    """Return the bars that lie in a life, or have trades."""
+    import pyarrow.compute as pc
+
+    return bars.filter(pc.invert(pc.and_(starts_inside(bars["start"].cast("int64"), ended), _is_flat(bars))))
+
+
+def _settlements_outside(rows: pa.Table, ended: Sequence[Range]) -> pa.Table:
+    import pyarrow.compute as pc
+
+    return rows.filter(pc.invert(starts_inside(rows["time"].cast("int64"), ended)))
 
 
 def _without_missing(found: R, ended: Sequence[Range]) -> R:

@@ -44,6 +44,8 @@ class StoredBatches:
         schema: of every batch: the columns of ``ticks``, ``records`` or ``history``.
         missing: the parts of the range that were not proved to be stored in full when the call was made.
         completeness: the full report; None for bars.
+        warning: names the time outside the market's life, if the range has any.
+        ended_at_ns: the end that the exchange has stated, if the range reaches beyond it.
     """
 
     topic: str
@@ -53,6 +55,8 @@ class StoredBatches:
     completeness: Completeness | None
     _read: Callable[[Range], _Page]
     _stored_span: Range | None = None
+    warning: str = ""
+    ended_at_ns: int | None = None
 
     @property
     def _read_span(self) -> Range:

@@ -52,6 +52,8 @@ def record_snippets(ticker: str, kind: Kind, span: Range, file: str, *, has_ende
     if kind is BOOK:
         python = _batches("rows", f"{ticker}|book", span, "The stored rows. book_updates() begins with the whole book.")
     options = [] if kind is TICK else ["--kind", kind.name]
+    if has_ended:
+        options.append("--after-end")
     return Snippets(python, sql, _export(ticker, options, span, file))
 
 
@@ -74,13 +76,13 @@ def bar_snippets(
     """
     name = format_period(period)
     arguments = _range(span) | {"period": _text(name), "fetch": "False"}
-    if has_ended:
-        arguments["after_end"] = "True"
-    python = _python("bars", "history", ticker, arguments)
+    more = {"after_end": "True"} if has_ended else {}
+    python = _python("bars", "history", ticker, arguments | more)
     if has_partial_trades:
         note = "history() also makes incomplete bars where trades are missing."
-        python = _batches("bars", f"{ticker}|ohlc:{name}", span, note)
-    command = _export(ticker, ["--period", name], span, file)
+        python = _batches("bars", f"{ticker}|ohlc:{name}", span, note, **more)
+    options = ["--period", name, "--after-end"] if has_ended else ["--period", name]
+    command = _export(ticker, options, span, file)
     return Snippets(python, _bar_query(ticker, period, span, sources), command)
 
 
@@ -105,8 +107,8 @@ def _python(result: str, call: str, ticker: str, arguments: dict[str, str], show
     return "\n".join(lines)
 
 
-def _batches(result: str, topic: str, span: Range, note: str) -> str:
-    code = _python(result, "batches", topic, _range(span), shown=f'"missing:", {result}.missing')
+def _batches(result: str, topic: str, span: Range, note: str, **more: str) -> str:
+    code = _python(result, "batches", topic, _range(span) | more, shown=f'"missing:", {result}.missing')
     reading, _, ending = code.rpartition("\n")
     return f"# {note}\n{reading}\n    frame = {result}.to_reader().read_pandas()\nprint(frame)\n{ending}"
 

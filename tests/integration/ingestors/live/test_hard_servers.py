@@ -401,3 +401,26 @@ def test_trades_that_arrive_late_hold_the_watermark_back() -> None:
             assert client.connections.lag_ns(TICKER) == 0
 
     _play(scenario)
+
+
+def test_what_an_exchange_has_sent_before_it_closed_is_read_although_pings_lie_between() -> None:
+    async def scenario() -> None:
+        server = Server()
+        async with _running(server, clock=ManualClock()) as client:
+            client.connections.add(MARKET)
+            await eventually(lambda: client.events, what="the connection")
+            [socket] = client.connections._sockets.values()
+            socket.set_reading(False)
+            for number in range(1, 6):
+                await server.sockets[0].ping()
+                await server.trade(number)
+            end = server.transports[0].get_extra_info("socket")
+            server.transports[0].close()
+            await eventually(lambda: end.fileno() < 0, what="the end of the server's socket")
+            for number in range(3):
+                socket.send_ping(number)
+            socket.set_reading(True)
+            await eventually(lambda: isinstance(client.events[-1], Disconnected), what="the disconnect")
+            assert client.numbers() == [1, 2, 3, 4, 5]
+
+    _play(scenario)
