@@ -36,6 +36,13 @@ _FALSE = "false|f|no|n|0"
 _SIDE = "may say that the side is not the taker's"
 _OF_SIDE = ("side", "is_taker", "is_maker")
 _PRICES = ("price", "open", "bid_price", "mark_price")
+_LATE = _Qualifier(
+    "kind",
+    f"(?!({'|'.join(LATE_KINDS)})$).*",
+    ("time",),
+    "says that nobody knows when these rows held",
+    "do not import them, and move late states with a backup",
+)
 _QUALIFIERS = (
     _Qualifier(
         "(is)?(taker|aggressor)|takerormaker|makertaker|liquidity(side|indicator)?|role|exectype",
@@ -83,20 +90,15 @@ _QUALIFIERS = (
         "may mark rows that the market never had",
         "remove those rows",
     ),
-    _Qualifier(
-        "kind",
-        f"(?!({'|'.join(LATE_KINDS)})$).*",
-        ("time",),
-        "says that nobody knows when these rows held",
-        "do not import them, and move late states with a backup",
-    ),
+    _LATE,
 )
 
 
 def qualifier_doubts(plan: ColumnPlan, header: Sequence[str], sample: Sample, options: ReadOptions) -> Iterator[str]:
     """Yield a question about each such column that no option has answered."""
     unread = [(name, sample[at]) for at, name in enumerate(header) if at not in plan.positions.values()]
-    for one in _QUALIFIERS:
+    qualifiers = (_LATE,) if plan.is_export else _QUALIFIERS
+    for one in qualifiers:
         is_settled = any(name in plan.stated or getattr(options, name, "") for name in one.settled_by)
         if is_settled or plan.positions.keys().isdisjoint(one.roles):
             continue

@@ -212,7 +212,7 @@ class MarketFile:
         self._end_period = self._period_of_ends(head) if self.plan.kind == "bars" else 0
         header = list(self.source.header or ())
         check_market(header, sample, self.plan, self._ticker, symbol=options.symbol, layout=options.layout)
-        self.doubts = [] if self.plan.is_export else list(qualifier_doubts(self.plan, header, sample, options))
+        self.doubts = list(qualifier_doubts(self.plan, header, sample, options))
         self._unit = None
         if self.plan.form is None:
             is_yahoo = "symbol" in self.source.facts and "text" in self.source.container

@@ -14,6 +14,8 @@ __all__ = ["OUTSIDE_LIFE", "Absence", "absences_of"]
 
 OUTSIDE_LIFE: Final = "OUTSIDE_LIFE"
 """The first word of a result's warning about such time."""
+_LIST_LAG_NS = 3_600 * 10**9
+"""An exchange's list may show a market as active for so long after its end."""
 
 
 class Absence(NamedTuple):
@@ -72,8 +74,10 @@ def _is_new_life(before: Market, state: Market) -> bool:
 
 
 def _stated_end_ns(state: Market) -> int:
-    """An end before the beginning is that of an earlier life."""
-    return min((one for one in (state.delisted_at, state.expires_at) if one > state.listed_at), default=TIME_NS_MAX)
+    """An end before the beginning is that of an earlier life, and so is one after which the market is active."""
+    is_outdated = state.status == Market.ACTIVE and state.valid_from > state.delisted_at + _LIST_LAG_NS
+    ends = [state.expires_at] if is_outdated else [state.delisted_at, state.expires_at]
+    return min((one for one in ends if one > state.listed_at), default=TIME_NS_MAX)
 
 
 def _end_ns(state: Market) -> int:

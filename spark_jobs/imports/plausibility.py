@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from decimal import Decimal
@@ -9,6 +10,7 @@ from fractions import Fraction
 from statistics import median_low
 from typing import NamedTuple
 
+import numpy as np
 import pyarrow as pa
 
 from relay.errors import RelayError, SettingsError
@@ -37,8 +39,9 @@ _FACTOR_IN_A_DAY = Decimal(3)
 _RATE_MAX = Decimal("0.05")
 """Hyperliquid caps its rates at 4 %."""
 _USUAL_RATE_MAX = Decimal("0.005")
-_NEUTRAL_PERCENT = Decimal("0.01")
-"""The rate of a calm market at most exchanges."""
+_NEUTRAL_PERCENTS = (Decimal("0.01"), Decimal("0.005"), Decimal("0.00125"))
+"""The rates of a calm market at most exchanges, for eight hours, four and one."""
+_PROBES_MAX = 32
 _WHOLE_BOOK_NS = 300 * NANOSECONDS
 """A whole book is stored at least this often."""
 _BOOK_COLUMNS = pa.schema(
@@ -99,8 +102,12 @@ def _rate_doubts(file: FileReport) -> Iterator[_Doubt]:
             f"expected funding rates of a few per cent at most, found {file.sample.extreme_rate:.2%}; {remedy}"
         )
         return
-    usual = _NEUTRAL_PERCENT if 10 * rates.count(_NEUTRAL_PERCENT) >= len(rates) else median_low(rates)
-    if usual > _USUAL_RATE_MAX:
+    common = {rate for rate, count in Counter(rates).items() if 10 * count >= len(rates)}
+    if any(100 * rate in _NEUTRAL_PERCENTS for rate in common):
+        # Its calm times show that the unit is right, however long a squeeze has lasted.
+        return
+    usual = next((one for one in _NEUTRAL_PERCENTS if one in common), median_low(rates))
+    if usual > _USUAL_RATE_MAX or usual in common.intersection(_NEUTRAL_PERCENTS):
         text = f"expected funding rates of about 0.01%, found that {usual:.2%} is usual; {remedy}"
         # A short file of tickers may repeat one extreme rate.
         yield _Doubt(text, len(rates) >= _ROWS_MIN and file.kind == FUNDING.name)
@@ -138,20 +145,23 @@ class _KnownMarket:
                 yield _Doubt(text, absence.is_stated and is_inside and has_moved and file.kind in _TRADED)
 
     def _price_doubts(self, file: FileReport) -> Iterator[_Doubt]:
-        """Doubt a file if it fits the stored prices nowhere, since a single row may be an outlier."""
+        """Doubt a file if it mostly does not fit the stored prices, since a single row may be an outlier."""
         priced = sorted((row.time_ns, row.price) for row in file.sample.rows if row.price)
         text = ""
-        for time_ns, price in dict.fromkeys([*priced[:1], *priced[len(priced) // 2 :][:1], *priced[-1:]]):
+        misfit_lead = 0
+        for time_ns, price in _probes(priced):
             nearest = min(self._prices_near(time_ns), default=None)
             if nearest is None:
                 continue
             if nearest.allow(price):
-                return
+                misfit_lead -= 1
+                continue
+            misfit_lead += 1
             text = (
                 f"expected prices near {plain_text(nearest.low)}, as {self._ticker} has around {format_ns(time_ns)}, "
                 f"found {plain_text(price)}, which suggests another market or unit; check --ticker and --decimal"
             )
-        if text:
+        if misfit_lead > 0:
             # With --replace, the user has said that the stored rows are the wrong ones.
             yield _Doubt(text, file.rows >= _ROWS_MIN and not self._request.replace)
 
@@ -165,7 +175,8 @@ class _KnownMarket:
         for period in self._lake.stored_periods(self._ticker, within=around):
             bars = self._lake.read_bars(self._ticker, period, within=around)
             if len(bars):
-                distances = abs(bars["start"].cast("int64").to_numpy() * 1_000 - time_ns)
+                starts = bars["start"].cast("int64").to_numpy() * 1_000
+                distances = abs(np.clip(time_ns, starts, starts + period * NANOSECONDS - 1) - time_ns)
                 at = int(distances.argmin())
                 yield _StoredPrices(int(distances[at]), bars["low"][at].as_py(), bars["high"][at].as_py())
 
@@ -189,6 +200,14 @@ class _KnownMarket:
             if all(steps) and (found := _off_step(file.sample.rows, name, set(steps))):
                 text = f"expected {name}s in steps of {steps[-1]}, as {self._ticker} has, found mostly others"
                 yield _Doubt(f"{text}, such as {plain_text(found)}; check {remedy}{caveat}", is_firm)
+
+
+def _probes(priced: Sequence[tuple[int, Decimal]]) -> list[tuple[int, Decimal]]:
+    """Return evenly spaced rows: three, and one more for each day, because only one day may be stored."""
+    if not priced:
+        return []
+    count = min(_PROBES_MAX, 3 + (priced[-1][0] - priced[0][0]) // _REACH_NS)
+    return list(dict.fromkeys(priced[index * (len(priced) - 1) // (count - 1)] for index in range(count)))
 
 
 def _off_step(rows: Sequence[SampledRow], name: str, steps: set[str]) -> Decimal | None:

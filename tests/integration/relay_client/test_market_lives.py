@@ -13,6 +13,7 @@ from tests.support.lake import FIRST_DAY_NS
 from tests.support.reader import running_reader
 
 ENDED, GONE, REUSED, QUIET = (f"{coin}/USDT:USDT.BINANCE" for coin in ("ENDED", "GONE", "REUSED", "QUIET"))
+PUT_OFF, BACK = (f"{coin}/USDT:USDT.BINANCE" for coin in ("PUTOFF", "BACK"))
 
 
 def at(hours):
@@ -41,10 +42,15 @@ def world(tmp_path_factory):
     folder = tmp_path_factory.mktemp("lives")
     with ready_world(folder) as world, running_reader(world.tables) as world.reader:
         job = Job(world.tables)
-        job.list_markets("", at(20), ENDED, REUSED, status=Market.DELISTED, listed_at=at(0), delisted_at=at(9.5))
+        job.list_markets(
+            "", at(20), ENDED, REUSED, PUT_OFF, BACK, status=Market.DELISTED, listed_at=at(0), delisted_at=at(9.5)
+        )
         job.list_markets("", at(90), REUSED, listed_at=at(80))
         job.list_markets("", at(90), QUIET, listed_at=at(2))
+        job.list_markets("", at(50), BACK, listed_at=at(0), delisted_at=at(9.5))
         job.process()
+        store(folder, world.tables, PUT_OFF, range(40))
+        store(folder, world.tables, BACK, range(10))
         for ticker in (ENDED, GONE, QUIET):
             store(folder, world.tables, ticker, range(10))
         store(folder, world.tables, REUSED, [*range(10), *range(80, 96)])
@@ -93,6 +99,12 @@ def test_a_range_long_after_the_end_is_empty_and_one_within_the_life_has_no_warn
         assert (len(found), found.missing) == (0, ())
     assert not client.history(ENDED, period="1h", **span(0, 9)).warning
     assert not client.funding(ENDED, **span(0, 9)).warning
+
+
+def test_an_end_does_not_count_while_candles_show_trades_or_once_the_market_is_active_again(client):
+    assert len(client.funding(PUT_OFF, **span(0, 96))) == 5
+    assert len(client.funding(PUT_OFF, **span(0, 30))) == 4
+    assert client.history(BACK, period="1h", **span(0, 200)).missing == (Range(at(96), at(200)),)
 
 
 def test_an_inferred_end_only_warns(client):

@@ -54,6 +54,29 @@ def test_prices_far_from_the_stored_ones_are_refused(lake, stored, new):
     lake.load(priced(lake, new, "39000.5", START + 600), "--ticker", BTC)
 
 
+def test_a_crash_is_judged_by_the_bar_that_contains_it(lake):
+    days = ["17,19,0.7,1,5", "1,1.2,0.0003,0.0004,5", "0.0004,0.0004,0.00001,0.00005,5"]
+    lake.load(written(lake, FILES["bars"][0], days, step=86_400), "--ticker", BTC)
+    lake.load(priced(lake, "trades", "0.02", START + 38 * 3_600), "--ticker", BTC)
+    assert len(lake.rows(TICK, BTC)) == 12
+
+
+def test_one_stored_day_or_most_rows_are_enough_for_a_doubt(lake):
+    lake.load(priced(lake, "trades", "100"), "--ticker", BTC)
+    month = written(lake, "price,amount", ["100000,1"] * 720, start=START - 7 * 86_400, step=3_600)
+    mostly = written(lake, "price,amount", ["100,1"] + ["100000,1"] * 20, start=START + 60)
+    for path in (month, mostly):
+        with pytest.raises(SettingsError, match="another market"):
+            lake.load(path, "--ticker", BTC)
+
+
+def test_the_calm_rates_of_a_file_tell_its_unit(lake):
+    with pytest.raises(SettingsError, match="--rate-unit"):
+        lake.load(written(lake, "funding_rate", ["0.005"] * 20, step=14_400), "--ticker", PERPETUAL)
+    lake.load(written(lake, "funding_rate", ["0.0001"] * 5 + ["-0.02"] * 15, step=28_800), "--ticker", PERPETUAL)
+    assert len(lake.rows(FUNDING, PERPETUAL)) == 20
+
+
 def test_a_dry_run_and_a_fill_ask_too_and_the_option_settles_it(lake):
     lake.load(priced(lake, "bars", "42000"), "--ticker", BTC)
     other = priced(lake, "trades", "2200", START + 600)

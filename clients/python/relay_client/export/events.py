@@ -20,7 +20,7 @@ from relay.protocol.kinds.quote.value import QUOTE_NUMBERS
 from relay.protocol.kinds.storage import STORED_NUMBER
 from relay.protocol.ranges import Range
 from relay.protocol.tickers import Ticker
-from relay.tables.read.exchange_clock import is_undated
+from relay.tables.read.exchange_clock import OFFSET_MAX_NS, is_undated
 from relay.tables.rows.receipts import has_receipt
 from relay_client.common.files import write_batches
 
@@ -121,7 +121,8 @@ class Events:
         if not len(rows) or kind == "funding":
             # A rate is due at its settlement, whenever it was fetched.
             return _with(rows, "received_ns", np.zeros(len(rows), np.int64))
-        is_live = has_receipt(rows)
+        # A single impossible time of receipt must not shift all rows.
+        is_live = has_receipt(rows) & (rows["time_ns"].to_numpy() - rows["received_ns"].to_numpy() < OFFSET_MAX_NS)
         is_measured = is_live & ~is_undated(rows)
         if kind == "book":
             # A snapshot may repeat a book that arrived long before.

@@ -40,7 +40,8 @@ def instrument_id(instrument: Instrument) -> str:
     if ticker.exchange == "OKX":
         symbol = f"{ticker.base}-{ticker.quote}" + (f"-{expiry or 'SWAP'}" if ticker.settle else "")
         return f"{symbol}.OKX"
-    symbol = ticker.base + ticker.quote + (f"_{expiry}" if expiry else "")
+    # Version 1.221 takes a name with an underscore for that of a spread.
+    symbol = ticker.base + ticker.quote + (f"-{expiry}" if expiry else "")
     if ticker.exchange == "BYBIT":
         contract = "-INVERSE" if instrument.unit.is_inverse else "-LINEAR"
         symbol += contract if ticker.settle else "-SPOT"

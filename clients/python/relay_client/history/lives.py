@@ -103,6 +103,7 @@ def batches_in_life(
         found = replace(found, missing=_without(found.missing, tails))
         keep = partial(_bars_outside, ended=ended)
     elif ended and topic.kind == FUNDING.name:
+        ended = yield from _read_untraded(context, ticker, ended, found.span)
         read = partial(fetched_records, limit=None, fetch=False, timeout_s=None)
         report = _without_missing((yield from read(context, ticker, topic.kind, found.span)), ended).completeness
         found = replace(found, missing=report.missing_ranges, completeness=report)
@@ -153,9 +154,10 @@ def records_in_life(
     rows = found.to_arrow()
     notes = life.notes(span)
     if ended := life.ended(span):
-        found = _without_missing(found, ended)
+        untraded = yield from _read_untraded(context, found.ticker, ended, span)
+        found = _without_missing(found, untraded)
         if not after_end:
-            rows = _settlements_outside(rows, ended)
+            rows = _settlements_outside(rows, untraded)
             notes += _left_out(len(found) - len(rows), "settlements")
     elif len(rows) and not life.is_active:
         notes += yield from context.read(partial(_funding_signs, found=found), timeout_s=timeout_s)
@@ -179,6 +181,24 @@ def _read_life(context: ClientContext, ticker: str, *, is_fresh: bool) -> Flow[_
             return _Life(failure=str(error))
         context.listings[ticker] = time.monotonic() + _REUSE_S, states
     return _Life(absences_of(states), bool(states) and states[-1].status == Market.ACTIVE)
+
+
+def _read_untraded(context: ClientContext, ticker: str, ended: Sequence[Range], within: Range) -> Flow[list[Range]]:
+    """Read the part of each range after its last stored candle with trades. An end may have been put off."""
+    traded = yield from context.read(partial(_traded, ticker=ticker, ended=intersect(within, ended)), timeout_s=None)
+    return list(_without(ended, traded))
+
+
+def _traded(tables: Tables, ticker: str, ended: Sequence[Range]) -> list[Range]:
+    import pyarrow.compute as pc
+
+    traded = []
+    for span in ended:
+        if periods := tables.stored_periods(ticker, within=span):
+            bars = tables.read_bars(ticker, max(periods), within=_whole_bars(span, max(periods)))
+            if last_ns := pc.max(_starts_ns(bars).filter(pc.invert(_is_flat(bars)))).as_py():
+                traded.append(Range(span.start_ns, last_ns + max(periods) * NANOSECONDS))
+    return traded
 
 
 def _stored_states(tables: Tables, ticker: str) -> Sequence[Market]:
@@ -241,7 +261,7 @@ def _bars_outside(bars: pa.Table, ended: Sequence[Range]) -> pa.Table:
 def _settlements_outside(rows: pa.Table, ended: Sequence[Range]) -> pa.Table:
     import pyarrow.compute as pc
 
-    return rows.filter(pc.invert(starts_inside(rows["time"].cast("int64"), ended)))
+    return rows.filter(pc.invert(starts_inside(rows["time"].cast("int64"), ended))) if ended else rows
 
 
 def _without_missing(found: R, ended: Sequence[Range]) -> R:
