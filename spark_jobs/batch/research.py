@@ -78,7 +78,8 @@ class JoinJob:
         near = self.join.quote_span(shard.span)
         lookup = QuoteLookup(before, subtract(near, _missing(quotes, QUOTE, shard, near)))
         books = (self.books.snapshot() if self.books else SeriesSnapshot(None, BOOK.storage)).pages_of(shard.ticker)
-        return QuoteSources(lookup, ExchangeClock(self.trades.snapshot().pages_of(shard.ticker), books), books)
+        clock = ExchangeClock(self.trades.snapshot().pages_of(shard.ticker), books, quotes.pages_of(shard.ticker))
+        return QuoteSources(lookup, clock, books)
 
 
 @dataclass(frozen=True, slots=True)

@@ -93,7 +93,7 @@ def check_plausible(files: Sequence[FileReport], request: ImportRequest, tables:
 
 
 def _rate_doubts(file: FileReport) -> Iterator[_Doubt]:
-    rates = [abs(row.rate) for row in file.sample.rows if row.rate is not None]
+    rates = [row.rate for row in file.sample.rows if row.rate is not None]
     if not rates or file.kind not in (FUNDING.name, DERIVATIVE.name):
         return
     remedy = "pass --rate-unit percent or fraction, or choose another column with --columns"
@@ -106,7 +106,7 @@ def _rate_doubts(file: FileReport) -> Iterator[_Doubt]:
     if any(100 * rate in _NEUTRAL_PERCENTS for rate in common):
         # Its calm times show that the unit is right, however long a squeeze has lasted.
         return
-    usual = next((one for one in _NEUTRAL_PERCENTS if one in common), median_low(rates))
+    usual = next((one for one in _NEUTRAL_PERCENTS if one in common), median_low(map(abs, rates)))
     if usual > _USUAL_RATE_MAX or usual in common.intersection(_NEUTRAL_PERCENTS):
         text = f"expected funding rates of about 0.01%, found that {usual:.2%} is usual; {remedy}"
         # A short file of tickers may repeat one extreme rate.

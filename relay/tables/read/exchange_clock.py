@@ -18,7 +18,7 @@ import pyarrow.compute as pc
 from relay.protocol.books.received import OFFSET_MAX_NS
 from relay.protocol.books.withdrawals import ReadPage
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import BOOK, TICK
+from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
 from relay.protocol.ranges import Range, union
 from relay.tables.read.rows_before import Times
 from relay.tables.rows.receipts import RECEIPT_COLUMNS, has_receipt
@@ -41,7 +41,8 @@ _QUIET_MARGIN_NS = 5 * 10**6
 """The fastest of few messages may be a trade that its own quote has overtaken."""
 _HOURS_AT_ONCE = 24
 _NONE = 2**62
-_BOOK_COLUMNS = ("number", "time_ns", "received_ns", "kind", "fetched_from")
+_BOOK_COLUMNS = ("number", "time_ns", "received_ns", "kind", "fetched_from", "imported_from")
+_TRADE_COLUMNS = (*RECEIPT_COLUMNS, "imported_from")
 
 
 def is_undated(rows: pa.Table | pa.RecordBatch) -> npt.NDArray[np.bool_]:
@@ -56,7 +57,9 @@ class ExchangeClock:
     received at ``r`` is before the exchange time ``t`` by :meth:`to_exchange` exactly if ``r < to_receipt(t)``.
     """
 
-    def __init__(self, trades: ReadPage, books: ReadPage) -> None:
+    def __init__(self, trades: ReadPage, books: ReadPage, quotes: ReadPage | None = None) -> None:
+        self._quotes = quotes
+        self._is_recorded: dict[int, bool] = {}
         self._trades = trades
         self._books = books
         self._measured: dict[int, Times] = {}
@@ -106,13 +109,14 @@ class ExchangeClock:
     def _delays(self, hour: int) -> Times:
         """Return the delay for each minute of an hour: from the minutes next to it if they are busy, else the hours."""
         smallest, seconds = np.concatenate([self._measured[near] for near in (hour - 1, hour, hour + 1)], axis=1)
-        if not seconds.any():
-            return np.full(60, _NONE)
         # A backlog is read at once, so its delay falls by about a minute from each minute to the next.
         falls = np.append(-np.diff(smallest), 0)
         is_backlog = (falls > _MINUTE_NS // 2) & (falls < 2 * _MINUTE_NS)
+        is_backlog |= np.roll(is_backlog, 1)
         smallest[is_backlog] = _NONE
         seconds[is_backlog] = 0
+        if not seconds.any():
+            return np.full(60, _NONE)
         around = np.arange(60, 120)[:, None] + [-1, 0, 1]
         is_busy = seconds[around].sum(axis=1) >= _BUSY_SECONDS
         when_busy = smallest[around].min(axis=1) - _BUSY_MARGIN_NS
@@ -132,13 +136,29 @@ class ExchangeClock:
         start_ns = hour * _HOUR_NS
         within = Range(max(0, start_ns), max(0, start_ns + count * _HOUR_NS))
         smallest = np.full(count * 3_600, _NONE)
-        for rows in chain(_pages(self._trades, TICK, RECEIPT_COLUMNS, within), _updates(self._books, within)):
+        for rows in chain(_pages(self._trades, TICK, _TRADE_COLUMNS, within), _updates(self._books, within)):
             times = rows["time_ns"].to_numpy()
             delays = rows["received_ns"].to_numpy() - times
             is_usable = has_receipt(rows) & (delays != 0) & (np.abs(delays) < OFFSET_MAX_NS - _QUIET_MARGIN_NS)
+            is_usable &= ~self._are_foreign(times, is_usable & rows["imported_from"].is_valid().to_numpy())
             np.minimum.at(smallest, (times[is_usable] - start_ns) // _SECOND_NS, delays[is_usable])
         by_minute = smallest.reshape(count, 60, 60)
         return np.stack([by_minute.min(axis=2), (by_minute != _NONE).sum(axis=2)], axis=1)
+
+    def _are_foreign(self, times: Times, is_imported: npt.NDArray[np.bool_]) -> npt.NDArray[np.bool_]:
+        """Return which imported rows lie beside a feed's quotes. Their times of receipt are on another host's clock."""
+        hours = times // _HOUR_NS
+        imported = np.unique(hours[is_imported]).tolist()
+        foreign = [hour for hour in imported if any(map(self._has_recorded_quotes, (hour, hour - 1, hour + 1)))]
+        return is_imported & np.isin(hours, foreign)
+
+    def _has_recorded_quotes(self, hour: int) -> bool:
+        """Judge an hour by its first page."""
+        if self._quotes is not None and hour not in self._is_recorded:
+            within = Range(max(0, hour * _HOUR_NS), (hour + 1) * _HOUR_NS)
+            page = next(_pages(self._quotes, QUOTE, ("time_ns", "imported_from"), within), None)
+            self._is_recorded[hour] = page is not None and page["imported_from"].null_count > 0
+        return self._is_recorded.get(hour, False)
 
 
 def _updates(read: ReadPage, within: Range) -> Iterator[pa.Table]:

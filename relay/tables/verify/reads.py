@@ -96,7 +96,7 @@ class MarketReads:
         """Return the way to the best prices, given the time whose quotes are proved."""
         books = self.reader(BOOK)
         lookup = QuoteLookup(self._quotes_before, proved)
-        return QuoteSources(lookup, ExchangeClock(self.reader(TICK), books), books)
+        return QuoteSources(lookup, ExchangeClock(self.reader(TICK), books, self.reader(QUOTE)), books)
 
     def _page(self, kind: Kind, within: Range, columns: pa.Schema | None) -> tuple[pa.Table, int]:
         if (snapshot := self._snapshot(kind)) is None:

@@ -5,6 +5,7 @@ import re
 import shlex
 import subprocess
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pyarrow.parquet as pq
@@ -13,6 +14,7 @@ import pytest
 from relay.errors import PeerError, SettingsError
 from relay.protocol.tickers import parse_ticker
 from relay_client.cli.export_backtest import BacktestExport
+from relay_client.export.nautilus import instrument_id
 from spark_jobs.imports.job import ImportRequest, run_import
 from tests.integration.relay_client.test_commands import relay
 from tests.integration.relay_client.test_no_look_ahead import BOOKED, MARKETS
@@ -89,6 +91,11 @@ def test_a_perpetual_has_its_funding_at_the_settlement(client, tmp_path):
     export(client, PERPETUAL, "nautilus", tmp_path)
     [row] = pq.read_table(tmp_path / "data" / "funding_rate_update" / "BTCUSDT-PERP.BINANCE").to_pylist()
     assert (row["rate"], row["interval"], row["ts_init"]) == (b'"-0.0001"', 480, 1723161600000 * MS)
+
+
+def test_the_name_of_a_dated_future_is_not_that_of_a_spread():
+    instrument = SimpleNamespace(ticker=parse_ticker("BTC/USDT:USDT-240329.BINANCE"))
+    assert instrument_id(instrument) == "BTCUSDT-240329.BINANCE"
 
 
 def test_the_book_is_emptied_at_each_hole(client, tmp_path):

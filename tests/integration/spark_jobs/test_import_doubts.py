@@ -73,6 +73,7 @@ def test_one_stored_day_or_most_rows_are_enough_for_a_doubt(lake):
 def test_the_calm_rates_of_a_file_tell_its_unit(lake):
     with pytest.raises(SettingsError, match="--rate-unit"):
         lake.load(written(lake, "funding_rate", ["0.005"] * 20, step=14_400), "--ticker", PERPETUAL)
+    lake.load(written(lake, "funding_rate", ["-0.005"] * 20, step=3_600), "--ticker", PERPETUAL, "--dry-run")
     lake.load(written(lake, "funding_rate", ["0.0001"] * 5 + ["-0.02"] * 15, step=28_800), "--ticker", PERPETUAL)
     assert len(lake.rows(FUNDING, PERPETUAL)) == 20
 

@@ -26,8 +26,13 @@ QUOTE_COLUMNS = pa.schema([*QUOTE.storage.columns, *CLOCK_COLUMNS])
 def exchange_clock(context: ClientContext, reply: request_pb2.ProbeReply, ticker: str) -> ExchangeClock:
     """Return a market's clock. Its methods block."""
     trades = RecordPages(context, reply, TICK)
+    quotes = RecordPages(context, reply, QUOTE)
     books = UpdatePages(context, reply).rows_of(ticker)
-    return ExchangeClock(lambda span, columns: trades.read(ticker, span, PAGE_ROWS, columns), books)
+    return ExchangeClock(
+        lambda span, columns: trades.read(ticker, span, PAGE_ROWS, columns),
+        books,
+        lambda span, columns: quotes.read(ticker, span, PAGE_ROWS, columns),
+    )
 
 
 def known_times(times: Times) -> pa.Array:

@@ -4,7 +4,7 @@ import numpy as np
 import pyarrow as pa
 import pytest
 
-from relay.protocol.kinds.registry import BOOK, TICK
+from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
 from relay.tables.read.exchange_clock import UNKNOWN, ExchangeClock
 
 MS = 10**6
@@ -27,6 +27,25 @@ def message(time_ns, delay_ns, **more):
 
 def clock_of(trades, books=()):
     return ExchangeClock(reader(TICK, trades), reader(BOOK, books))
+
+
+@pytest.mark.parametrize(("quotes_from", "is_estimated"), [(None, False), ("quotes.csv", True)])
+def test_imported_trades_say_nothing_about_the_clock_of_a_feeds_quotes(quotes_from, is_estimated):
+    time_ns = 1_700_000_000 * 10**9
+    trades = reader(TICK, [message(time_ns, 10**7, imported_from="trades.csv")])
+    quotes = reader(QUOTE, [message(time_ns, 0, imported_from=quotes_from)])
+    [estimate] = ExchangeClock(trades, reader(BOOK, []), quotes).to_exchange(np.array([time_ns]))
+    assert (estimate != UNKNOWN) == is_estimated
+
+
+def test_the_backlog_of_a_pause_does_not_enter_the_estimate():
+    times = (1_699_999_200 + np.arange(600)) * 10**9
+    resumed_ns = int(times[360])
+    trades = [
+        message(one, 10**7 + (resumed_ns - one if times[120] <= one < resumed_ns else 0)) for one in times.tolist()
+    ]
+    errors = clock_of(trades).to_exchange(times + 10**7) - times
+    assert 0 <= errors.min() <= errors.max() <= 5 * 10**6
 
 
 @pytest.mark.parametrize("step_s", [-200, -2, 2, 200])
