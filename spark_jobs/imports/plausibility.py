@@ -150,10 +150,11 @@ class _KnownMarket:
         text = ""
         misfit_lead = 0
         for time_ns, price in _probes(priced):
-            nearest = min(self._prices_near(time_ns), default=None)
+            stored = list(self._prices_near(time_ns))
+            nearest = min(stored, default=None)
             if nearest is None:
                 continue
-            if nearest.allow(price):
+            if any(one.allow(price) for one in stored if one.distance_ns == nearest.distance_ns):
                 misfit_lead -= 1
                 continue
             misfit_lead += 1
