@@ -39,6 +39,7 @@ _OF_HEARTBEATS = tuple(
         "market_status",
         "feed",
         "is_witnessed",
+        "late_batch",
     )
 )
 NOT_IN_SBE = (*_OF_HEARTBEATS, "Tick.exchange_trade_id")
