@@ -97,6 +97,7 @@ class RunningJob:
         rows, covered: what the log has acknowledged.
         logged: of a realtime job, up to where everything is logged or given up.
         notice: why a job is slow, or why a feed receives nothing.
+        faults_told: how many notices were sent early since the feed last worked.
         log_error: why the event log refuses a feed's records.
         has_changed: its next heartbeat differs from the last one in more than its progress.
         has_advanced: its progress differs.
@@ -121,6 +122,7 @@ class RunningJob:
     is_realtime: bool = False
     logged: Logged = NOT_LOGGED
     notice: str = ""
+    faults_told: int = 0
     log_error: str = ""
     has_changed: bool = True
     has_advanced: bool = False

@@ -54,6 +54,8 @@ LIVE_TYPES = (work_pb2.DataRequest.REALTIME_TICKS, work_pb2.DataRequest.REALTIME
 OFFER_INTERVAL_NS = 5 * NANOSECONDS
 _MILLISECOND_NS = 1_000_000
 _ENDED_JOBS_MAX = 1_000
+_URGENT_FAULTS = 2
+"""A feed first knows only that its connection has ended. The next handshake tells why."""
 _ANSWER_NS = 5 * NANOSECONDS
 """Without a manager that answers within this time, a handover cannot begin."""
 _AWAY_NS = NANOSECONDS
@@ -206,7 +208,8 @@ class SlotEngine:
         if (job := self._jobs.get(key)) is None:
             return
         # The manager counts a feed as starting until it hears that it works, and names a brief fault as a loss's cause.
-        if job.is_realtime and job.notice != text and _is_urgent(job.notice, text):
+        if job.is_realtime and job.notice != text and _is_urgent(job, text):
+            job.faults_told = job.faults_told + 1 if text else 0
             self._reports.hurry(job)
         job.has_changed |= (job.notice, job.log_error) != (text, log_error)
         job.notice = text
@@ -671,8 +674,8 @@ def _exchange_of(ticker: str) -> str:
     return ticker.rpartition(".")[2]
 
 
-def _is_urgent(before: str, notice: str) -> bool:
-    """Return whether a feed's new notice says that it works again, or is the first to name a fault."""
+def _is_urgent(job: RunningJob, notice: str) -> bool:
+    """Return whether a feed's new notice says that it works again, or is among the first to name a fault."""
     if not notice:
         return True
-    return not says_waiting(notice) and (not before or says_waiting(before))
+    return not says_waiting(notice) and (job.faults_told < _URGENT_FAULTS or says_waiting(job.notice))
