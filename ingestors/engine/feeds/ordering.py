@@ -37,7 +37,7 @@ class InOrder:
 class Latest:
     """For messages that each replace the one before, such as quotes.
 
-    No exchange promises that their times rise. So the time only finds the repeats while two connections overlap.
+    Their times may stay or step back. So the time only finds the repeats while two connections overlap.
     """
 
     def __init__(self) -> None:
