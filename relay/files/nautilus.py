@@ -17,8 +17,10 @@ from relay.errors import SettingsError
 from relay.files.source import RawTable
 from relay.protocol.kinds.form import Columns
 from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range, union
+from relay.protocol.times import TIME_NS_MAX
 
-__all__ = ["is_nautilus", "nautilus_table"]
+__all__ = ["is_nautilus", "missing_metadata", "nautilus_table"]
 
 _PRICE = re.compile(r"((bid|ask)_)?price(_\d)?|open|high|low|close|value")
 _SIZE = re.compile(r"((bid|ask)_)?size(_\d)?|volume")
@@ -32,6 +34,7 @@ _SIDES = pa.array([None, "buy", "sell"])
 _DELETE = 3
 _CLEAR = 4
 _SNAPSHOT_FLAG = 32
+_MISSING_KEY = "market_relay_missing"
 
 
 def is_nautilus(schema: pa.Schema) -> bool:
@@ -59,7 +62,22 @@ def nautilus_table(table: RawTable, schema: pa.Schema) -> RawTable:
         facts |= _bar_facts(metadata["bar_type"], first)
     header = tuple(map(_usual_name, names))
     container = f"NautilusTrader's {table.container}"
-    return replace(table, container=container, header=header, width=len(header), batches=batches, facts=facts)
+    missing = union(map(_missing_range, metadata.get(_MISSING_KEY, "").split()))
+    return replace(
+        table, container=container, header=header, width=len(header), batches=batches, facts=facts, missing=missing
+    )
+
+
+def missing_metadata(missing: Iterable[Range]) -> dict[str, str]:
+    """Return the metadata in which an export states its missing time. NautilusTrader ignores them."""
+    return {_MISSING_KEY: " ".join(f"{one.start_ns}/{one.end_ns}" for one in missing)}
+
+
+def _missing_range(text: str) -> Range:
+    found = re.fullmatch(r"(\d{1,19})/(\d{1,19})", text)
+    if found is None or not int(found[1]) < int(found[2]) <= TIME_NS_MAX:
+        raise SettingsError(f"expected START/END in the metadata {_MISSING_KEY}, found {text!r:.60}; export it again")
+    return Range(int(found[1]), int(found[2]))
 
 
 def _usual_name(name: str) -> str:

@@ -7,9 +7,11 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from relay.files.columns import ColumnPlan, Sample
+from relay.files.contracts import counts_contracts
 from relay.files.layouts import normal_name
 from relay.files.options import ReadOptions
 from relay.protocol.kinds.registry import LATE_KINDS
+from relay.protocol.tickers import Ticker
 
 __all__ = ["qualifier_doubts"]
 
@@ -29,6 +31,13 @@ class _Qualifier(NamedTuple):
     effect: str
     remedy: str
     settled_by: tuple[str, ...] = ()
+
+    def is_neutral(self, cell: str, ticker: Ticker) -> bool:
+        """Return whether a value changes nothing. The base asset's name is ``base``, unless amounts are contracts."""
+        words = [cell.lower()]
+        if cell.lower() == ticker.base.lower() and not counts_contracts(ticker):
+            words.append("base")
+        return any(re.fullmatch(self.neutral, word) for word in words)
 
 
 _ONE = r"1([.,]0*)?"
@@ -94,7 +103,9 @@ _QUALIFIERS = (
 )
 
 
-def qualifier_doubts(plan: ColumnPlan, header: Sequence[str], sample: Sample, options: ReadOptions) -> Iterator[str]:
+def qualifier_doubts(
+    plan: ColumnPlan, header: Sequence[str], sample: Sample, options: ReadOptions, *, ticker: Ticker
+) -> Iterator[str]:
     """Yield a question about each such column that no option has answered."""
     unread = [(name, sample[at]) for at, name in enumerate(header) if at not in plan.positions.values()]
     qualifiers = (_LATE,) if plan.is_export else _QUALIFIERS
@@ -105,7 +116,7 @@ def qualifier_doubts(plan: ColumnPlan, header: Sequence[str], sample: Sample, op
         for name, cells in unread:
             if not re.fullmatch(one.names, normal_name(name)):
                 continue
-            if telling := next((cell for cell in cells if not re.fullmatch(one.neutral, cell.lower())), ""):
+            if telling := next((cell for cell in cells if not one.is_neutral(cell, ticker)), ""):
                 yield (
                     f"expected no unread column that changes the meaning of others, found {name!r} with "
                     f"{telling[:40]!r}, which {one.effect}; {one.remedy.format(name)}"

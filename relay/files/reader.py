@@ -212,7 +212,7 @@ class MarketFile:
         self._end_period = self._period_of_ends(head) if self.plan.kind == "bars" else 0
         header = list(self.source.header or ())
         check_market(header, sample, self.plan, self._ticker, symbol=options.symbol, layout=options.layout)
-        self.doubts = list(qualifier_doubts(self.plan, header, sample, options))
+        self.doubts = list(qualifier_doubts(self.plan, header, sample, options, ticker=self._ticker))
         self._unit = None
         if self.plan.form is None:
             is_yahoo = "symbol" in self.source.facts and "text" in self.source.container
@@ -228,6 +228,8 @@ class MarketFile:
         facts = self.source.facts
         if "instrument" in facts and not options.symbol:
             check_nautilus_market(facts["instrument"], self._ticker)
+        if "instrument" in facts and options.symbol.casefold() == facts["instrument"].casefold():
+            options = replace(options, symbol=facts["symbol"])
         if "bar_time" in facts and not options.bar_time:
             self._note(f"a bar's time is read as its {facts['bar_time']}; --bar-time changes that")
         names = facts.keys() & {"kind", "period", "bar_time"}

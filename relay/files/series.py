@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import tempfile
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from typing import Any
@@ -167,11 +167,13 @@ class SeriesReader:
         return ~np.array(any_of(masks))
 
     def _gaps(self, joined: pa.Table) -> Any:
-        """Return which rows follow a bad row or a long silence. Files do not mark disconnections."""
+        """Return which rows follow a bad row, a stated hole or a long silence. Few files mark disconnections."""
         flags = joined["is_after_bad"].to_numpy()
         is_after_gap = (flags[:-1] if self._file.is_descending else flags[1:]).copy()
         bad_times = np.sort(np.array(self._file.bad_rows.times_ns, np.int64))
         is_after_gap |= np.diff(np.searchsorted(bad_times, joined["time"].to_numpy(), "right")) > 0
+        if missing := self._file.source.missing:
+            is_after_gap |= _follows_missing(joined["time"].to_numpy(), missing)
         silence_ns = self._form.form.silence_ns
         if silence_ns and not self._options.is_complete:
             is_silent = np.diff(joined["key"].to_numpy()) > silence_ns
@@ -179,6 +181,15 @@ class SeriesReader:
             self.counts += Counter({name: int(is_silent.sum())})
             is_after_gap |= is_silent
         return is_after_gap
+
+
+def _follows_missing(times: Any, missing: Sequence[Range]) -> Any:
+    """Return for each two neighboring rows whether time between them is missing, or the instant that they share."""
+    firsts = np.minimum(times[:-1] + 1, times[1:])
+    lasts = np.maximum(times[1:] - 1, firsts)
+    begun = np.searchsorted([one.start_ns for one in missing], lasts, "right")
+    ended = np.searchsorted([one.end_ns for one in missing], firsts, "right")
+    return begun > ended
 
 
 def _watched(batches: Iterable[pa.Table], watch: Callable[[pa.Table], None]) -> Iterator[pa.Table]:

@@ -12,6 +12,7 @@ from typing import Final
 import pyarrow as pa
 
 from relay.errors import SettingsError
+from relay.protocol.ranges import Range
 
 __all__ = [
     "BATCH_ROWS",
@@ -78,6 +79,7 @@ class RawTable:
         facts: what the file states outside its rows: ``symbol``, ``closed_until`` (the last closed bar's start),
             NautilusTrader's ``instrument``, or the value of the option ``kind``, ``period`` or ``bar_time``.
         has_faults: the position ``width`` can be read too. It says why a row has no cells, and is null for other rows.
+        missing: the time of which the file states that it lacks rows, united and ascending.
     """
 
     container: str
@@ -87,6 +89,7 @@ class RawTable:
     fraction_read: Callable[[], float]
     facts: dict[str, str] = field(default_factory=dict)
     has_faults: bool = False
+    missing: Sequence[Range] = ()
 
 
 def check_width(width: int) -> int:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from decimal import Decimal
 from fractions import Fraction
+from functools import partial
+from itertools import accumulate
 from statistics import median_low
 from typing import NamedTuple
 
@@ -42,6 +45,7 @@ _USUAL_RATE_MAX = Decimal("0.005")
 _NEUTRAL_PERCENTS = (Decimal("0.01"), Decimal("0.005"), Decimal("0.00125"))
 """The rates of a calm market at most exchanges, for eight hours, four and one."""
 _PROBES_MAX = 32
+_NEIGHBORS = 5
 _WHOLE_BOOK_NS = 300 * NANOSECONDS
 """A whole book is stored at least this often."""
 _BOOK_COLUMNS = pa.schema(
@@ -77,6 +81,7 @@ def check_plausible(files: Sequence[FileReport], request: ImportRequest, tables:
     sampled = [file for file in files if file.sample.rows]
     if not request.options.rate_unit:
         doubts += [(file.path, doubt) for file in sampled for doubt in _rate_doubts(file)]
+    doubts += _doubts_between(sampled)
     warnings = []
     if tables is not None and sampled:
         try:
@@ -90,6 +95,35 @@ def check_plausible(files: Sequence[FileReport], request: ImportRequest, tables:
     if firm and not request.accept_doubts:
         raise SettingsError("\n".join(firm) + ". If the file is right, pass --accept-doubts. Nothing was stored")
     return warnings + [f"{path}: {doubt.text}" for path, doubt in doubts]
+
+
+def _doubts_between(files: Sequence[FileReport]) -> Iterator[tuple[str, _Doubt]]:
+    """Compare the beginning of each file with the earlier file that reaches furthest."""
+    ordered = sorted(filter(_priced, files), key=lambda file: file.first_ns)
+    furthest = accumulate(ordered, partial(max, key=lambda file: file.last_ns))
+    for earlier, file in zip(furthest, ordered[1:], strict=False):
+        if file.first_ns - earlier.last_ns > _REACH_NS:
+            continue
+        expected = _prices_around(earlier, file.first_ns)
+        found = _prices_around(file, file.first_ns)
+        # Sampled rows may be far apart, so the wider factor applies.
+        if min(found) > max(expected) * _FACTOR_IN_A_DAY or min(expected) > max(found) * _FACTOR_IN_A_DAY:
+            text = (
+                f"expected prices near {plain_text(median_low(expected))}, as {earlier.path} has around "
+                f"{format_ns(file.first_ns)}, found {plain_text(found[0])}, which suggests another market or unit; "
+                "import each with its own --ticker and --decimal"
+            )
+            yield file.path, _Doubt(text, min(earlier.rows, file.rows) >= _ROWS_MIN)
+
+
+def _priced(file: FileReport) -> list[tuple[int, Decimal]]:
+    return sorted((row.time_ns, row.price) for row in file.sample.rows if row.price)
+
+
+def _prices_around(file: FileReport, time_ns: int) -> list[Decimal]:
+    priced = _priced(file)
+    at = bisect_left(priced, (time_ns,))
+    return [price for _, price in priced[max(0, at - _NEIGHBORS) : at + _NEIGHBORS]]
 
 
 def _rate_doubts(file: FileReport) -> Iterator[_Doubt]:
@@ -123,6 +157,9 @@ class _KnownMarket:
         is_simulated = source.simulates(self._ticker)
         self._has_real_prices = not is_simulated or lake.is_imported(self._ticker)
         self._states = () if is_simulated else lake.market_changes(self._ticker)
+        # A list that changes nothing adds no state, and shows only in the present row.
+        present, _ = lake.markets(ticker=self._ticker)
+        self._last_listed_ns = max((one.updated_at for one in (*self._states, *present)), default=0)
 
     def doubts(self, file: FileReport) -> Iterator[_Doubt]:
         if self._has_real_prices:
@@ -146,10 +183,9 @@ class _KnownMarket:
 
     def _price_doubts(self, file: FileReport) -> Iterator[_Doubt]:
         """Doubt a file if it mostly does not fit the stored prices, since a single row may be an outlier."""
-        priced = sorted((row.time_ns, row.price) for row in file.sample.rows if row.price)
         text = ""
         misfit_lead = 0
-        for time_ns, price in _probes(priced):
+        for time_ns, price in _probes(_priced(file)):
             stored = list(self._prices_near(time_ns))
             nearest = min(stored, default=None)
             if nearest is None:
@@ -190,8 +226,9 @@ class _KnownMarket:
         return price_of(rows[-1:].to_pylist()[0]) if len(rows) else None
 
     def _step_doubts(self, file: FileReport) -> Iterator[_Doubt]:
-        """Steps change, so any that was ever listed is allowed, and they prove nothing before the first listing."""
-        is_firm = file.rows >= _ROWS_MIN and file.first_ns >= self._states[0].valid_from
+        """Steps change, so any that was ever listed is allowed, and they are known only between stored lists."""
+        is_known = self._states[0].valid_from <= file.first_ns and file.last_ns <= self._last_listed_ns
+        is_firm = is_known and file.rows >= _ROWS_MIN
         caveat = "" if is_firm else ", unless its steps were finer then"
         remedies = {"price": "--ticker"}
         if not self._request.options.volume_unit:

@@ -51,6 +51,21 @@ def test_quotes_of_a_catalog_are_exact_in_every_encoding(lake, width):
     assert found == [(PRICE, Decimal("0.001"), T0_NS, T0_NS + 5_001)]
 
 
+ONE_QUOTE = {"bid_price": fixed(1), "ask_price": fixed(2), "bid_size": fixed(1), "ask_size": fixed(1)}
+
+
+@pytest.mark.parametrize("symbol", ["BTCUSDT", "BTCUSDT.BINANCE"])
+def test_the_user_can_insist_on_an_instrument_with_or_without_its_venue(lake, symbol):
+    lake.load(catalog(lake.folder, [0], ONE_QUOTE), "--ticker", PERPETUAL, "--symbol", symbol)
+    assert len(lake.rows(QUOTE, PERPETUAL)) == 1
+
+
+@pytest.mark.parametrize("text", ["soon", "2/1", "1/" + "9" * 19])
+def test_a_damaged_list_of_holes_is_refused(tmp_path, text):
+    with pytest.raises(SettingsError, match="START/END"):
+        MarketFile(catalog(tmp_path, [0], ONE_QUOTE, market_relay_missing=text), parse_ticker(BTC))
+
+
 def test_trades_of_a_catalog_keep_their_side_and_receipt(lake):
     columns = {"price": fixed(1, 1, 1), "size": fixed(1, 1, 1), "aggressor_side": [0, 1, 2], "trade_id": list("567")}
     path = catalog(lake.folder, [0, 0, 0], columns, instrument_id="BTCUSDT-PERP.BINANCE")
@@ -109,6 +124,20 @@ def test_collected_single_trades_of_a_contract_prove_no_time_across_a_missing_id
     [report] = import_files(ImportRequest([collected(tmp_path, trades)], None), None).reports
     [file] = report.files
     assert (report.ticker, file.rows, file.first_rows[0]["id"], len(file.proved)) == (PERPETUAL, 6, None, 2)
+
+
+def test_the_command_stores_a_collected_file_of_single_trades(lake):
+    trades = [streamed("trade", "trade", at, t=at, p="100", q="1", X="MARKET", m=True) for at in range(1, 21)]
+    lake.load(collected(lake.folder, trades))
+    assert values(lake, TICK, PERPETUAL, "price", "taker_buy") == [(100, False)] * 20
+
+
+def test_single_trades_beside_aggregates_are_counted_as_skipped(tmp_path):
+    single = streamed("trade", "trade", 1, t=7, p="100", q="1", X="MARKET", m=True)
+    aggregate = streamed("aggTrade", "aggTrade", 1, a=3, f=7, l=7, p="100", q="1", m=True)
+    outcome = import_files(ImportRequest([collected(tmp_path, [single, aggregate])], None), None)
+    assert outcome.reports[0].files[0].rows == 1
+    assert [count for name, count in outcome.counts[PERPETUAL].items() if "single trades skipped" in name] == [1]
 
 
 def test_a_collected_book_of_binance_starts_from_the_snapshot_among_its_messages(lake):

@@ -13,6 +13,7 @@ from relay.tables.reader import LakeTables
 from spark_jobs.imports.job import ImportRequest, import_files
 from tests.integration.spark_jobs.test_import_books import BTC, PERPETUAL, Lake
 from tests.integration.spark_jobs.test_import_contracts import values
+from tests.support.research import store_listings
 
 START = 1_704_326_400
 """Midnight of Thursday, 4 January 2024."""
@@ -92,13 +93,28 @@ def test_a_dry_run_and_a_fill_ask_too_and_the_option_settles_it(lake):
 @pytest.mark.parametrize(
     ("step", "found"), [("price_increment", r"100\.5; check --ticker"), ("amount_increment", r"0\.25.*--volume-unit")]
 )
-def test_numbers_off_the_markets_steps_are_refused_only_where_those_are_known(lake, monkeypatch, step, found):
-    list_as(monkeypatch, valid_from=START * 10**9, **{step: "1"})
+def test_numbers_off_the_markets_steps_are_refused_only_where_those_are_known(lake, step, found):
+    store_listings(lake.settings, [(at * 10**9, {BTC: {step: "1"}}) for at in (START, START + 60)])
     with pytest.raises(SettingsError, match=f"steps of 1.*{found}"):
         lake.load(priced(lake, "trades", "100.5"), "--ticker", BTC)
-    older = ImportRequest([priced(lake, "trades", "100.5", START - 600)], parse_ticker(BTC))
-    [warning] = import_files(older, lake.settings).warnings
-    assert "finer then" in warning
+    for start in (START - 600, START + 600):
+        unlisted = ImportRequest([priced(lake, "trades", "100.5", start)], parse_ticker(BTC))
+        [warning] = import_files(unlisted, lake.settings).warnings
+        assert "finer then" in warning
+
+
+@pytest.mark.parametrize(("kind", "price"), [("trades", "100000.5"), ("quotes", "0.1")])
+def test_the_files_of_one_import_are_compared_with_each_other(lake, kind, price):
+    first = priced(lake, "trades", "100")
+    with pytest.raises(SettingsError, match=f"near 100, as .*{first.name} has.*found {price}.*--accept-doubts"):
+        lake.load(priced(lake, kind, price, START + 600), first, "--ticker", BTC)
+    lake.load(priced(lake, kind, price, START + 30 * 86_400), first, "--ticker", BTC)
+
+
+def test_a_crash_that_goes_on_in_the_next_file_raises_no_doubt(lake):
+    rows = [f"{2**power},1" for power in range(24, 0, -1)]
+    paths = [written(lake, "price,amount", rows[at : at + 12], start=START + at) for at in (0, 12)]
+    assert not import_files(ImportRequest(paths, parse_ticker(BTC)), None).warnings
 
 
 def test_krakens_relative_rate_is_taken_and_its_dollars_are_doubted(lake):
@@ -148,6 +164,7 @@ def test_the_side_of_a_user_who_did_not_take_is_turned(lake, name, took, rested,
         ("takerOrMaker", "taker", "maker", ("--columns", "is_taker=none")),
         ("is_maker", "false", "true", ("--columns", "is_maker=none")),
         ("contract_size", "1.0", "0.01", ("--volume-unit", "0.01BTC")),
+        ("unit", "BTC", "USDT", ("--volume-unit", "quote")),
         ("tz", "UTC", "Asia/Tokyo", ("--timezone", "Asia/Tokyo")),
         ("cancelled", "false", "true", ("--accept-doubts",)),
     ],
@@ -159,6 +176,12 @@ def test_a_column_that_changes_the_meaning_of_others_is_asked_about(lake, name, 
     with pytest.raises(SettingsError, match=f"found '{name}' with '{telling}'.*{options[0]}"):
         lake.load(path, "--ticker", BTC)
     lake.load(path, "--ticker", BTC, "--dry-run", *options)
+
+
+def test_the_base_asset_is_another_unit_where_amounts_are_contracts(lake):
+    path = written(lake, "price,amount,unit", ["100,1,BTC"])
+    with pytest.raises(SettingsError, match="found 'unit' with 'BTC'"):
+        lake.load(path, "--ticker", "BTC/USD:BTC.BYBIT")
 
 
 def test_weeks_that_begin_on_another_day_are_refused_by_that_day(lake):

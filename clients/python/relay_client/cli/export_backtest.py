@@ -14,9 +14,10 @@ import click
 from relay.errors import PeerError, SettingsError, StorageError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.registry import kind_name, kind_word
-from relay.protocol.ranges import Range, describe
+from relay.protocol.ranges import Range, describe, subtract
 from relay.protocol.scaled import plain_text
 from relay.protocol.tickers import Ticker, parse_ticker
+from relay.protocol.times import format_ns
 from relay.protocol.v1.market_pb2 import Market
 from relay_client.cli.options import note_simulation
 from relay_client.client import Client
@@ -71,7 +72,7 @@ class BacktestExport:
                     raise self._no_rows()
                 self._report(events, missing)
                 if strict and any(missing.values()):
-                    self._note("nothing is written; choose a complete range, fewer kinds with --kind, or no --strict")
+                    self._note(f"nothing is written; {self._strict_advice(missing)}")
                     return False
                 files = Path(scratch, "files")
                 self._write_files(events, missing, files)
@@ -128,8 +129,22 @@ class BacktestExport:
             if count := events.without_receipt[kind]:
                 parts.append(f"{count} messages have no time of receipt, and arrive after {events.delay_ns / 1e6:g} ms")
             click.echo("; ".join(parts), err=True)
+        if events.without_side and self._form == "hftbacktest":
+            self._note(f"{events.without_side} trades have no side, and fill no order in hftbacktest")
         if events.shift_ns:
             self._note(f"the host's clock was behind, so {events.shift_ns / 1e6:g} ms are added to its times")
+
+    def _strict_advice(self, missing: _Missing) -> str:
+        """Name the options of the longest complete range, without the kinds that are missing throughout."""
+        kinds = [kind for kind, ranges in missing.items() if subtract(self._span, ranges)]
+        complete = subtract(self._span, (one for kind in kinds for one in missing[kind]))
+        if not kinds or not complete:
+            return "no part of the range is complete; choose another, fewer kinds with --kind, or no --strict"
+        longest = max(complete, key=lambda one: one.end_ns - one.start_ns)
+        options = f"--start {format_ns(longest.start_ns)} --end {format_ns(longest.end_ns)}"
+        if kinds != self._kinds:
+            options += f" --kind {','.join(map(kind_word, kinds))}"
+        return f"leave out --strict, or take the longest complete range with {options}"
 
     def _write_files(self, events: Events, missing: _Missing, folder: Path) -> None:
         is_simulated = run(has_simulated_rows(self._client._context, self._ticker, self._timeout))
@@ -137,7 +152,7 @@ class BacktestExport:
         folder.mkdir()
         if self._form == "nautilus":
             name = instrument_id(instrument)
-            write_catalog(events, instrument, folder)
+            write_catalog(events, instrument, folder, missing_quotes=missing.get("quote", ()))
         else:
             name = "market"
             write_arrays(events, folder)
@@ -151,6 +166,7 @@ class BacktestExport:
             "is_inverse": instrument.unit.is_inverse,
             "is_simulated": is_simulated,
             "shift_ns": events.shift_ns,
+            "trades_without_side": events.without_side,
             "missing": {kind: [[one.start_ns, one.end_ns] for one in ranges] for kind, ranges in missing.items()},
         }
         (folder / f"{name}.json").write_text(json.dumps(facts, indent=2) + "\n")

@@ -53,6 +53,7 @@ class Events:
         counts: by kind, its events. Each changed level of a book is one.
         without_receipt: by kind, the rows that were not received live.
         left_out: by kind, the rows that lack a price or an amount.
+        without_side: the trades that do not say who took.
         shift_ns: what is added to each time of receipt, so that all are after their exchange times.
     """
 
@@ -61,6 +62,7 @@ class Events:
         self.counts = Counter[str]()
         self.without_receipt = Counter[str]()
         self.left_out = Counter[str]()
+        self.without_side = 0
         self.shift_ns = 0
         self._delay_sum_ns = 0.0
         self._delay_count = 0
@@ -114,6 +116,8 @@ class Events:
         for name in {"amount", *QUOTE_NUMBERS}.intersection(rows.column_names):
             usable = usable.filter(pc.equal(pc.sign(usable[name]), 1))
         self.left_out[kind] += len(rows) - len(usable)
+        if kind == "tick":
+            self.without_side += usable["taker_buy"].null_count
         return usable
 
     def _surveyed(self, kind: str, rows: pa.Table) -> pa.Table:

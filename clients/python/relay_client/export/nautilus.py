@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from decimal import Decimal
 from pathlib import Path
@@ -15,7 +15,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
+from relay.files.nautilus import missing_metadata
 from relay.protocol.periods import NANOSECONDS
+from relay.protocol.ranges import Range
 from relay.protocol.scaled import decimals_needed, plain_text
 from relay_client.common.files import write_batches
 from relay_client.export.events import Events, Instrument
@@ -50,7 +52,7 @@ def instrument_id(instrument: Instrument) -> str:
     return f"{symbol}.{ticker.exchange}"
 
 
-def write_catalog(events: Events, instrument: Instrument, folder: Path) -> None:
+def write_catalog(events: Events, instrument: Instrument, folder: Path, *, missing_quotes: Sequence[Range]) -> None:
     """Write the instrument, and one file for each kind that has events."""
     name = instrument_id(instrument)
     precisions = {
@@ -64,7 +66,9 @@ def write_catalog(events: Events, instrument: Instrument, folder: Path) -> None:
     for kind, place in _FOLDERS.items():
         if edges := [rows["local_ns"][at].as_py() for rows in events.read(kind) for at in (0, -1)]:
             path = data / place / name / _file_name(edges[0], edges[-1])
-            write_batches(_batches(events, kind, metadata), path, "parquet")
+            # The rows of the other kinds show their holes.
+            holes = missing_metadata(missing_quotes) if kind == "quote" else {}
+            write_batches(_batches(events, kind, metadata | holes), path, "parquet")
     if events.counts["book"]:
         shutil.copytree(data / _FOLDERS["book"], data / _EARLIER_BOOK_FOLDER)
 
