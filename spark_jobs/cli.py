@@ -24,7 +24,7 @@ _ONLY_FOR = {
     **dict.fromkeys(("every", "depth"), ("sample-books",)),
     "period": ("rebuild-bars", "audit", "book-bars"),
     "output": tuple(name for name in _BATCH if name not in ("audit", "verify")),
-    "markouts": ("join-quotes",),
+    **dict.fromkeys(("markouts", "mid_of"), ("join-quotes",)),
     **dict.fromkeys(("by", "size"), ("trade-bars",)),
     "store": ("rebuild-bars", "verify"),
     "raw": ("verify",),
@@ -60,6 +60,7 @@ _ONLY_FOR = {
     multiple=True,
     help="join-quotes: add the mid price so long after each trade, such as 1s; may be repeated.",
 )
+@click.option("--mid-of", metavar="TICKER", help="join-quotes: take the markouts from this market's mid price.")
 @click.option("--by", type=click.Choice(["count", "amount", "value"]), help="trade-bars: what --size measures.")
 @click.option("--size", metavar="NUMBER", help="trade-bars: the size at which a bar closes.")
 @click.option(

@@ -80,6 +80,7 @@ class BatchOptions:
     every: str = "1s"
     depth: int = 10
     markouts: tuple[str, ...] = ()
+    mid_of: str | None = None
     by: BarMeasure | None = None
     size: str | None = None
     limit: int = 100
@@ -158,7 +159,7 @@ def _run_trade_job(name: str, settings: JobSettings, options: BatchOptions) -> i
     _, _, within = _selected_times(replace(options, tickers=()))
     patterns = [_pattern(text) for text in options.tickers]
     folder = _new_folder(options.output)
-    join = QuoteJoin(with_quote=True, markouts=checked_markouts(options.markouts))
+    join = QuoteJoin(with_quote=True, markouts=checked_markouts(options.markouts), mid_of=_mid_ticker(options))
     sizing = _sizing(options) if name == "trade-bars" else None
     with closing(open_tables(settings.tables())) as tables:
         traded = traded_times(tables, patterns or ["*"], within)
@@ -221,6 +222,17 @@ def _pattern(text: str) -> str:
     except PeerError as error:
         raise SettingsError(str(error)) from error
     return pattern if "." in pattern or pattern.endswith("*") else f"{pattern}.*"
+
+
+def _mid_ticker(options: BatchOptions) -> str | None:
+    if options.mid_of is None:
+        return None
+    if not options.markouts:
+        raise SettingsError("expected --markout with --mid-of, got none; add one, such as --markout 1s")
+    try:
+        return str(parse_ticker(options.mid_of))
+    except PeerError as error:
+        raise SettingsError(f"--mid-of: {error}") from error
 
 
 def _sizing(options: BatchOptions) -> tuple[BarMeasure, Decimal]:

@@ -38,11 +38,13 @@ class TradeShard(NamedTuple):
     Attributes:
         spans: the completeness evidence of the series whose holes matter. They are read before the tables' versions are
             pinned, so that none speaks of rows that the task does not see.
+        mid_spans: the same for the quotes of ``mid_of``.
     """
 
     ticker: str
     span: Range
     spans: Sequence[Span]
+    mid_spans: Sequence[Span] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,11 +64,19 @@ class JoinJob:
         return shard.ticker, counts
 
     def _joined(self, shard: TradeShard, counts: Counter[str]) -> Iterator[pa.Table]:
-        sources = None
+        sources: list[QuoteSources] = []
+        markets = [shard]
+        if self.join.mid_of:
+            markets.append(TradeShard(self.join.mid_of, shard.span, shard.mid_spans))
         for trades in _pages(self.trades.snapshot(), shard, TICK.storage.columns):
-            sources = sources or self._sources(shard)
-            rows = self.join.apply(trades, sources)
-            counts.update(trades=len(rows), without_quote=rows["quote_clock"].null_count)
+            sources = sources or list(map(self._sources, markets))
+            rows = self.join.apply(trades, *sources)
+            known = rows["quote_clock"]
+            if self.join.mid_of:
+                # The other market's prices alone give a trade a clock, too.
+                known = rows["bid_price"].fill_null(rows["ask_price"])
+                counts.update(without_mid=len(rows) - len(rows.select(list(self.join.markouts)).drop_null()))
+            counts.update(trades=len(rows), without_quote=known.null_count)
             yield rows.cast(pa.schema([*TICK.storage.columns, *self.join.columns]))
 
     def _sources(self, shard: TradeShard) -> QuoteSources:
@@ -118,17 +128,21 @@ def join_shards(tables: FeedReads, traded: dict[str, Range], join: QuoteJoin) ->
     shards = []
     for ticker, span in sorted(traded.items()):
         spans = tables.claims(QUOTE, ticker, within=join.quote_span(span))
+        mid_spans = tables.claims(QUOTE, join.mid_of, within=join.quote_span(span)) if join.mid_of else []
         for day_ns in range(span.start_ns // _DAY_NS * _DAY_NS, span.end_ns, _DAY_NS):
             [day] = intersect(span, [Range(day_ns, day_ns + _DAY_NS)])
             near = join.quote_span(day)
-            touching = [one for one in spans if one.start_ns <= near.end_ns and one.end_ns >= near.start_ns]
-            shards.append(TradeShard(ticker, day, touching))
+            shards.append(TradeShard(ticker, day, _touching(spans, near), _touching(mid_spans, near)))
     return shards
 
 
 def bar_shards(tables: FeedReads, tickers: Iterable[str], within: Range) -> list[TradeShard]:
     """Return one task for each ticker, because a bar begins where the one before has ended."""
     return [TradeShard(ticker, within, tables.claims(TICK, ticker, within=within)) for ticker in sorted(tickers)]
+
+
+def _touching(spans: Iterable[Span], near: Range) -> list[Span]:
+    return [one for one in spans if one.start_ns <= near.end_ns and one.end_ns >= near.start_ns]
 
 
 def _missing(snapshot: SeriesSnapshot, kind: Kind, shard: TradeShard, within: Range) -> list[Range]:

@@ -2,12 +2,15 @@
 
 Such a row is taken to have travelled as fast as the market's fastest trade or book update around it. It cannot have
 been much faster, so the estimate errs towards late, and the offset of the host's clock cancels out.
+It cancels only on one host, so messages count only if they are of the quotes' source or their prices show one clock.
 """
 
 from __future__ import annotations
 
 import threading
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
 from itertools import chain
 
 import numpy as np
@@ -21,6 +24,7 @@ from relay.protocol.kinds.kind import Kind
 from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
 from relay.protocol.ranges import Range, union
 from relay.tables.read.rows_before import Times
+from relay.tables.read.shared_clocks import is_one_clock, price_matches
 from relay.tables.rows.receipts import RECEIPT_COLUMNS, has_receipt
 
 __all__ = ["ESTIMATED", "EXCHANGE", "OFFSET_MAX_NS", "UNKNOWN", "ExchangeClock", "is_undated"]
@@ -43,6 +47,22 @@ _HOURS_AT_ONCE = 24
 _NONE = 2**62
 _BOOK_COLUMNS = ("number", "time_ns", "received_ns", "kind", "fetched_from", "imported_from")
 _TRADE_COLUMNS = (*RECEIPT_COLUMNS, "imported_from")
+_QUOTE_COLUMNS = ("time_ns", "received_ns", "imported_from")
+_Source = str | None
+"""The name of an imported file, or None for the platform's feeds."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Hour:
+    """What each source has in one hour.
+
+    Attributes:
+        delays: the smallest delay of its messages in each minute, and how many of the minute's seconds have one.
+        quoted: the time from its first undated quote to its last.
+    """
+
+    delays: dict[_Source, Times] = field(default_factory=dict)
+    quoted: dict[_Source, Range] = field(default_factory=dict)
 
 
 def is_undated(rows: pa.Table | pa.RecordBatch) -> npt.NDArray[np.bool_]:
@@ -59,10 +79,10 @@ class ExchangeClock:
 
     def __init__(self, trades: ReadPage, books: ReadPage, quotes: ReadPage | None = None) -> None:
         self._quotes = quotes
-        self._is_recorded: dict[int, bool] = {}
+        self._matches: dict[tuple[int, _Source], dict[_Source, Times]] = {}
         self._trades = trades
         self._books = books
-        self._measured: dict[int, Times] = {}
+        self._measured: dict[int, _Hour] = {}
         self._lock = threading.Lock()
 
     def to_receipt(self, times: Times) -> Times:
@@ -107,8 +127,64 @@ class ExchangeClock:
         return starts, delays, np.append(earliest[1:], _NONE)
 
     def _delays(self, hour: int) -> Times:
-        """Return the delay for each minute of an hour: from the minutes next to it if they are busy, else the hours."""
-        smallest, seconds = np.concatenate([self._measured[near] for near in (hour - 1, hour, hour + 1)], axis=1)
+        """Return the delay for each minute of an hour, on the clock of the quotes that are nearest to the minute."""
+        near = [self._measured[hour + step] for step in (-1, 0, 1)]
+        quoted = [pair for one in near for pair in one.quoted.items()]
+        senders = {source for one in near for source in one.delays}
+        if not quoted:
+            return self._delays_of(near, {None} if None in senders else senders)
+        by_source = {source: self._delays_of(near, self._sharing(hour, source, senders)) for source in dict(quoted)}
+        delays = np.stack([by_source[source] for source, _ in quoted])
+        middles = hour * _HOUR_NS + np.arange(60) * _MINUTE_NS + _MINUTE_NS // 2
+        distances = np.stack([np.abs(middles - middles.clip(span.start_ns, span.end_ns)) for _, span in quoted])
+        is_near = distances <= distances.min(axis=0) + _MINUTE_NS
+        # Where two sources meet, the smaller delay dates the quotes of neither too early.
+        smallest = np.where(is_near, delays, _NONE).min(axis=0)
+        return np.where((is_near & (delays == _NONE)).any(axis=0), _NONE, smallest)
+
+    def _sharing(self, hour: int, source: _Source, senders: set[_Source]) -> set[_Source]:
+        """Return the sources of messages that are known to share the clock of a source of quotes."""
+        if source is None or source in senders or not senders:
+            return {source}
+        sums: dict[_Source, Times] = {}
+        for near in (hour - 1, hour, hour + 1):
+            with self._lock:
+                if (near, source) not in self._matches:
+                    self._matches[near, source] = self._compare(near, source)
+            for sender, matches in self._matches[near, source].items():
+                sums[sender] = matches + sums.get(sender, 0)
+        return {sender for sender, matches in sums.items() if is_one_clock(matches)}
+
+    def _compare(self, hour: int, source: _Source) -> dict[_Source, Times]:
+        """Compare a source's first page of quotes in an hour with the trades of each source."""
+        measured = self._measured[hour]
+        if self._quotes is None or source not in measured.quoted:
+            return {}
+        pages = _pages(self._quotes, QUOTE, (*_QUOTE_COLUMNS, "bid_price", "ask_price"), measured.quoted[source])
+        quotes = next((rows for page in pages for name, rows in _by_source(page) if name == source), None)
+        if quotes is None:
+            return {}
+        start_ns = max(hour * _HOUR_NS, quotes["time_ns"][0].as_py() - OFFSET_MAX_NS)
+        end_ns = min((hour + 1) * _HOUR_NS, quotes["time_ns"][-1].as_py() + OFFSET_MAX_NS)
+        names = ("time_ns", "imported_from", "price", "taker_buy")
+        found: dict[_Source, Times] = {}
+        for page in _pages(self._trades, TICK, names, Range(start_ns, end_ns)):
+            for sender, trades in _by_source(page):
+                if sender in measured.delays:
+                    delay_ns = int(measured.delays[sender][0].min()) - _QUIET_MARGIN_NS
+                    found[sender] = price_matches(trades, quotes, delay_ns) + found.get(sender, 0)
+        return found
+
+    @staticmethod
+    def _delays_of(near: Sequence[_Hour], senders: set[_Source]) -> Times:
+        """Return the middle hour's delays: from the minutes next to each if they are busy, else from all hours."""
+        smallest = np.full(180, _NONE)
+        seconds = np.zeros(180, np.int64)
+        for index, hour in enumerate(near):
+            minutes = slice(60 * index, 60 * (index + 1))
+            for sender in senders & hour.delays.keys():
+                smallest[minutes] = np.minimum(smallest[minutes], hour.delays[sender][0])
+                seconds[minutes] = np.maximum(seconds[minutes], hour.delays[sender][1])
         # A backlog is read at once, so its delay falls by about a minute from each minute to the next.
         falls = np.append(-np.diff(smallest), 0)
         is_backlog = (falls > _MINUTE_NS // 2) & (falls < 2 * _MINUTE_NS)
@@ -129,36 +205,52 @@ class ExchangeClock:
             for span in union(Range(hour, hour + 1) for hour in hours - self._measured.keys()):
                 for first in range(span.start_ns, span.end_ns, _HOURS_AT_ONCE):
                     count = min(_HOURS_AT_ONCE, span.end_ns - first)
-                    self._measured.update(enumerate(self._minutes_of(first, count), first))
+                    self._measured.update(enumerate(self._hours_of(first, count), first))
 
-    def _minutes_of(self, hour: int, count: int) -> Times:
-        """Return for each minute of some hours the smallest delay, and how many of its seconds have a message."""
+    def _hours_of(self, hour: int, count: int) -> list[_Hour]:
         start_ns = hour * _HOUR_NS
         within = Range(max(0, start_ns), max(0, start_ns + count * _HOUR_NS))
-        smallest = np.full(count * 3_600, _NONE)
-        for rows in chain(_pages(self._trades, TICK, _TRADE_COLUMNS, within), _updates(self._books, within)):
-            times = rows["time_ns"].to_numpy()
-            delays = rows["received_ns"].to_numpy() - times
-            is_usable = has_receipt(rows) & (delays != 0) & (np.abs(delays) < OFFSET_MAX_NS - _QUIET_MARGIN_NS)
-            is_usable &= ~self._are_foreign(times, is_usable & rows["imported_from"].is_valid().to_numpy())
-            np.minimum.at(smallest, (times[is_usable] - start_ns) // _SECOND_NS, delays[is_usable])
-        by_minute = smallest.reshape(count, 60, 60)
-        return np.stack([by_minute.min(axis=2), (by_minute != _NONE).sum(axis=2)], axis=1)
+        hours = [_Hour() for _ in range(count)]
+        for source, by_second in self._smallest_delays(within, start_ns, count).items():
+            for one, by_minute in zip(hours, by_second.reshape(count, 60, 60), strict=True):
+                seconds = (by_minute != _NONE).sum(axis=1)
+                if seconds.any():
+                    one.delays[source] = np.stack([by_minute.min(axis=1), seconds])
+        edges = start_ns + np.arange(1, count) * _HOUR_NS
+        for source, times in self._undated_times(within):
+            for one, inside in zip(hours, np.split(times, times.searchsorted(edges)), strict=True):
+                if len(inside):
+                    first_ns = one.quoted[source].start_ns if source in one.quoted else int(inside[0])
+                    one.quoted[source] = Range(first_ns, int(inside[-1]) + 1)
+        return hours
 
-    def _are_foreign(self, times: Times, is_imported: npt.NDArray[np.bool_]) -> npt.NDArray[np.bool_]:
-        """Return which imported rows lie beside a feed's quotes. Their times of receipt are on another host's clock."""
-        hours = times // _HOUR_NS
-        imported = np.unique(hours[is_imported]).tolist()
-        foreign = [hour for hour in imported if any(map(self._has_recorded_quotes, (hour, hour - 1, hour + 1)))]
-        return is_imported & np.isin(hours, foreign)
+    def _smallest_delays(self, within: Range, start_ns: int, hours: int) -> dict[_Source, Times]:
+        """Return each source's smallest delay in each second of some hours."""
+        smallest: dict[_Source, Times] = defaultdict(lambda: np.full(hours * 3_600, _NONE))
+        for page in chain(_pages(self._trades, TICK, _TRADE_COLUMNS, within), _updates(self._books, within)):
+            for source, rows in _by_source(page):
+                times = rows["time_ns"].to_numpy()
+                delays = rows["received_ns"].to_numpy() - times
+                is_usable = has_receipt(rows) & (delays != 0) & (np.abs(delays) < OFFSET_MAX_NS - _QUIET_MARGIN_NS)
+                np.minimum.at(smallest[source], (times[is_usable] - start_ns) // _SECOND_NS, delays[is_usable])
+        return smallest
 
-    def _has_recorded_quotes(self, hour: int) -> bool:
-        """Judge an hour by its first page."""
-        if self._quotes is not None and hour not in self._is_recorded:
-            within = Range(max(0, hour * _HOUR_NS), (hour + 1) * _HOUR_NS)
-            page = next(_pages(self._quotes, QUOTE, ("time_ns", "imported_from"), within), None)
-            self._is_recorded[hour] = page is not None and page["imported_from"].null_count > 0
-        return self._is_recorded.get(hour, False)
+    def _undated_times(self, within: Range) -> Iterator[tuple[_Source, Times]]:
+        if self._quotes is None:
+            return
+        for page in _pages(self._quotes, QUOTE, _QUOTE_COLUMNS, within):
+            for source, rows in _by_source(page):
+                yield source, rows["time_ns"].to_numpy()[is_undated(rows)]
+
+
+def _by_source(rows: pa.Table) -> Iterator[tuple[_Source, pa.Table]]:
+    names = rows["imported_from"]
+    sources = names.unique().to_pylist()
+    if len(sources) == 1:
+        yield sources[0], rows
+        return
+    for source in sources:
+        yield source, rows.filter(names.is_null() if source is None else pc.equal(names, source))
 
 
 def _updates(read: ReadPage, within: Range) -> Iterator[pa.Table]:

@@ -10,6 +10,7 @@ from relay.errors import RetryableError, SettingsError
 from relay.protocol.tickers import parse_ticker
 from relay.tables.rows.deleted import Deletion
 from relay.tables.upkeep.deletion import TableDeleter
+from relay_client import ClockWarning
 from relay_client.history import record_pages
 from spark_jobs.imports.job import ImportRequest, run_import
 from tests.support.client_world import ready_world
@@ -74,9 +75,13 @@ def test_the_vwap_of_an_inverse_contract_is_its_value_over_its_base_asset(client
 
 def test_the_delay_of_a_trade_from_tardis_dates_the_quotes_unless_its_receipt_is_a_copy(client, store):
     ticker = "LOCAL/USDT.BINANCE"
-    store(ticker, QUOTES, [(micros(at), micros(at), 100 + at, 1, 200, 1) for at in range(1, 5)])
+    store(ticker, QUOTES, [(micros(at), micros(at), 100 + at, 1, 101 + at, 1) for at in range(1, 5)])
     rows = [("LOCALUSDT", micros(1.9), micros(2.1), 1), ("LOCALUSDT", micros(3.5), micros(3.5), 2)]
-    store(ticker, "symbol,timestamp,local_timestamp,id,side,price,amount", [(*row, "buy", 150, 1) for row in rows])
+    store(
+        ticker,
+        "symbol,timestamp,local_timestamp,id,side,price,amount",
+        [(*row, "buy", 102 + row[-1], 1) for row in rows],
+    )
     found = client.ticks(ticker, **SPAN, with_quote=True).to_arrow()
     assert found["bid_price"].to_pylist() == [102, 103]
     assert found["quote_clock"].to_pylist() == ["estimated"] * 2
@@ -152,3 +157,18 @@ def test_the_digest_of_a_join_changes_with_its_quotes(client, store):
     for join in ({"with_quote": True}, {"markouts": "1s"}):
         same, twin, moved = (client.ticks(ticker, **join, **SPAN).digest for ticker in tickers)
         assert same == twin != moved
+
+
+@pytest.mark.parametrize("shift_s", [-2, -0.1, 2])
+def test_the_trades_of_another_host_date_no_quotes(client, store, shift_s):
+    ticker = f"H{next(NAMES)}/USDT.BINANCE"
+    quotes = [(micros(5 + step / 20 + shift_s), 10_000 + step, 1, 10_001 + step, 1) for step in range(600)]
+    store(ticker, "local_timestamp,bid_price,bid_amount,ask_price,ask_amount", quotes)
+    trades = [
+        (step, micros(5 + step / 5), 10_000 + 4 * step, 1, "buy", micros(5.002 + step / 5)) for step in range(150)
+    ]
+    store(ticker, f"{TRADES},local_timestamp", trades)
+    with pytest.warns(ClockWarning, match="of the same host"):
+        found = client.quotes(ticker, **SPAN, clock="exchange")
+    assert found.to_arrow()["quote_clock"].null_count == len(quotes)
+    assert "150 of 150 trades have no quote" in client.ticks(ticker, **SPAN, with_quote=True).warning

@@ -249,6 +249,8 @@ def test_wrong_options_are_refused_with_the_reason(lake: Lake, arguments, reason
     [
         (["join-quotes", "--markout", "soon"], "100ms, 1s"),
         (["join-quotes", "--ticker", "b*'"], "expected a pattern"),
+        (["join-quotes", "--mid-of", BTC], "expected --markout"),
+        (["join-quotes", "--markout", "1s", "--mid-of", "b*"], "--mid-of: "),
         (["join-quotes"], "no table market.ticks"),
         (["trade-bars", "--by", "value"], "expected --by and --size"),
         (["trade-bars", "--by", "count", "--size", "1.5"], "--size: expected a whole number"),

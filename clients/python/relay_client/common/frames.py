@@ -55,14 +55,14 @@ class Tabular:
                 return DecimalDtype(kind)
             return pandas.ArrowDtype(kind) if self._is_arrow_backed() and not pa.types.is_timestamp(kind) else None
 
-        return table.to_pandas(types_mapper=dtype if numbers == "exact" else None).set_index(self._index())
+        frame = table.to_pandas(types_mapper=dtype) if numbers == "exact" else _plain_frame(table)
+        return frame.set_index(self._index())
 
     def to_df(self) -> pd.DataFrame:
         """Return a plain DataFrame of 64-bit floats, prices first. :meth:`to_pandas` keeps exact decimals."""
         rows = self.to_arrow()
         floats = _with_decimals(rows.select(frame_order(rows.schema)), _as_float)
-        extra("pandas")
-        return floats.to_pandas().set_index(self._index())
+        return _plain_frame(floats).set_index(self._index())
 
     def to_parquet(self, path: str | PathLike[str]) -> None:
         """Write the rows of :meth:`to_arrow` to a Parquet file."""
@@ -108,6 +108,16 @@ class Tabular:
         if numbers not in get_args(Numbers):
             raise SettingsError(f"expected numbers 'exact', 'decimal' or 'float', got {numbers!r}")
         return _with_decimals(self.to_arrow(), _as_float) if numbers == "float" else self.to_arrow()
+
+
+def _plain_frame(table: pa.Table) -> pd.DataFrame:
+    """Times with nulls become nullable integers, because pandas' default of floats rounds them to 256 ns."""
+    pandas = extra("pandas")
+    frame = table.to_pandas()
+    for name in ("received_ns", "exchange_time_ns"):
+        if name in table.column_names and table[name].null_count:
+            frame[name] = table[name].to_pandas(types_mapper=lambda _: pandas.Int64Dtype())
+    return frame
 
 
 def _with_decimals(table: pa.Table, convert: Callable[[pa.ChunkedArray], pa.ChunkedArray]) -> pa.Table:

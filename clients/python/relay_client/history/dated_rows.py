@@ -90,7 +90,7 @@ class DatedRows:
         if (is_unknown & is_inside).any() and not self.warning:
             self.warning = (
                 f"{self._topic} shares no clock with the other topics: it has no exchange time, and no trade or book "
-                "update that was received within an hour lets it be estimated. Such rows are played by the host's "
+                "update of the same host within an hour lets it be estimated. Such rows are played by the host's "
                 'clock, and may come early; record the trades too, or use clock="receipt"'
             )
             if self._logs:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+import numpy as np
+import numpy.typing as npt
 import pyarrow as pa
 
 from relay.protocol.kinds.registry import QUOTE, TICK
@@ -16,7 +18,7 @@ from relay_client.history.record_pages import PAGE_ROWS, RecordPages
 if TYPE_CHECKING:
     from relay_client.connection.context import ClientContext
 
-__all__ = ["CLOCK_COLUMNS", "QUOTE_COLUMNS", "exchange_clock", "known_times", "with_exchange_times"]
+__all__ = ["CLOCK_COLUMNS", "QUOTE_COLUMNS", "exchange_clock", "known_times", "with_exchange_times", "with_own_times"]
 
 CLOCK_COLUMNS = pa.schema([("exchange_time_ns", pa.int64()), ("quote_clock", pa.string())])
 """Of a quote: its time at the exchange, and whether that is stated or estimated. Both are null if it is neither."""
@@ -42,6 +44,15 @@ def known_times(times: Times) -> pa.Array:
 
 def with_exchange_times(quotes: pa.Table | pa.RecordBatch, clock: ExchangeClock) -> pa.Table | pa.RecordBatch:
     """Return quotes with the ``CLOCK_COLUMNS``."""
-    times = clock.times_of(quotes)
-    names = pa.array([EXCHANGE, ESTIMATED]).take(pa.array(is_undated(quotes).astype("int8"), mask=times == UNKNOWN))
+    return _with_clock(quotes, clock.times_of(quotes), is_undated(quotes))
+
+
+def with_own_times(quotes: pa.Table, is_estimated: npt.NDArray[np.bool_]) -> pa.Table:
+    """Return quotes with the ``CLOCK_COLUMNS`` by the times that they carry. Nothing is read or estimated."""
+    times = np.where(is_undated(quotes) & ~is_estimated, UNKNOWN, quotes["time_ns"].to_numpy())
+    return _with_clock(quotes, times, is_estimated)
+
+
+def _with_clock(quotes: pa.Table, times: Times, is_estimated: npt.NDArray[np.bool_]) -> pa.Table:
+    names = pa.array([EXCHANGE, ESTIMATED]).take(pa.array(is_estimated.astype("int8"), mask=times == UNKNOWN))
     return quotes.append_column("exchange_time_ns", known_times(times)).append_column("quote_clock", names)

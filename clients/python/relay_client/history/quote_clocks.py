@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import warnings
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, get_args
@@ -11,6 +10,7 @@ from relay.errors import SettingsError
 from relay.protocol.kinds.registry import QUOTE
 from relay.protocol.ranges import Range
 from relay_client.common.arguments import check_choice
+from relay_client.common.caller_warnings import warn_caller
 from relay_client.common.flow import Flow, call
 from relay_client.history.record_pages import PAGE_ROWS, RecordPages
 from relay_client.history.stored_batches import StoredBatches
@@ -135,8 +135,8 @@ def _warn(ticker: str, rows: pa.Table, clock: QuoteClock | None) -> str:
     if clock is None and is_undated(rows).any():
         text += '; clock="exchange" of quotes() and batches() gives one clock, and clock="stored" keeps this one'
     elif clock == "exchange" and rows["quote_clock"].null_count:
-        text = f"where quote_clock is null, {text}; an estimate needs trades or a book, so record them too"
+        text = f"where quote_clock is null, {text}; an estimate needs trades or a book of the same host"
     else:
         return ""
-    warnings.warn(text, ClockWarning, stacklevel=2)
+    warn_caller(text, ClockWarning)
     return text

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from relay.errors import SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.registry import QUOTE, TICK
-from relay.protocol.ranges import Range, subtract
+from relay.protocol.ranges import Range, describe, subtract
 from relay.protocol.research_arguments import checked_markouts
 from relay.protocol.time_arguments import SpanLike
 from relay_client.common.arguments import checked_ticker, flag, items
@@ -81,6 +81,12 @@ def quoted_batches(
         )
     markets = yield from _markets(context, ticker, batches.span, join, timeout_s)
     add = partial(_joined, join=join, markets=markets)
+    if join.mid_of:
+        offsets = join.markouts.values()
+        needed = Range(max(0, batches.span.start_ns + min(offsets)), max(0, batches.span.end_ns + max(offsets)))
+        if holes := subtract(needed, markets[-1][1].proved):
+            text = f"the quotes of {join.mid_of} are missing in {describe(holes)}; without a book, markouts are null"
+            batches = replace(batches, warning="; ".join(filter(None, [batches.warning, text])))
     return batches.mapped(add, pa.schema([*batches.schema, *join.columns]))
 
 
@@ -93,11 +99,15 @@ def _quoted(context: ClientContext, ticks: StoredTicks, join: QuoteJoin, timeout
     if without := known.null_count:
         warnings.append(
             f"{without:,} of {len(rows):,} trades have no quote: neither quotes nor a book are proved for their time, "
-            "or the quotes have no exchange time and no trade or book update that was received live lets it be "
+            "or the quotes have no exchange time and no trade or book update of the same host lets it be "
             'estimated; completeness(kind="quote") and completeness(kind="book") show what is missing'
         )
-    if join.mid_of and len(rows) and all(rows[name].null_count == len(rows) for name in join.markouts):
-        warnings.append(f"no mid price of {join.mid_of} is known at these times; record its quotes or its book")
+    if join.mid_of:
+        warnings += [
+            f"no mid price of {join.mid_of} is known for {name} of {rows[name].null_count:,} of {len(rows):,} trades"
+            for name in join.markouts
+            if rows[name].null_count
+        ]
     return replace(ticks, _rows=rows, warning="; ".join(warnings))
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-import warnings
 from typing import TYPE_CHECKING
 
 from relay.errors import RelayError
@@ -11,6 +10,7 @@ from relay.protocol.ranges import Range, describe, intersect
 from relay.protocol.times import TIME_NS_MAX
 from relay.tables.time_limits import check_time
 from relay.tables.verify.verdicts import VerifiedDay
+from relay_client.common.caller_warnings import warn_caller
 from relay_client.common.flow import Flow
 from relay_client.connection.context import ClientContext
 from relay_client.values.verification import DataDiffersWarning, Verification
@@ -67,5 +67,5 @@ def warn_if_differing(
         text += "; `relay verify` of the whole day shows both values"
     else:
         return ""
-    warnings.warn(text, DataDiffersWarning, stacklevel=2)
+    warn_caller(text, DataDiffersWarning)
     return text

@@ -19,6 +19,7 @@ from relay.protocol.message_columns import columns_of_runs
 from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS, from_scaled
 from relay.protocol.tick_batch import ROW, TAKER_BUY, TickRow
 from relay.protocol.v1 import market_pb2
+from relay_client.history.exchange_times import with_own_times
 from relay_client.values.tick import Origin, Tick
 from relay_client.values.tick_runs import LiveRun, PackedRows, QuoteRun, RepairedRun, TickRun
 
@@ -160,6 +161,10 @@ def _kind_of(item: object) -> Kind | None:
 
 def _kind_batch(kind: Kind, items: list[Any]) -> pa.RecordBatch:
     rows = pa.concat_tables(_kind_table(kind, list(alike)) for _, alike in groupby(items, type))
+    if kind is QUOTE:
+        flags = [not isinstance(item, QuoteRun) and item.is_time_estimated for item in items]
+        counts = [len(item) if isinstance(item, QuoteRun) else 1 for item in items]
+        rows = with_own_times(rows, np.repeat(flags, counts))
     names = [name for name in rows.column_names if name not in PROVENANCE]
     return rows.select(names).combine_chunks().to_batches()[0]
 

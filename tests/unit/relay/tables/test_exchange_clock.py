@@ -29,13 +29,25 @@ def clock_of(trades, books=()):
     return ExchangeClock(reader(TICK, trades), reader(BOOK, books))
 
 
-@pytest.mark.parametrize(("quotes_from", "is_estimated"), [(None, False), ("quotes.csv", True)])
-def test_imported_trades_say_nothing_about_the_clock_of_a_feeds_quotes(quotes_from, is_estimated):
-    time_ns = 1_700_000_000 * 10**9
-    trades = reader(TICK, [message(time_ns, 10**7, imported_from="trades.csv")])
-    quotes = reader(QUOTE, [message(time_ns, 0, imported_from=quotes_from)])
-    [estimate] = ExchangeClock(trades, reader(BOOK, []), quotes).to_exchange(np.array([time_ns]))
-    assert (estimate != UNKNOWN) == is_estimated
+@pytest.mark.parametrize("trades_from", [None, "one.gz"])
+@pytest.mark.parametrize("quotes_from", [None, "one.gz", "other.gz"])
+def test_where_prices_prove_nothing_only_their_own_source_dates_quotes(trades_from, quotes_from):
+    trades = reader(TICK, [message(START + SECOND, 10 * MS, imported_from=trades_from, price=2, taker_buy=True)])
+    quotes = [message(START + at * SECOND, 0, imported_from=quotes_from, bid_price=1, ask_price=2) for at in range(3)]
+    [estimate] = ExchangeClock(trades, reader(BOOK, []), reader(QUOTE, quotes)).to_exchange(np.array([START]))
+    assert (estimate != UNKNOWN) == (trades_from == quotes_from)
+
+
+def test_each_source_of_one_hour_keeps_its_own_clock():
+    hosts = [(START, 2 * SECOND, None), (START + HOUR // 3, -2 * SECOND, "one.gz"), (START + HOUR // 2, 0, "lone.csv")]
+    trades = [message(at, delay, imported_from=name) for at, delay, name in hosts[:2]]
+    quotes = [message(at + delay, 0, imported_from=name) for at, delay, name in hosts]
+    clock = ExchangeClock(reader(TICK, trades), reader(BOOK, []), reader(QUOTE, quotes))
+    assert clock.times_of(pa.Table.from_pylist(quotes)).tolist() == [
+        START + 5 * MS,
+        START + HOUR // 3 + 5 * MS,
+        UNKNOWN,
+    ]
 
 
 def test_the_backlog_of_a_pause_does_not_enter_the_estimate():

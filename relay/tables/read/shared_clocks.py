@@ -1,0 +1,45 @@
+"""Judges by their prices whether trades and quotes of two sources were timed by one clock.
+
+A file does not name its host. But on one clock, trades meet the quotes just before them better than any others.
+"""
+
+from __future__ import annotations
+
+import numpy as np
+import pyarrow as pa
+
+from relay.tables.read.rows_before import Times
+from relay.tables.rows.decimal_columns import as_floats
+
+__all__ = ["is_one_clock", "price_matches"]
+
+_EARLIER_MS = (-10, -20, -50, -100, -200, -500, -1_000, -2_000, -5_000, -20_000, -60_000, -300_000)
+_LATER_MS = (500, 1_000, 2_000, 5_000, 20_000, 60_000, 300_000)
+"""These begin further out, because an estimate errs towards late on purpose."""
+_SHIFTS_NS = np.array([0, *_EARLIER_MS, *_LATER_MS]) * 10**6
+_TOLERANCE = 0.02
+"""By this share of the distance between the best and the worst shift, one may fit better by chance."""
+
+
+def price_matches(trades: pa.Table, quotes: pa.Table, delay_ns: int) -> Times:
+    """Return the number of compared trades, and then for each shift of the clock how many fit the quote before them."""
+    received = quotes["time_ns"].to_numpy()
+    times = trades["time_ns"].to_numpy() + delay_ns
+    # Only the first trade of an order is at the best price.
+    is_compared = (np.diff(times, prepend=0) != 0) & (times > received[0]) & (times <= received[-1])
+    trades = trades.filter(is_compared)
+    prices = as_floats(trades["price"]).to_numpy()
+    may_buy = trades["taker_buy"].fill_null(fill_value=True).to_numpy().astype(bool)
+    may_sell = ~trades["taker_buy"].fill_null(fill_value=False).to_numpy().astype(bool)
+    met = np.maximum(received.searchsorted(times[is_compared] + _SHIFTS_NS[:, None]) - 1, 0)
+    bids = as_floats(quotes["bid_price"]).to_numpy()[met]
+    asks = as_floats(quotes["ask_price"]).to_numpy()[met]
+    fits = ((bids < prices) & (prices < asks)) | (may_buy & (prices == asks)) | (may_sell & (prices == bids))
+    return np.append(len(trades), fits.sum(axis=1))
+
+
+def is_one_clock(matches: Times) -> bool:
+    """Judge a sum of :func:`price_matches`. Prices that fit at every shift prove nothing."""
+    count, unshifted, *shifted = matches.tolist()
+    is_best = unshifted >= max(shifted) - _TOLERANCE * (max(shifted) - min(shifted))
+    return bool(is_best and unshifted > min(shifted) and unshifted > count / 2)
