@@ -65,9 +65,9 @@ def has_digest(kind: Kind) -> bool:
 
 
 def records_digest(kind: Kind, rows: pa.Table) -> str:
-    """Return the digest of a result, including the prices and amounts that a join has added to its rows."""
-    stored = kind.storage.columns.names
-    joined = sorted(one.name for one in rows.schema if one.name not in stored and pa.types.is_decimal(one.type))
+    """Return the digest of a result, including every column that a join has added to its rows."""
+    # Only trades are joined. The estimated times that all quotes come with depend on the installation.
+    joined = sorted(set(rows.column_names) - set(kind.storage.columns.names)) if kind is TICK else []
     digest = Digest(",".join([kind.name, *joined]))
     digest.add(kind, rows, joined)
     return str(digest)
