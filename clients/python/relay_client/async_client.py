@@ -156,9 +156,10 @@ class AsyncClient(
         end: TimeLike | None = None,
         timeout: float | None = None,
         on_progress: OnShare | None = None,
+        after_end: bool = False,
     ) -> pa.Table:
         """Run a DuckDB query on the tables; see :meth:`relay_client.Client.sql`."""
-        limits: dict[str, Any] = {"tickers": tickers, "start": start, "end": end}
+        limits: dict[str, Any] = {"tickers": tickers, "start": start, "end": end, "after_end": after_end}
         return await run_async(
             read_sql(self._context, query, parameters, **limits, on_progress=on_progress, timeout_s=timeout)
         )

@@ -194,6 +194,7 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
         end: TimeLike | None = None,
         timeout: float | None = None,
         on_progress: OnShare | None = None,
+        after_end: bool = False,
     ) -> pa.Table:
         """Run a DuckDB query on the tables ``ohlc``, ``ticks`` and those of other data kinds. Nothing is fetched.
 
@@ -206,8 +207,9 @@ class Client(BarCalls, BookCalls, ContractCalls, FetchCalls, StoredCalls, EventC
             tickers, start, end: limit every table, also in a join.
             timeout: seconds after which the query is stopped with a ``RetryableError``; no limit by default.
             on_progress: called four times a second with the share that is done, or None while that is unknown.
+            after_end: as in :meth:`history` and :meth:`funding`.
         """
-        limits: dict[str, Any] = {"tickers": tickers, "start": start, "end": end}
+        limits: dict[str, Any] = {"tickers": tickers, "start": start, "end": end, "after_end": after_end}
         return run(read_sql(self._context, query, parameters, **limits, on_progress=on_progress, timeout_s=timeout))
 
     def symbol_history(self, ticker: str, *, timeout: float | None = None) -> list[SymbolState]:

@@ -13,7 +13,7 @@ from relay_client.common.flow import run, run_async
 from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
 from relay_client.history.fetching import fetched_ticks, span_of
-from relay_client.history.lives import batches_in_life, records_in_life, with_life
+from relay_client.history.lives import batches_in_life, completeness_in_life, records_in_life, with_life
 from relay_client.history.quote_clocks import QuoteClock, clocked_batches, clocked_records
 from relay_client.history.quoted_ticks import Markouts, checked_join, quoted_batches, quoted_ticks
 from relay_client.history.replay_reads import ReplayClock, ReplayReads
@@ -202,12 +202,8 @@ class StoredCalls:
             PeerError: UNKNOWN_SYMBOL, UNKNOWN_EXCHANGE; the ticker is neither stored nor listed.
             RetryableError: the gateway or the tables are unavailable.
         """
-        return run(
-            read_completeness(
-                self._context, ticker, kind, start=start, end=end, last=last, unit=unit, timeout_s=timeout
-            ),
-            timeout,
-        )
+        read = partial(read_completeness, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
+        return run(completeness_in_life(self._context, kind, read(self._context, ticker, kind)), timeout)
 
     def filled_gaps(self, ticker: str, *, timeout: float | None = None) -> list[KnownGap]:
         """Return the gaps in a ticker's live feed whose trades were fetched afterwards."""
@@ -229,6 +225,7 @@ class StoredCalls:
         latency: SpanLike | None = None,
         books: bool = False,
         depth: int | None = None,
+        after_end: bool = False,
     ) -> TickPlayer:
         """Replay stored ticks and bars like :meth:`subscribe`, so that a live strategy runs unchanged on past data.
 
@@ -247,6 +244,7 @@ class StoredCalls:
             latency: with that clock, how long after their exchange time rows without a time of receipt arrive, such
                 as ``50ms``. Without it, fetched rows, bars and such imported rows are refused.
             books, depth: ``TICKER|book`` yields each :class:`Book` as :meth:`books` does, instead of its updates.
+            after_end: as in :meth:`history` and :meth:`funding`.
         """
         wanted = stored_topics(
             run(expand_topics(self._context, topics, is_stored=not fetch, timeout_s=timeout), timeout)
@@ -266,6 +264,7 @@ class StoredCalls:
             latency=latency,
             books=books,
             depth=depth,
+            after_end=after_end,
         )
         return open_player(
             topics,
@@ -409,12 +408,8 @@ class AsyncStoredCalls:
         kind: str = "tick",
     ) -> Completeness:
         """Return how complete stored ticks are; see :meth:`relay_client.Client.completeness`."""
-        return await run_async(
-            read_completeness(
-                self._context, ticker, kind, start=start, end=end, last=last, unit=unit, timeout_s=timeout
-            ),
-            timeout,
-        )
+        read = partial(read_completeness, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
+        return await run_async(completeness_in_life(self._context, kind, read(self._context, ticker, kind)), timeout)
 
     async def filled_gaps(self, ticker: str, *, timeout: float | None = None) -> list[KnownGap]:
         """Return the gaps that were filled; see :meth:`relay_client.Client.filled_gaps`."""
@@ -436,6 +431,7 @@ class AsyncStoredCalls:
         latency: SpanLike | None = None,
         books: bool = False,
         depth: int | None = None,
+        after_end: bool = False,
     ) -> AsyncTickPlayer:
         """Play stored ticks and bars as :meth:`subscribe` would give them; see :meth:`relay_client.Client.replay`.
 
@@ -464,6 +460,7 @@ class AsyncStoredCalls:
             latency=latency,
             books=books,
             depth=depth,
+            after_end=after_end,
         )
         return AsyncTickPlayer(
             topics,

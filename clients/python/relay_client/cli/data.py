@@ -25,6 +25,7 @@ from relay_client.common.arguments import checked_pattern
 from relay_client.common.flow import run
 from relay_client.common.times import from_ns
 from relay_client.history.inventory import read_series
+from relay_client.history.lives import series_in_life
 from relay_client.history.verdicts import read_verdict_words
 
 __all__ = ["command", "percent"]
@@ -70,6 +71,7 @@ def list_(
     """
     with open_client(**options) as client:
         found = run(read_series(client._context, tickers, kind=kind, since=since, timeout_s=timeout), timeout)
+        found = run(series_in_life(client._context, found), timeout)
         verdicts = _verdicts(client, tickers, found, timeout)
     if as_json:
         click.echo(json.dumps([_object(one, verdicts[one.ticker, one.kind]) for one in found]))

@@ -29,6 +29,7 @@ _BATCH_ROWS = 65_536
 @click.option("--ticker", "tickers", multiple=True, help="Limit every table to this ticker or pattern; repeatable.")
 @click.option("--start", help="Limit every table to this time and later.")
 @click.option("--end", help="Limit every table to before this time.")
+@click.option("--after-end", is_flag=True, help="Include flat candles and funding after a market's stated end.")
 @click.option("--output", type=click.Path(path_type=Path), help="Write FILE.parquet, .csv or .csv.gz; - prints CSV.")
 @json_option
 @connection_options
@@ -50,12 +51,12 @@ def command(
 
     if output is not None and str(output) != "-" and not output.name.endswith((".parquet", ".csv", ".csv.gz")):
         raise SettingsError(f"expected a file name that ends in .parquet, .csv or .csv.gz, got {output.name!r}")
-    span = {name: options.pop(name) for name in ("start", "end")}
+    limits = {name: options.pop(name) for name in ("start", "end", "after_end")}
     text = sys.stdin.read() if query == "-" else query
     with open_client(**options) as client:
         with progress_bar("query") as show:
             rows = client.sql(
-                text, tickers=tickers or "*", **span, timeout=timeout, on_progress=lambda share: show(share or 0)
+                text, tickers=tickers or "*", **limits, timeout=timeout, on_progress=lambda share: show(share or 0)
             )
         stored = (run(read_series(client._context, pattern, timeout_s=None)) for pattern in tickers or ["*"])
         note_simulation(client, (one.ticker for found in stored for one in found))

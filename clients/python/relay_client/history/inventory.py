@@ -11,6 +11,7 @@ from relay_client.common.arguments import checked_pattern, stored_kind, typed_ki
 from relay_client.common.flow import Flow
 from relay_client.common.frames import Tabular
 from relay_client.common.times import TimeLike, from_ns, parse_time_ns
+from relay_client.history.lives import series_in_life
 from relay_client.market_flows import check_readable
 
 if TYPE_CHECKING:
@@ -55,6 +56,7 @@ def read_inventory(
 ) -> Flow[Inventory]:
     """Read the inventory for a user, who gets its ranges as tuples."""
     found = yield from read_series(context, tickers, kind=kind, since=since, timeout_s=timeout_s)
+    found = yield from series_in_life(context, found)
     return Inventory(map(_with_tuples, found))
 
 

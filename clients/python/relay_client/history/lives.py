@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
@@ -14,11 +14,13 @@ from relay.protocol.kinds.registry import FUNDING
 from relay.protocol.lives import OUTSIDE_LIFE, Absence, absences_of
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, bar_count
 from relay.protocol.ranges import Range, intersect, subtract, union
-from relay.protocol.times import format_ns
+from relay.protocol.recordings import BARS
+from relay.protocol.times import TIME_NS_MAX, format_ns
 from relay.protocol.v1.market_pb2 import Market
+from relay.tables.port import StoredSeries, holes_of
 from relay.tables.time_limits import check_time
 from relay_client.common.arguments import flag, stored_kind, whole
-from relay_client.common.flow import Flow
+from relay_client.common.flow import Flow, call
 from relay_client.engine.stored.plan import HistoryQuery
 from relay_client.history.fetching import fetched_records
 from relay_client.history.outcome import RequestStatus
@@ -34,11 +36,27 @@ if TYPE_CHECKING:
     from relay_client.common.lake import Tables
     from relay_client.connection.context import ClientContext
     from relay_client.history.stored_batches import StoredBatches
+    from relay_client.values.completeness import Completeness
 
-__all__ = ["bars_in_life", "batches_in_life", "reaches_beyond_end", "records_in_life", "with_life"]
+__all__ = [
+    "bars_in_life",
+    "batches_in_life",
+    "completeness_in_life",
+    "may_have_ended",
+    "read_unsettled",
+    "records_in_life",
+    "report_in_life",
+    "series_in_life",
+    "settlements_outside",
+    "with_life",
+]
 
 R = TypeVar("R", bound=StoredRecords[Any])
 _REUSE_S = 60
+_SINGLE_READS_MAX = 8
+"""For more tickers, one read of all listings replaces most reads of single ones."""
+_NEARBY_NS = 86_400 * NANOSECONDS
+"""Candles so near a range count as evidence of trading, because a short range holds no whole candle."""
 _FLAT_NS_MIN = 86_400 * NANOSECONDS
 _REPEATS_MIN = 10
 """So many flat candles or equal rates suggest an end, if no exchange lists the market as active."""
@@ -76,20 +94,38 @@ def bars_in_life(
     kept = _living_bars(found, life)
     if query.limit is None or not len(kept) < query.limit == len(found):
         return kept
-    # Bars that are left out must not use up the limit before the next life.
-    between = intersect(query.wanted, (one for one in life.ended(query.wanted) if one.end_ns < query.end_ns))
-    if not between:
-        return kept
-    limit = query.limit + sum(bar_count(one.start_ns, one.end_ns, query.period_seconds) for one in between)
-    found = yield from read(replace(query, limit=min(limit, context.settings.rows_per_request_max)))
-    kept = _living_bars(found, life)
+    # Bars that are left out must not use up the limit before trading resumes.
+    ended = life.ended(query.wanted)
+    between = [one for one in ended if one.end_ns < query.end_ns]
+    limit = query.limit
+    limit_max = context.settings.rows_per_request_max
+    while len(kept) < query.limit and len(found) == limit < limit_max:
+        # Only stored trades justify reading beyond the last end, which years of flat candles may follow.
+        untraded = yield from _read_untraded(context, query.ticker, ended, query.wanted, query.period_seconds)
+        skipped = intersect(query.wanted, union([*between, *_without(ended, untraded)]))
+        needed = query.limit + sum(bar_count(one.start_ns, one.end_ns, query.period_seconds) for one in skipped)
+        if needed <= limit:
+            break
+        limit = min(needed, limit_max)
+        found = yield from read(replace(query, limit=limit))
+        kept = _living_bars(found, life)
+    if len(kept) >= query.limit:
+        # What is missing after the last returned bar must not count.
+        last_ns = _starts_ns(kept.to_arrow())[query.limit - 1].as_py()
+        count = _starts_ns(found.to_arrow()).index(last_ns).as_py() + 1
+        if count < limit:
+            exact = yield from read(replace(query, limit=count, refresh=False))
+            kept = _living_bars(replace(exact, requests=(*found.requests, *exact.requests)), life)
+    elif len(found) == limit_max:
+        note = f"may have later candles with trades, since only {limit_max:,} were read; use a later start"
+        kept = replace(kept, warning=_warning(kept.warning, query.ticker, [note]))
     return replace(kept, query=query, _bars=kept.to_arrow().slice(0, query.limit))
 
 
 def batches_in_life(
     context: ClientContext, topic: MarketTopic, reading: Flow[StoredBatches], *, after_end: bool
 ) -> Flow[StoredBatches]:
-    """Read batches, and apply their market's life to them. No end is inferred, because no row is read yet."""
+    """Read batches, and apply their market's life to them. No end is inferred, which would need all rows."""
     after_end = flag("after_end", after_end)
     found = yield from reading
     ticker = str(topic.ticker)
@@ -98,25 +134,75 @@ def batches_in_life(
     found = replace(found, warning=_warning("", ticker, life.notes(found.span)), ended_at_ns=_last_end_ns(ended))
     if ended and topic.period_seconds:
         ended = intersect(found.span, (_whole_bars(one, topic.period_seconds) for one in ended))
-        # A hole before further candles stays missing, because those may be of a life that no list has.
-        tails = [part for one in ended for part in intersect(one, found.missing) if part.end_ns == one.end_ns]
-        found = replace(found, missing=_without(found.missing, tails))
+        found = replace(found, missing=(yield from call(partial(_missing_bars, found, ended))))
         keep = partial(_bars_outside, ended=ended)
     elif ended and topic.kind == FUNDING.name:
         ended = yield from _read_untraded(context, ticker, ended, found.span)
-        read = partial(fetched_records, limit=None, fetch=False, timeout_s=None)
-        report = _without_missing((yield from read(context, ticker, topic.kind, found.span)), ended).completeness
+        report = _without_missing((yield from _read_funding(context, ticker, found.span)), ended).completeness
         found = replace(found, missing=report.missing_ranges, completeness=report)
-        keep = partial(_settlements_outside, ended=ended)
+        keep = partial(settlements_outside, ended=ended)
     else:
         return found
     return found if after_end or not ended else found.mapped(keep, found.schema)
 
 
-def reaches_beyond_end(context: ClientContext, ticker: str, span: Range) -> Flow[bool]:
-    """Read whether a range has time after an end that the exchange has stated."""
+def read_unsettled(context: ClientContext, ticker: str, span: Range) -> Flow[list[Range]]:
+    """Read the time after stated ends whose funding a read of a range leaves out."""
     life = yield from _read_life(context, ticker, is_fresh=False)
-    return bool(life.ended(span))
+    ended = life.ended(span)
+    return (yield from _read_untraded(context, ticker, ended, span)) if ended else []
+
+
+def completeness_in_life(context: ClientContext, kind: str, reading: Flow[Completeness]) -> Flow[Completeness]:
+    """Read the report of one ticker or several, as :func:`records_in_life` gives it."""
+    found: Any = yield from reading
+    if stored_kind(kind) is FUNDING:
+        if not isinstance(found, ByTicker):
+            return (yield from report_in_life(context, found))
+        for ticker, report in found.items():
+            found[ticker] = yield from report_in_life(context, report)
+    return cast("Completeness", found)
+
+
+def report_in_life(context: ClientContext, report: Completeness) -> Flow[Completeness]:
+    """Return a report of funding in which no time after a stated end is missing."""
+    if not report.missing_ranges:
+        return report
+    ended = yield from read_unsettled(context, report.ticker, report.span)
+    if not ended:
+        return report
+    return _without_missing((yield from _read_funding(context, report.ticker, report.span)), ended).completeness
+
+
+def series_in_life(context: ClientContext, stored: Sequence[StoredSeries]) -> Flow[list[StoredSeries]]:
+    """Return an inventory in which the holes of candles and funding after a stated end count as covered."""
+    found = list(stored)
+    with_holes = {index: one for index, one in enumerate(found) if one.kind in (BARS, FUNDING.name) and holes_of(one)}
+    tickers = yield from may_have_ended(context, {one.ticker for one in with_holes.values()})
+    for index, series in with_holes.items():
+        if series.ticker in tickers:
+            found[index] = yield from _covered_after_end(context, series)
+    return found
+
+
+def may_have_ended(context: ClientContext, tickers: Collection[str]) -> Flow[set[str]]:
+    """Read which of many tickers need their life read. It includes all that have a stated end."""
+    if len(tickers) <= _SINGLE_READS_MAX:
+        return set(tickers)
+    now_ns = time.time_ns()
+    try:
+        states = yield from context.read(lambda tables: tables.markets_at(now_ns), timeout_s=None)
+    except RelayError:
+        check_time()
+        return set(tickers)
+    found = set()
+    first_listed_ns: dict[str, int] = {}
+    for state in states:
+        # These are only the first and the last state, so an end between them shows as a new beginning.
+        is_relisted = first_listed_ns.setdefault(state.market_id, state.listed_at) != state.listed_at
+        if is_relisted or 0 < state.delisted_at <= now_ns or 0 < state.expires_at <= now_ns:
+            found.add(state.market_id)
+    return found.intersection(tickers)
 
 
 def with_life(context: ClientContext, reading: Flow[R]) -> Flow[R]:
@@ -157,7 +243,7 @@ def records_in_life(
         untraded = yield from _read_untraded(context, found.ticker, ended, span)
         found = _without_missing(found, untraded)
         if not after_end:
-            rows = _settlements_outside(rows, untraded)
+            rows = settlements_outside(rows, untraded)
             notes += _left_out(len(found) - len(rows), "settlements")
     elif len(rows) and not life.is_active:
         notes += yield from context.read(partial(_funding_signs, found=found), timeout_s=timeout_s)
@@ -183,18 +269,44 @@ def _read_life(context: ClientContext, ticker: str, *, is_fresh: bool) -> Flow[_
     return _Life(absences_of(states), bool(states) and states[-1].status == Market.ACTIVE)
 
 
-def _read_untraded(context: ClientContext, ticker: str, ended: Sequence[Range], within: Range) -> Flow[list[Range]]:
-    """Read the part of each range after its last stored candle with trades. An end may have been put off."""
-    traded = yield from context.read(partial(_traded, ticker=ticker, ended=intersect(within, ended)), timeout_s=None)
+def _covered_after_end(context: ClientContext, series: StoredSeries) -> Flow[StoredSeries]:
+    life = yield from _read_life(context, series.ticker, is_fresh=False)
+    ended = [one for one in life.ended(series.span) if holes_of(series).inside(one)]
+    if not ended:
+        return series
+    empty = yield from _read_untraded(context, series.ticker, ended, series.span, series.period_seconds)
+    if series.period_seconds:
+        empty = [_whole_bars(one, series.period_seconds) for one in empty]
+    else:
+        empty = _not_due((yield from _read_funding(context, series.ticker, series.span)).to_arrow(), empty)
+    return replace(series, covered=union([*series.covered, *intersect(series.span, empty)]))
+
+
+def _read_funding(context: ClientContext, ticker: str, span: Range) -> Flow[StoredRecords[Any]]:
+    return fetched_records(context, ticker, FUNDING.name, span, limit=None, fetch=False, timeout_s=None)
+
+
+def _read_untraded(
+    context: ClientContext, ticker: str, ended: Sequence[Range], within: Range, period_seconds: int = 0
+) -> Flow[list[Range]]:
+    """Read the part of each range after its last stored candle with trades. An end may have been put off.
+
+    Args:
+        period_seconds: only candles that bars of this period can be made of count; 0 for any.
+    """
+    if not period_seconds:
+        within = Range(max(0, within.start_ns - _NEARBY_NS), min(within.end_ns + _NEARBY_NS, TIME_NS_MAX))
+    read = partial(_traded, ticker=ticker, ended=intersect(within, ended), period_seconds=period_seconds)
+    traded = yield from context.read(read, timeout_s=None)
     return list(_without(ended, traded))
 
 
-def _traded(tables: Tables, ticker: str, ended: Sequence[Range]) -> list[Range]:
+def _traded(tables: Tables, ticker: str, ended: Sequence[Range], period_seconds: int) -> list[Range]:
     import pyarrow.compute as pc
 
     traded = []
     for span in ended:
-        if periods := tables.stored_periods(ticker, within=span):
+        if periods := [one for one in tables.stored_periods(ticker, within=span) if not period_seconds % one]:
             bars = tables.read_bars(ticker, max(periods), within=_whole_bars(span, max(periods)))
             if last_ns := pc.max(_starts_ns(bars).filter(pc.invert(_is_flat(bars)))).as_py():
                 traded.append(Range(span.start_ns, last_ns + max(periods) * NANOSECONDS))
@@ -224,15 +336,10 @@ def _living_bars(found: History, life: _Life) -> History:
 
 
 def _without_ended(found: History, ended: Sequence[Range]) -> History:
-    import pyarrow.compute as pc
-
     if not ended:
         return found
     bars = found.to_arrow()
-    is_after = starts_inside(bars["start"].cast("int64"), ended)
-    # Trades show a life that no list has, so what is missing before them stays missing.
-    traded_ns = pc.max(_starts_ns(bars).filter(pc.and_not(is_after, _is_flat(bars)))).as_py() or 0
-    empty = _without(ended, [Range(0, traded_ns)])
+    empty = _without(ended, [Range(0, _last_traded_ns(bars, ended))])
     if not found.query.after_end:
         bars = _bars_outside(bars, ended)
     missing = _without(found.missing, empty)
@@ -251,6 +358,26 @@ def _without_ended(found: History, ended: Sequence[Range]) -> History:
     )
 
 
+def _missing_bars(found: StoredBatches, ended: Sequence[Range]) -> tuple[Range, ...]:
+    """Return what stays missing. Only the bars that follow a hole after an end are read for it."""
+    import pyarrow as pa
+
+    holes = [hole for one in ended for hole in intersect(one, found.missing)]
+    if not holes:
+        return found.missing
+    later = replace(found, span=Range(holes[0].end_ns, ended[-1].end_ns))
+    traded_ns = max((_last_traded_ns(pa.table(batch), ended) for batch in later), default=0)
+    return _without(found.missing, _without(ended, [Range(0, traded_ns)]))
+
+
+def _last_traded_ns(bars: pa.Table, ended: Sequence[Range]) -> int:
+    """Trades after an end show a life that no list has, so what is missing before them stays missing."""
+    import pyarrow.compute as pc
+
+    is_after = starts_inside(bars["start"].cast("int64"), ended)
+    return pc.max(_starts_ns(bars).filter(pc.and_not(is_after, _is_flat(bars)))).as_py() or 0
+
+
 def _bars_outside(bars: pa.Table, ended: Sequence[Range]) -> pa.Table:
     """Return the bars that lie in a life, or have trades."""
     import pyarrow.compute as pc
@@ -258,19 +385,25 @@ def _bars_outside(bars: pa.Table, ended: Sequence[Range]) -> pa.Table:
     return bars.filter(pc.invert(pc.and_(starts_inside(bars["start"].cast("int64"), ended), _is_flat(bars))))
 
 
-def _settlements_outside(rows: pa.Table, ended: Sequence[Range]) -> pa.Table:
+def settlements_outside(rows: pa.Table, ended: Sequence[Range]) -> pa.Table:
+    """Return the settlements outside the ranges of :func:`read_unsettled`."""
     import pyarrow.compute as pc
 
-    return rows.filter(pc.invert(starts_inside(rows["time"].cast("int64"), ended))) if ended else rows
+    return rows.filter(pc.invert(starts_inside(pc.divide(rows["time_ns"], 1_000), ended))) if ended else rows
+
+
+def _not_due(settlements: pa.Table, ended: Sequence[Range]) -> list[Range]:
+    """No settlement is missing after an end, nor before it if the next one was not due yet."""
+    known = list(ended)
+    for row in settlements.select(["time_ns", "interval_seconds"]).to_pylist():
+        due_ns = row["time_ns"] + (row["interval_seconds"] or 0) * NANOSECONDS
+        known += [Range(row["time_ns"], one.start_ns) for one in ended if row["time_ns"] < one.start_ns <= due_ns]
+    return known
 
 
 def _without_missing(found: R, ended: Sequence[Range]) -> R:
-    """No settlement is missing after an end, nor before it if the next one was not due yet."""
     report = found.completeness
-    known = list(ended)
-    for row in found.to_arrow().select(["time_ns", "interval_seconds"]).to_pylist():
-        due_ns = row["time_ns"] + (row["interval_seconds"] or 0) * NANOSECONDS
-        known += [Range(row["time_ns"], one.start_ns) for one in ended if row["time_ns"] < one.start_ns <= due_ns]
+    known = _not_due(found.to_arrow(), ended)
     missing = _without(report.missing_ranges, known)
     covered_ns = sum(one.end_ns - one.start_ns for one in subtract(report.span, missing))
     lost = _without(report.lost_ranges, known)

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Generic, Literal, TypeVar
 from relay.errors import SettingsError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
+from relay.protocol.kinds.registry import BOOK, FUNDING, QUOTE, TICK
 from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.time_arguments import SpanLike, checked_every
@@ -28,6 +28,7 @@ from relay_client.engine.stored.completeness import unstored_of
 from relay_client.history.book_flows import UpdatePages, checked_depth
 from relay_client.history.fetching import fetch_rows
 from relay_client.history.flows import history_query, known_history
+from relay_client.history.lives import read_unsettled, report_in_life
 from relay_client.history.record_pages import RecordPages
 from relay_client.history.tick_flows import check_reported, read_reports
 from relay_client.history.units import read_unit_text
@@ -73,6 +74,7 @@ class StoredTrack:
         arrivals: to play the rows as they were received; None to play them by the exchange's time.
         book_depth: to play books of so many levels (0 for all) instead of their updates.
         dated: to give an exchange time to the rows that have none.
+        unsettled: the time after the market's end whose funding is not played.
     """
 
     pages: RecordPages
@@ -84,6 +86,7 @@ class StoredTrack:
     arrivals: Arrivals | None = None
     book_depth: int | None = None
     dated: DatedRows | None = None
+    unsettled: Sequence[Range] = ()
 
 
 class ReplayReads:
@@ -105,12 +108,14 @@ class ReplayReads:
         latency: SpanLike | None = None,
         books: bool = False,
         depth: int | None = None,
+        after_end: bool = False,
     ) -> None:
         check_choice("clock", clock, ("exchange", "receipt"))
         self._unit = unit
         self._is_by_receipt = clock == "receipt"
         self._latency_ns = _checked_latency(latency, topics, is_by_receipt=self._is_by_receipt)
         self._book_depth = _checked_book_depth(depth, topics, books=flag("books", books))
+        self._after_end = flag("after_end", after_end)
         self._fetch = flag("fetch", fetch)
         check_choice("numbers", numbers, ("decimal", "scaled"))
         self._context = context
@@ -153,7 +158,13 @@ class ReplayReads:
             markets, _ = yield from context.read(lambda tables: tables.markets(ticker=ticker), timeout_s=timeout_s)
             price, amount = (markets[0].tick_denom, markets[0].base_denom) if markets else (1, 1)
             decimals = len(str(price)) - 1, len(str(amount)) - 1
-        missing: Sequence[Range] = unstored_of(reports[ticker])
+        report = reports[ticker]
+        unsettled: Sequence[Range] = ()
+        if pages.kind is FUNDING:
+            report = yield from report_in_life(context, report)
+            if not self._after_end:
+                unsettled = yield from read_unsettled(context, ticker, self._span)
+        missing: Sequence[Range] = unstored_of(report)
         dated = None
         if pages.kind.may_be_undated and not self._is_by_receipt and len(self._topics) > 1:
             dated, missing = yield from self._dated(pages, ticker, missing)
@@ -162,7 +173,7 @@ class ReplayReads:
         unit = (yield from read_unit_text(context, ticker, timeout_s=timeout_s)) if has_unit else ""
         arrivals = (yield from self._arrivals(ticker, pages.kind, missing)) if self._is_by_receipt else None
         holes = _holes(ticker, name, missing)
-        return StoredTrack(pages, ticker, self._span, holes, decimals, unit, arrivals, depth, dated)
+        return StoredTrack(pages, ticker, self._span, holes, decimals, unit, arrivals, depth, dated, unsettled)
 
     def _dated(self, pages: RecordPages, ticker: str, missing: Sequence[Range]) -> Flow[tuple[DatedRows, list[Range]]]:
         """Return what puts a topic on the exchange's clock, and its holes by that clock."""
@@ -199,6 +210,7 @@ class ReplayReads:
             period=period_seconds,
             limit=None,
             unit="ns",
+            after_end=self._after_end,
         )
         closed_ns = align_down_ns(min(span.end_ns, time.time_ns()), period_seconds)
         found = yield from known_history(self._context, query, timeout_s=self._timeout_s, on_progress=None)

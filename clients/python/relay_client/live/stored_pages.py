@@ -18,6 +18,7 @@ from relay.tables.rows.receipts import RECEIPT_COLUMNS
 from relay_client.history.arrivals import ArrivalBuffer
 from relay_client.history.book_flows import UpdatePages
 from relay_client.history.dated_rows import IS_ESTIMATED
+from relay_client.history.lives import settlements_outside
 from relay_client.history.replay_reads import StoredTrack
 from relay_client.history.stored_records import records_of
 from relay_client.history.tick_page import TickPage
@@ -78,6 +79,7 @@ def _as_stored(track: StoredTrack, span: Range, needed: Sequence[str] = ()) -> _
     def read(start_ns: int) -> tuple[pa.Table, np.ndarray, int]:
         within = Range(max(start_ns, span.start_ns), span.end_ns)
         rows, end_ns = track.pages.read(track.ticker, within, _PAGE_ROWS, columns)
+        rows = settlements_outside(rows, track.unsettled)
         return rows, rows["time_ns"].to_numpy(), end_ns if end_ns < span.end_ns else INT64_MAX
 
     return read

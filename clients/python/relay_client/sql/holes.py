@@ -8,6 +8,8 @@ import pyarrow as pa
 
 from relay.protocol.kinds.storage import STORED_TIME
 from relay.tables.port import holes_of
+from relay_client.common.flow import run
+from relay_client.history.lives import series_in_life
 from relay_client.sql.bounds import Bounds
 from relay_client.sql.streams import Scope, stored_series
 
@@ -29,9 +31,9 @@ MISSING_COLUMNS = pa.schema(
 def missing_rows(scope: Scope, bounds: Sequence[Bounds]) -> pa.Table:
     """Return the holes between each series' first and last row. ``start`` and ``end`` are rounded outwards."""
     parts = [MISSING_COLUMNS.empty_table()]
-    for series in stored_series(scope, None, bounds):
-        if not any(need.kinds is None or series.kind in need.kinds for need in bounds):
-            continue
+    stored = stored_series(scope, None, bounds)
+    wanted = [one for one in stored if any(need.kinds is None or one.kind in need.kinds for need in bounds)]
+    for series in run(series_in_life(scope.context, wanted)):
         if holes := holes_of(series).inside(scope.span):
             names = [pa.repeat(value, len(holes)) for value in (series.ticker, series.kind, series.period_seconds)]
             rounded = (holes.starts // 1_000, -(-holes.ends // 1_000))

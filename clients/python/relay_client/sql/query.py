@@ -14,7 +14,7 @@ from relay.errors import SettingsError
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import INT64_MAX
 from relay.tables.time_limits import time_limit
-from relay_client.common.arguments import callback, checked_pattern, items, seconds, text
+from relay_client.common.arguments import callback, checked_pattern, flag, items, seconds, text
 from relay_client.common.extras import extra
 from relay_client.common.flow import Flow, wait
 from relay_client.common.times import TimeLike, parse_time_ns
@@ -47,6 +47,7 @@ def read_sql(
     tickers: str | Iterable[str],
     start: TimeLike | None,
     end: TimeLike | None,
+    after_end: bool,
     on_progress: OnShare | None,
     timeout_s: float | None,
 ) -> Flow[pa.Table]:
@@ -72,7 +73,9 @@ def read_sql(
     end_ns = INT64_MAX if end is None else parse_time_ns(end, what="end")
     deadline = Deadline(seconds("timeout", timeout_s, math.inf))
     context.session.check_usable()
-    scope = Scope(context, tuple(map(checked_pattern, given)), Range(start_ns, end_ns), timeout_s, threading.Event())
+    patterns = tuple(map(checked_pattern, given))
+    after_end = flag("after_end", after_end)
+    scope = Scope(context, patterns, Range(start_ns, end_ns), timeout_s, threading.Event(), after_end)
     running = _Query(scope, query, parameters)
     pool = ThreadPoolExecutor(1, "relay-sql")
     result = pool.submit(time_limit(deadline.left_s())(running.run))

@@ -11,6 +11,7 @@ import numpy as np
 import pyarrow as pa
 
 from relay.protocol.kinds.kind import Kind
+from relay.protocol.kinds.registry import FUNDING
 from relay.protocol.kinds.storage import STORED_TIME
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.recordings import BARS
@@ -23,6 +24,7 @@ from relay_client.common.flow import run
 from relay_client.history.exchange_times import CLOCK_COLUMNS, exchange_clock, known_times, with_exchange_times
 from relay_client.history.inventory import read_series
 from relay_client.history.lasting_proofs import Proof
+from relay_client.history.lives import batches_in_life, may_have_ended, read_unsettled
 from relay_client.history.record_pages import PAGE_ROWS, DistinctPages, RecordPages
 from relay_client.history.stored_batches import read_batches
 from relay_client.history.tick_flows import read_count
@@ -32,7 +34,7 @@ from relay_client.sql.bounds import Bounds
 if TYPE_CHECKING:
     from relay_client.connection.context import ClientContext
 
-__all__ = ["COMPUTED_COLUMNS", "RowStream", "Scope", "stored_series"]
+__all__ = ["COMPUTED_COLUMNS", "RowStream", "Scope", "stored_series", "unsettled_time"]
 
 _VALIDITY_COLUMNS = pa.schema([("valid_until", STORED_TIME), ("valid_until_ns", pa.int64())])
 """Of a quote: the time of the next one, or the end of the time that is proved after it, whichever comes first."""
@@ -53,6 +55,7 @@ class Scope:
     span: Range
     timeout_s: float | None
     stopped: threading.Event
+    after_end: bool
 
 
 def stored_series(scope: Scope, kind: str | None, bounds: Sequence[Bounds]) -> list[StoredSeries]:
@@ -66,6 +69,22 @@ def stored_series(scope: Scope, kind: str | None, bounds: Sequence[Bounds]) -> l
         for one in run(read_series(scope.context, pattern, kind=kind, since=since, timeout_s=scope.timeout_s))
     }
     return [one for one in found.values() if any(need.allows(one.ticker, one.period_seconds) for need in bounds)]
+
+
+def unsettled_time(scope: Scope, bounds: Sequence[Bounds]) -> list[tuple[str, Range]]:
+    """Return the tickers and ranges whose funding a query leaves out."""
+    found = []
+    for ticker in sorted(_ending(scope, stored_series(scope, FUNDING.name, bounds))):
+        needs = (Range(need.start_ns, need.end_ns) for need in bounds if need.allows(ticker, 0))
+        for span in intersect(scope.span, needs):
+            ended = run(read_unsettled(scope.context, ticker, span))
+            found += [(ticker, one) for one in intersect(span, ended)]
+    return found
+
+
+def _ending(scope: Scope, series: Sequence[StoredSeries]) -> set[str]:
+    """Return the tickers that may lose rows to a stated end."""
+    return set() if scope.after_end else run(may_have_ended(scope.context, {one.ticker for one in series}))
 
 
 class RowStream:
@@ -84,6 +103,7 @@ class RowStream:
         self._kind = kind
         self._bounds = bounds
         self._series = stored_series(scope, BARS if kind is None else kind.name, bounds)
+        self._ending = _ending(scope, self._series) if kind is None else set()
         self.schema = pa.schema([_TICKER, *(columns.field(name) for name in names if name != "ticker")])
         self.failure: BaseException | None = None
         # DuckDB asks for batches in threads of its own.
@@ -132,7 +152,10 @@ class RowStream:
         if self._kind is None:
             topic = stored_topic(f"{series.ticker}|{BARS}:{series.period_seconds}")
             times: dict[str, Any] = {"start": span.start_ns, "end": span.end_ns, "last": None, "unit": "ns"}
-            return iter(run(read_batches(context, topic, **times, timeout_s=timeout_s)))
+            reading = read_batches(context, topic, **times, timeout_s=timeout_s)
+            if series.ticker in self._ending:
+                reading = batches_in_life(context, topic, reading, after_end=False)
+            return iter(run(reading))
         reply = run(context.located(timeout_s=timeout_s))
         pages = DistinctPages(context, reply, self._kind)
         names = [name for name in self.schema.names[1:] if name not in COMPUTED_COLUMNS.names]

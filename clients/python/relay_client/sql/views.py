@@ -10,7 +10,7 @@ from typing import Any
 
 import pyarrow as pa
 
-from relay.protocol.kinds.registry import BOOK, QUOTE, STORED_KINDS
+from relay.protocol.kinds.registry import BOOK, FUNDING, QUOTE, STORED_KINDS
 from relay.protocol.ranges import Range, intersect
 from relay.protocol.recordings import BARS
 from relay.protocol.scaled import INT64_MAX
@@ -21,7 +21,7 @@ from relay_client.history.result import BAR_COLUMNS
 from relay_client.sql.bounds import Bounds, analyze
 from relay_client.sql.holes import MISSING_COLUMNS, missing_rows
 from relay_client.sql.script import quoted
-from relay_client.sql.streams import COMPUTED_COLUMNS, RowStream, Scope, stored_series
+from relay_client.sql.streams import COMPUTED_COLUMNS, RowStream, Scope, stored_series, unsettled_time
 
 __all__ = ["TABLES", "WIDE_TYPE", "Views", "narrow_type"]
 
@@ -164,21 +164,28 @@ class Views:
         if table == _MISSING:
             self.database.register(f"_{table}", missing_rows(self._scope, bounds))
             return f"_{table}", MISSING_COLUMNS.names
+        conditions = []
+        if table == FUNDING.storage.table:
+            conditions = [_outside(ticker, span) for ticker, span in unsettled_time(self._scope, bounds)]
         is_computed = table == BARS or any(name in COMPUTED_COLUMNS.names for name in names)
-        if self._is_in_place and not is_computed and (files := self._in_place(table, types, bounds)):
+        if self._is_in_place and not is_computed and (files := self._in_place(table, types, bounds, conditions)):
             return files
+        if conditions and "time_ns" not in names:
+            names = [*names, "time_ns"]
         stream = RowStream(self._scope, _KIND_OF_TABLE.get(table), TABLES[table], names, bounds)
         self._streams.append(stream)
         self.database.register(f"_{table}", stream)
-        return f"_{table}", stream.schema.names
+        return _filtered(f"_{table}", conditions), stream.schema.names
 
-    def _in_place(self, table: str, types: dict[str, str], bounds: Sequence[Bounds]) -> tuple[str, list[str]] | None:
+    def _in_place(
+        self, table: str, types: dict[str, str], bounds: Sequence[Bounds], required: Sequence[str]
+    ) -> tuple[str, list[str]] | None:
         scope = self._scope
         kind = _KIND_OF_TABLE[table]
         snapshot = scope.context.lake.local_snapshot(run(scope.context.located(timeout_s=scope.timeout_s)), kind)
         if snapshot is None:
             return None
-        conditions = []
+        conditions = list(required)
         allowed: Sequence[str | None] = [None]
         if scope.patterns != ("*",):
             allowed = sorted({one.ticker for one in stored_series(scope, kind.name, bounds)})
@@ -212,7 +219,7 @@ class Views:
             f"read_parquet([{', '.join(map(_literal, files))}], schema = MAP {{{', '.join(fields)}}}, "
             "hive_partitioning = false)"
         )
-        return scan + (f" WHERE {' AND '.join(conditions)}" if conditions else ""), list(ids)
+        return _filtered(scan, conditions), list(ids)
 
     def _narrow_types(
         self, source: str, names: Sequence[str], schema: pa.Schema, bounds: Sequence[Bounds]
@@ -244,6 +251,14 @@ def narrow_type(scale: int) -> str:
 def _condition(need: Bounds) -> str:
     times = f"time_ns >= {need.start_ns} AND time_ns < {need.end_ns}"
     return times if need.tickers is None else f"{times} AND ticker IN ({', '.join(map(_literal, need.tickers))})"
+
+
+def _filtered(source: str, conditions: Sequence[str]) -> str:
+    return f"{source} WHERE {' AND '.join(conditions)}" if conditions else source
+
+
+def _outside(ticker: str, span: Range) -> str:
+    return f"NOT (ticker = {_literal(ticker)} AND time_ns >= {span.start_ns} AND time_ns < {span.end_ns})"
 
 
 def _without(ticker: str, numbers: Sequence[Range]) -> str:

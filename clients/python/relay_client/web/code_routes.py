@@ -6,7 +6,7 @@ from typing import Annotated
 from fastapi import APIRouter, Query
 
 from relay.access.table import Role
-from relay.protocol.kinds.registry import FUNDING, TICK
+from relay.protocol.kinds.registry import TICK
 from relay.protocol.periods import align_up_ns, format_period
 from relay.protocol.ranges import Range, subtract
 from relay_client.async_client import AsyncClient
@@ -14,7 +14,6 @@ from relay_client.common.arguments import checked_kind, checked_period
 from relay_client.common.flow import Flow, run_async
 from relay_client.connection.context import ClientContext
 from relay_client.history.derived import find_derivable
-from relay_client.history.lives import reaches_beyond_end
 from relay_client.history.tick_flows import read_count
 from relay_client.web.encoding import safe_name
 from relay_client.web.problems import parameter
@@ -38,9 +37,8 @@ def code_routes(client: AsyncClient) -> APIRouter:
         if not query.period:
             with parameter("kind"):
                 kind = checked_kind(query.kind)
-            has_ended = kind is FUNDING and await run_async(reaches_beyond_end(client._context, ticker, within))
             file = safe_name(file_name(span, kind.storage.table), "parquet")
-            return record_snippets(ticker, kind, within, file, has_ended=has_ended)
+            return record_snippets(ticker, kind, within, file)
         with parameter("period"):
             period = checked_period(query.period)
         file = safe_name(file_name(span, format_period(period)), "parquet")
@@ -65,7 +63,4 @@ def _bar_code(context: ClientContext, ticker: str, period: int, span: Range, fil
         trades = yield from read_count(
             context, TICK, ticker, Range(missing[0].start_ns, missing[-1].end_ns), timeout_s=None
         )
-    has_ended = yield from reaches_beyond_end(context, ticker, starts)
-    return bar_snippets(
-        ticker, period, span, file, sources=made.sources, has_partial_trades=trades > 0, has_ended=has_ended
-    )
+    return bar_snippets(ticker, period, span, file, sources=made.sources, has_partial_trades=trades > 0)

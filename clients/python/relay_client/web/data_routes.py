@@ -20,6 +20,7 @@ from relay_client.common.flow import run_async
 from relay_client.common.times import from_ns
 from relay_client.history.derived import find_derivable
 from relay_client.history.inventory import read_series
+from relay_client.history.lives import series_in_life
 from relay_client.values.recording import RecordingHole, RecordingProblem
 from relay_client.web.code_routes import code_routes
 from relay_client.web.problems import ApiError, parameter
@@ -156,6 +157,7 @@ def _stored_routes(client: AsyncClient) -> APIRouter:
         with parameter("tickers"):
             stored = await run_async(read_series(client._context, tickers, timeout_s=None))
         found = [one for one in stored if caller.may_use(one.ticker)]
+        found = await run_async(series_in_life(client._context, found))
         if within == "fit":
             within = fitting(found, now.date())
         try:

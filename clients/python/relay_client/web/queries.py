@@ -138,6 +138,7 @@ class RecordsQuery(KindSpan):
     """Stored records of a data kind."""
 
     format: Format = "json"
+    after_end: bool = Field(default=False, description="Include funding after the market's stated end")
 
 
 class BarSpan(SpanQuery):

@@ -55,7 +55,8 @@ def record_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> API
         with parameter("ticker"):
             query.check_size(await stored_count(client, kind, span), rows_max(query.format), "records")
             report = await client.completeness(**span, kind=kind.name)
-            found = await run_async(spool_records(client._context, kind, report, range_of(span)))
+            reading = spool_records(client._context, kind, report, range_of(span), after_end=query.after_end)
+            found = await run_async(reading)
         query.check_size(found.pages.rows, rows_max(query.format), "records")
         pages = (page.drop_columns(["time", *PROVENANCE]) for page in found.pages)
         return pages_response(pages, query.format, name=file_name(span, kind.storage.table), summary=found.summary)

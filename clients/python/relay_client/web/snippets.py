@@ -36,24 +36,16 @@ class Snippets:
     command: str
 
 
-def record_snippets(ticker: str, kind: Kind, span: Range, file: str, *, has_ended: bool) -> Snippets:
-    """Return the ways to the rows of a data kind. ``file`` is the name of the export.
-
-    Args:
-        has_ended: the range has funding after the market's end, which the tables keep.
-    """
+def record_snippets(ticker: str, kind: Kind, span: Range, file: str) -> Snippets:
+    """Return the ways to the rows of a data kind. ``file`` is the name of the export."""
     result, call = _CALLS.get(kind.name, ("rows", "records"))
     more = {"kind": _text(kind.name)} if call == "records" else {}
-    if has_ended:
-        more["after_end"] = "True"
     order = f"time_ns, {kind.storage.number}"
     sql = f"SELECT *\nFROM {kind.storage.table}\n{_where(ticker, 'time', span)}\nORDER BY {order}"
     python = _python(result, call, ticker, _range(span) | more)
     if kind is BOOK:
         python = _batches("rows", f"{ticker}|book", span, "The stored rows. book_updates() begins with the whole book.")
     options = [] if kind is TICK else ["--kind", kind.name]
-    if has_ended:
-        options.append("--after-end")
     return Snippets(python, sql, _export(ticker, options, span, file))
 
 
@@ -65,24 +57,20 @@ def bar_snippets(
     *,
     sources: Mapping[int, Sequence[Range]],
     has_partial_trades: bool,
-    has_ended: bool,
 ) -> Snippets:
     """Return the ways to bars.
 
     Args:
         sources: the buckets that are not stored but can be made, by the period of their parts, or by 0 for trades.
         has_partial_trades: a missing bucket may have some of its trades.
-        has_ended: the range reaches beyond the market's end.
     """
     name = format_period(period)
     arguments = _range(span) | {"period": _text(name), "fetch": "False"}
-    more = {"after_end": "True"} if has_ended else {}
-    python = _python("bars", "history", ticker, arguments | more)
+    python = _python("bars", "history", ticker, arguments)
     if has_partial_trades:
         note = "history() also makes incomplete bars where trades are missing."
-        python = _batches("bars", f"{ticker}|ohlc:{name}", span, note, **more)
-    options = ["--period", name, "--after-end"] if has_ended else ["--period", name]
-    command = _export(ticker, options, span, file)
+        python = _batches("bars", f"{ticker}|ohlc:{name}", span, note)
+    command = _export(ticker, ["--period", name], span, file)
     return Snippets(python, _bar_query(ticker, period, span, sources), command)
 
 
@@ -107,8 +95,8 @@ def _python(result: str, call: str, ticker: str, arguments: dict[str, str], show
     return "\n".join(lines)
 
 
-def _batches(result: str, topic: str, span: Range, note: str, **more: str) -> str:
-    code = _python(result, "batches", topic, _range(span) | more, shown=f'"missing:", {result}.missing')
+def _batches(result: str, topic: str, span: Range, note: str) -> str:
+    code = _python(result, "batches", topic, _range(span), shown=f'"missing:", {result}.missing')
     reading, _, ending = code.rpartition("\n")
     return f"# {note}\n{reading}\n    frame = {result}.to_reader().read_pandas()\nprint(frame)\n{ending}"
 

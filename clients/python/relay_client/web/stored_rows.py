@@ -7,12 +7,13 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import BOOK, QUOTE
+from relay.protocol.kinds.registry import BOOK, FUNDING, QUOTE
 from relay.protocol.ranges import Range, subtract, union
 from relay_client.common.flow import Flow, call
 from relay_client.connection.context import ClientContext
 from relay_client.history.book_flows import open_book_rows, open_quotes, read_incomplete
 from relay_client.history.lasting_proofs import Proof
+from relay_client.history.lives import read_unsettled, settlements_outside
 from relay_client.history.outcome import RequestStatus
 from relay_client.history.record_pages import DistinctPages
 from relay_client.history.units import read_unit
@@ -39,7 +40,9 @@ class StoredRows:
     summary: dict[str, Any]
 
 
-def spool_records(context: ClientContext, kind: Kind, report: Completeness, span: Range) -> Flow[StoredRows]:
+def spool_records(
+    context: ClientContext, kind: Kind, report: Completeness, span: Range, *, after_end: bool = False
+) -> Flow[StoredRows]:
     """Read what ``records`` does, given the range's report."""
     from relay_client.history.exchange_times import QUOTE_COLUMNS, exchange_clock, with_exchange_times
 
@@ -47,15 +50,20 @@ def spool_records(context: ClientContext, kind: Kind, report: Completeness, span
     reply = yield from context.located(timeout_s=None)
     clock = exchange_clock(context, reply, ticker)
     imported: list[bool] = []
+    counts: list[int] = []
+    unsettled = (yield from read_unsettled(context, ticker, span)) if kind is FUNDING and not after_end else []
 
     def pages() -> Iterator[pa.Table]:
         for page in DistinctPages(context, reply, kind).each(ticker, span, rows=_PAGE_ROWS):
             imported.append("imported_from" in page.column_names and not page["imported_from"].null_count)
-            yield with_exchange_times(page, clock) if kind is QUOTE else page
+            counts.append(len(page))
+            kept = settlements_outside(page, unsettled)
+            if len(kept):
+                yield with_exchange_times(kept, clock) if kind is QUOTE else kept
 
     spool = yield from call(lambda: Spool(pages(), QUOTE_COLUMNS if kind is QUOTE else kind.storage.columns))
     lost: list[Range] = []
-    if spool.rows != report.stored:
+    if sum(counts) != report.stored:
         proof = Proof(context, reply, kind, ticker, subtract(report.span, report.missing_ranges))
         lost = yield from call(lambda: proof.lost(span))
     status = RequestStatus.PARTIAL if spool.rows else RequestStatus.NOT_FOUND
