@@ -4,6 +4,7 @@ Takers pay a positive spread, and order-flow imbalance correlates best with the 
 """
 
 import gzip
+import json
 import re
 from contextlib import contextmanager
 from pathlib import Path
@@ -41,6 +42,20 @@ def shifted(capture, folder, shift_s):
     return path
 
 
+def trades_of(capture):
+    """Write the perpetual's trades in Tardis's format, because their stream in its capture is not imported."""
+    rows = ["symbol,timestamp,local_timestamp,id,side,price,amount"]
+    for received, text in re.findall(r'^([\d.]+): (\{"stream":"btcusdt@trade".*)', capture.read_text(), re.MULTILINE):
+        trade = json.loads(text)["data"]
+        side = "sell" if trade["m"] else "buy"
+        times = f"{trade['T']}000,{round(float(received) * 10**6)}"
+        if trade["X"] == "MARKET":
+            rows.append(f"BTCUSDT,{times},{len(rows)},{side},{trade['p']},{trade['q']}")
+    path = capture.with_name("trades.csv")
+    path.write_text("\n".join(rows) + "\n")
+    return path
+
+
 @contextmanager
 def holding(folder, files, ticker=None):
     with ready_world(folder) as world, world.client() as world.opened:
@@ -53,7 +68,9 @@ def holding(folder, files, ticker=None):
 def world(request, recorded_data, tmp_path_factory):
     folder = tmp_path_factory.mktemp("clocks")
     captures = [recorded_data / "books" / f"binance-{name}-btcusdt-2024.gz" for name in ("spot", "usdm")]
-    with holding(folder, [shifted(one, folder, request.param) for one in captures]) as running:
+    files = [shifted(one, folder, request.param) for one in captures]
+    with holding(folder, files) as running:
+        run_import(ImportRequest([trades_of(files[1])], parse_ticker(PERPETUAL)), running.tables)
         yield running
 
 
@@ -88,10 +105,8 @@ def judge(world, ticker, quotes, times):
     assert best_lag(quotes, times, world.opened.book_samples(ticker, **SPAN, every="250ms", depth=1).to_df()) == 0
     trades = world.opened.ticks(ticker, **SPAN).to_df()
     trades = trades[trades.time_ns > times[0]]
-    # The perpetual's capture has its trades in a stream that is not imported.
-    if ticker == SPOT:
-        met = quotes[NUMBERS].astype(float).iloc[times.searchsorted(trades.time_ns) - 1]
-        check_spread(trades, (met.bid_price + met.ask_price) / 2)
+    met = quotes[NUMBERS].astype(float).iloc[times.searchsorted(trades.time_ns) - 1]
+    check_spread(trades, (met.bid_price + met.ask_price) / 2)
 
 
 def test_the_released_index_is_off_and_warns(world):
@@ -146,12 +161,16 @@ def test_sql_and_a_replay(world, ticker):
     items = world.opened.replay([f"{ticker}|book", f"{ticker}|quote"], **SPAN)
     played = pd.DataFrame(item.as_dict() for item in items if isinstance(item, Quote))
     judge(world, ticker, played, played.time_ns)
+    alone = world.opened.replay(f"{ticker}|quote", **SPAN | {"end": SPAN["end"] + 5})
+    batches = pa.Table.from_batches(alone.batches(kind="quote")).to_pandas()
+    judge(world, ticker, batches, batches.exchange_time_ns)
 
 
-def test_joins(world):
-    trades = world.opened.ticks(SPOT, **SPAN, with_quote=True, markouts="1s", mid_of=PERPETUAL).to_df()
+@pytest.mark.parametrize(("ticker", "other"), [(SPOT, PERPETUAL), (PERPETUAL, SPOT)])
+def test_joins(world, ticker, other):
+    trades = world.opened.ticks(ticker, **SPAN, with_quote=True, markouts="1s", mid_of=other).to_df()
     check_spread(trades, (trades.bid_price + trades.ask_price) / 2)
-    later = world.opened.quote_samples(PERPETUAL, at=trades.time_ns + 10**9 - 1, unit="ns").to_df()
+    later = world.opened.quote_samples(other, at=trades.time_ns + 10**9 - 1, unit="ns").to_df()
     assert trades.mid_1s.tolist() == later.mid.tolist()
 
 
@@ -163,34 +182,47 @@ def test_joins(world):
         ("tardis", "csv", "timestamp", 1_000),
     ],
 )
-def test_an_export_and_its_import(world, tmp_path, form, suffix, column, unit_ns):
-    files = [exported(world, tmp_path / f"{kind}.{suffix}", f"{SPOT}|{kind}", form) for kind in ("quote", "tick")]
+@each_market
+def test_an_export_and_its_import(world, tmp_path, ticker, form, suffix, column, unit_ns):
+    files = [exported(world, tmp_path / f"{kind}.{suffix}", f"{ticker}|{kind}", form) for kind in ("quote", "tick")]
     quotes = getattr(pd, f"read_{suffix}")(files[0])
-    judge(world, SPOT, quotes, quotes[column] * unit_ns)
-    with holding(tmp_path, files, SPOT) as other:
-        quotes = other.opened.quotes(SPOT, **SPAN, clock="exchange").to_df()
-    judge(world, SPOT, quotes, quotes.time_ns)
+    judge(world, ticker, quotes, quotes[column] * unit_ns)
+    with holding(tmp_path, files, ticker) as other:
+        quotes = other.opened.quotes(ticker, **SPAN, clock="exchange").to_df()
+    judge(world, ticker, quotes, quotes.time_ns)
 
 
 @pytest.mark.filterwarnings("error::relay_client.ClockWarning")
-def test_a_catalog_of_nautilus_and_its_import(world, tmp_path):
-    [file] = exported(world, tmp_path / "catalog", SPOT, "nautilus").glob("data/quote_tick/*/*")
+@each_market
+def test_a_catalog_of_nautilus_and_its_import(world, tmp_path, ticker):
+    [file] = exported(world, tmp_path / "catalog", ticker, "nautilus").glob("data/quote_tick/*/*")
     rows = pq.read_table(file).combine_chunks()
     numbers = {name: rows[name.replace("amount", "size")].chunk(0).view(pa.decimal128(38, 16)) for name in NUMBERS}
-    judge(world, SPOT, pa.table(numbers).to_pandas(), rows["ts_event"])
-    with holding(tmp_path, [file], SPOT) as other:
-        quotes = other.opened.quotes(SPOT, **SPAN).to_df()
-    judge(world, SPOT, quotes, quotes.time_ns)
+    judge(world, ticker, pa.table(numbers).to_pandas(), rows["ts_event"])
+    with holding(tmp_path, [file], ticker) as other:
+        quotes = other.opened.quotes(ticker, **SPAN).to_df()
+    judge(world, ticker, quotes, quotes.time_ns)
 
 
-def test_the_events_of_hftbacktest(world, tmp_path):
-    data = np.load(exported(world, tmp_path / "events", SPOT, "hftbacktest") / "000000.npz")["data"]
+@each_market
+def test_the_events_of_hftbacktest(world, tmp_path, ticker):
+    data = np.load(exported(world, tmp_path / "events", ticker, "hftbacktest") / "000000.npz")["data"]
     assert (data["local_ts"] >= data["exch_ts"]).all()
     data = data[
         (data["ev"] & 255 == 2) & (data["exch_ts"] // 10**9 >= START_S) & (data["exch_ts"] // 10**9 < SPAN["end"])
     ]
-    met = world.opened.quote_samples(SPOT, at=(data["exch_ts"] - 1).tolist(), unit="ns").to_df()
+    met = world.opened.quote_samples(ticker, at=(data["exch_ts"] - 1).tolist(), unit="ns").to_df()
     check_spread(pd.DataFrame({"price": data["px"], "taker_buy": data["ev"] & 1 << 29 > 0}), met.mid)
+
+
+@pytest.mark.parametrize("shift_ms", [-2_000, -30, 2_000])
+def test_real_quotes_get_no_estimate_from_the_trades_of_another_host(world, tmp_path, shift_ms):
+    quotes = world.opened.quotes(SPOT, **SPAN, clock="stored").to_df()
+    quotes["local_timestamp"] = quotes.received_ns // 1_000 + shift_ms * 1_000
+    quotes[["local_timestamp", *NUMBERS]].to_csv(tmp_path / "quotes.csv", index=False)
+    files = [tmp_path / "quotes.csv", exported(world, tmp_path / "trades.csv", SPOT, "tardis")]
+    with holding(tmp_path, files, SPOT) as other, pytest.warns(ClockWarning, match="of the same host"):
+        assert other.opened.quotes(SPOT, **SPAN, clock="exchange").to_df().quote_clock.isna().all()
 
 
 def test_the_manuals_feature(world, capsys):

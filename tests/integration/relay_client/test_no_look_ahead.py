@@ -4,6 +4,7 @@ import csv
 import gzip
 from decimal import Decimal
 
+import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
@@ -14,6 +15,7 @@ from relay.tables.read.quote_joins import QuoteJoin
 from relay.tables.reader import open_tables
 from relay.tables.write.bulk import BulkWriter
 from relay_client import ClockWarning, Gap, Quote
+from relay_client.live.batches import Batcher
 from spark_jobs.batch.research import JoinJob, join_shards, traded_times
 from spark_jobs.batch.shards import Output
 from spark_jobs.imports.job import ImportRequest, run_import
@@ -199,6 +201,7 @@ def test_quotes_have_their_exchange_time_and_warn_once_of_their_index(client, ti
     with pytest.warns(ClockWarning, match='clock="exchange"') as caught:
         quotes = client.quotes(ticker, **ALWAYS)
     assert [str(one.message) for one in caught] == [quotes.warning]
+    assert caught[0].filename == __file__
     rows = quotes.to_arrow()
     assert rows.column_names == [*QUOTE.storage.columns.names, "exchange_time_ns", "quote_clock"]
     assert rows["time_ns"] == rows["received_ns"]
@@ -250,3 +253,43 @@ def test_markouts_take_another_markets_mid_price(client):
     assert "no mid price of" in client.ticks(MARKETS[0].ticker, **SPAN, markouts="1s", mid_of=FETCHED.ticker).warning
     with pytest.raises(SettingsError, match="expected markouts"):
         client.ticks(FETCHED.ticker, **SPAN, mid_of=BOOKED.ticker)
+
+
+def test_the_sdk_and_the_job_report_the_holes_of_the_other_market(world, client, tmp_path):
+    ticker, other, _ = (market.ticker for market in MARKETS)
+    asked = ALWAYS | {"with_quote": True, "markouts": "500ms", "mid_of": other}
+    trades = client.ticks(ticker, **asked)
+    assert f"no mid price of {other} is known for mid_500ms of 12 of 200 trades" in trades.warning
+    assert f"the quotes of {other} are missing in" in client.batches(ticker, **asked).warning
+    tables = open_tables(world.tables)
+    join = QuoteJoin(with_quote=True, markouts={"mid_500ms": 500 * MS}, mid_of=other)
+    views = (BulkWriter(world.tables).view(kind.storage.table, "") for kind in (TICK, QUOTE))
+    job = JoinJob(*views, Output(f"file://{tmp_path}", {}), join)
+    shards = join_shards(tables, traded_times(tables, [FETCHED.ticker], Range(0, 2**62)), join)
+    assert sum(job.run(shard)[1]["without_mid"] for shard in shards) == 12
+    assert pq.read_table(tmp_path).to_pylist() == client.ticks(FETCHED.ticker, **asked).to_arrow().to_pylist()
+
+
+def test_samples_with_a_hole_keep_their_nanoseconds_in_a_frame(client):
+    samples = client.quote_samples(MARKETS[0].ticker, start=START_NS, end=START_NS + 200 * SECOND, unit="ns")
+    for name in ("received_ns", "exchange_time_ns"):
+        assert samples.to_df()[name].dropna().tolist() == samples.to_arrow()[name].drop_null().to_pylist()
+
+
+@pytest.mark.parametrize("clock", ["exchange", "receipt"])
+@pytest.mark.parametrize("kinds", [["quote"], ["quote", "tick"]])
+def test_the_batches_of_a_replay_end_with_the_exchange_time_and_its_clock(client, kinds, clock):
+    ticker = MARKETS[0].ticker
+    player = client.replay([f"{ticker}|{kind}" for kind in kinds], **ALWAYS, clock=clock)
+    played = pa.Table.from_batches(player.batches(kind="quote"))
+    assert played.columns[-2:] == client.quotes(ticker, **ALWAYS, clock="stored").to_arrow().columns[-2:]
+
+
+@pytest.mark.parametrize(
+    ("clock", "time_ns", "name"), [("stored", None, None), ("exchange", START_NS + MS, "estimated")]
+)
+def test_a_live_batch_gives_no_time_of_receipt_as_the_exchanges(client, clock, time_ns, name):
+    batcher = Batcher(QUOTE, is_scaled=False)
+    batcher.add(client.quotes(MARKETS[0].ticker, **ALWAYS, clock=clock, limit=1))
+    [row] = batcher.flush().to_pylist()
+    assert (row["exchange_time_ns"], row["quote_clock"]) == (time_ns, name)

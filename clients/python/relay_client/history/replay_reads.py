@@ -38,6 +38,7 @@ from relay_client.values.completeness import Completeness
 from relay_client.values.feed_events import Gap
 
 if TYPE_CHECKING:
+    from relay.tables.read.exchange_clock import ExchangeClock
     from relay_client.history.arrivals import Arrivals
     from relay_client.history.dated_rows import DatedRows
 
@@ -75,6 +76,7 @@ class StoredTrack:
         book_depth: to play books of so many levels (0 for all) instead of their updates.
         dated: to give an exchange time to the rows that have none.
         unsettled: the time after the market's end whose funding is not played.
+        clock: to give quotes the columns of their exchange time.
     """
 
     pages: RecordPages
@@ -87,6 +89,7 @@ class StoredTrack:
     book_depth: int | None = None
     dated: DatedRows | None = None
     unsettled: Sequence[Range] = ()
+    clock: ExchangeClock | None = None
 
 
 class ReplayReads:
@@ -166,22 +169,29 @@ class ReplayReads:
                 unsettled = yield from read_unsettled(context, ticker, self._span)
         missing: Sequence[Range] = unstored_of(report)
         dated = None
-        if pages.kind.may_be_undated and not self._is_by_receipt and len(self._topics) > 1:
-            dated, missing = yield from self._dated(pages, ticker, missing)
+        clock = (yield from self._clock(ticker)) if pages.kind.may_be_undated else None
+        if clock is not None and not self._is_by_receipt and len(self._topics) > 1:
+            dated, missing = yield from self._dated(pages, ticker, missing, clock)
         depth = self._book_depth if pages.kind is BOOK else None
         has_unit = pages.kind is QUOTE or depth is not None
         unit = (yield from read_unit_text(context, ticker, timeout_s=timeout_s)) if has_unit else ""
         arrivals = (yield from self._arrivals(ticker, pages.kind, missing)) if self._is_by_receipt else None
         holes = _holes(ticker, name, missing)
-        return StoredTrack(pages, ticker, self._span, holes, decimals, unit, arrivals, depth, dated, unsettled)
+        return StoredTrack(pages, ticker, self._span, holes, decimals, unit, arrivals, depth, dated, unsettled, clock)
 
-    def _dated(self, pages: RecordPages, ticker: str, missing: Sequence[Range]) -> Flow[tuple[DatedRows, list[Range]]]:
-        """Return what puts a topic on the exchange's clock, and its holes by that clock."""
-        from relay_client.history.dated_rows import DatedRows
+    def _clock(self, ticker: str) -> Flow[ExchangeClock]:
         from relay_client.history.exchange_times import exchange_clock
 
+        reply = yield from self._context.located(timeout_s=self._timeout_s)
+        return exchange_clock(self._context, reply, ticker)
+
+    def _dated(
+        self, pages: RecordPages, ticker: str, missing: Sequence[Range], clock: ExchangeClock
+    ) -> Flow[tuple[DatedRows, list[Range]]]:
+        """Return what puts a topic on the exchange's clock, and its holes by that clock."""
+        from relay_client.history.dated_rows import DatedRows
+
         context = self._context
-        clock = exchange_clock(context, (yield from context.located(timeout_s=self._timeout_s)), ticker)
         dated = yield from call(lambda: DatedRows(pages, ticker, self._span, clock))
         if dated.stored_span != self._span:
             reading = read_reports(context, pages.kind, [ticker], dated.stored_span, timeout_s=self._timeout_s)

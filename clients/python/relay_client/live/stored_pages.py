@@ -10,7 +10,7 @@ import numpy as np
 import pyarrow as pa
 
 from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import TICK
+from relay.protocol.kinds.registry import QUOTE, TICK
 from relay.protocol.kinds.storage import PROVENANCE
 from relay.protocol.ranges import Range
 from relay.protocol.scaled import INT64_MAX
@@ -18,6 +18,7 @@ from relay.tables.rows.receipts import RECEIPT_COLUMNS
 from relay_client.history.arrivals import ArrivalBuffer
 from relay_client.history.book_flows import UpdatePages
 from relay_client.history.dated_rows import IS_ESTIMATED
+from relay_client.history.exchange_times import with_exchange_times
 from relay_client.history.lives import settlements_outside
 from relay_client.history.replay_reads import StoredTrack
 from relay_client.history.stored_records import records_of
@@ -80,6 +81,8 @@ def _as_stored(track: StoredTrack, span: Range, needed: Sequence[str] = ()) -> _
         within = Range(max(start_ns, span.start_ns), span.end_ns)
         rows, end_ns = track.pages.read(track.ticker, within, _PAGE_ROWS, columns)
         rows = settlements_outside(rows, track.unsettled)
+        if kind is QUOTE and track.clock is not None:
+            rows = with_exchange_times(rows, track.clock)
         return rows, rows["time_ns"].to_numpy(), end_ns if end_ns < span.end_ns else INT64_MAX
 
     return read
