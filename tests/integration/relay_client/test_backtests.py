@@ -1,9 +1,11 @@
 """Exports for backtesters. The release tier runs the guide with the real programs, and compares their books."""
 
+import inspect
 import json
 import re
 import shlex
 import subprocess
+import zlib
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -12,7 +14,13 @@ import pyarrow.parquet as pq
 import pytest
 
 from relay.errors import PeerError, SettingsError
+from relay.files.options import ReadOptions
+from relay.protocol.books.levels import LEVELS_MAX
+from relay.protocol.books.stored import sampled, stretches_of
+from relay.protocol.kinds.registry import BOOK
+from relay.protocol.ranges import Range
 from relay.protocol.tickers import parse_ticker
+from relay.tables.reader import open_tables
 from relay_client.cli.export_backtest import BacktestExport
 from relay_client.export.nautilus import instrument_id
 from spark_jobs.imports.job import ImportRequest, run_import
@@ -26,34 +34,70 @@ GUIDE = Path(__file__).parents[3] / "docs" / "backtests.md"
 SPOT = "BTC/USDT.BINANCE"
 PERPETUAL = "BTC/USDT:USDT.BINANCE"
 BEHIND = MARKETS[0].ticker
+DATED = "BTC/USDT:USDT-240329.BINANCE"
 NAUTILUS_BOOKS = """
-import numpy as np
 from nautilus_trader.model.book import OrderBook
 book = OrderBook(market.id, BookType.L2_MBP)
-states = {}
 for deltas in catalog.order_book_deltas(batched=True):
     book.apply_deltas(deltas)
     best = book.best_bid_price(), book.best_bid_size(), book.best_ask_price(), book.best_ask_size()
     states[deltas.ts_event] = [np.nan if one is None else float(one) for one in best]
-np.savez("books.npz", times=list(states), best=list(states.values()))
+    sides = book.bids(), book.asks()
+    digests[deltas.ts_event] = [digest([(float(one.price), one.size()) for one in side]) for side in sides]
 """
 HFTBACKTEST_BOOKS = """
-import numpy as np
-from hftbacktest import LOCAL_EVENT, TRADE_EVENT
+from numba import njit
+from hftbacktest import BUY_EVENT, LOCAL_EVENT, SELL_EVENT, TRADE_EVENT
 from hftbacktest.data import validate_event_order
 data = np.concatenate([np.load(name)["data"] for name in sorted(glob("events/*.npz"))])
 validate_event_order(data)
 levels = data[(data["ev"] & LOCAL_EVENT > 0) & (data["ev"] & 255 != TRADE_EVENT)]
 backtest = HashMapMarketDepthBacktest([asset])
 backtest.elapse(0)
-states = {}
+@njit
+def whole(book):
+    borrowed = book.snapshot()
+    rows = borrowed.copy()
+    book.snapshot_free(borrowed)
+    return rows
 for local_ns, time_ns in dict(zip(levels["local_ts"].tolist(), levels["exch_ts"].tolist())).items():
     backtest.elapse(local_ns - backtest.current_timestamp)
     book = backtest.depth(0)
     sizes = book.bid_qty_at_tick(book.best_bid_tick), book.ask_qty_at_tick(book.best_ask_tick)
     states[time_ns] = [book.best_bid, sizes[0] or np.nan, book.best_ask, sizes[1] or np.nan]
-np.savez("books.npz", times=list(states), best=list(states.values()))
+    rows = whole(book)
+    pairs = np.column_stack([rows["px"], rows["qty"]])
+    digests[time_ns] = [digest(pairs[rows["ev"] & side > 0]) for side in (BUY_EVENT, SELL_EVENT)]
 """
+SAVED_BOOKS = """
+import zlib
+import numpy as np
+{digest}
+states = dict()
+digests = dict()
+{books}
+np.savez("books.npz", times=list(states), best=list(states.values()), digests=list(digests.values()))
+"""
+
+
+def digest(levels):
+    """Return the number of a side's levels, and a checksum of their prices and amounts to eight decimals."""
+    units = np.rint(np.reshape(levels, (-1, 2)) * 1e8).astype(np.int64)
+    return len(units), zlib.crc32(units[units[:, 0].argsort()].tobytes())
+
+
+def stored_digests(tables, ticker, times):
+    """Yield the digests of all received bids and asks at each time."""
+    snapshot = open_tables(tables).snapshot(BOOK)
+    whole = Range(times[0], times[-1] + 1)
+    stretches = stretches_of(lambda span, columns: snapshot.page(ticker, span, 1_000, columns), whole)
+    for cursor in sampled(stretches, times):
+        if cursor is None:
+            yield [digest([])] * 2
+            continue
+        scales = [10 ** cursor.value(name) for name in ("price_decimals", "amount_decimals")]
+        sides = (cursor.levels.side(is_ask, 0, LEVELS_MAX) for is_ask in (False, True))
+        yield [digest(np.reshape(side, (-1, 2)) / scales) for side in sides]
 
 
 @pytest.fixture(scope="module")
@@ -67,8 +111,8 @@ def client(tmp_path_factory):
         yield opened
 
 
-def export(client, ticker, form, folder, *, kinds=None, strict=False):
-    span = dict.fromkeys(("start", "end", "last"))
+def export(client, ticker, form, folder, *, kinds=None, strict=False, start=None, end=None):
+    span = {"start": start, "end": end, "last": None}
     return BacktestExport(client, [ticker], form=form, kinds=kinds, span=span, timeout=None).write(
         folder, strict=strict
     )
@@ -122,6 +166,65 @@ def test_a_refused_export_writes_nothing(client, tmp_path):
     assert not list(tmp_path.iterdir())
 
 
+@pytest.mark.parametrize("ticker", [BEHIND, BOOKED.ticker])
+def test_a_strict_export_names_a_range_that_it_accepts(client, tmp_path, capsys, ticker):
+    assert not export(client, ticker, "nautilus", tmp_path, strict=True)
+    start, end, kinds = re.search(r"--start (\S+) --end (\S+)(?: --kind (\S+))?", capsys.readouterr().err).groups()
+    assert export(client, ticker, "nautilus", tmp_path, strict=True, start=start, end=end, kinds=kinds)
+
+
+def import_rows(world, ticker, path, header, rows):
+    """Each row is its second of 2024, and its other cells."""
+    path.write_text(f"time,{header}\n" + "".join(f"{1_704_067_200 + second},{cells}\n" for second, cells in rows))
+    run_import(ImportRequest([path], parse_ticker(ticker)), world.tables)
+
+
+def test_trades_that_cannot_fill_an_order_in_hftbacktest_are_counted(tmp_path, capsys):
+    rows = [(at, f"{at + 5},100,1,{side}") for at, side in enumerate(["buy", "", "sell", "", "buy"])]
+    with ready_world(tmp_path) as world, world.client() as client:
+        import_rows(world, SPOT, tmp_path / "trades.csv", "id,price,amount,side", rows)
+        export(client, SPOT, "hftbacktest", tmp_path / "events")
+    assert "2 trades have no side" in capsys.readouterr().err
+    assert json.loads((tmp_path / "events" / "market.json").read_text())["trades_without_side"] == 2
+
+
+def test_short_holes_of_quotes_are_still_missing_after_an_import_of_the_catalog(tmp_path):
+    copy = "COPY/USDT:USDT.BINANCE"
+    span = {"start": "2024-01-01T00:00:01Z", "end": "2024-01-01T00:00:19Z"}
+    with ready_world(tmp_path) as world, world.client() as client:
+        for seconds in (range(5), [7], range(10, 22)):
+            rows = [(second, f"100,{second + 1},101,1") for second in seconds]
+            import_rows(world, PERPETUAL, tmp_path / "quotes.csv", "bid_price,bid_amount,ask_price,ask_amount", rows)
+        export(client, PERPETUAL, "nautilus", tmp_path / "catalog")
+        files = list(tmp_path.glob("catalog/data/quote_tick/*/*"))
+        run_import(ImportRequest(files, parse_ticker(copy), ReadOptions(symbol="BTCUSDT-PERP")), world.tables)
+        [hole] = client.quotes(copy, **span).missing
+    assert str(hole) == "2024-01-01T00:00:04Z to 2024-01-01T00:00:10.000000001Z"
+
+
+def run_guide(world, ticker, folder, package, more):
+    """Run the guide's command, and its script with more lines. Return what each has printed."""
+    place = ["nautilus_trader", "hftbacktest"].index(package)
+    command, script = (
+        re.findall(f"```{name}\n(.*?)```", GUIDE.read_text(), re.DOTALL)[place] for name in ("sh", "python")
+    )
+    _, *arguments, output = shlex.split(command.replace(SPOT, ticker))
+    done = relay(world, *arguments, str(folder / output))
+    assert done.returncode == 0, done.stderr
+    (folder / "strategy.py").write_text(script + more)
+    return done.stderr, subprocess.check_output([installed(package), "strategy.py"], cwd=folder, text=True)
+
+
+@pytest.mark.release
+@pytest.mark.timeout(1800)
+def test_the_guide_fills_orders_of_a_dated_future_in_nautilus(tmp_path):
+    header = "bids[0].price,bids[0].amount,asks[0].price,asks[0].amount"
+    with ready_world(tmp_path) as world:
+        import_rows(world, DATED, tmp_path / "book.csv", header, [(at, f"100,{at}.001,100.1,70") for at in range(120)])
+        _, printed = run_guide(world, DATED, tmp_path, "nautilus_trader", "print(type(market).__name__, market.id)")
+    assert printed.splitlines() == ["filled orders: 2", "CryptoFuture BTCUSDT-240329.BINANCE"]
+
+
 @pytest.fixture(
     scope="module",
     params=[
@@ -142,21 +245,15 @@ def recorded(request, recorded_data, tmp_path_factory):
 @pytest.mark.release
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize(
-    ("place", "package", "books"),
-    [(0, "nautilus_trader", NAUTILUS_BOOKS), (1, "hftbacktest", HFTBACKTEST_BOOKS)],
+    ("package", "books"),
+    [("nautilus_trader", NAUTILUS_BOOKS), ("hftbacktest", HFTBACKTEST_BOOKS)],
     ids=["nautilus", "hftbacktest"],
 )
-def test_the_guide_fills_orders_on_our_book(recorded, tmp_path, place, package, books):
+def test_the_guide_fills_orders_on_our_book(recorded, tmp_path, package, books):
     world, ticker = recorded
-    command, script = (
-        re.findall(f"```{name}\n(.*?)```", GUIDE.read_text(), re.DOTALL)[place] for name in ("sh", "python")
-    )
-    _, *arguments, folder = shlex.split(command.replace(SPOT, ticker))
-    done = relay(world, *arguments, str(tmp_path / folder))
-    assert done.returncode == 0, done.stderr
-    (tmp_path / "strategy.py").write_text(script + books)
-    printed = subprocess.check_output([installed(package), "strategy.py"], cwd=tmp_path, text=True)
-    assert re.search("filled orders: [1-9]", printed) or "|quote: 0 rows" in done.stderr, printed
+    saving = SAVED_BOOKS.format(digest=inspect.getsource(digest), books=books)
+    reported, printed = run_guide(world, ticker, tmp_path, package, saving)
+    assert re.search("filled orders: [1-9]", printed) or "|quote: 0 rows" in reported, printed
     theirs = np.load(tmp_path / "books.npz")
     with world.client() as client:
         ours = client.book_samples(ticker, at=theirs["times"].tolist(), unit="ns", depth=1, beyond_range=True).to_df()
@@ -167,3 +264,6 @@ def test_the_guide_fills_orders_on_our_book(recorded, tmp_path, place, package, 
     assert ours["bids[0].price"].hasnans == any(one.end_ns - one.start_ns > 10**10 for one in updates.missing)
     best = ours[["bids[0].price", "bids[0].amount", "asks[0].price", "asks[0].amount"]]
     np.testing.assert_allclose(theirs["best"], best, rtol=1e-12)
+    digests = list(stored_digests(world.tables, ticker, theirs["times"].tolist()))
+    assert max(count for (count, _), _ in digests) > 100
+    np.testing.assert_array_equal(theirs["digests"], digests)
