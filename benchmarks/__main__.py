@@ -9,42 +9,44 @@ import click
 
 from benchmarks.report import RESULTS
 
-NAMES = (
+_PATHS = (
     "submit_ack",
     "fan_out",
     "keys",
     "churn",
-    "read_bars",
-    "stored",
-    "research",
-    "verify",
-    "collector",
-    "handover",
-    "archives",
-    "aged",
-    "object_store",
-    "import_files",
+    "tables.read_bars",
+    "tables.stored",
+    "tables.research",
+    "tables.verify",
+    "feeds.collector",
+    "feeds.handover",
+    "tables.archives",
+    "server.aged",
+    "tables.object_store",
+    "tables.import_files",
     "web",
-    "history_latency",
-    "history_scale",
-    "first_up",
-    "memory",
-    "small",
-    "live_parse",
-    "live_latency",
-    "capacity",
-    "half_capacity",
-    "mixed",
-    "books",
-    "limits",
+    "tables.history_latency",
+    "tables.history_scale",
+    "server.first_up",
+    "server.memory",
+    "server.small",
+    "feeds.live_parse",
+    "feeds.live_latency",
+    "feeds.capacity",
+    "feeds.half_capacity",
+    "feeds.mixed",
+    "feeds.books",
+    "feeds.limits",
     "triggers",
     "spark_scaling",
-    "rings",
-    "codecs",
-    "udp",
-    "raft",
-    "log",
+    "accelerator.rings",
+    "accelerator.codecs",
+    "accelerator.udp",
+    "accelerator.raft",
+    "accelerator.log",
 )
+_MODULES = {path.rpartition(".")[2]: f"benchmarks.{path}" for path in _PATHS}
+NAMES = tuple(_MODULES)
 
 
 @click.command("benchmarks")
@@ -56,7 +58,7 @@ NAMES = (
 def command(names: tuple[str, ...], quick: bool, output: Path) -> None:
     """Measure the platform; without names all of it, one after another."""
     for name in names or NAMES:
-        report = importlib.import_module(f"benchmarks.{name}").run(quick=quick)
+        report = importlib.import_module(_MODULES[name]).run(quick=quick)
         path = report.save(quick=quick, folder=output)
         click.echo("\n".join(report.lines()))
         click.echo(f"  written: {path}")

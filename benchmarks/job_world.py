@@ -21,9 +21,9 @@ from relay.protocol.registry import Channel
 from relay.protocol.v1 import market_pb2, trigger_pb2
 from relay_client.pattern_builder import when
 from spark_jobs.runtime.settings import JobSettings
-from tests.support.kafka import RunningKafka
 from tests.support.processes import free_port
-from tests.support.spark import job_settings
+from tests.support.servers.kafka import RunningKafka
+from tests.support.servers.spark import job_settings
 
 __all__ = ["JobWorld", "pulled_bar", "pulling", "threshold_triggers"]
 

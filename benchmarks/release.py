@@ -9,9 +9,19 @@ from pathlib import Path
 
 from benchmarks.processes import ROOT
 
-__all__ = ["RELEASE", "install_release"]
+__all__ = ["RELEASE", "install_release", "unpack_source"]
 
 RELEASE = "21da617"
+
+
+def unpack_source(folder: Path, commit: str) -> bool:
+    """Write a commit's files into a folder; return False if the clone lacks the commit."""
+    archive = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=False)
+    if archive.returncode:
+        return False
+    folder.mkdir(parents=True, exist_ok=True)
+    subprocess.run(["tar", "-xf", "-"], input=archive.stdout, cwd=folder, check=True)
+    return True
 
 
 def install_release(folder: Path, commit: str = RELEASE) -> dict[str, str] | None:
@@ -19,12 +29,9 @@ def install_release(folder: Path, commit: str = RELEASE) -> dict[str, str] | Non
 
     It shares this checkout's dependencies and accelerator.
     """
-    archive = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=False)
-    if archive.returncode:
-        return None
     source, site, tools = folder / "source", folder / "site", Path(sys.executable).parent
-    source.mkdir(parents=True, exist_ok=True)
-    subprocess.run(["tar", "-xf", "-"], input=archive.stdout, cwd=source, check=True)
+    if not unpack_source(source, commit):
+        return None
     options = [
         "-q",
         "--no-deps",

@@ -29,7 +29,7 @@ from spark_jobs.runtime.notifier import ManagerNotifier
 from spark_jobs.runtime.query import start_query
 from spark_jobs.runtime.runner import StreamRunner
 from spark_jobs.runtime.stream_job import BatchEnd, JobContext
-from tests.support.lake import contents
+from tests.support.stored.lake import contents
 
 __all__ = ["BatchTiming", "TimedJob"]
 

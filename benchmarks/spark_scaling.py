@@ -27,18 +27,18 @@ from benchmarks.report import Latency, Report
 from benchmarks.spark_batches import BatchTiming, TimedJob
 from benchmarks.tick_log import TickLog
 from relay.eventlog import CONTROL_TOPIC
+from relay.model.ranges import Range
+from relay.model.times import TIME_NS_MAX
 from relay.observability import Counters
 from relay.protocol.envelope import encode_record
-from relay.protocol.ranges import Range
-from relay.protocol.times import TIME_NS_MAX
 from relay.transport import Socket, new_context, receive
 from spark_jobs.batch.selection import BarSelection
 from spark_jobs.batch.tick_sums import bars_from_ticks
 from spark_jobs.runtime.notifier import ManagerNotifier
 from spark_jobs.runtime.session import open_session
 from spark_jobs.runtime.settings import JobSettings
-from tests.support.kafka import RunningKafka
-from tests.support.spark import session_on
+from tests.support.servers.kafka import RunningKafka
+from tests.support.servers.spark import session_on
 
 __all__ = ["run"]
 

@@ -23,14 +23,14 @@ from websockets.asyncio.client import ClientConnection, connect
 
 from benchmarks.bars import BASE_NS, MINUTE_NS, TICKER
 from benchmarks.processes import RELAY, cpu_seconds, endpoint, running, wait_for
-from benchmarks.read_bars import store_bars
 from benchmarks.report import Report
+from benchmarks.tables.read_bars import store_bars
 from benchmarks.web_steps import measure_steps, store_day
-from relay.protocol.times import format_ns
+from relay.model.times import format_ns
 from relay.transport.ports import port_holder
 from relay_client import Client
 from tests.support.client_world import GatewayWorld, ready_world
-from tests.support.live_world import BTC_TICK, LiveWorld
+from tests.support.feeds.live_world import BTC_TICK, LiveWorld
 from tests.support.processes import free_port
 
 __all__ = ["run"]

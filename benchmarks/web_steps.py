@@ -11,16 +11,16 @@ from urllib.parse import urlencode
 import numpy as np
 import pyarrow as pa
 
-from benchmarks.book_exchange import RECORDING, book_cycle
-from benchmarks.book_peers import TICKER
-from benchmarks.books import delta_texts, store_book
+from benchmarks.feeds.book_exchange import RECORDING, book_cycle
+from benchmarks.feeds.book_peers import TICKER
+from benchmarks.feeds.books import delta_texts, store_book
 from benchmarks.report import Report
-from benchmarks.research import invented_quotes
+from benchmarks.tables.research import invented_quotes
 from benchmarks.trades import START_NS, invented
-from relay.protocol.kinds.registry import QUOTE, TICK
-from relay.protocol.times import format_ns
+from relay.model.kinds.registry import QUOTE, TICK
+from relay.model.times import format_ns
 from relay.tables import TableSettings
-from relay.tables.write.bulk import BulkWriter
+from relay.tables.store.bulk import BulkWriter
 from relay_client import Client
 from tests.support.web import chromium
 

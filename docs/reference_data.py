@@ -15,8 +15,8 @@ from ingestors.exchanges.definition import AdapterContext, ConsecutiveIds, Excha
 from ingestors.exchanges.registry import definition_of
 from ingestors.settings import IngestorSettings
 from relay.config.exchanges import registered_exchanges
+from relay.model.kinds.registry import KINDS
 from relay.observability import Counters
-from relay.protocol.kinds.registry import KINDS
 from relay.tables.schema import TABLE_COLUMNS
 
 __all__ = ["data_page", "support_page"]

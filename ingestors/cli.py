@@ -14,24 +14,24 @@ import structlog
 import uvloop
 
 from ingestors.clock import system_clock
-from ingestors.engine.history.batches import BatchLimits
-from ingestors.engine.slots.job_state import ExchangeSlots
-from ingestors.engine.slots.leases import SlotEngine
 from ingestors.exchanges.exchange import open_exchange
-from ingestors.job_runner import JobRunner
-from ingestors.live.factory import live_slots, open_live_service
+from ingestors.feeds.factory import live_slots, open_live_service
+from ingestors.fetch.engine.batches import BatchLimits
+from ingestors.fetch.job_runner import JobRunner
 from ingestors.neighbors import share_address
 from ingestors.settings import IngestorSettings
-from ingestors.worker import Worker
+from ingestors.slots.engine.job_state import ExchangeSlots
+from ingestors.slots.engine.leases import SlotEngine
+from ingestors.slots.worker import Worker
 from relay.config import load_settings
 from relay.config.public_data import inherited_notice, keep_public_data
 from relay.errors import RelayError, SettingsError
 from relay.eventlog import EventLog
+from relay.model.periods import SECOND_NS
 from relay.observability import StatusServer, configure_logging, new_counters, watch_parent
 from relay.observability.footprint import keep_pandas_out
 from relay.observability.garbage import collect_seldom
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import NANOSECONDS
 from relay.transport import new_context, shorten_time_slice
 
 __all__ = ["command", "serve"]
@@ -124,7 +124,7 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
     raw = None
     if settings.kept_raw_days:
         # Its codec is pyarrow's, which an ingestor otherwise loads only for an archive.
-        from ingestors.raw.keeper import RawKeeper
+        from ingestors.captures.keeper import RawKeeper
 
         raw = RawKeeper(settings, exchanges.values(), clock=clock, counters=counters)
     live = open_live_service(
@@ -158,7 +158,7 @@ async def serve(settings: IngestorSettings, log: EventLog, *, parent_pid: int | 
     )
     loop = asyncio.get_running_loop()
     stop = partial(
-        worker.stop, within_ns=settings.drain_seconds * NANOSECONDS, handover_ns=settings.handover_seconds * NANOSECONDS
+        worker.stop, within_ns=settings.drain_seconds * SECOND_NS, handover_ns=settings.handover_seconds * SECOND_NS
     )
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop)

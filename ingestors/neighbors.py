@@ -18,8 +18,8 @@ import structlog
 
 from ingestors.clock import Clock
 from ingestors.engine.budget import BudgetUse, HostBudget
-from ingestors.engine.connections.address import AddressUse
 from ingestors.exchanges.exchange import Exchange
+from ingestors.feeds.engine.connections.address import AddressUse
 
 __all__ = ["share_address"]
 

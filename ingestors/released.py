@@ -4,45 +4,20 @@ from __future__ import annotations
 
 from typing import Any
 
-__all__ = ["EXCHANGE_SETTINGS", "MOVED", "SIMULATION_NAMES", "add_aliases", "with_released_settings"]
+from relay.model.periods import DAY_NS, HOUR_NS, MILLISECOND_NS
+
+__all__ = ["EXCHANGE_SETTINGS", "MOVED", "RENAMED", "SIMULATION_NAMES", "add_aliases", "with_released_settings"]
 
 MOVED = {
-    "engine.absence": "engine.history.absence",
-    "engine.bars_reader": "engine.history.bars_reader",
-    "engine.batches": "engine.history.batches",
-    "engine.commands": "engine.history.commands",
-    "engine.connection_commands": "engine.connections.commands",
-    "engine.connection_plan": "engine.connections.plan",
-    "engine.connection_state": "engine.connections.state",
-    "engine.day_statistics": "engine.markets.day_statistics",
-    "engine.feed": "engine.feeds.trades",
-    "engine.feed_commands": "engine.feeds.commands",
-    "engine.feed_gaps": "engine.feeds.gaps",
-    "engine.feed_records": "engine.feeds.records",
-    "engine.feed_values": "engine.feeds.values",
-    "engine.job_state": "engine.slots.job_state",
-    "engine.listings": "engine.markets.listings",
-    "engine.log_watermark": "engine.slots.log_watermark",
-    "engine.plan": "engine.history.plan",
-    "engine.reconnect": "engine.connections.reconnect",
-    "engine.rollup": "engine.history.rollup",
-    "engine.rows": "engine.history.rows",
-    "engine.slot_table": "engine.slots.table",
-    "engine.tick_batcher": "engine.feeds.tick_batcher",
-    "engine.ticker_watch": "engine.connections.ticker_watch",
-    "engine.trade_bars": "engine.history.trade_bars",
-    "engine.trades_reader": "engine.history.trades_reader",
-    "engine.usd_rates": "engine.markets.usd_rates",
-} | {
-    released + module: current + module
-    for released, current, modules in (
-        ("exchanges.coinbase_advanced", "exchanges.coinbase.advanced", "errors fills rest socket"),
-        ("simulation.binance", "exchanges.binance.stand_in", "parameters payloads rest sbe socket"),
-        ("simulation.coinbase", "exchanges.coinbase.stand_in", "payloads rest socket"),
-        ("simulation.coinbase_advanced", "exchanges.coinbase.advanced.stand_in", "payloads rest socket"),
-        ("simulation.kraken", "exchanges.kraken.stand_in", "names payloads rest socket"),
-    )
-    for module in ("", *(f".{name}" for name in modules.split()))
+    "engine.connections": "feeds.engine.connections",
+    "engine.feeds": "feeds.engine",
+    "engine.history": "fetch.engine",
+}
+"""The packages from which adapters import their values and ordering strategies."""
+
+RENAMED = {
+    "feeds.engine.ordering": {"Distinct": "DistinctEvents"},
+    "feeds.engine.values": {"BadTrade": "BadMessage"},
 }
 
 EXCHANGE_SETTINGS = {
@@ -70,12 +45,23 @@ _ALIASES = {
     "Fault": "HttpFault",
     "Outcome": "CallOutcome",
     "Pace": "ReplayPace",
+    "Recording": "ReplayedMarket",
     "SocketLimits": "SessionLimits",
+    "TokenBucket": "CallBucket",
+    "load_recording": "load_replayed",
+    "recording_of_trades": "replayed_trades",
+}
+
+_CONSTANTS = {
+    "ingestors.exchanges.past.files.source": {"DAY_NS": DAY_NS, "HOUR_NS": HOUR_NS},
+    "ingestors.simulation.archive_files": {"DAY_NS": DAY_NS},
+    "ingestors.simulation.plain_rest": {"MS_NS": MILLISECOND_NS},
 }
 
 
 def add_aliases(namespace: dict[str, object]) -> None:
-    """Give the renamed classes of a module their released names too."""
+    """Add the released names of a module's renamed classes and moved constants."""
+    namespace.update(_CONSTANTS.get(str(namespace["__name__"]), {}))
     namespace.update({old: namespace[new] for old, new in _ALIASES.items() if new in namespace})
 
 

@@ -20,9 +20,9 @@ from relay.config.forms import BootstrapServers, Endpoints, TopicPrefix
 from relay.config.known import nearest
 from relay.config.log_client import LogClientSettings
 from relay.config.public_data import inherited_public_data
+from relay.model.settling import SettlingTimes
+from relay.model.tickers import BUILT_IN_EXCHANGES
 from relay.protocol.envelope import LOG_RECORD_BYTES_MAX, LOG_RECORD_ROWS_MAX
-from relay.protocol.settling import SettlingTimes
-from relay.protocol.tickers import BUILT_IN_EXCHANGES
 
 __all__ = ["ExchangeName", "IngestorSettings", "SettlingSeconds", "SlotCount"]
 

@@ -144,7 +144,7 @@ def command(
         return run_with_lease(settings, names, work, stopping=stopping) if standby else work()
 
     if names == ("maintenance",):
-        from spark_jobs.maintenance.service import keep_maintaining, maintain_once, print_plan
+        from spark_jobs.maintenance_service import keep_maintaining, maintain_once, print_plan
 
         if dry_run:
             raise SystemExit(print_plan(settings, report=click.echo))

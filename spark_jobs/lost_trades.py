@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from relay.protocol.intervals import IntervalSet
+from relay.model.intervals import IntervalSet
 
 __all__ = ["GapNotice", "GapStatus", "HoleFinder", "IdGap"]
 

@@ -22,11 +22,9 @@ from relay.tables.reader import open_tables
 from relay.tables.writer import open_writable_tables
 from relay.transport import new_context
 from spark_jobs.bars.job import BarsJob
-from spark_jobs.history.job import HistoryJob
-from spark_jobs.maintenance.log_keeper import LogKeeper
-from spark_jobs.maintenance.service import MAINTENANCE, MaintenanceThread
-from spark_jobs.maintenance.stored_offsets import StoredOffsets, stored_topics
-from spark_jobs.past.job import PAST, PastJob
+from spark_jobs.fetch.bars.job import HistoryJob
+from spark_jobs.fetch.rows.job import PAST, PastJob
+from spark_jobs.maintenance_service import MAINTENANCE, MaintenanceThread
 from spark_jobs.runtime.causes import is_damage
 from spark_jobs.runtime.checkpoints import lock_checkpoints
 from spark_jobs.runtime.head_start import HeadStart
@@ -39,6 +37,8 @@ from spark_jobs.runtime.stream_job import JobContext, StreamJob
 from spark_jobs.runtime.supervised_query import SupervisedQuery
 from spark_jobs.sink.job import SINKS, SinkJob
 from spark_jobs.triggers.job import TriggersJob
+from spark_jobs.upkeep.log_keeper import LogKeeper
+from spark_jobs.upkeep.stored_offsets import StoredOffsets, stored_topics
 
 __all__ = ["STREAMING_JOBS", "keep_running", "run_jobs", "supervised"]
 

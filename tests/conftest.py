@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 from hypothesis import Phase, settings
 
-from tests.support.kafka import RunningKafka
-from tests.support.log_server import RunningLogServer
+from tests.support.servers.kafka import RunningKafka
+from tests.support.servers.log_server import RunningLogServer
 
 pytest_plugins = ["tests.runner.journal", "tests.runner.tiers", "tests.support.seeds"]
 
@@ -93,7 +93,7 @@ def embedded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningLogSer
 @pytest.fixture(scope="session")
 def spark(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[object, object]]:
     """One Spark session and its settings for the whole test run."""
-    from tests.support.spark import start_session
+    from tests.support.servers.spark import start_session
 
     session, settings = start_session(tmp_path_factory.mktemp("lake"))
     yield session, settings
@@ -103,7 +103,7 @@ def spark(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[object, ob
 @pytest.fixture(scope="session")
 def team_storage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[object]:
     """One PostgreSQL server and one S3 server for the whole test run."""
-    from tests.support.team_storage import running_team_storage
+    from tests.support.servers.team_storage import running_team_storage
 
     with running_team_storage(tmp_path_factory.mktemp("team")) as storage:
         yield storage

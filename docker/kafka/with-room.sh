@@ -1,6 +1,6 @@
 #!/bin/bash
 # Runs Kafka only while its disk has room: its recovery takes a failed write for a damaged segment, and empties it.
-# Usage: with-room.sh FOLDER COMMAND... The limits and the reserve are those of relay/observability/room.py.
+# Usage: with-room.sh FOLDER COMMAND... The limits and the reserve are those of relay/disk/room.py.
 # A stop of the container gives the reserve up.
 set -u
 folder=$1

@@ -8,26 +8,26 @@ from functools import partial
 
 from ingestors.clock import Clock
 from ingestors.doctor.capture import Capture, SocketCapture
-from ingestors.doctor.findings import Findings, Verdict, ok, unknown, warning, wrong
+from ingestors.doctor.findings import Findings, FindingStatus, ok, unknown, warning, wrong
 from ingestors.doctor.history import HistoryChecks, judge_clock
-from ingestors.doctor.listener import Listener
+from ingestors.doctor.listener import TrialSubscription
 from ingestors.doctor.markets import judge_names, unusual_markets
-from ingestors.doctor.route import Route, handshake, judge_route, trace
+from ingestors.doctor.route import NetworkPath, handshake, judge_route, trace
 from ingestors.doctor.stream import compare_native, compare_recent, fetch_book, judge_stream, refetch
-from ingestors.engine.feeds.values import BadTrade
-from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.outcomes import CallOutcome, ExchangeError
 from ingestors.engine.values import BARS, Fidelity, Listing, ListingStatus
 from ingestors.exchanges.definition import AdapterContext, BookSync, ConsecutiveIds, LiveSide, LocalNumbers
 from ingestors.exchanges.exchange import Exchange, open_exchange
 from ingestors.exchanges.registry import definition_of, segment_of
-from ingestors.live.markets import open_live
+from ingestors.feeds.engine.values import BadMessage
+from ingestors.feeds.markets import open_live
+from ingestors.fetch.engine.values import BarsWanted
 from ingestors.settings import IngestorSettings
+from relay.model.kinds.feeds import feed_fault
+from relay.model.kinds.registry import KINDS
+from relay.model.periods import SECOND_NS, align_down_ns
+from relay.model.ranges import Range
 from relay.observability import Counters
-from relay.protocol.kinds.feeds import feed_fault
-from relay.protocol.kinds.registry import KINDS
-from relay.protocol.periods import NANOSECONDS, align_down_ns
-from relay.protocol.ranges import Range
 
 __all__ = ["Examination"]
 
@@ -101,7 +101,7 @@ class Examination:
         self._listing: Listing | None = None
         self._perpetual: Listing | None = None
         self._failure: CallOutcome | None = None
-        self._route = Route("")
+        self._route = NetworkPath("")
         self._traced_ns = (0, 0)
 
     async def run(self, listen_ns: int) -> None:
@@ -137,7 +137,7 @@ class Examination:
             if unusual:
                 await found.check("unusual markets", self._try_unusual(unusual, listen_ns // _UNUSUAL_SHARE))
 
-    async def _try_unusual(self, listings: list[Listing], listen_ns: int) -> Verdict:
+    async def _try_unusual(self, listings: list[Listing], listen_ns: int) -> FindingStatus:
         """Check the unusual markets. They may be quiet, so only refusals and unreadable answers are faults."""
         by_kind = (self._subscribe(kind, side, listings, listen_ns) for kind, side in self._sides.items())
         results = await asyncio.gather(self._fetch_candles(listings), *by_kind)
@@ -153,7 +153,7 @@ class Examination:
             if not period or BARS in dict(listing.unserved):
                 continue
             end_ns = align_down_ns(self._clock.wall_ns() + self._offset_ns, period)
-            wanted = BarsWanted(period, Range(end_ns - 10 * period * NANOSECONDS, end_ns), 10)
+            wanted = BarsWanted(period, Range(end_ns - 10 * period * SECOND_NS, end_ns), 10)
             try:
                 page = await adapter.fetch_bars_page(listing, wanted)
             except ExchangeError as error:
@@ -167,7 +167,7 @@ class Examination:
         for listing in listings:
             if kind in dict(listing.unserved) or feed_fault(str(listing.ticker), kind):
                 continue
-            heard = Listener(SocketCapture(self._socket_url(side), self._name), self._clock)
+            heard = TrialSubscription(SocketCapture(self._socket_url(side), self._name), self._clock)
             market = open_live(
                 self._name,
                 self._settings,
@@ -180,19 +180,19 @@ class Examination:
                 tap=heard.tap,
             )
             await heard.listen(market.connections, listing, duration_ns=listen_ns, may_be_quiet=True)
-            fault = heard.fault or next((event.text for event in heard.events(BadTrade)), "")
+            fault = heard.fault or next((event.text for event in heard.events(BadMessage)), "")
             if fault or heard.confirmed_after_ns is None:
                 faults.append(f"{kind} of {listing.ticker}: {fault or 'not acknowledged'}")
         return faults
 
-    async def _markets(self) -> Verdict:
+    async def _markets(self) -> FindingStatus:
         started_ns = self._clock.monotonic_ns()
         try:
             listings = await self._exchange.markets.all()
         except ExchangeError as error:
             self._failure = error.outcome
             raise
-        seconds = (self._clock.monotonic_ns() - started_ns) / NANOSECONDS
+        seconds = (self._clock.monotonic_ns() - started_ns) / SECOND_NS
         text = f"{len(listings)} markets, {self._answers.size_bytes / 1e6:.1f} MB in {seconds:.1f} s"
         text += f"; {listings.notice or 'none left out'}"
         active = {ticker: one for ticker, one in listings.items() if one.status is ListingStatus.ACTIVE}
@@ -217,7 +217,7 @@ class Examination:
         )
         return warning(f"{text}; {busy} is not trading, so {self._listing.ticker} is used", "check the exchange's URL")
 
-    async def _rest_route(self) -> Verdict:
+    async def _rest_route(self) -> FindingStatus:
         gate = self._exchange.gate
         host = self._exchange.host
         before_ns = self._clock.wall_ns()
@@ -226,7 +226,7 @@ class Examination:
         self._traced_ns = before_ns, self._clock.wall_ns()
         return judge_route(self._route, self._failure, fallback_reason=host.fallback_reason if host else "")
 
-    async def _socket_route(self, side: LiveSide) -> Verdict:
+    async def _socket_route(self, side: LiveSide) -> FindingStatus:
         url = self._socket_url(side)
         proxy_url = self._config.proxy_url
         opening = handshake(
@@ -242,7 +242,7 @@ class Examination:
         listings = () if self._listing is None else (self._listing,)
         return self._config.url(side.url_setting).rstrip("/") + side.make_protocol().endpoint(listings)
 
-    async def _check_clock(self) -> Verdict:
+    async def _check_clock(self) -> FindingStatus:
         answers = self._answers.count
         before_ns = self._clock.wall_ns()
         server_ns = await self._exchange.adapter.server_time_ns()
@@ -278,16 +278,16 @@ class Examination:
         await asyncio.gather(found.check("oldest bar", checks.oldest()), found.check("statistics", checks.statistics()))
 
     async def _stream(self, kind: str, side: LiveSide, listing: Listing, listen_ns: int) -> None:
-        heard = Listener(SocketCapture(self._socket_url(side), self._name), self._clock)
+        heard = TrialSubscription(SocketCapture(self._socket_url(side), self._name), self._clock)
         self._capture.add(self._name, heard.capture)
         opening = partial(open_live, clock=self._clock, counters=self._counters, jitter=random.randrange)
 
-        async def listen() -> Verdict:
+        async def listen() -> FindingStatus:
             market = opening(self._name, self._settings, self._whole, kind=kind, segment=self._segment, tap=heard.tap)
             await heard.listen(market.connections, listing, duration_ns=listen_ns)
             return judge_stream(heard, side.ordering, offset_ns=self._offset_ns)
 
-        async def parsers() -> Verdict:
+        async def parsers() -> FindingStatus:
             return compare_native(heard, side, listing)
 
         if isinstance(side.ordering, LocalNumbers):
@@ -295,8 +295,8 @@ class Examination:
             recent = side.ordering.recent
             listening = asyncio.create_task(self._found.check(f"{kind} stream", listen()))
 
-            async def refetched() -> Verdict:
-                await asyncio.wait([listening], timeout=listen_ns / NANOSECONDS * 0.75)
+            async def refetched() -> FindingStatus:
+                await asyncio.wait([listening], timeout=listen_ns / SECOND_NS * 0.75)
                 trades = await recent(listing)
                 await listening
                 return compare_recent(heard, trades)

@@ -13,8 +13,8 @@ from relay.protocol.codes import ErrorCode
 __all__ = [
     "REPORT",
     "Finding",
+    "FindingStatus",
     "Findings",
-    "Verdict",
     "ok",
     "remedy_of",
     "unknown",
@@ -35,7 +35,7 @@ _REMEDIES: dict[str, str] = {
 }
 
 
-class Verdict(NamedTuple):
+class FindingStatus(NamedTuple):
     """The result of a check. Only ``wrong`` fails the command; ``unknown`` means that there was no evidence."""
 
     state: State
@@ -53,24 +53,24 @@ class Finding(NamedTuple):
     remedy: str
 
 
-def ok(text: str) -> Verdict:
+def ok(text: str) -> FindingStatus:
     """It is as expected."""
-    return Verdict("ok", text)
+    return FindingStatus("ok", text)
 
 
-def warning(text: str, remedy: str) -> Verdict:
+def warning(text: str, remedy: str) -> FindingStatus:
     """It works, with a limit."""
-    return Verdict("warning", text, remedy)
+    return FindingStatus("warning", text, remedy)
 
 
-def unknown(text: str, remedy: str = "run again") -> Verdict:
+def unknown(text: str, remedy: str = "run again") -> FindingStatus:
     """There is no evidence either way."""
-    return Verdict("unknown", text, remedy)
+    return FindingStatus("unknown", text, remedy)
 
 
-def wrong(text: str, remedy: str = REPORT) -> Verdict:
+def wrong(text: str, remedy: str = REPORT) -> FindingStatus:
     """The platform would fail, or store wrong data."""
-    return Verdict("wrong", text, remedy)
+    return FindingStatus("wrong", text, remedy)
 
 
 def remedy_of(code: str) -> str:
@@ -88,13 +88,13 @@ class Findings:
     def __init__(self, exchange: str, *, deadline: float) -> None:
         self._exchange = exchange
         self._deadline = deadline
-        self._verdicts: dict[str, Verdict] = {}
+        self._verdicts: dict[str, FindingStatus] = {}
 
-    def add(self, name: str, verdict: Verdict) -> None:
+    def add(self, name: str, verdict: FindingStatus) -> None:
         """Record a verdict, replacing any earlier one of that name."""
         self._verdicts[name] = verdict
 
-    async def check(self, name: str, check: Awaitable[Verdict]) -> Verdict:
+    async def check(self, name: str, check: Awaitable[FindingStatus]) -> FindingStatus:
         """Run a check. Whatever it raises becomes its verdict, so that the others still run."""
         verdict = unknown("not finished in time", "run again, with only this exchange in ingestor.exchanges")
         self.add(name, verdict)

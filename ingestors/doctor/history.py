@@ -7,11 +7,8 @@ from functools import partial
 from typing import Any, TypeVar
 
 from ingestors.clock import Clock
-from ingestors.doctor.findings import REPORT, Verdict, ok, unknown, warning, wrong
+from ingestors.doctor.findings import REPORT, FindingStatus, ok, unknown, warning, wrong
 from ingestors.doctor.minute import judge_minute
-from ingestors.engine.history.rows import PlacedRows, place_rows
-from ingestors.engine.history.trades_reader import TradesWanted
-from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.outcomes import ExchangeError, OutcomeKind
 from ingestors.engine.values import FetchedBar, Listing, Trade
 from ingestors.exchanges.exchange import Exchange
@@ -19,37 +16,39 @@ from ingestors.exchanges.past.files.source import FileSource
 from ingestors.exchanges.past.port import PastTask
 from ingestors.exchanges.past.trades import PastSide
 from ingestors.exchanges.trade_paging import LiveFiller
-from ingestors.statistics_fetch import fetch_statistics
-from relay.protocol.candles.conventions import conventions_of
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import KINDS
-from relay.protocol.periods import NANOSECONDS, align_down_ns
-from relay.protocol.ranges import Range
-from relay.protocol.scaled import from_scaled
-from relay.protocol.sources import API
-from relay.protocol.times import format_ns
+from ingestors.fetch.engine.rows import PlacedRows, place_rows
+from ingestors.fetch.engine.trades_reader import TradesWanted
+from ingestors.fetch.engine.values import BarsWanted
+from ingestors.fetch.statistics import fetch_statistics
+from relay.model.candles.conventions import conventions_of
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import KINDS
+from relay.model.periods import MINUTE_NS, SECOND_NS, align_down_ns
+from relay.model.ranges import Range
+from relay.model.scaled import from_scaled
+from relay.model.sources import API
+from relay.model.times import format_ns
 from relay.protocol.v1.market_pb2 import PastRows
 
 __all__ = ["HistoryChecks", "judge_clock"]
 
-_BEFORE_ALL_NS = 1_262_304_000 * NANOSECONDS
+_BEFORE_ALL_NS = 1_262_304_000 * SECOND_NS
 """2010, before any market was listed."""
-_CLOCK_OFF_MAX_NS = 2 * NANOSECONDS
+_CLOCK_OFF_MAX_NS = 2 * SECOND_NS
 _ROWS = 60
 _PAST_ROWS = 48
-_MINUTE_NS = 60 * NANOSECONDS
 _PAGES_MAX = 20
 _PAGE_ROWS = 1_000
 T = TypeVar("T")
 
 
-def judge_clock(before_ns: int, server_ns: int, after_ns: int) -> Verdict:
+def judge_clock(before_ns: int, server_ns: int, after_ns: int) -> FindingStatus:
     """Judge the local clock, given that the exchange read its own between two local times, maybe in whole seconds."""
-    ahead_ns = before_ns - server_ns - NANOSECONDS
+    ahead_ns = before_ns - server_ns - SECOND_NS
     behind_ns = server_ns - after_ns
     if max(ahead_ns, behind_ns) <= _CLOCK_OFF_MAX_NS:
-        return ok(f"the exchange's time arrived {(after_ns - server_ns) / NANOSECONDS:.2f} s old by the local clock")
-    off = f"{max(ahead_ns, behind_ns) / NANOSECONDS:.0f} s {'ahead of' if ahead_ns > 0 else 'behind'}"
+        return ok(f"the exchange's time arrived {(after_ns - server_ns) / SECOND_NS:.2f} s old by the local clock")
+    off = f"{max(ahead_ns, behind_ns) / SECOND_NS:.0f} s {'ahead of' if ahead_ns > 0 else 'behind'}"
     return wrong(f"the local clock is at least {off} the exchange's", "synchronise it by NTP")
 
 
@@ -66,17 +65,17 @@ class HistoryChecks:
         self._period = min((one for one in self._periods if one >= 60), default=60)
         self._bars: dict[int, FetchedBar] = {}
 
-    async def bars(self) -> Verdict:
+    async def bars(self) -> FindingStatus:
         """One page of the newest candles, and the age of the last."""
         if not self._periods:
             return ok("the exchange has no candles; bars are built from trades")
-        placed = await self._page(self._period, self._now_ns + self._period * NANOSECONDS)
+        placed = await self._page(self._period, self._now_ns + self._period * SECOND_NS)
         self._bars = placed.bars
         if problems := [*placed.bad.values(), *placed.unplaced]:
             return wrong(f"{len(problems)} candles cannot be stored: {problems[0]}")
         if not placed.bars:
             return wrong(f"expected recent candles of {self._listing.ticker}, got none")
-        age_seconds = max(0, (self._now_ns - max(placed.bars)) // NANOSECONDS - self._period)
+        age_seconds = max(0, (self._now_ns - max(placed.bars)) // SECOND_NS - self._period)
         text = f"{len(placed.bars)} candles of {self._period} s; the newest ended {age_seconds} s ago"
         if placed.off_grid or placed.doubled:
             return warning(f"{text}; {placed.off_grid} are off the grid, {placed.doubled} repeated", REPORT)
@@ -84,7 +83,7 @@ class HistoryChecks:
             return warning(text, "the exchange's candles are late; if that lasts, raise ingestor.bar_settling_seconds")
         return ok(text)
 
-    async def past(self, kind: Kind, perpetual: Listing) -> Verdict:
+    async def past(self, kind: Kind, perpetual: Listing) -> FindingStatus:
         """The newest rows from each source of a kind's past."""
         records: list[PastRows] = []
 
@@ -92,7 +91,7 @@ class HistoryChecks:
             records.append(record)
 
         task = PastTask(self._exchange, perpetual, lambda call: call(), keep)
-        within = Range(self._now_ns - _PAST_ROWS * kind.row_seconds * NANOSECONDS, self._now_ns)
+        within = Range(self._now_ns - _PAST_ROWS * kind.row_seconds * SECOND_NS, self._now_ns)
         for source in self._exchange.sources[kind.name]:
             plan = await source.plan(task, [within])
             await plan.run()
@@ -102,7 +101,7 @@ class HistoryChecks:
         newest_ns = max(row.timestamp for row in rows)
         return ok(f"{len(rows)} rows of {perpetual.ticker}; the newest is of {format_ns(newest_ns)}")
 
-    def archives(self, perpetual: Listing | None) -> Iterator[tuple[str, Callable[[], Awaitable[Verdict]]]]:
+    def archives(self, perpetual: Listing | None) -> Iterator[tuple[str, Callable[[], Awaitable[FindingStatus]]]]:
         """Yield a named check for each kind of each archive that is switched on. None downloads a file."""
         for kind, sources in self._exchange.sources.items():
             listing = perpetual if KINDS[kind].of_contracts else self._listing
@@ -114,18 +113,18 @@ class HistoryChecks:
                 elif isinstance(source, PastSide) and (source.archive or source.source != API):
                     yield f"{kind} archive", partial(self._trade_archive, source)
 
-    async def _files(self, source: FileSource, listing: Listing) -> Verdict:
+    async def _files(self, source: FileSource, listing: Listing) -> FindingStatus:
         task = PastTask(self._exchange, listing, _once, _discard)
         return ok(f"{await source.check(task, now_ns=self._now_ns)} is there")
 
-    async def _trade_archive(self, side: PastSide) -> Verdict:
+    async def _trade_archive(self, side: PastSide) -> FindingStatus:
         if side.archive is not None:
             return ok(f"{await side.archive.check(self._listing, now_ns=self._now_ns)} is there")
         if (number := await side.trades.newest(self._listing)) is None:
             return wrong(f"expected trades of {self._listing.ticker}, got none")
         return ok(f"it has the trades of {self._listing.ticker} up to number {number}")
 
-    async def oldest(self) -> Verdict:
+    async def oldest(self) -> FindingStatus:
         """The oldest bar, and the range before it."""
         start_ns = await self._adapter.history_start_ns(
             self._listing, before_ns=_BEFORE_ALL_NS, period_seconds=self._period
@@ -136,7 +135,7 @@ class HistoryChecks:
             return wrong(f"history should begin at {format_ns(start_ns)}, but {len(earlier)} candles lie before that")
         return ok(f"bars of {self._period} s begin at {format_ns(start_ns)}; the range before has none")
 
-    async def periods(self) -> Verdict:
+    async def periods(self) -> FindingStatus:
         """Every period once, for an adapter that takes them from a library's tables."""
         unusable = []
         for period in self._periods:
@@ -153,7 +152,7 @@ class HistoryChecks:
             return warning(", ".join(unusable), "none is needed if a shorter period works: bars are built from it")
         return ok(f"all {len(self._periods)} periods answer")
 
-    async def statistics(self) -> Verdict:
+    async def statistics(self) -> FindingStatus:
         """The 24 h statistics of all markets."""
         rows, bad_count = await fetch_statistics(self._exchange, _once, now_ns=self._clock.wall_ns)
         text = f"{len(rows)} markets, {bad_count} left out"
@@ -161,14 +160,14 @@ class HistoryChecks:
             return wrong(f"{text}; {self._listing.ticker} has no last price")
         return ok(text)
 
-    async def minute(self, filler: LiveFiller | None) -> Verdict:
+    async def minute(self, filler: LiveFiller | None) -> FindingStatus:
         """Build a closed minute from REST trades, and compare it with the exchange's candle."""
         if not self._periods:
             return ok("the exchange has no candles to compare with")
-        closed = [at for at, bar in self._bars.items() if bar.is_traded and at + 2 * _MINUTE_NS <= self._now_ns]
+        closed = [at for at, bar in self._bars.items() if bar.is_traded and at + 2 * MINUTE_NS <= self._now_ns]
         if self._period != 60 or not closed:
             return unknown("there is no closed candle of a minute with trades")
-        span = Range(max(closed), max(closed) + _MINUTE_NS)
+        span = Range(max(closed), max(closed) + MINUTE_NS)
         candle = self._bars[max(closed)]
         conventions = conventions_of(str(self._listing.ticker))
         wider = Range(span.start_ns - conventions.aggregate_ns, span.end_ns)
@@ -186,7 +185,7 @@ class HistoryChecks:
     async def _page(self, period: int, until_ns: int) -> PlacedRows:
         end_ns = align_down_ns(until_ns, period)
         rows = min(_ROWS, self._adapter.capabilities.page_rows_max)
-        window = Range(end_ns - rows * period * NANOSECONDS, end_ns)
+        window = Range(end_ns - rows * period * SECOND_NS, end_ns)
         return place_rows(
             await self._adapter.fetch_bars_page(self._listing, BarsWanted(period, window, rows)), window, period
         )

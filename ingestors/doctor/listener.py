@@ -8,8 +8,12 @@ from typing import TypeVar
 
 from ingestors.clock import Clock
 from ingestors.doctor.capture import SocketCapture
-from ingestors.engine.connections.commands import LiveProtocol
-from ingestors.engine.feeds.values import (
+from ingestors.engine.values import Listing
+from ingestors.exchanges.definition import TradeStream
+from ingestors.feeds.aliases import AliasedConnections
+from ingestors.feeds.connections import LiveConnections
+from ingestors.feeds.engine.connections.commands import LiveProtocol
+from ingestors.feeds.engine.values import (
     BookChange,
     Connected,
     Disconnected,
@@ -22,21 +26,17 @@ from ingestors.engine.feeds.values import (
     Stalled,
     Trades,
 )
-from ingestors.engine.values import Listing
-from ingestors.exchanges.definition import TradeStream
-from ingestors.live.aliases import AliasedConnections
-from ingestors.live.connections import LiveConnections
-from relay.protocol.periods import NANOSECONDS
+from relay.model.periods import SECOND_NS
 
-__all__ = ["Listener"]
+__all__ = ["TrialSubscription"]
 
-_TURN_NS = NANOSECONDS // 20
-_QUIET_NS = 25 * NANOSECONDS
+_TURN_NS = SECOND_NS // 20
+_QUIET_NS = 25 * SECOND_NS
 """How long a market is listened to at most, while it has sent too little to judge."""
 _Event = TypeVar("_Event")
 
 
-class Listener:
+class TrialSubscription:
     """One subscription.
 
     Attributes:
@@ -104,7 +104,7 @@ class Listener:
 
 
 class _Tapped:
-    def __init__(self, inner: LiveProtocol, listener: Listener) -> None:
+    def __init__(self, inner: LiveProtocol, listener: TrialSubscription) -> None:
         self._inner = inner
         self._listener = listener
         self._is_open = False

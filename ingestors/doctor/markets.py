@@ -6,10 +6,10 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 
-from ingestors.doctor.findings import REPORT, Verdict, ok, warning
+from ingestors.doctor.findings import REPORT, FindingStatus, ok, warning
 from ingestors.engine.values import Listing, ListingStatus
 from ingestors.exchanges.market_list import Listings
-from relay.protocol.tickers import ASSET_ALIASES
+from relay.model.tickers import ASSET_ALIASES
 
 __all__ = ["judge_names", "unusual_markets"]
 
@@ -17,7 +17,7 @@ _OWN_NAMES = {usual: own for own, usual in ASSET_ALIASES.items()}
 _SHOWN_MAX = 3
 
 
-def judge_names(listings: Listings) -> Verdict:
+def judge_names(listings: Listings) -> FindingStatus:
     """Compare each ticker's base asset with the exchange's own id of the market, where that id spells assets."""
     spelled = [one for one in listings.values() if not one.alias_of and any(map(str.isalpha, one.exchange_id))]
     odd = [f"{one.ticker} is {one.exchange_id}" for one in spelled if not _is_spelled(one)]

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Container, Sequence
 from functools import reduce
 
-from ingestors.doctor.findings import REPORT, Verdict, ok, warning, wrong
+from ingestors.doctor.findings import REPORT, FindingStatus, ok, warning, wrong
 from ingestors.engine.values import EXACT, FetchedBar, Trade
-from relay.protocol.candles.comparison import Bar, BarPair, ClosingTrade, TradeDetails, mismatches
-from relay.protocol.candles.conventions import CandleConventions
-from relay.protocol.ranges import Range
-from relay.protocol.scaled import plain_text
-from relay.protocol.times import format_ns
+from relay.model.candles.comparison import Bar, BarPair, ClosingTrade, TradeDetails, mismatches
+from relay.model.candles.conventions import CandleConventions
+from relay.model.ranges import Range
+from relay.model.scaled import plain_text
+from relay.model.times import format_ns
 
 __all__ = ["judge_minute"]
 
@@ -20,7 +20,7 @@ _FIELDS = ("open", "high", "low", "close", "volume")
 
 def judge_minute(
     span: Range, candle: FetchedBar, trades: Sequence[Trade], blocks: Container[str], conventions: CandleConventions
-) -> Verdict:
+) -> FindingStatus:
     """Take trades in any order, from ``aggregate_ns`` before the minute. ``blocks`` has the ids of block trades."""
     by_number = {int(one.trade_id): one for one in trades}
     ordered = [by_number[number] for number in sorted(by_number)]

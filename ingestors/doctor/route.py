@@ -10,20 +10,20 @@ from urllib.parse import urlsplit
 
 import httpx
 
-from ingestors.doctor.findings import Verdict, ok, remedy_of, warning, wrong
+from ingestors.doctor.findings import FindingStatus, ok, remedy_of, warning, wrong
 from ingestors.engine.outcomes import CallOutcome, OutcomeKind, blocked, http_date_ns
 from ingestors.exchanges.http import transport_for
 from ingestors.exchanges.network import USER_AGENT
 from ingestors.exchanges.proxy import proxy_for
-from ingestors.live.live_socket import LiveSocket, SocketBounds, open_socket
+from ingestors.feeds.live_socket import LiveSocket, SocketBounds, open_socket
 
-__all__ = ["Route", "handshake", "judge_route", "trace"]
+__all__ = ["NetworkPath", "handshake", "judge_route", "trace"]
 
 _TRACE_SECONDS = 4
 _NETWORK = "correct the URL, or let this machine reach the host; docs/exchanges.md describes proxies and certificates"
 
 
-class Route(NamedTuple):
+class NetworkPath(NamedTuple):
     """What was seen on the way; ``date_ns`` is the host's time by its Date header."""
 
     text: str
@@ -41,7 +41,7 @@ class _Ignoring:
     def socket_ended(self, number: int, text: str) -> None: ...
 
 
-async def trace(url: str, proxy_url: str) -> Route:
+async def trace(url: str, proxy_url: str) -> NetworkPath:
     """Try each address of a URL's host, or of its proxy, and read its certificate. The adapter's own call decides."""
     parts = urlsplit(url)
     proxy = proxy_for(url, proxy_url)
@@ -49,7 +49,7 @@ async def trace(url: str, proxy_url: str) -> Route:
     addresses, (issuer, date_ns) = await asyncio.gather(_addresses(proxy or origin), _issuer(origin, proxy_url))
     way = f"through the proxy {urlsplit(proxy).netloc.rpartition('@')[2]}" if proxy else "without a proxy"
     tried = ", ".join(f"{address} {fault or 'answers'}" for address, fault in addresses.items())
-    return Route(f"{parts.hostname} {way} ({tried or 'no address'}){issuer}", any(addresses.values()), date_ns)
+    return NetworkPath(f"{parts.hostname} {way} ({tried or 'no address'}){issuer}", any(addresses.values()), date_ns)
 
 
 async def handshake(
@@ -68,7 +68,7 @@ async def handshake(
     return outcome
 
 
-def judge_route(route: Route, failure: CallOutcome | None, *, fallback_reason: str = "") -> Verdict:
+def judge_route(route: NetworkPath, failure: CallOutcome | None, *, fallback_reason: str = "") -> FindingStatus:
     """Return the verdict on a route, given how the adapter's own call ended."""
     if failure is not None:
         is_refusal = failure.kind not in (OutcomeKind.TRANSIENT, OutcomeKind.UNKNOWN, OutcomeKind.BAD_SYMBOL)

@@ -21,11 +21,11 @@ from ingestors.exchanges.registry import definition_of
 from ingestors.settings import IngestorSettings
 from relay.config import load_settings
 from relay.errors import SettingsError
-from relay.protocol.periods import NANOSECONDS
+from relay.model.periods import SECOND_NS
 
 __all__ = ["check_exchanges", "examine"]
 
-_LISTEN_NS = 15 * NANOSECONDS
+_LISTEN_NS = 15 * SECOND_NS
 _DEADLINE_SECONDS = 50
 
 

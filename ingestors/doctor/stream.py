@@ -8,38 +8,38 @@ from statistics import median_low
 import msgspec
 
 from ingestors.clock import Clock
-from ingestors.doctor.findings import REPORT, Verdict, ok, unknown, warning, wrong
-from ingestors.doctor.listener import Listener
-from ingestors.engine.feeds.books.engine import BookEngine
-from ingestors.engine.feeds.ordering import Distinct, OutOfSequence, Sequencer
-from ingestors.engine.feeds.records import FeedRecords
-from ingestors.engine.feeds.values import BadTrade, BookChange, LiveTrade, Messages, Trades
+from ingestors.doctor.findings import REPORT, FindingStatus, ok, unknown, warning, wrong
+from ingestors.doctor.listener import TrialSubscription
 from ingestors.engine.outcomes import ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
 from ingestors.exchanges.definition import BookSync, ConsecutiveIds, LiveSide, LocalNumbers, Ordering
 from ingestors.exchanges.trade_paging import LiveFiller
 from ingestors.exchanges.trade_parsing import Scale
-from relay.protocol.books.journal import BookJournal
+from ingestors.feeds.engine.books.engine import BookEngine
+from ingestors.feeds.engine.ordering import DistinctEvents, OutOfSequence, Sequencer
+from ingestors.feeds.engine.records import FeedRecords
+from ingestors.feeds.engine.values import BadMessage, BookChange, LiveTrade, Messages, Trades
+from relay.model.books.journal import BookJournal
+from relay.model.periods import SECOND_NS
+from relay.model.scaled import from_scaled, plain_text
 from relay.protocol.envelope import decode_record
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.scaled import from_scaled, plain_text
 from relay.protocol.v1 import market_pb2
 
 __all__ = ["compare_native", "compare_recent", "fetch_book", "judge_stream", "refetch"]
 
-_LATE_NS = 5 * NANOSECONDS
-_OTHER_UNIT_NS = 86_400 * NANOSECONDS
+_LATE_NS = 5 * SECOND_NS
+_OTHER_UNIT_NS = 86_400 * SECOND_NS
 _UNITS = {"seconds": 10**9, "milliseconds": 10**6, "microseconds": 10**3, "nanoseconds": 1}
 _REFETCHED_MAX = 500
 """How many of the newest trades are refetched. Every host serves these, even one without old trades."""
 _TRIES = 4
 
 
-def judge_stream(heard: Listener, ordering: Ordering, *, offset_ns: int) -> Verdict:
+def judge_stream(heard: TrialSubscription, ordering: Ordering, *, offset_ns: int) -> FindingStatus:
     """Judge a subscription; ``offset_ns`` is how far the exchange's clock is ahead of the local one."""
     if heard.fault or heard.confirmed_after_ns is None:
         return wrong(heard.fault or "the subscription was not acknowledged", f"if the socket's route is ok, {REPORT}")
-    if bad := heard.events(BadTrade):
+    if bad := heard.events(BadMessage):
         return wrong(f"{len(bad)} messages cannot be read: {bad[0].text}")
     if isinstance(ordering, ConsecutiveIds):
         trades = heard.trades()
@@ -66,8 +66,8 @@ def judge_stream(heard: Listener, ordering: Ordering, *, offset_ns: int) -> Verd
         disorder = _disorder(ordering(), messages)
     if disorder:
         return wrong(disorder)
-    text = f"acknowledged after {heard.confirmed_after_ns / NANOSECONDS:.2f} s"
-    if not times and ordering is Distinct:
+    text = f"acknowledged after {heard.confirmed_after_ns / SECOND_NS:.2f} s"
+    if not times and ordering is DistinctEvents:
         return ok(f"{text}; such events are rare, and none came")
     if not times:
         return unknown(f"{text}, but nothing came", "run again when the market is busier")
@@ -90,7 +90,7 @@ def _book_fault(changes: Sequence[BookChange], *, is_fetched: bool) -> str:
     return ""
 
 
-async def fetch_book(fetch: Callable[[Listing], Awaitable[BookChange]], listing: Listing) -> Verdict:
+async def fetch_book(fetch: Callable[[Listing], Awaitable[BookChange]], listing: Listing) -> FindingStatus:
     """Judge a snapshot from REST."""
     snapshot = await fetch(listing)
     return wrong(fault) if (fault := _book_fault([snapshot], is_fetched=False)) else ok(f"at {snapshot.sequence}")
@@ -105,7 +105,7 @@ def _disorder(sequencer: Sequencer, messages: Sequence[object]) -> str:
     return ""
 
 
-def _judge_times(text: str, times: Sequence[tuple[int, int]], offset_ns: int) -> Verdict:
+def _judge_times(text: str, times: Sequence[tuple[int, int]], offset_ns: int) -> FindingStatus:
     delay_ns = median_low(received_ns + offset_ns - time_ns for time_ns, received_ns in times)
     unit = next(name for name, step in _UNITS.items() if not any(time_ns % step for time_ns, _ in times))
     text = f"{text}, times in {unit}, median delay {delay_ns // 1_000_000} ms"
@@ -116,7 +116,7 @@ def _judge_times(text: str, times: Sequence[tuple[int, int]], offset_ns: int) ->
     return ok(text)
 
 
-def compare_recent(heard: Listener, recent: Sequence[LiveTrade]) -> Verdict:
+def compare_recent(heard: TrialSubscription, recent: Sequence[LiveTrade]) -> FindingStatus:
     """Compare the recent trades by REST with the stream's, because interruptions are bridged by their ids."""
     live = {one.native_id: one for event in heard.events(Trades) for one in event.trades}
     times = [one.time_ns for one in live.values()]
@@ -131,7 +131,7 @@ def compare_recent(heard: Listener, recent: Sequence[LiveTrade]) -> Verdict:
     return ok(f"{len(shared)} recent trades equal the stream's")
 
 
-def compare_native(heard: Listener, side: LiveSide, listing: Listing) -> Verdict:
+def compare_native(heard: TrialSubscription, side: LiveSide, listing: Listing) -> FindingStatus:
     """Give each message of live trades to the accelerator too, and compare the ticks of both parsers."""
     try:
         from relay_accel._ticks import IngestLanes
@@ -170,7 +170,7 @@ def compare_native(heard: Listener, side: LiveSide, listing: Listing) -> Verdict
     return ok(f"{equal} trades are equal in both parsers; {total - equal} were left to Python")
 
 
-async def refetch(trades: Mapping[int, LiveTrade], filler: LiveFiller, listing: Listing, clock: Clock) -> Verdict:
+async def refetch(trades: Mapping[int, LiveTrade], filler: LiveFiller, listing: Listing, clock: Clock) -> FindingStatus:
     """Fetch the socket's trades as a gap fill would, and compare every field."""
     if not trades:
         return unknown("the socket sent no trade to fetch again")
@@ -202,7 +202,7 @@ async def _fill(filler: LiveFiller, listing: Listing, sent: Sequence[LiveTrade],
         except ExchangeError as error:
             if not tries or error.outcome.kind is not OutcomeKind.TRANSIENT:
                 raise
-        await clock.sleep_ns(NANOSECONDS)
+        await clock.sleep_ns(SECOND_NS)
 
 
 def _fields(trade: LiveTrade) -> dict[str, object]:

@@ -6,20 +6,19 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from relay.model.periods import MINUTE_NS, SECOND_NS
 from relay.protocol.backoff import backoff_ns
-from relay.protocol.periods import NANOSECONDS
 
-__all__ = ["BACKOFF_FIRST_NS", "BACKOFF_MAX_NS", "MINUTE_NS", "BudgetLimits", "BudgetUse", "HostBudget", "Jitter"]
+__all__ = ["BACKOFF_FIRST_NS", "BACKOFF_MAX_NS", "BudgetLimits", "BudgetUse", "HostBudget", "Jitter"]
 
-MINUTE_NS = 60 * NANOSECONDS
-BACKOFF_FIRST_NS = 5 * NANOSECONDS
-BACKOFF_MAX_NS = 60 * NANOSECONDS
+BACKOFF_FIRST_NS = 5 * SECOND_NS
+BACKOFF_MAX_NS = 60 * SECOND_NS
 _MARGIN_SHARE = 10
 """1/N of a minute's weight is left to other programs on the same address."""
 _LEAD_SHARE = 4
 """1/N of a minute's weight may be used at its start. The rest becomes free evenly."""
-_OBSERVED_NS = 15 * NANOSECONDS
-_CLOSE_NS = NANOSECONDS // 2
+_OBSERVED_NS = 15 * SECOND_NS
+_CLOSE_NS = SECOND_NS // 2
 """Between two answers that are further apart, other programs may have used much."""
 
 Jitter = Callable[[int], int]
@@ -176,7 +175,7 @@ class HostBudget:
         self._was_alone = False
         if used_weight is None:
             return
-        if host_ns is not None and host_ns % MINUTE_NS < NANOSECONDS and self._minute_end_ns is not None:
+        if host_ns is not None and host_ns % MINUTE_NS < SECOND_NS and self._minute_end_ns is not None:
             # The host may have counted it in the minute before, whose total would stop all requests of this one.
             return
         minute = (now_ns if host_ns is None else host_ns) // MINUTE_NS
@@ -202,7 +201,7 @@ class HostBudget:
         own_pause_ns = backoff_ns(BACKOFF_FIRST_NS, self._refusals, max_ns=BACKOFF_MAX_NS)
         self._refusals += 1
         pause_ns = own_pause_ns if retry_after_ns is None else retry_after_ns
-        until_ns = now_ns + pause_ns + self._jitter(NANOSECONDS)
+        until_ns = now_ns + pause_ns + self._jitter(SECOND_NS)
         self._paused_until_ns = max(self._paused_until_ns, until_ns)
         self._refill(self._paused_until_ns)
         self._tokens = min(self._tokens, 0)

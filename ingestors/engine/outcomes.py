@@ -11,8 +11,8 @@ from enum import StrEnum
 
 from ingestors.released import add_aliases
 from relay.errors import RetryableError
+from relay.model.periods import SECOND_NS
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import NANOSECONDS
 
 __all__ = [
     "BAN_DEFAULT_NS",
@@ -29,7 +29,7 @@ __all__ = [
     "parse_retry_after",
 ]
 
-BAN_DEFAULT_NS = 120 * NANOSECONDS
+BAN_DEFAULT_NS = 120 * SECOND_NS
 """A ban that does not say its length; the shortest that exchanges impose."""
 UNEXPLAINED_403_MAX = 5
 """Pauses after such answers in a row, about two minutes in all, before the next one counts as a block."""
@@ -37,7 +37,7 @@ ERROR_TEXT_MAX = 16_384
 """How much of an error body is read; a firewall's page gives its reason far from the top."""
 _BAN_STATUS = 418
 _TOO_FREQUENT = "access too frequent"
-_TOO_FREQUENT_NS = 600 * NANOSECONDS
+_TOO_FREQUENT_NS = 600 * SECOND_NS
 """A 403 with these words is a ban, and only the exchange's documents give its length."""
 _MARKUP = re.compile(r"<(script|style)\b.*?(?:</\1>|$)|<[^<>]*>|[\x00-\x1f\x7f]", re.DOTALL | re.IGNORECASE)
 _LOCATION = re.compile(
@@ -182,7 +182,7 @@ def parse_retry_after(text: str | None, *, date: str | None, wall_ns: int) -> in
         return None
     text = text.strip()
     if text.isascii() and text.isdigit():
-        return int(text[:9]) * NANOSECONDS
+        return int(text[:9]) * SECOND_NS
     until_ns = http_date_ns(text)
     if until_ns is None:
         return None
@@ -197,7 +197,7 @@ def http_date_ns(text: str) -> int | None:
         instant = parsedate_to_datetime(text)
     except ValueError:
         return None
-    return timegm(instant.utctimetuple()) * NANOSECONDS
+    return timegm(instant.utctimetuple()) * SECOND_NS
 
 
 def _by_status(status: int) -> OutcomeKind:  # noqa: PLR0911 - a table reads best as a list of returns

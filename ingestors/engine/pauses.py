@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range
 from relay.protocol.deadlines import CATCH_UP_NS
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
 
 __all__ = ["PAUSE_NS", "PauseWatch"]
 
-PAUSE_NS = 2 * NANOSECONDS
+PAUSE_NS = 2 * SECOND_NS
 """Its owner's timer fires at least once a second, so a longer interval means that the process was paused."""
 
 

@@ -9,8 +9,8 @@ from collections import deque
 from dataclasses import dataclass, field
 from enum import Enum
 
-from ingestors.engine.budget import MINUTE_NS, HostBudget
-from relay.protocol.periods import NANOSECONDS
+from ingestors.engine.budget import HostBudget
+from relay.model.periods import MINUTE_NS, SECOND_NS
 
 __all__ = ["Need", "RequestPlan", "Ticket"]
 
@@ -35,7 +35,7 @@ _TAG_UNIT = 60
 """A multiple of every share."""
 _ENDLESS = (Need.WITNESS, Need.POLL)
 """These may never be done, so each takes at most two thirds, and leaves the rest to the user's other programs."""
-_ENDLESS_BURST_NS = NANOSECONDS
+_ENDLESS_BURST_NS = SECOND_NS
 _SPARE_SHARE = 6
 """A spare request gives way to other processes only until it would get less than 1/N of the budget."""
 

@@ -6,15 +6,15 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from ingestors.engine.outcomes import CallOutcome, OutcomeKind
+from relay.model.periods import SECOND_NS
 from relay.protocol.backoff import backoff_ns
-from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["GiveUp", "Park", "RetryPolicy", "TryAgain"]
 
 _TRIES_MAX = {OutcomeKind.TRANSIENT: 5, OutcomeKind.MAINTENANCE: 10, OutcomeKind.UNKNOWN: 2}
-_FIRST_WAIT_NS = {OutcomeKind.MAINTENANCE: 10 * NANOSECONDS}
-_WAIT_NS = NANOSECONDS // 2
-_WAIT_NS_MAX = 60 * NANOSECONDS
+_FIRST_WAIT_NS = {OutcomeKind.MAINTENANCE: 10 * SECOND_NS}
+_WAIT_NS = SECOND_NS // 2
+_WAIT_NS_MAX = 60 * SECOND_NS
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +55,7 @@ class RetryPolicy:
         if outcome.kind is OutcomeKind.THROTTLED:
             return TryAgain(0)
         if outcome.kind is OutcomeKind.BANNED:
-            return Park(outcome.wait_ns or NANOSECONDS)
+            return Park(outcome.wait_ns or SECOND_NS)
         self._failures += 1
         if self._failures >= _TRIES_MAX.get(outcome.kind, 1):
             return GiveUp(outcome.code, outcome.message)

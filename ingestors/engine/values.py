@@ -7,8 +7,8 @@ from decimal import Context, Decimal, Inexact, InvalidOperation
 from enum import Enum, IntEnum
 
 from ingestors.released import add_aliases
-from relay.protocol.contracts import BASE_UNIT, AmountUnit
-from relay.protocol.tickers import Ticker
+from relay.model.contracts import BASE_UNIT, AmountUnit
+from relay.model.tickers import Ticker
 
 __all__ = [
     "BARS",

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Sequence
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.values import BarsPage, Listing
-from relay.protocol.ranges import Range
+from ingestors.fetch.engine.values import BarsWanted
+from relay.model.ranges import Range
 
 if TYPE_CHECKING:
-    from ingestors.engine.history.past_trades import TradeColumns
+    from ingestors.fetch.engine.past_trades import TradeColumns
 
 __all__ = ["LONG_FETCH_REQUESTS", "ArchiveError", "ArchiveFile", "ArchivedBars", "FileArchive"]
 

@@ -7,16 +7,16 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from decimal import Decimal
 from typing import ClassVar
 
-from ingestors.engine.connections.commands import LiveProtocol
-from ingestors.engine.feeds.ordering import Sequencer
-from ingestors.engine.feeds.values import FeedEvent, LiveTrade
 from ingestors.engine.values import Listing
 from ingestors.exchanges.trade_parsing import head_text
+from ingestors.feeds.engine.connections.commands import LiveProtocol
+from ingestors.feeds.engine.ordering import Sequencer
+from ingestors.feeds.engine.values import FeedEvent, LiveTrade
 from relay.files.captures import CapturedTick, CaptureOptions
 from relay.files.collector_lines import Addresses
-from relay.protocol.contracts import AmountUnit
-from relay.protocol.scaled import from_scaled
-from relay.protocol.tickers import parse_ticker
+from relay.model.contracts import AmountUnit
+from relay.model.scaled import from_scaled
+from relay.model.tickers import parse_ticker
 
 __all__ = ["CapturedConnection", "captured_tick"]
 

@@ -7,15 +7,15 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from typing import ClassVar
 
-from ingestors.engine.feeds.values import BadTrade, FeedEvent, LiveLimits, Messages, Subscribed
 from ingestors.engine.values import Listing
 from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, Scale, excerpt
+from ingestors.feeds.engine.values import BadMessage, FeedEvent, LiveLimits, Messages, Subscribed
 
 __all__ = ["ChannelProtocol", "side_of"]
 
 
 class ChannelProtocol(ABC):
-    """Implements :class:`~ingestors.engine.connections.commands.LiveProtocol`. A message is read whole or not at all.
+    """Implements ``LiveProtocol``. A message is read whole or not at all.
 
     Attributes:
         ping, ping_ns: the message that keeps a connection open, and how often it is sent.
@@ -52,7 +52,7 @@ class ChannelProtocol(ABC):
         except (*UNREADABLE, *BAD, LookupError) as error:
             match = self.symbol_pattern.search(data, 0, 1_024)
             scale = self._scales.get(match[1].decode(errors="replace")) if match else None
-            return (BadTrade(scale.ticker if scale else "", f"unreadable message: {error}; {excerpt(data)}"),)
+            return (BadMessage(scale.ticker if scale else "", f"unreadable message: {error}; {excerpt(data)}"),)
         first = events[0] if self._silent and events else None
         if type(first) is Messages and first.ticker in self._silent:
             # The state may come before the acknowledgement, and is not repeated.

@@ -11,9 +11,6 @@ import httpx
 
 from ingestors.clock import Clock
 from ingestors.engine.budget import BudgetLimits, HostBudget, Jitter
-from ingestors.engine.connections.commands import LiveProtocol
-from ingestors.engine.feeds.ordering import Merged, Sequencer
-from ingestors.engine.feeds.values import BookChange, LiveTrade, SocketEvent
 from ingestors.engine.values import Listing
 from ingestors.exchanges.host_gate import HostGate
 from ingestors.exchanges.http import Dialect, HostClient
@@ -23,9 +20,12 @@ from ingestors.exchanges.port import ExchangeAdapter
 from ingestors.exchanges.settings import ExchangeConfig, SettingsT
 from ingestors.exchanges.snapshot_turns import SnapshotTurns
 from ingestors.exchanges.trade_paging import LiveFiller, PastTradeSource
+from ingestors.feeds.engine.connections.commands import LiveProtocol
+from ingestors.feeds.engine.ordering import Merged, Sequencer
+from ingestors.feeds.engine.values import BookChange, LiveTrade, SocketEvent
+from relay.model.settling import SLOWEST_SETTLING, SettlingTimes
+from relay.model.tickers import Ticker
 from relay.observability import Counters
-from relay.protocol.settling import SLOWEST_SETTLING, SettlingTimes
-from relay.protocol.tickers import Ticker
 from relay.protocol.v1.book_pb2 import Quote
 
 __all__ = [

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from relay.protocol.scaled import parse_number, plain_text, stored_number
-from relay.protocol.times import TIME_NS_MAX
+from relay.model.scaled import parse_number, plain_text, stored_number
+from relay.model.times import TIME_NS_MAX
 from relay.protocol.v1.contract_pb2 import DerivativeTicker, Liquidation
 
 __all__ = ["make_derivative", "make_liquidation"]

@@ -9,7 +9,6 @@ import httpx
 
 from ingestors.clock import Clock
 from ingestors.engine.budget import BudgetLimits, Jitter
-from ingestors.engine.connections.address import AddressBudget
 from ingestors.engine.markets.names import StoredName
 from ingestors.exchanges.definition import AdapterContext, ExchangeDefinition, PastSide, RestSide
 from ingestors.exchanges.host_gate import HostGate
@@ -19,9 +18,10 @@ from ingestors.exchanges.past.port import PastSource
 from ingestors.exchanges.port import ExchangeAdapter
 from ingestors.exchanges.registry import definition_of, segment_of
 from ingestors.exchanges.settings import ExchangeConfig
+from ingestors.feeds.engine.connections.address import AddressBudget
+from relay.model.kinds.registry import TICK
+from relay.model.settling import SettlingTimes
 from relay.observability import Counters
-from relay.protocol.kinds.registry import TICK
-from relay.protocol.settling import SettlingTimes
 from relay.protocol.v1.work_pb2 import DataRequest
 
 __all__ = ["Exchange", "open_exchange"]
@@ -66,7 +66,7 @@ class Exchange:
         """The budgets by socket host, which the connections of all kinds and segments share."""
         self.is_listed = True
         self.timeouts = 0
-        """How often it was too slow for :func:`~ingestors.segments.ask_segments`."""
+        """How often it was too slow for :func:`~ingestors.fetch.segments.ask_segments`."""
         self._server_ns = 0
 
     def of(self, ticker: str) -> Exchange:

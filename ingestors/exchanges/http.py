@@ -25,16 +25,16 @@ from ingestors.exchanges.host_gate import HostGate
 from ingestors.exchanges.network import USER_AGENT, describe_failure, trust_store, without_credentials
 from ingestors.exchanges.numbers import decode_json, decode_large_json
 from ingestors.exchanges.proxy import proxy_for, unusable_proxy
+from relay.model.periods import SECOND_NS
+from relay.model.scaled import INT64_MAX
 from relay.observability import Counters
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.scaled import INT64_MAX
 
 __all__ = ["Dialect", "HostClient", "JsonResponse", "transport_for"]
 
 _BODY_BYTES_MAX = 128 * 1024 * 1024
-_FALLBACK_NS = 3_600 * NANOSECONDS
+_FALLBACK_NS = 3_600 * SECOND_NS
 """How long the fallback host is used before the main one is tried again."""
-_UNREACHABLE_NS = 300 * NANOSECONDS
+_UNREACHABLE_NS = 300 * SECOND_NS
 """The same after a failed connect. It is shorter, because such a failure is more often temporary than a block."""
 _LARGE_BYTES = 1024 * 1024
 _LOG = structlog.get_logger(__name__)

@@ -4,17 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.values import BarsPage
-from relay.protocol.periods import NANOSECONDS, align_down_ns
-from relay.protocol.ranges import Range
+from ingestors.fetch.engine.values import BarsWanted
+from relay.model.periods import DAY_SECONDS, HOUR_SECONDS, MINUTE_SECONDS, SECOND_NS, align_down_ns
+from relay.model.ranges import Range
 
 __all__ = ["Fetch", "ListingSearch"]
 
-_DAY = 86_400
-_HOUR = 3_600
-_MINUTE = 60
-_OPENED_NS = 1_388_534_400 * NANOSECONDS
+_OPENED_NS = 1_388_534_400 * SECOND_NS
 """The start of 2014; Coinbase has no older bars."""
 
 Fetch = Callable[[BarsWanted], Awaitable[BarsPage]]
@@ -51,17 +48,17 @@ class ListingSearch:
             return listed_ns
         if seen_ns is not None and seen_ns <= before_ns:
             return seen_ns
-        window_ns = self._window_rows_max * _DAY * NANOSECONDS
-        cursor_ns = align_down_ns(before_ns, _DAY)
+        window_ns = self._window_rows_max * DAY_SECONDS * SECOND_NS
+        cursor_ns = align_down_ns(before_ns, DAY_SECONDS)
         # All the way back, because a market may be suspended for years and listed again.
         for end_ns in range(cursor_ns, min(_OPENED_NS, cursor_ns - 1), -window_ns):
-            earlier_ns = await _first_ns(fetch, _DAY, Range(end_ns - window_ns, end_ns))
+            earlier_ns = await _first_ns(fetch, DAY_SECONDS, Range(end_ns - window_ns, end_ns))
             if earlier_ns is not None:
                 self._seen_ns[symbol] = earlier_ns
                 return earlier_ns
         now_ns = await now()
         while cursor_ns < now_ns:
-            first_ns = await _first_ns(fetch, _DAY, Range(cursor_ns, cursor_ns + window_ns))
+            first_ns = await _first_ns(fetch, DAY_SECONDS, Range(cursor_ns, cursor_ns + window_ns))
             if first_ns is not None:
                 self._listed_ns[symbol] = await _refine(fetch, first_ns)
                 return self._listed_ns[symbol]
@@ -70,14 +67,14 @@ class ListingSearch:
 
 
 async def _refine(fetch: Fetch, first_ns: int) -> int:
-    for outer, inner in ((_DAY, _HOUR), (_HOUR, _MINUTE)):
-        finer_ns = await _first_ns(fetch, inner, Range(first_ns, first_ns + outer * NANOSECONDS))
+    for outer, inner in ((DAY_SECONDS, HOUR_SECONDS), (HOUR_SECONDS, MINUTE_SECONDS)):
+        finer_ns = await _first_ns(fetch, inner, Range(first_ns, first_ns + outer * SECOND_NS))
         first_ns = first_ns if finer_ns is None else finer_ns
     return first_ns
 
 
 async def _first_ns(fetch: Fetch, period_seconds: int, window: Range) -> int | None:
-    rows = (window.end_ns - window.start_ns) // (period_seconds * NANOSECONDS)
+    rows = (window.end_ns - window.start_ns) // (period_seconds * SECOND_NS)
     for _ in range(2):
         # An empty answer is accepted only when it comes twice.
         page = await fetch(BarsWanted(period_seconds, window, rows))

@@ -12,16 +12,16 @@ from ingestors.engine.markets.names import MarketNames, StoredName
 from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
 from relay.errors import PeerError
+from relay.model.kinds.feeds import unserved_text
+from relay.model.market_names import suggestion
+from relay.model.periods import SECOND_NS
+from relay.model.tickers import Ticker, parse_ticker
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.feeds import unserved_text
-from relay.protocol.market_names import suggestion
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.tickers import Ticker, parse_ticker
 
 __all__ = ["FRESH_NS", "REFRESH_FLOOR_NS", "LeftOutError", "Listings", "MarketList", "make_ticker", "read_listings"]
 
-FRESH_NS = 3_600 * NANOSECONDS
-REFRESH_FLOOR_NS = 60 * NANOSECONDS
+FRESH_NS = 3_600 * SECOND_NS
+REFRESH_FLOOR_NS = 60 * SECOND_NS
 """An unknown ticker triggers a new fetch of the list, but at most this often."""
 
 

@@ -11,8 +11,8 @@ from typing import Any
 from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.values import EXACT, BadRow, BarsPage, FetchedBar, Trade
 from relay.errors import PeerError
-from relay.protocol.scaled import parse_number
-from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN
+from relay.model.scaled import parse_number
+from relay.model.times import TIME_NS_MAX, TIME_NS_MIN
 
 __all__ = [
     "as_list",

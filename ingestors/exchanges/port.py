@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Protocol
 
-from ingestors.engine.history.trades_reader import TradesWanted
-from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.markets.day_statistics import StatisticsPage
 from ingestors.engine.values import BarsPage, Capabilities, Listing, TradesPage
 from ingestors.exchanges.market_list import Listings
+from ingestors.fetch.engine.trades_reader import TradesWanted
+from ingestors.fetch.engine.values import BarsWanted
 
 __all__ = ["ExchangeAdapter", "StatisticsCall"]
 

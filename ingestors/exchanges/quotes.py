@@ -8,10 +8,10 @@ from typing import Any
 
 import msgspec
 
-from ingestors.engine.feeds.witness import Best
 from ingestors.engine.values import Listing
 from ingestors.exchanges.trade_parsing import BAD, Scale
-from relay.protocol.books.levels import PriceLevels
+from ingestors.feeds.engine.witness import Best
+from relay.model.books.levels import PriceLevels
 from relay.protocol.v1.book_pb2 import Quote
 
 __all__ = ["best_of", "make_quote", "polled_quotes"]

@@ -9,7 +9,7 @@ from ingestors.exchanges import ccxt
 from ingestors.exchanges.definition import ExchangeDefinition
 from relay.config.exchanges import registered_exchanges
 from relay.errors import PeerError
-from relay.protocol.tickers import parse_ticker
+from relay.model.tickers import parse_ticker
 
 __all__ = ["definition_of", "segment_name", "segment_of"]
 

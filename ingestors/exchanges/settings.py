@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 from pydantic import BaseModel, ConfigDict
 
-from relay.protocol.settling import SLOWEST_SETTLING, SettlingTimes
+from relay.model.settling import SLOWEST_SETTLING, SettlingTimes
 
 __all__ = ["BookChannel", "ExchangeConfig", "ExchangeSettings", "SettingsT"]
 

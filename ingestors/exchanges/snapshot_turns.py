@@ -8,9 +8,8 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from heapq import nlargest
 
-from ingestors.engine.budget import MINUTE_NS
 from ingestors.engine.request_plan import Need
-from relay.protocol.periods import NANOSECONDS
+from relay.model.periods import MINUTE_NS, SECOND_NS
 
 __all__ = ["BookDemand", "SnapshotTurns"]
 
@@ -18,7 +17,7 @@ _AT_ONCE = {Need.FEED: 4, Need.SPARE: 2}
 _BACKLOG = 16
 """While more books wait, only the busy ones get their full depth."""
 _BUSY_BOOKS = 56
-_OBSERVED_NS = 2 * NANOSECONDS
+_OBSERVED_NS = 2 * SECOND_NS
 
 
 @dataclass(slots=True, eq=False)
@@ -42,7 +41,7 @@ class BookDemand:
 
     def activity(self, now_ns: int) -> int:
         """Return the bytes a second."""
-        return self.size * NANOSECONDS // (now_ns - self.since_ns + NANOSECONDS)
+        return self.size * SECOND_NS // (now_ns - self.since_ns + SECOND_NS)
 
     def forget_old(self, now_ns: int) -> None:
         """Let the last minute or two count."""
@@ -121,7 +120,7 @@ class SnapshotTurns:
 
     def _rank(self, now_ns: int) -> None:
         """Order the books anew, at most once a second."""
-        if self._ranked_ns is not None and now_ns - self._ranked_ns < NANOSECONDS:
+        if self._ranked_ns is not None and now_ns - self._ranked_ns < SECOND_NS:
             return
         self._ranked_ns = now_ns
         for book in self._books:
@@ -131,7 +130,7 @@ class SnapshotTurns:
         self._busy = set(nlargest(_BUSY_BOOKS, own, key=lambda one: one.activity(now_ns)))
         self._queues = {need: [] for need in _AT_ONCE}
         # Each second of its wait counts like a byte a second, so that a silent book gets its turn too.
-        ranked = sorted(self._waiting, key=lambda one: -one.activity(now_ns) - (now_ns - one.asked_ns) // NANOSECONDS)
+        ranked = sorted(self._waiting, key=lambda one: -one.activity(now_ns) - (now_ns - one.asked_ns) // SECOND_NS)
         for book in reversed(ranked):
             self._queues[self._need_of(book)].append(book)
         self._weights = {need: sum(map(self._weight_of, queue)) for need, queue in self._queues.items()}

@@ -12,11 +12,10 @@ from ingestors.engine.markets.day_statistics import DayStatistics, StatisticsPag
 from ingestors.engine.values import Listing, ListingStatus
 from ingestors.exchanges.numbers import whole
 from relay.errors import PeerError
-from relay.protocol.periods import NANOSECONDS
+from relay.model.periods import DAY_NS
 
 __all__ = ["Read", "by_native_symbol", "read_statistics", "trade_count"]
 
-_DAY_NS = 86_400 * NANOSECONDS
 R = TypeVar("R")
 Read = Callable[[R, Listing], DayStatistics]
 
@@ -47,7 +46,7 @@ def read_statistics(entries: Iterable[tuple[str, R]], listings: Mapping[str, Lis
     # Markets that have stopped trading stay in the answer with the numbers of their last day.
     active = {listing.ticker for listing in listings.values() if listing.status is ListingStatus.ACTIVE}
     times = sorted(row.time_ns for row in rows if row.ticker in active)
-    since_ns = times[len(times) // 2] - _DAY_NS if times else 0
+    since_ns = times[len(times) // 2] - DAY_NS if times else 0
     return StatisticsPage(tuple(row for row in rows if row.time_ns > since_ns), bad_count)
 
 

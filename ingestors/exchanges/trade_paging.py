@@ -6,11 +6,11 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from dataclasses import dataclass
 from typing import Any, Protocol, runtime_checkable
 
-from ingestors.engine.feeds.values import LiveTrade, TradeMark
 from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
 from ingestors.exchanges.trade_parsing import BAD, Scale
-from relay.protocol.periods import NANOSECONDS
+from ingestors.feeds.engine.values import LiveTrade, TradeMark
+from relay.model.periods import SECOND_NS
 
 __all__ = [
     "PAGES_MAX",
@@ -27,7 +27,7 @@ __all__ = [
 ]
 
 PAGES_MAX = 2_000
-STEPS_BACK_NS: tuple[int, ...] = tuple(60 * 4**n * NANOSECONDS for n in range(12))
+STEPS_BACK_NS: tuple[int, ...] = tuple(60 * 4**n * SECOND_NS for n in range(12))
 """How far before the newest trade the first one is looked for: a minute, four, sixteen, … up to thirty years."""
 
 _FIRST_STEP = 256

@@ -9,11 +9,11 @@ from typing import Annotated, TypeVar
 
 import msgspec
 
-from ingestors.engine.feeds.values import BadTrade, LiveTrade
 from ingestors.engine.values import Listing
+from ingestors.feeds.engine.values import BadMessage, LiveTrade
 from relay.errors import RelayError
-from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS, decimals_needed
-from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN, parse_iso_ns
+from relay.model.scaled import INT64_MAX, STORED_DECIMALS, decimals_needed
+from relay.model.times import TIME_NS_MAX, TIME_NS_MIN, parse_iso_ns
 
 __all__ = [
     "BAD",
@@ -227,7 +227,7 @@ def make_unnumbered(
 
 
 def decoded_each(
-    raws: Iterable[msgspec.Raw], decoder: msgspec.json.Decoder[T], *, ticker: str, bad: list[BadTrade]
+    raws: Iterable[msgspec.Raw], decoder: msgspec.json.Decoder[T], *, ticker: str, bad: list[BadMessage]
 ) -> list[T]:
     """Decode the rows of a message one by one, when it does not decode as a whole; the bad ones are noted."""
     rows: list[T] = []
@@ -235,7 +235,7 @@ def decoded_each(
         try:
             rows.append(decoder.decode(raw))
         except UNREADABLE as error:
-            bad.append(BadTrade(ticker, f"unreadable trade: {error}; {excerpt(raw)}"))
+            bad.append(BadMessage(ticker, f"unreadable trade: {error}; {excerpt(raw)}"))
     return rows
 
 

@@ -6,12 +6,11 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from ingestors.simulation.limits import SlidingWindow, TokenBucket
+from ingestors.simulation.limits import CallBucket, SlidingWindow
 from ingestors.simulation.socket_values import ABRUPT, CloseSession, ToSend
+from relay.model.periods import SECOND_NS
 
 __all__ = ["AddressGuard", "PublishedLimits", "Rate"]
-
-_SECOND_NS = 10**9
 
 
 class Rate(NamedTuple):
@@ -55,7 +54,7 @@ class _Meter:
         self._window = None if rate is None else SlidingWindow(weight_max=rate.number, seconds=rate.seconds)
         self._bucket = None
         if rate is not None and rate.burst:
-            self._bucket = TokenBucket(per_second=rate.number // rate.seconds, burst=rate.burst)
+            self._bucket = CallBucket(per_second=rate.number // rate.seconds, burst=rate.burst)
 
     def take(self, wall_ns: int) -> bool:
         if self._bucket is not None:
@@ -93,7 +92,7 @@ class AddressGuard:
             name = "ban"
         elif not self._handshakes.take(wall_ns):
             name = "handshakes"
-            self._banned_until_ns = wall_ns + limits.ban_seconds * _SECOND_NS
+            self._banned_until_ns = wall_ns + limits.ban_seconds * SECOND_NS
         elif limits.connections_max is not None and len(self._connections) >= limits.connections_max:
             name = "connections"
         else:
@@ -140,7 +139,7 @@ class AddressGuard:
         """Close a connection that is too old, or has not subscribed in time."""
         limits = self._limits
         connection = self._connections[key]
-        age_seconds = (wall_ns - connection.opened_ns) // _SECOND_NS
+        age_seconds = (wall_ns - connection.opened_ns) // SECOND_NS
         if limits.life_seconds is not None and age_seconds >= limits.life_seconds:
             self.refusals["lifetime"] += 1
             return CloseSession(1000, "Expired")

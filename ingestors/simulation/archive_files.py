@@ -8,20 +8,19 @@ import zlib
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 
+from ingestors.released import add_aliases
 from ingestors.simulation.answers import RefusedCall, RestRequest, RestResponse
 from ingestors.simulation.plain_rest import TradeTexts, trade_texts
 from ingestors.simulation.records import BookStep, MarketSource
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
+from relay.model.periods import MINUTE_NS, SECOND_NS
+from relay.model.ranges import Range
 
-__all__ = ["ABSENT", "DAY_NS", "book_steps", "ended_day", "ended_month", "file_answer", "trades_of", "zipped"]
+__all__ = ["ABSENT", "book_steps", "ended_day", "ended_month", "file_answer", "trades_of", "zipped"]
 
-DAY_NS = 86_400 * NANOSECONDS
 ABSENT = RestResponse(404, b"Not Found", content_type="text/plain")
-_MINUTE_NS = 60 * NANOSECONDS
-_DETAILED_NS = 2 * _MINUTE_NS
+_DETAILED_NS = 2 * MINUTE_NS
 """Every step of a day would take minutes to render. Further from midnight, a message sums up five minutes."""
-_SUMMED_NS = 5 * _MINUTE_NS
+_SUMMED_NS = 5 * MINUTE_NS
 _TRADES_MAX = 100_000
 
 
@@ -45,7 +44,7 @@ def _parsed(text: str, form: str) -> datetime:
 
 
 def _ended(start: datetime, end: datetime, call: RestRequest, market: MarketSource, ahead_ns: int) -> Range:
-    span = Range(*(int(one.timestamp()) * NANOSECONDS - ahead_ns for one in (start, end)))
+    span = Range(*(int(one.timestamp()) * SECOND_NS - ahead_ns for one in (start, end)))
     if not market.listing.listed_ns < span.end_ns <= call.now_ns:
         raise RefusedCall(ABSENT)
     return span
@@ -96,3 +95,6 @@ def zipped(name: str, content: bytes) -> bytes:
 def file_answer(content: bytes) -> RestResponse:
     """Return a file."""
     return RestResponse(200, content, {"ETag": f'"{zlib.crc32(content)}"'}, content_type="application/octet-stream")
+
+
+add_aliases(globals())

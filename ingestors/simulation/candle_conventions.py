@@ -9,8 +9,8 @@ from dataclasses import replace
 from ingestors.simulation.candle_builder import candles_of_trades, rolled_up
 from ingestors.simulation.number_text import shortest_text
 from ingestors.simulation.records import Candle, MarketSource, SimulatedListing, SimulatedTrade, Visible
-from ingestors.simulation.week_pattern import MINUTE_NS
-from relay.protocol.candles.conventions import CandleConventions
+from relay.model.candles.conventions import CandleConventions
+from relay.model.periods import MINUTE_NS
 
 __all__ = ["float_volume", "is_block", "opened_at", "recounted"]
 

@@ -8,7 +8,7 @@ from ingestors.simulation.candle_builder import flat_candle
 from ingestors.simulation.candle_conventions import opened_at, recounted
 from ingestors.simulation.grids import Grid
 from ingestors.simulation.records import Candle, MarketSource, Visible
-from relay.protocol.candles.conventions import conventions_of
+from relay.model.candles.conventions import conventions_of
 
 __all__ = ["newest_candles", "oldest_candles", "span_of"]
 

@@ -23,11 +23,11 @@ from ingestors.simulation.stand_in import StandIn, stand_ins
 from relay.config.exchanges import registered_exchanges
 from relay.errors import PeerError, SettingsError
 from relay.files.captures import CapturedTick, CaptureOptions, exchange_of, is_capture, read_captures
-from relay.protocol.contracts import is_contract
-from relay.protocol.kinds.registry import BOOK
-from relay.protocol.ranges import Range
-from relay.protocol.scaled import parse_number
-from relay.protocol.tickers import parse_ticker
+from relay.model.contracts import is_contract
+from relay.model.kinds.registry import BOOK
+from relay.model.ranges import Range
+from relay.model.scaled import parse_number
+from relay.model.tickers import parse_ticker
 from relay.protocol.v1.book_pb2 import BookUpdate
 
 __all__ = ["captured_row", "is_capture", "load_captures"]

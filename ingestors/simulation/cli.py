@@ -16,8 +16,8 @@ from ingestors.simulation.replay_clock import LiveReplay, parse_speed
 from ingestors.simulation.server import SimulatedExchange
 from relay.errors import RelayError
 from relay.files.options import ReadOptions, read_options
+from relay.model.times import parse_iso_ns
 from relay.observability import configure_logging, is_orphaned, watch_parent
-from relay.protocol.times import parse_iso_ns
 
 __all__ = ["command"]
 

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.number_text import fixed_text
 from ingestors.simulation.records import MarketSource, Visible
+from relay.model.periods import HOUR_NS, MINUTE_MS
 
 __all__ = [
     "funding_hours",
@@ -20,8 +21,6 @@ __all__ = [
     "settlements",
 ]
 
-_MINUTE_MS = 60_000
-_HOUR_NS = 3_600 * 10**9
 _SHORTENED_NS = 1_735_689_600 * 10**9
 """From 2025 on, ETH settles every four hours."""
 
@@ -33,7 +32,7 @@ def funding_hours(source: MarketSource, time_ns: int) -> int:
 
 def next_funding_ns(source: MarketSource, time_ns: int) -> int:
     """Return the first settlement after a time."""
-    interval_ns = funding_hours(source, time_ns) * _HOUR_NS
+    interval_ns = funding_hours(source, time_ns) * HOUR_NS
     return (time_ns // interval_ns + 1) * interval_ns
 
 
@@ -48,9 +47,7 @@ def settlements(
     """Yield the time in milliseconds and the rate of each settlement between two times, inclusive."""
     time_ns = max(span_ms[0] * 10**6, source.listing.listed_ns) - 1
     end_ns = min(span_ms[1] * 10**6, now_ns)
-    while (
-        time_ns := (time_ns // _HOUR_NS + 1) * _HOUR_NS if is_hourly else next_funding_ns(source, time_ns)
-    ) <= end_ns:
+    while (time_ns := (time_ns // HOUR_NS + 1) * HOUR_NS if is_hourly else next_funding_ns(source, time_ns)) <= end_ns:
         yield time_ns // 10**6, funding_rate(source, time_ns)
 
 
@@ -72,7 +69,7 @@ def interest_samples(source: MarketSource, span_ms: tuple[int, int], *, now_ns: 
 
 
 def price_candles(
-    source: MarketSource, span_ms: tuple[int, int], *, now_ns: int, is_index: bool, period_ms: int = _MINUTE_MS
+    source: MarketSource, span_ms: tuple[int, int], *, now_ns: int, is_index: bool, period_ms: int = MINUTE_MS
 ) -> list[tuple[int, str, str, str, str]]:
     """Return start, open, high, low and close of the candles that start between two times, inclusive.
 

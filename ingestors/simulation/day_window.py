@@ -7,11 +7,10 @@ from dataclasses import dataclass
 from ingestors.simulation.candle_builder import with_trades
 from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.records import Candle, MarketSource, SimulatedListing, Visible
-from relay.protocol.periods import NANOSECONDS
+from relay.model.periods import DAY_NS
 
-__all__ = ["DAY_NS", "DAY_PLACES", "PERCENT_PLACES", "DayWindow", "day_window"]
+__all__ = ["DAY_PLACES", "PERCENT_PLACES", "DayWindow", "day_window"]
 
-DAY_NS = 86_400 * NANOSECONDS
 _MINUTE = FixedGrid(60)
 _HOUR = FixedGrid(3_600)
 DAY_PLACES = 8

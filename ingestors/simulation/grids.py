@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Protocol
 
-from relay.protocol.periods import NANOSECONDS
+from relay.model.periods import SECOND_NS
 
 __all__ = ["FixedGrid", "Grid", "MonthGrid"]
 
@@ -66,18 +66,18 @@ class FixedGrid(_Edges):
 
     def floor_ns(self, time_ns: int) -> int:
         """Return the start of the bar that holds a time."""
-        origin_ns = self.origin_seconds * NANOSECONDS
-        period_ns = self.period_seconds * NANOSECONDS
+        origin_ns = self.origin_seconds * SECOND_NS
+        period_ns = self.period_seconds * SECOND_NS
         return (time_ns - origin_ns) // period_ns * period_ns + origin_ns
 
     def step_ns(self, start_ns: int, count: int) -> int:
         """Return the start ``count`` bars later."""
-        return start_ns + count * self.period_seconds * NANOSECONDS
+        return start_ns + count * self.period_seconds * SECOND_NS
 
     def edges_ns(self, start_ns: int, end_ns: int) -> list[int]:
         """Return the starts in [start_ns, end_ns), then the end of the last bar; empty when there is no start."""
         first_ns = self.ceil_ns(start_ns)
-        period_ns = self.period_seconds * NANOSECONDS
+        period_ns = self.period_seconds * SECOND_NS
         return list(range(first_ns, end_ns + period_ns, period_ns)) if first_ns < end_ns else []
 
 
@@ -93,14 +93,14 @@ class MonthGrid(_Edges):
 
     def floor_ns(self, time_ns: int) -> int:
         """Return the start of the month that holds a time."""
-        local = _EPOCH + timedelta(seconds=time_ns // NANOSECONDS + self.offset_seconds)
+        local = _EPOCH + timedelta(seconds=time_ns // SECOND_NS + self.offset_seconds)
         return self._start_ns(local.year * 12 + local.month - 1)
 
     def step_ns(self, start_ns: int, count: int) -> int:
         """Return the start ``count`` months later."""
-        local = _EPOCH + timedelta(seconds=start_ns // NANOSECONDS + self.offset_seconds)
+        local = _EPOCH + timedelta(seconds=start_ns // SECOND_NS + self.offset_seconds)
         return self._start_ns(local.year * 12 + local.month - 1 + count)
 
     def _start_ns(self, months: int) -> int:
         start = datetime(months // 12, months % 12 + 1, 1, tzinfo=UTC) - _EPOCH
-        return (start // timedelta(seconds=1) - self.offset_seconds) * NANOSECONDS
+        return (start // timedelta(seconds=1) - self.offset_seconds) * SECOND_NS

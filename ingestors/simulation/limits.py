@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import dataclass
 
-__all__ = ["Limits", "SlidingWindow", "TokenBucket"]
+from ingestors.released import add_aliases
+from relay.model.periods import SECOND_NS
 
-_SECOND_NS = 10**9
+__all__ = ["CallBucket", "Limits", "SlidingWindow"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,12 +33,12 @@ class Limits:
     other_factor: int = 1
 
 
-class TokenBucket:
+class CallBucket:
     """Calls per second with a burst."""
 
     def __init__(self, *, per_second: int, burst: int) -> None:
         self._per_second = per_second
-        self._full_ns = burst * _SECOND_NS
+        self._full_ns = burst * SECOND_NS
         self._level_ns = self._full_ns
         self._seen_ns = 0
 
@@ -46,9 +47,9 @@ class TokenBucket:
         elapsed_ns = max(wall_ns - self._seen_ns, 0)
         self._seen_ns = wall_ns
         self._level_ns = min(self._level_ns + elapsed_ns * self._per_second, self._full_ns)
-        if self._level_ns < _SECOND_NS:
+        if self._level_ns < SECOND_NS:
             return False
-        self._level_ns -= _SECOND_NS
+        self._level_ns -= SECOND_NS
         return True
 
 
@@ -57,7 +58,7 @@ class SlidingWindow:
 
     def __init__(self, *, weight_max: int, seconds: int) -> None:
         self._weight_max = weight_max
-        self._length_ns = seconds * _SECOND_NS
+        self._length_ns = seconds * SECOND_NS
         self._spent: deque[tuple[int, int]] = deque()
         self._used = 0
 
@@ -74,3 +75,6 @@ class SlidingWindow:
         """Count weight that is known only with the answer."""
         self._spent.append((wall_ns, weight))
         self._used += weight
+
+
+add_aliases(globals())

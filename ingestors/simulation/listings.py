@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from ingestors.released import SIMULATION_NAMES
 from ingestors.simulation.records import SimulatedListing
-from relay.protocol.times import parse_iso_ns
+from relay.model.times import parse_iso_ns
 
 __all__ = ["MODEL_MARKETS", "ModelMarket"]
 

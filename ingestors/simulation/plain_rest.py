@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import ClassVar, NamedTuple
 
+from ingestors.released import add_aliases
 from ingestors.simulation.answers import RefusedCall, RestRequest, RestResponse, bent
 from ingestors.simulation.candle_conventions import is_block
 from ingestors.simulation.candle_pages import newest_candles, oldest_candles
@@ -18,9 +19,9 @@ from ingestors.simulation.limits import Limits, SlidingWindow
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.number_text import shortest_text
 from ingestors.simulation.records import MarketSource, SimulatedListing, SimulatedTrade
+from relay.model.periods import MILLISECOND_NS
 
 __all__ = [
-    "MS_NS",
     "CandleTexts",
     "PlainRest",
     "StateTexts",
@@ -31,8 +32,6 @@ __all__ = [
     "steps_of",
     "trade_texts",
 ]
-
-MS_NS = 1_000_000
 
 
 class CandleTexts(NamedTuple):
@@ -77,8 +76,8 @@ class StateTexts(NamedTuple):
 def state_of(source: MarketSource, now_ns: int) -> StateTexts:
     """Return the model's state."""
     coming_ns = next_funding_ns(source, now_ns)
-    funding = funding_rate(source, coming_ns), funding_hours(source, now_ns), coming_ns // MS_NS
-    return StateTexts(now_ns // MS_NS, mark_price(source, now_ns), *funding, open_interest(source, now_ns))
+    funding = funding_rate(source, coming_ns), funding_hours(source, now_ns), coming_ns // MILLISECOND_NS
+    return StateTexts(now_ns // MILLISECOND_NS, mark_price(source, now_ns), *funding, open_interest(source, now_ns))
 
 
 def is_inverse(listing: SimulatedListing) -> bool:
@@ -95,7 +94,9 @@ def trade_texts(listing: SimulatedListing, trade: SimulatedTrade) -> TradeTexts:
     """Return a trade's fields."""
     price = shortest_text(trade.price_units, listing.price_decimals)
     amount = shortest_text(trade.size_units, listing.size_decimals)
-    return TradeTexts(trade.trade_id, trade.time_ns // MS_NS, price, amount, trade.taker_buy, is_block(listing, trade))
+    return TradeTexts(
+        trade.trade_id, trade.time_ns // MILLISECOND_NS, price, amount, trade.taker_buy, is_block(listing, trade)
+    )
 
 
 def feeds_by(
@@ -166,8 +167,8 @@ class PlainRest(ABC):
         """Return the oldest or newest candles that start in a half-open span, ascending."""
         page = newest_candles if newest else oldest_candles
         own = source.listing
-        start_ns = span_ms[0] * MS_NS
-        end_ns = span_ms[1] * MS_NS
+        start_ns = span_ms[0] * MILLISECOND_NS
+        end_ns = span_ms[1] * MILLISECOND_NS
         rows = page(
             source,
             FixedGrid(seconds),
@@ -204,4 +205,7 @@ class PlainRest(ABC):
 def _texts(own: SimulatedListing, start_ns: int, prices: tuple[int, ...], volume: int, value: int) -> CandleTexts:
     first, high, low, last = (shortest_text(price, own.price_decimals) for price in prices)
     volumes = shortest_text(volume, own.size_decimals), shortest_text(value, own.quote_decimals)
-    return CandleTexts(start_ns // MS_NS, first, high, low, last, *volumes)
+    return CandleTexts(start_ns // MILLISECOND_NS, first, high, low, last, *volumes)
+
+
+add_aliases(globals())

@@ -11,6 +11,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from ingestors.released import add_aliases
 from ingestors.simulation.books.model import ModelBook
 from ingestors.simulation.books.recorded import RecordedBook
 from ingestors.simulation.candle_builder import candles_of_trades, rolled_up
@@ -18,13 +19,12 @@ from ingestors.simulation.grids import Grid
 from ingestors.simulation.records import BookSource, Candle, SimulatedListing, SimulatedTrade, Visible
 from relay.errors import SettingsError
 from relay.files.options import ReadOptions
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.scaled import decimals_needed
-from relay.protocol.tickers import Ticker, parse_ticker
+from relay.model.periods import MINUTE_NS, SECOND_NS
+from relay.model.scaled import decimals_needed
+from relay.model.tickers import Ticker, parse_ticker
 
 __all__ = ["ReplayedMarket", "TradeRow", "load_replayed", "replayed_trades"]
 
-_MINUTE_NS = 60 * NANOSECONDS
 _EXACT = Context(prec=200, traps=[Inexact, InvalidOperation])
 
 
@@ -115,9 +115,9 @@ class ReplayedMarket:
 
     def _recorded(self, grid: Grid, start_ns: int, end_ns: int) -> list[Candle]:
         step_ns = grid.step_ns(grid.floor_ns(start_ns), 1) - grid.floor_ns(start_ns)
-        if step_ns == self.period_seconds * NANOSECONDS:
+        if step_ns == self.period_seconds * SECOND_NS:
             return self._candles[bisect_left(self._starts_ns, start_ns) : bisect_left(self._starts_ns, end_ns)]
-        if step_ns % (self.period_seconds * NANOSECONDS):
+        if step_ns % (self.period_seconds * SECOND_NS):
             return []
         edges = grid.edges_ns(start_ns, end_ns)
         if not edges:
@@ -195,7 +195,7 @@ def replayed_trades(
     }
     trades = sorted(by_id.values(), key=lambda trade: (trade.time_ns, trade.trade_id))
     times_ns = [*(trade.time_ns for trade in trades), *(book.times_ns if book else ())]
-    end_ns = (max(times_ns) // _MINUTE_NS + 1) * _MINUTE_NS  # the minute of the last row counts as complete
+    end_ns = (max(times_ns) // MINUTE_NS + 1) * MINUTE_NS  # the minute of the last row counts as complete
     listing = SimulatedListing(
         ticker.symbol, price_decimals, size_decimals, min(times_ns), contract_size=contract_size, is_replayed=True
     )
@@ -214,7 +214,7 @@ def _of_candles(ticker: Ticker, rows: Sequence[dict[str, Any]], period_seconds: 
     size_decimals = max(decimals("volume", "buy_volume"), decimals("quote_volume", "buy_quote_volume") - price_decimals)
     listing = SimulatedListing(ticker.symbol, price_decimals, size_decimals, rows[0]["time"], is_replayed=True)
     # The exchange's clock stops inside a last bar that the file marks as unfinished.
-    end_ns = rows[-1]["time"] + period_seconds * NANOSECONDS // (2 if rows[-1]["is_unfinished"] else 1)
+    end_ns = rows[-1]["time"] + period_seconds * SECOND_NS // (2 if rows[-1]["is_unfinished"] else 1)
     candles = [_candle(row, listing) for row in rows]
     return ReplayedMarket(ticker=ticker, listing=listing, end_ns=end_ns, candles=candles, period_seconds=period_seconds)
 
@@ -246,7 +246,4 @@ def _units(number: Decimal, decimals: int) -> int:
     return int(number.scaleb(decimals, _EXACT))
 
 
-# The released names.
-Recording = ReplayedMarket
-load_recording = load_replayed
-recording_of_trades = replayed_trades
+add_aliases(globals())

@@ -17,27 +17,27 @@ from typing import Self
 
 from aiohttp import web
 
-from ingestors.simulation.busy_market import BusyMarket
-from ingestors.simulation.control import control_application
-from ingestors.simulation.driven_market import DrivenMarket
 from ingestors.simulation.faults import FaultSchedule, HttpFault
-from ingestors.simulation.http_server import Clock, ShapeApplication
 from ingestors.simulation.limits import Limits
-from ingestors.simulation.market import ModelledMarket, modelled_markets
+from ingestors.simulation.markets.busy_market import BusyMarket
+from ingestors.simulation.markets.driven_market import DrivenMarket
+from ingestors.simulation.markets.market import ModelledMarket, modelled_markets
 from ingestors.simulation.records import MarketSource
 from ingestors.simulation.replay import ReplayedMarket
 from ingestors.simulation.replay_clock import LiveReplay, ReplayClock
-from ingestors.simulation.request_log import RequestLog
-from ingestors.simulation.socket_control import add_socket_control
+from ingestors.simulation.serving.control import control_application
+from ingestors.simulation.serving.http_server import Clock, ShapeApplication
+from ingestors.simulation.serving.request_log import RequestLog
+from ingestors.simulation.serving.socket_control import add_socket_control
+from ingestors.simulation.serving.socket_hub import SocketHub
+from ingestors.simulation.serving.socket_pump import SocketPump
+from ingestors.simulation.serving.socket_server import SocketSide
 from ingestors.simulation.socket_faults import SocketFault, SocketFaultSchedule
-from ingestors.simulation.socket_hub import SocketHub
-from ingestors.simulation.socket_pump import SocketPump
-from ingestors.simulation.socket_server import SocketSide
 from ingestors.simulation.socket_values import SessionLimits
 from ingestors.simulation.stand_in import StandIn, stand_ins
 from relay.config.exchanges import registered_exchanges
 from relay.errors import SettingsError
-from relay.protocol.times import format_ns
+from relay.model.times import format_ns
 
 __all__ = ["SimulatedExchange"]
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from ingestors.simulation.records import SimulatedListing, SimulatedTrade
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.times import format_ns
+from relay.model.periods import SECOND_NS
+from relay.model.times import format_ns
 
 __all__ = ["iso_microseconds", "iso_texts", "number_writer", "order_id", "sequence_of"]
 
@@ -42,10 +42,10 @@ def iso_texts(trades: Sequence[SimulatedTrade]) -> list[str]:
     known = -1
     head = ""
     for trade in trades:
-        seconds, rest = divmod(trade.time_ns, NANOSECONDS)
+        seconds, rest = divmod(trade.time_ns, SECOND_NS)
         if seconds != known:
             known = seconds
-            head = format_ns(seconds * NANOSECONDS)[:-1]
+            head = format_ns(seconds * SECOND_NS)[:-1]
         texts.append(f"{head}.{rest // 1_000:06d}Z")
     return texts
 
@@ -64,5 +64,5 @@ def order_id(trade_id: int, listing: SimulatedListing, *, role: int) -> str:
 
 def iso_microseconds(time_ns: int) -> str:
     """Return ISO 8601 text in UTC with six decimals."""
-    seconds, rest = divmod(time_ns, NANOSECONDS)
-    return f"{format_ns(seconds * NANOSECONDS)[:-1]}.{rest // 1_000:06d}Z"
+    seconds, rest = divmod(time_ns, SECOND_NS)
+    return f"{format_ns(seconds * SECOND_NS)[:-1]}.{rest // 1_000:06d}Z"

@@ -14,14 +14,13 @@ import numpy as np
 import numpy.typing as npt
 
 from ingestors.simulation.listings import ModelMarket
+from relay.model.periods import MILLISECOND_NS, MINUTE_NS
 
-__all__ = ["MINUTE_NS", "WEEK_MINUTES", "Integers", "WeekPattern", "draw", "purpose_key", "week_pattern"]
+__all__ = ["WEEK_MINUTES", "Integers", "WeekPattern", "draw", "purpose_key", "week_pattern"]
 
 Integers = npt.NDArray[np.int64]
 
-MINUTE_NS = 60 * 10**9
 WEEK_MINUTES = 10_080
-_MILLISECOND_NS = 10**6
 _SPREAD = 3
 _WEEKS_MAX = 64
 
@@ -135,7 +134,7 @@ def _pair_up(offset_ns: Integers, minute_of: Integers, chosen: npt.NDArray[np.bo
     late = np.flatnonzero(chosen[1:] & (minute_of[1:] == minute_of[:-1])) + 1
     late = late[late % 2 == 1]  # never two in a row: a pair's first must stay where it is
     before = offset_ns[late - 1]
-    room = _MILLISECOND_NS - 1 - before % _MILLISECOND_NS
+    room = MILLISECOND_NS - 1 - before % MILLISECOND_NS
     movable = room > 1_000
     late = late[movable]
     before = before[movable]

@@ -16,9 +16,9 @@ from relay.access.folder import KeysFolder
 from relay.access.key_file import KeyFile
 from relay.access.passwords import ScramVerifier, token_hash
 from relay.access.permissions import GlobalFlag, Permissions
-from relay.access.table import CLIENT_ROLES, LOCAL, AccessTable, Key, Label, Limits, Role, Token, User, UserName
+from relay.access.table import CLIENT_ROLES, LOCAL, AccessTable, Key, Label, Role, Token, User, UserLimits, UserName
 from relay.errors import SettingsError
-from relay.protocol.kinds.registry import LOG_TOPICS
+from relay.model.kinds.registry import LOG_TOPICS
 
 __all__ = ["PARTS", "Admin", "describe_user", "part_of", "split_key_name"]
 
@@ -69,7 +69,7 @@ class Admin:
             users[part] = User(
                 mark=key.mark,
                 roles=roles,
-                limits=Limits.unlimited(),
+                limits=UserLimits.unlimited(),
                 permissions=permissions,
                 password=ScramVerifier.of(key.password),
                 keys={_PART_KEY: Key(public=key.public)},

@@ -5,12 +5,12 @@ from __future__ import annotations
 from google.protobuf.message import Message
 
 from relay.access.rates import TokenBucket
-from relay.access.table import Caller, Limits, Role
+from relay.access.table import Caller, Role, UserLimits
 from relay.errors import AccessError, PeerError, RetryableError
+from relay.model.tickers import parse_ticker
 from relay.patterns.compile import check_registration
 from relay.protocol.codes import ErrorCode
 from relay.protocol.recordings import has_fetched_series, live_kinds
-from relay.protocol.tickers import parse_ticker
 from relay.protocol.topics import HEARTBEAT, METADATA_UPDATE, wanted_topic
 from relay.protocol.v1 import recording_pb2, request_pb2, trigger_pb2
 
@@ -28,7 +28,7 @@ _REFUSALS_BURST = 512
 class RequestRate:
     """The request budget of one key."""
 
-    def __init__(self, limits: Limits) -> None:
+    def __init__(self, limits: UserLimits) -> None:
         self.limits = limits
         rate = limits.requests_per_second
         burst = limits.request_burst

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-__all__ = ["TokenBucket"]
+from relay.model.periods import SECOND_NS
 
-_SECOND_NS = 1_000_000_000
+__all__ = ["TokenBucket"]
 
 
 class TokenBucket:
@@ -14,7 +14,7 @@ class TokenBucket:
         self.amount = amount
         self.burst = burst
         # The level is scaled by the period, so that integers are exact.
-        self._scale = seconds * _SECOND_NS
+        self._scale = seconds * SECOND_NS
         self._used = 0
         self._at_ns = 0
 

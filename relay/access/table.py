@@ -18,7 +18,7 @@ from relay.access.permissions import GlobalFlag, Permissions
 from relay.errors import AccessError
 from relay.protocol.codes import ErrorCode
 
-__all__ = ["CLIENT_ROLES", "LOCAL", "AccessTable", "Caller", "Key", "Limits", "Role", "Token", "User"]
+__all__ = ["CLIENT_ROLES", "LOCAL", "AccessTable", "Caller", "Key", "Role", "Token", "User", "UserLimits"]
 
 
 def _name_of(what: str, length_min: int) -> AfterValidator:
@@ -57,7 +57,7 @@ class Role(StrEnum):
 CLIENT_ROLES = (Role.READ, Role.SUBSCRIBE, Role.SUBMIT, Role.TRIGGERS, Role.EVENTS)
 
 
-class Limits(BaseModel, frozen=True, extra="forbid"):
+class UserLimits(BaseModel, frozen=True, extra="forbid"):
     """Limits of one user."""
 
     requests_per_second: PositiveInt = 20
@@ -75,7 +75,7 @@ class Limits(BaseModel, frozen=True, extra="forbid"):
     events_per_second: PositiveInt = 1_000
 
     @classmethod
-    def unlimited(cls) -> Limits:
+    def unlimited(cls) -> UserLimits:
         """Return limits that are never reached."""
         return cls(**dict.fromkeys(cls.model_fields, 10**15))
 
@@ -106,7 +106,7 @@ class User(BaseModel, frozen=True, extra="forbid"):
     roles: tuple[Role, ...] = ()
     tickers: tuple[Annotated[str, Field(min_length=1, max_length=200)], ...] = ("*",)
     recipients: tuple[UserName, ...] = ()
-    limits: Limits = Limits()
+    limits: UserLimits = UserLimits()
     permissions: Permissions = Permissions()
     password: ScramVerifier | None = None
     keys: dict[Label, Key] = {}
@@ -179,7 +179,7 @@ class Caller:
             raise AccessError(f"{self.name} lacks {action}; an operator can run: relay keys allow {self.name} {action}")
 
     def over_limit(self, limit: str, advice: str) -> AccessError:
-        """Return the error that names a field of :class:`Limits` and the way to raise it."""
+        """Return the error that names a field of :class:`UserLimits` and the way to raise it."""
         value = getattr(self.user.limits, limit)
         return AccessError(
             f"{self.name} has reached the limit {limit}={value}; {advice}, or ask an operator to run: "
@@ -188,7 +188,7 @@ class Caller:
         )
 
 
-LOCAL = Caller("local", User(mark="0" * 15, roles=tuple(Role), limits=Limits.unlimited()))
+LOCAL = Caller("local", User(mark="0" * 15, roles=tuple(Role), limits=UserLimits.unlimited()))
 """Every caller of a platform without keys."""
 
 

@@ -200,7 +200,7 @@ def _disk() -> list[_Finding]:
 
 def _memory(config: Path | None) -> list[_Finding]:
     """Judge as ``relay up`` does."""
-    from relay.supervisor.event_log import choose_event_log
+    from relay.supervisor.folder.event_log import choose_event_log
     from relay.supervisor.settings import UpSettings
 
     try:

@@ -23,7 +23,7 @@ from relay.access.admin import PARTS, Admin, describe_user, part_of, split_key_n
 from relay.access.files import write_private
 from relay.access.folder import KeysFolder
 from relay.access.key_file import default_key_path
-from relay.access.table import Limits, Role
+from relay.access.table import Role, UserLimits
 from relay.config import load_settings
 from relay.config.default_folder import chosen_folder
 from relay.errors import SettingsError
@@ -215,8 +215,8 @@ def deny(admin: Admin, user: str, rights: tuple[str, ...], stream: str, topic: s
 def limit(admin: Admin, user: str, limits: tuple[str, ...]) -> None:
     """Show or change a user's limits."""
     changes = dict(one.partition("=")[::2] for one in limits)
-    if unknown := changes.keys() - Limits.model_fields.keys():
-        raise SettingsError(f"unknown limit {min(unknown)!r}; expected one of {', '.join(Limits.model_fields)}")
+    if unknown := changes.keys() - UserLimits.model_fields.keys():
+        raise SettingsError(f"unknown limit {min(unknown)!r}; expected one of {', '.join(UserLimits.model_fields)}")
     if changes:
         with admin.change(user, "limits_changed", " ".join(limits)) as fields:
             fields["limits"] |= changes

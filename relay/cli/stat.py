@@ -87,7 +87,7 @@ class _Source:
     ) -> None:
         from relay.config import load_settings
         from relay.config.default_folder import chosen_folder
-        from relay.supervisor.data_folder import read_state
+        from relay.supervisor.folder.data_folder import read_state
         from relay.supervisor.settings import UpSettings
 
         self._settings = load_settings(UpSettings, overrides={"data_folder": data_folder})
@@ -100,8 +100,8 @@ class _Source:
 
     def read(self) -> dict[str, Values]:
         """Return the counters of every part that answers."""
-        from relay.supervisor.data_folder import read_state
-        from relay.supervisor.keys import status_token
+        from relay.supervisor.folder.data_folder import read_state
+        from relay.supervisor.planning.keys import status_token
 
         token = status_token(self._settings)
         state: dict[str, Any] = read_state(self._settings.data_folder) or {"parts": []}

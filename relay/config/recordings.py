@@ -9,10 +9,10 @@ from typing import Self
 from pydantic import BaseModel, field_validator, model_validator
 
 from relay.errors import PeerError
-from relay.protocol.kinds.registry import kind_name
-from relay.protocol.periods import parse_period
+from relay.model.kinds.registry import kind_name
+from relay.model.periods import parse_period
+from relay.model.times import parse_iso_ns
 from relay.protocol.recordings import FROM_SETTINGS, checked_recording
-from relay.protocol.times import parse_iso_ns
 from relay.protocol.v1.recording_pb2 import Recording
 
 __all__ = ["RecordingSetting"]

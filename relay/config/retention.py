@@ -6,7 +6,7 @@ from typing import Annotated
 
 from pydantic import AfterValidator, Field
 
-from relay.protocol.kinds.registry import GAP, KINDS, kind_name, kind_word
+from relay.model.kinds.registry import GAP, KINDS, kind_name, kind_word
 from relay.protocol.recordings import BARS
 
 __all__ = ["RetentionDays"]

@@ -21,6 +21,7 @@ from confluent_kafka import (
 )
 from confluent_kafka.admin import AdminClient, NewTopic
 
+from relay.disk.room import RoomWatch, SpaceNeed
 from relay.errors import RetryableError, SettingsError, StorageError
 from relay.eventlog.client_log import RepeatFilter
 from relay.eventlog.damage import is_damage, step_over
@@ -28,7 +29,6 @@ from relay.eventlog.kafka_follower import CONSUMER_CONFIG, KafkaFollower
 from relay.eventlog.kafka_producer import OnDelivery, RecoveringProducer
 from relay.eventlog.port import RECORD_BYTES_MAX, LogIdentity, LogPosition, LogRecord, TopicSpec, partition_of
 from relay.eventlog.retention import read_retention, retention_config, update_retention, wanted_ms
-from relay.observability.room import Need, RoomWatch
 from relay.protocol.codes import ErrorCode
 
 __all__ = ["KafkaEventLog"]
@@ -73,7 +73,7 @@ class KafkaEventLog:
         disk: Path | None = None,
     ) -> None:
         self._held_topics = held_topics
-        self._has_room = None if disk is None else RoomWatch(disk, Need.FEEDS)
+        self._has_room = None if disk is None else RoomWatch(disk, SpaceNeed.FEEDS)
         self._connection = {
             **(options or {}),
             "bootstrap.servers": bootstrap_servers,

@@ -8,7 +8,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from relay.protocol.kinds.registry import BOOK, LOG_TOPICS, QUOTE, TICK
+from relay.model.kinds.registry import BOOK, LOG_TOPICS, QUOTE, TICK
 
 __all__ = [
     "BOOK_TOPICS",

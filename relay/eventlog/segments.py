@@ -7,7 +7,7 @@ from contextlib import suppress
 from itertools import pairwise
 from pathlib import Path
 
-from relay.observability.budget import Segment
+from relay.disk.budget import Segment
 
 __all__ = ["closed_segments"]
 

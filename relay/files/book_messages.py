@@ -22,19 +22,19 @@ from relay.files.content import FileContent
 from relay.files.contracts import without_contract_word
 from relay.files.messages import MessageRows, without_receipts
 from relay.files.source import OtherMarketError
-from relay.protocol.books.journal import BookJournal
-from relay.protocol.books.levels import PriceLevels
-from relay.protocol.books.validity import STEP_NS
-from relay.protocol.kinds.registry import BOOK
-from relay.protocol.market_names import is_name_of
-from relay.protocol.tickers import Ticker
-from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN
-from relay.protocol.venues import own_symbols
+from relay.model.books.journal import BookJournal
+from relay.model.books.levels import PriceLevels
+from relay.model.books.validity import STEP_NS
+from relay.model.kinds.registry import BOOK
+from relay.model.market_names import is_name_of
+from relay.model.periods import MILLISECOND_NS
+from relay.model.tickers import Ticker
+from relay.model.times import TIME_NS_MAX, TIME_NS_MIN
+from relay.model.venues import own_symbols
 
 __all__ = ["UNPACKING_ERRORS", "BookFile", "BookMessages", "book_content", "is_book_file", "line_blocks"]
 
 UNPACKING_ERRORS = (OSError, EOFError, zlib.error, zipfile.BadZipFile)
-_MILLISECOND_NS = 10**6
 _BLOCK_BYTES = 2**20
 _LINE_BYTES_MAX = 16 * 2**20
 _TOPIC = re.compile(rb'\s*\{[^\n]*?"topic": ?"orderbook\.(\d{1,4})\.([^"]+)"')
@@ -179,8 +179,8 @@ class BookMessages:
 
     def _take(self, line: bytes) -> None:
         symbol, is_snapshot, time_ms, sent_ms, sequence, bids, asks = self._parse(line)
-        time_ns = time_ms * _MILLISECOND_NS
-        sent_ns = sent_ms * _MILLISECOND_NS
+        time_ns = time_ms * MILLISECOND_NS
+        sent_ns = sent_ms * MILLISECOND_NS
         is_dated = TIME_NS_MIN <= time_ns < TIME_NS_MAX and TIME_NS_MIN <= sent_ns < TIME_NS_MAX
         if symbol != self._symbol or not is_dated or not 0 <= (sequence or 0) < 2**63:
             raise ValueError("another market, or an impossible number")

@@ -14,13 +14,13 @@ import pyarrow.compute as pc
 from relay.errors import SettingsError
 from relay.files.messages import MessageRows, without_receipts
 from relay.files.reader import MarketFile
-from relay.protocol.books.journal import BookJournal
-from relay.protocol.books.levels import UNBOUNDED, Bounds, PriceLevels, is_within, narrowed, widened
-from relay.protocol.books.validity import CROSSED, STEP_NS
-from relay.protocol.kinds.book.file import LEVELS_IN_A_ROW
-from relay.protocol.kinds.registry import BOOK
-from relay.protocol.tickers import Ticker
-from relay.protocol.times import format_ns
+from relay.model.books.journal import BookJournal
+from relay.model.books.levels import UNBOUNDED, Bounds, PriceLevels, is_within, narrowed, widened
+from relay.model.books.validity import CROSSED, STEP_NS
+from relay.model.kinds.book.file import LEVELS_IN_A_ROW
+from relay.model.kinds.registry import BOOK
+from relay.model.tickers import Ticker
+from relay.model.times import format_ns
 
 __all__ = ["SILENCE_MAX_NS", "BookReader", "losses_in", "misdated_counts"]
 

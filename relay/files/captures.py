@@ -1,6 +1,6 @@
 """Captures of exchange traffic, as their readers and the import both see them.
 
-The lines are described in ``capture_lines``. The exchanges' adapters read them; see ``ingestors/captures.py``.
+The lines are described in ``capture_lines``. The exchanges' adapters read them; see ``ingestors/captures/reader.py``.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from typing import NamedTuple, Protocol
 from relay.errors import SettingsError
 from relay.files.collector_lines import is_collected
 from relay.files.content import FileContent
+from relay.model.ranges import Range
 from relay.plugins import entry_points_of
-from relay.protocol.ranges import Range
 
 __all__ = [
     "CaptureOptions",

@@ -7,11 +7,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
 from relay.errors import SettingsError
-from relay.files.day_numbers import is_day_number
+from relay.files.cells.day_numbers import is_day_number
 from relay.files.forms import KindForm
 from relay.files.layouts import ALIASES, LAYOUTS, REQUIRED, ROLES, SIDES, TAKER_FLAGS, Layout, normal_name
 from relay.files.options import ReadOptions
-from relay.protocol.tickers import Ticker
+from relay.model.tickers import Ticker
 
 __all__ = [
     "ColumnPlan",

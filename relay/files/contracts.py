@@ -12,10 +12,10 @@ import pyarrow.compute as pc
 from relay.errors import SettingsError
 from relay.files.columns import ColumnPlan, Sample
 from relay.files.layouts import normal_name
-from relay.protocol.kinds.form import Columns
-from relay.protocol.kinds.registry import OPEN_INTEREST
-from relay.protocol.tickers import ASSET_ALIASES, Ticker
-from relay.protocol.venues import AGGREGATE_MARK, EXCHANGES_WITH_VENUES, market_of_venue, sends_no_time
+from relay.model.kinds.form import Columns
+from relay.model.kinds.registry import OPEN_INTEREST
+from relay.model.tickers import ASSET_ALIASES, Ticker
+from relay.model.venues import AGGREGATE_MARK, EXCHANGES_WITH_VENUES, market_of_venue, sends_no_time
 
 __all__ = [
     "TARDIS_NAMES",

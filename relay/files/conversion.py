@@ -13,12 +13,12 @@ import pyarrow.compute as pc
 
 from relay.errors import SettingsError
 from relay.files.bad_rows import LISTED_MAX, BadRows
+from relay.files.cells.numbers import cleaned, expanded, refuse, to_flags, to_integers, to_numbers, unguarded
+from relay.files.cells.sides import without_signs
+from relay.files.cells.times import TimeParser
 from relay.files.layouts import REQUIRED, SIDES, TAKER_FLAGS
-from relay.files.numbers import cleaned, expanded, refuse, to_flags, to_integers, to_numbers, unguarded
 from relay.files.rows import any_of, check_rows
-from relay.files.sides import without_signs
 from relay.files.source import BadCellError
-from relay.files.times import TimeParser
 
 __all__ = ["FAULT", "PARTIAL_BARS", "PARTIAL_TRADES", "ZERO_TRADES", "Batch", "Converter", "is_text", "refuse_nulls"]
 

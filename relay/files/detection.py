@@ -16,9 +16,9 @@ from relay.files.form_columns import form_plan, form_roles, takes_columns
 from relay.files.forms import FORMS, KindForm, plain_name
 from relay.files.layouts import SIDES, normal_name
 from relay.files.options import ReadOptions
-from relay.protocol.kinds.registry import BOOK, TICK, kind_name, kind_word
+from relay.model.kinds.registry import BOOK, TICK, kind_name, kind_word
+from relay.model.tickers import Ticker
 from relay.protocol.recordings import BARS
-from relay.protocol.tickers import Ticker
 
 __all__ = ["detect", "doubt", "named_kind", "stated_kind"]
 

@@ -20,7 +20,7 @@ from relay.files.contracts import TARDIS_NAMES
 from relay.files.forms import TIME_ALIASES, KindForm, plain_name
 from relay.files.layouts import ALIASES, LAYOUTS, Layout, normal_name
 from relay.files.options import ReadOptions
-from relay.protocol.tickers import Ticker
+from relay.model.tickers import Ticker
 
 __all__ = ["form_plan", "form_roles", "takes_columns"]
 

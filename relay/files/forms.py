@@ -7,18 +7,18 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
 
-from relay.protocol.kinds.form import Cell, FileForm, Role, forms_of
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import GAP, KINDS, TICK
+from relay.model.kinds.form import CellType, ColumnRole, FileForm, forms_of
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import GAP, KINDS, TICK
 
 __all__ = ["FORMS", "FORM_NAMES", "LIST_NAMES", "TIME_ALIASES", "KindForm", "plain_name"]
 
 TIME_ALIASES: Final = ("transactiontime", "createtime", "exchangetime", "eventtime")
 """Names of the time column that are used if a file has none of the usual names."""
 _SHARED = (
-    Role("received", Cell.TIME, "receivedns localtimestamp receivedat receipttimestamp"),
-    Role("number", Cell.INTEGER),
-    Role("exchange", Cell.TEXT),
+    ColumnRole("received", CellType.TIME, "receivedns localtimestamp receivedat receipttimestamp"),
+    ColumnRole("number", CellType.INTEGER),
+    ColumnRole("exchange", CellType.TEXT),
 )
 
 
@@ -35,7 +35,7 @@ class KindForm:
     form: FileForm
 
     @cached_property
-    def roles(self) -> dict[str, Role]:
+    def roles(self) -> dict[str, ColumnRole]:
         """All but time, clock and symbol."""
         return {role.name: role for role in (*self.form.roles, *_SHARED)}
 
@@ -66,5 +66,5 @@ FORM_NAMES: Final = frozenset(
     for names in (*one.aliases.values(), one.form.time_aliases.split(), TIME_ALIASES)
     for name in names
 )
-LIST_NAMES: Final = frozenset(role.name for one in FORMS for role in one.form.roles if role.cell is Cell.LIST)
+LIST_NAMES: Final = frozenset(role.name for one in FORMS for role in one.form.roles if role.cell is CellType.LIST)
 """The columns that hold lists, which only our own exports have."""

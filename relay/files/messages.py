@@ -5,8 +5,8 @@ from __future__ import annotations
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN
+from relay.model.kinds.kind import Kind
+from relay.model.times import TIME_NS_MAX, TIME_NS_MIN
 
 __all__ = ["MessageRows", "without_receipts"]
 

@@ -10,8 +10,8 @@ from relay.files.columns import ColumnPlan, Sample
 from relay.files.contracts import counts_contracts
 from relay.files.layouts import normal_name
 from relay.files.options import ReadOptions
-from relay.protocol.kinds.registry import LATE_KINDS
-from relay.protocol.tickers import Ticker
+from relay.model.kinds.registry import LATE_KINDS
+from relay.model.tickers import Ticker
 
 __all__ = ["qualifier_doubts"]
 

@@ -17,9 +17,11 @@ import pyarrow.compute as pc
 
 from relay.errors import PeerError, SettingsError
 from relay.files.bad_rows import BAD_ROWS, BadRows, BadRowsError
-from relay.files.clock_changes import Turns, find_turns
+from relay.files.cells.clock_changes import Turns, find_turns
+from relay.files.cells.numbers import cleaned, decimal_mark
+from relay.files.cells.sides import POSITIVE, side_words
+from relay.files.cells.times import TimeParser, check_zone, find_clock_digits, find_date_order
 from relay.files.columns import ColumnPlan, listed
-from relay.files.containers import open_raw_table
 from relay.files.contracts import (
     adjusted,
     check_market,
@@ -31,8 +33,8 @@ from relay.files.contracts import (
 )
 from relay.files.conversion import FAULT, PARTIAL_BARS, PARTIAL_TRADES, Batch, Converter, is_text
 from relay.files.detection import detect, doubt
+from relay.files.formats.containers import open_raw_table
 from relay.files.layouts import REQUIRED, SIDES
-from relay.files.numbers import cleaned, decimal_mark
 from relay.files.options import ReadOptions
 from relay.files.qualifiers import qualifier_doubts
 from relay.files.records import RecordConverter
@@ -47,15 +49,13 @@ from relay.files.rows import (
     unique_trades,
     usual_period,
 )
-from relay.files.sides import POSITIVE, side_words
 from relay.files.source import DAMAGE, NoRowsError, OtherMarketError
-from relay.files.times import TimeParser, check_zone, find_clock_digits, find_date_order
 from relay.files.units import VolumeUnit, is_all_zero
-from relay.protocol.kinds.form import Cell
-from relay.protocol.market_names import is_name_of
-from relay.protocol.periods import NANOSECONDS, parse_period
-from relay.protocol.tickers import Ticker
-from relay.protocol.venues import own_symbols
+from relay.model.kinds.form import CellType
+from relay.model.market_names import is_name_of
+from relay.model.periods import SECOND_NS, parse_period
+from relay.model.tickers import Ticker
+from relay.model.venues import own_symbols
 
 __all__ = ["DUPLICATES", "PARTIAL_BARS", "PARTIAL_TRADES", "MarketFile"]
 
@@ -63,7 +63,7 @@ DUPLICATES = "duplicate rows"
 _SAMPLE_ROWS = 500
 _THREADS = 2
 _GATE_COLUMNS = {"time": 0, "id": 1, "price": 2, "amount": 3, "side": 4}
-_NUMBER_CELLS = (Cell.NUMBER, Cell.SIGNED, Cell.DIGITS, Cell.RATE)
+_NUMBER_CELLS = (CellType.NUMBER, CellType.SIGNED, CellType.DIGITS, CellType.RATE)
 _MARKS = {"": "", "point": ".", ".": ".", "comma": ",", ",": ","}
 
 
@@ -238,7 +238,7 @@ class MarketFile:
     def _check_density(self, times: pa.Array) -> None:
         one = self.plan.form
         usual_seconds = usual_period(distances(times))
-        if one is not None and usual_seconds and usual_seconds * NANOSECONDS < one.form.distance_ns:
+        if one is not None and usual_seconds and usual_seconds * SECOND_NS < one.form.distance_ns:
             raise doubt(one.form.noun, f"a row every {usual_seconds} s", one.form.if_denser, one.kind.name)
 
     def _only_fitting(self, plans: list[ColumnPlan], head: list[pa.Array], sample: list[list[str]]) -> ColumnPlan:
@@ -450,7 +450,7 @@ class MarketFile:
         if self.plan.kind == "bars":
             if "period_seconds" in rows:
                 self._periods.update(rows["period_seconds"].drop_null().unique().to_pylist())
-            closed_ns = min(int(self.source.facts.get("closed_until", 2**32)), 2**32) * NANOSECONDS
+            closed_ns = min(int(self.source.facts.get("closed_until", 2**32)), 2**32) * SECOND_NS
             flags = [rows[name] for name in ("incomplete", "is_provisional") if name in rows]
             flags += [pc.invert(rows["is_final"])] if "is_final" in rows else []
             rows["is_unfinished"] = any_of([pc.greater(rows["time"], closed_ns), *flags])
@@ -504,10 +504,6 @@ class MarketFile:
             raise SettingsError(
                 f"{self.path}: expected a readable file of trades or candles: {error!s:.300}"
             ) from error
-
-
-RecordedFile = MarketFile
-"""The released name."""
 
 
 def _texts(cells: pa.Array, header: str = "") -> list[str]:

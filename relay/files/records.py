@@ -12,10 +12,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import PeerError
-from relay.files.conversion import Batch, Converter, is_text, refuse_nulls
-from relay.files.forms import KindForm
-from relay.files.layouts import SIDES
-from relay.files.numbers import (
+from relay.files.cells.numbers import (
     refuse,
     to_digits,
     to_flags,
@@ -25,9 +22,12 @@ from relay.files.numbers import (
     to_rates,
     unguarded,
 )
+from relay.files.conversion import Batch, Converter, is_text, refuse_nulls
+from relay.files.forms import KindForm
+from relay.files.layouts import SIDES
 from relay.files.rows import any_of
 from relay.files.source import BadCellError
-from relay.protocol.kinds.form import Cell, Columns, Role, own_columns
+from relay.model.kinds.form import CellType, ColumnRole, Columns, own_columns
 
 __all__ = ["PLACEHOLDERS", "RecordConverter"]
 
@@ -73,7 +73,7 @@ class RecordConverter(Converter):
             self._finish(batch)
         return batch
 
-    def _drop_zeros(self, batch: Batch, role: Role) -> None:
+    def _drop_zeros(self, batch: Batch, role: ColumnRole) -> None:
         values = batch.columns[role.name]
         is_zero = pc.equal(pc.sign(values), 0).fill_null(False)
         if role.is_needed:
@@ -82,28 +82,28 @@ class RecordConverter(Converter):
             batch.skipped[f"zeros in place of {role.name}, which is stored as null"] += is_zero.true_count
             batch.columns[role.name] = pc.if_else(is_zero, None, values)
 
-    def _cells(self, role: Role, columns: Columns) -> pa.Array:
+    def _cells(self, role: ColumnRole, columns: Columns) -> pa.Array:
         cells = columns[role.name]
         unit = self.rate_unit or self.names[role.name].lower()
         is_percent = any(word in unit for word in _PERCENT_WORDS)
-        readers: dict[Cell, Callable[[], pa.Array]] = {
-            Cell.NUMBER: lambda: self._numbers(role, cells),
-            Cell.SIGNED: lambda: self._numbers(role, cells),
-            Cell.DIGITS: lambda: to_digits(cells, self.mark),
-            Cell.RATE: lambda: to_rates(cells, self.mark, is_percent=is_percent),
-            Cell.INTEGER: lambda: to_integers(cells, self.mark),
-            Cell.FLAG: lambda: to_flags(cells, *(role.words or SIDES["taker_buy"])),
-            Cell.TIME: lambda: self.times.parse(_without_zeros(cells), columns["order"]),
-            Cell.TEXT: lambda: _texts(cells),
-            Cell.LIST: lambda: to_lists(cells),
+        readers: dict[CellType, Callable[[], pa.Array]] = {
+            CellType.NUMBER: lambda: self._numbers(role, cells),
+            CellType.SIGNED: lambda: self._numbers(role, cells),
+            CellType.DIGITS: lambda: to_digits(cells, self.mark),
+            CellType.RATE: lambda: to_rates(cells, self.mark, is_percent=is_percent),
+            CellType.INTEGER: lambda: to_integers(cells, self.mark),
+            CellType.FLAG: lambda: to_flags(cells, *(role.words or SIDES["taker_buy"])),
+            CellType.TIME: lambda: self.times.parse(_without_zeros(cells), columns["order"]),
+            CellType.TEXT: lambda: _texts(cells),
+            CellType.LIST: lambda: to_lists(cells),
         }
         return readers[role.cell]()
 
-    def _numbers(self, role: Role, cells: pa.Array) -> pa.Array:
+    def _numbers(self, role: ColumnRole, cells: pa.Array) -> pa.Array:
         numbers, rounded = to_numbers(cells, self.mark)
         if rounded:
             self.note(f"binary floats in column {self.names[role.name]!r} are rounded to 18 decimals")
-        if role.cell is Cell.NUMBER:
+        if role.cell is CellType.NUMBER:
             refuse(pc.less(pc.sign(numbers), 0), cells, "a number of zero or more")
         return numbers
 

@@ -16,10 +16,10 @@ import pyarrow.compute as pc
 
 from relay.errors import SettingsError
 from relay.files.bad_rows import LISTED_MAX, BadRowsError, listing
-from relay.files.numbers import NUMBER
+from relay.files.cells.numbers import NUMBER
 from relay.files.source import BadCellError
-from relay.protocol.periods import NANOSECONDS, WEEK_SECONDS, format_period, origin_seconds
-from relay.protocol.times import format_ns
+from relay.model.periods import DAY_NS, SECOND_NS, WEEK_SECONDS, format_period, origin_seconds
+from relay.model.times import format_ns
 
 __all__ = [
     "OFF_GRID",
@@ -65,7 +65,6 @@ UNFINISHED: Final = "bars that were unfinished or unsettled"
 OTHER_GRID: Final = (
     "check --period and --timezone; months and days of other zones cannot be stored, but their shorter bars can"
 )
-_DAY_NS = 86_400 * NANOSECONDS
 _ZERO = pa.scalar(Decimal(0), NUMBER)
 _ID_ADVICE = "; if that column is not the exchange's trade id, pass --columns id=none"
 
@@ -112,20 +111,20 @@ def usual_period(counted: Counter[int]) -> int | None:
     usual = min(counted, key=lambda ns: (-counted[ns], ns))
     shortest = min(counted)
     # In a quiet market most bars have no direct neighbor.
-    return max(1, (usual if any(ns % shortest for ns in counted) else shortest) // NANOSECONDS)
+    return max(1, (usual if any(ns % shortest for ns in counted) else shortest) // SECOND_NS)
 
 
 def bar_starts(ends_ns: pa.Array, period_seconds: int) -> pa.Array:
     """Return the starts of bars that are marked by their end, or by their last second or fraction of one."""
-    ends = -(-ends_ns.to_numpy() // NANOSECONDS)
+    ends = -(-ends_ns.to_numpy() // SECOND_NS)
     if period_seconds > 1:
         ends += (ends + 1) % math.gcd(period_seconds, 86_400) == 0
-    return pa.array((ends - period_seconds) * NANOSECONDS)
+    return pa.array((ends - period_seconds) * SECOND_NS)
 
 
 def grid_offsets(times: pa.ChunkedArray, period_seconds: int) -> Any:
     """Return how far each time lies after the start of its period."""
-    return (times.to_numpy() - origin_seconds(period_seconds) * NANOSECONDS) % (period_seconds * NANOSECONDS)
+    return (times.to_numpy() - origin_seconds(period_seconds) * SECOND_NS) % (period_seconds * SECOND_NS)
 
 
 def is_mostly_on_grid(off_grid: int, count: int) -> bool:
@@ -138,8 +137,8 @@ def off_grid_error(rows: pa.Table, period_seconds: int) -> SettingsError:
     offsets = grid_offsets(rows["time"], period_seconds)
     off_grid = np.flatnonzero(offsets)
     first = rows.slice(off_grid[0], 1).to_pylist()[0]
-    weekday, rest_ns = divmod(int(offsets[0]) % (WEEK_SECONDS * NANOSECONDS), _DAY_NS)
-    if (offsets >= (period_seconds - 1) * NANOSECONDS).all():
+    weekday, rest_ns = divmod(int(offsets[0]) % (WEEK_SECONDS * SECOND_NS), DAY_NS)
+    if (offsets >= (period_seconds - 1) * SECOND_NS).all():
         advice = "the times seem to mark the bars' ends, so pass --bar-time end"
     elif period_seconds % WEEK_SECONDS == 0 and weekday and not rest_ns and (offsets == offsets[0]).all():
         advice = (

@@ -21,13 +21,13 @@ from relay.files.forms import KindForm
 from relay.files.reader import DUPLICATES, MarketFile
 from relay.files.rows import OFF_GRID, UNFINISHED, any_of, grid_offsets, off_grid_error
 from relay.files.staging import Staging
-from relay.protocol.kinds.form import own_columns
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.storage import STORED_TIME
-from relay.protocol.periods import NANOSECONDS, check_period
-from relay.protocol.ranges import Range, union
-from relay.protocol.tickers import Ticker
-from relay.protocol.times import TIME_NS_MAX
+from relay.model.kinds.form import own_columns
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.storage import STORED_TIME
+from relay.model.periods import SECOND_NS, check_period
+from relay.model.ranges import Range, union
+from relay.model.tickers import Ticker
+from relay.model.times import TIME_NS_MAX
 
 __all__ = ["SeriesOptions", "SeriesReader"]
 
@@ -126,7 +126,7 @@ class SeriesReader:
         is_off_grid = grid_offsets(rows["time"], period) != 0
         if is_off_grid.any() and (not self._options.skip_off_grid or 2 * is_off_grid.sum() >= len(rows)):
             raise off_grid_error(rows.append_column("imported_from", pa.repeat(file.path.name, len(rows))), period)
-        is_young = pc.greater(rows["time"], self._options.settled_ns - period * NANOSECONDS)
+        is_young = pc.greater(rows["time"], self._options.settled_ns - period * SECOND_NS)
         is_unfinished = pc.or_(rows["is_unfinished"], is_young).to_numpy() & ~is_off_grid
         file.skipped += Counter({OFF_GRID: int(is_off_grid.sum()), UNFINISHED: int(is_unfinished.sum())})
         kept = rows.filter(~(is_off_grid | is_unfinished))
@@ -177,7 +177,7 @@ class SeriesReader:
         silence_ns = self._form.form.silence_ns
         if silence_ns and not self._options.is_complete:
             is_silent = np.diff(joined["key"].to_numpy()) > silence_ns
-            name = f"silences of over {silence_ns // NANOSECONDS} s, stored as gaps"
+            name = f"silences of over {silence_ns // SECOND_NS} s, stored as gaps"
             self.counts += Counter({name: int(is_silent.sum())})
             is_after_gap |= is_silent
         return is_after_gap

@@ -12,7 +12,7 @@ from typing import Final
 import pyarrow as pa
 
 from relay.errors import SettingsError
-from relay.protocol.ranges import Range
+from relay.model.ranges import Range
 
 __all__ = [
     "BATCH_ROWS",

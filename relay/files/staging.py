@@ -11,8 +11,8 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 from pyarrow.fs import FileSystem
 
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, union
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range, union
 
 __all__ = ["CHUNK_BYTES", "CHUNK_ROWS", "Chunk", "SortedFile", "Staging"]
 
@@ -92,7 +92,7 @@ class Staging:
         """End the current input file, which must have had a row."""
         self.flush()
         spans = union(run.span for run in self._runs if run.source == len(self.spans))
-        self.spans.append(Range(_second(spans[0].start_ns), _second(spans[-1].end_ns - 1) + NANOSECONDS))
+        self.spans.append(Range(_second(spans[0].start_ns), _second(spans[-1].end_ns - 1) + SECOND_NS))
 
     def chunks(self) -> list[Chunk]:
         """Return disjoint chunks, ascending, that span the input files and not the time between them."""
@@ -123,4 +123,4 @@ class Staging:
 
 
 def _second(time_ns: int) -> int:
-    return time_ns - time_ns % NANOSECONDS
+    return time_ns - time_ns % SECOND_NS

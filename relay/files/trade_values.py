@@ -5,13 +5,12 @@ from __future__ import annotations
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.files.numbers import NUMBER
-from relay.protocol.tickers import Ticker
-from relay.protocol.venues import counts_base
+from relay.files.cells.numbers import NUMBER
+from relay.model.periods import MILLISECOND_NS
+from relay.model.tickers import Ticker
+from relay.model.venues import counts_base
 
 __all__ = ["cut_to_milliseconds", "with_quote_amounts"]
-
-_MILLISECOND_NS = 10**6
 
 
 def with_quote_amounts(trades: pa.Table, ticker: Ticker) -> pa.Table:
@@ -30,7 +29,7 @@ def with_quote_amounts(trades: pa.Table, ticker: Ticker) -> pa.Table:
 
 def cut_to_milliseconds(trades: pa.Table) -> pa.Table:
     """Cut the times, for a file that is finer than its exchange's socket."""
-    return _with(trades, "time", pc.multiply(pc.divide(trades["time"], _MILLISECOND_NS), _MILLISECOND_NS))
+    return _with(trades, "time", pc.multiply(pc.divide(trades["time"], MILLISECOND_NS), MILLISECOND_NS))
 
 
 def _with(trades: pa.Table, name: str, values: pa.ChunkedArray) -> pa.Table:

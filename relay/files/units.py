@@ -12,11 +12,12 @@ import pyarrow.compute as pc
 from numpy.typing import NDArray
 
 from relay.errors import SettingsError
+from relay.files.cells.numbers import NUMBER, cleaned
 from relay.files.columns import ColumnPlan
 from relay.files.contracts import counts_contracts, has_own_size
 from relay.files.layouts import normal_name
-from relay.files.numbers import NUMBER, cleaned
-from relay.protocol.tickers import Ticker
+from relay.model.periods import DAY_NS
+from relay.model.tickers import Ticker
 
 __all__ = ["VolumeUnit", "is_all_zero"]
 
@@ -26,7 +27,6 @@ _DOLLAR_LIKE = re.compile(r"USD.?|.{1,2}USD|DAI|EUR|GBP|CHF|CAD|AUD")
 _TURNOVER_MAX = 5e11
 """More than all exchanges together have traded of one asset in a day."""
 _BITCOINS = 21e6
-_DAY_NS = 86_400 * 10**9
 _ASK = (
     "pass --volume-unit quote, --volume-unit base, or a contract's size such as --volume-unit 100USD; "
     "bars can also be stored without it: --columns volume=none"
@@ -136,7 +136,7 @@ class VolumeUnit:
         if self._is_yahoo and role == "volume" and base.any() and not (base % 1).any():
             raise self._question("the columns of Yahoo Finance, which counts crypto volumes in the quote asset")
         times = np.unique(rows["time"].to_numpy()) if role == "volume" else np.empty(0)
-        days = max(1, np.diff(times).min() / _DAY_NS) if len(times) > 1 else 1
+        days = max(1, np.diff(times).min() / DAY_NS) if len(times) > 1 else 1
         is_too_much = (base * low > _TURNOVER_MAX * days) & bool(_DOLLAR_LIKE.fullmatch(self._ticker.quote))
         is_too_much |= (base > _BITCOINS * days) & (self._ticker.base in ("BTC", "XBT"))
         if 100 * is_too_much.sum() > len(base):

@@ -21,7 +21,7 @@ from relay.observability import Counters
 from relay.protocol.registry import MessageType
 from relay.transport import Socket, SubscriptionCanary
 from relay.transport.authenticator import Authenticator, PortRules, Received
-from relay.transport.connections import Connection
+from relay.transport.connections import AcceptedConnection
 
 __all__ = ["Admission", "port_rules"]
 
@@ -48,7 +48,7 @@ class Admission:
         self._engine = engine
         self._counters = counters
         self._rates: dict[str, RequestRate] = {}
-        self._subscribers: dict[Connection, Subscriber] = {}
+        self._subscribers: dict[AcceptedConnection, Subscriber] = {}
         self._tickers: defaultdict[str, Counter[str]] = defaultdict(Counter)
         self._holders = Holders()
         self._is_misaligned = self._checks_ingestors = False
@@ -138,7 +138,7 @@ class Admission:
             raise
 
     def _subscription(
-        self, xpub: Socket, received: Received, caller: Caller, connection: Connection, handle: Handler
+        self, xpub: Socket, received: Received, caller: Caller, connection: AcceptedConnection, handle: Handler
     ) -> Iterator[Command]:
         if connection not in self._subscribers:
             yield from self.release_closed()

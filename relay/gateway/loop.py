@@ -21,7 +21,7 @@ from relay.gateway.engine.commands import (
     SendToClient,
     SendToManager,
     ServeUnicast,
-    Upstream,
+    UpstreamSubscription,
 )
 from relay.gateway.engine.router import GatewayEngine
 from relay.gateway.managers import ManagerLinks
@@ -399,7 +399,7 @@ class GatewayLoop:
                     self._canary.ask()
                 case Broadcast(topic, on, is_sbe):
                     self._switch(topic, on=on, is_sbe=is_sbe)
-                case Upstream(topic, on, is_for_manager):
+                case UpstreamSubscription(topic, on, is_for_manager):
                     self._subscribe_upstream(topic, on=on, is_for_manager=is_for_manager)
 
     def _subscribe_upstream(self, topic: bytes, *, on: bool, is_for_manager: bool) -> None:

@@ -14,10 +14,10 @@ from relay.manager.engine.commands import AcknowledgeEvents, AddEvent, DropEvent
 from relay.manager.engine.model import Route
 from relay.manager.ports import JobStore
 from relay.manager.settings import ManagerSettings
+from relay.model.periods import SECOND_NS
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import decode
-from relay.protocol.periods import NANOSECONDS
 from relay.protocol.registry import Channel, UserEventId
 from relay.protocol.user_events import LEASE_NS, LIMITS, EventRequest, checked, error_ack
 from relay.protocol.v1.user_event_pb2 import EventAck, InboxPage, InboxQuery, ProducerHello, UserEvent
@@ -90,14 +90,14 @@ class Inbox:
 
     def tick(self, now_ns: int) -> None:
         """Forget silent peers, and events past their retention."""
-        if now_ns < self._expire_due_ns <= now_ns + NANOSECONDS:
+        if now_ns < self._expire_due_ns <= now_ns + SECOND_NS:
             return
-        self._expire_due_ns = now_ns + NANOSECONDS
+        self._expire_due_ns = now_ns + SECOND_NS
         self._sessions = _alive(self._sessions, now_ns)
         self._producers = _alive(self._producers, now_ns)
         if now_ns >= self._prune_due_ns:
-            self._prune_due_ns = now_ns + 3_600 * NANOSECONDS
-            old_ns = now_ns - self._settings.retention_days * 86_400 * NANOSECONDS
+            self._prune_due_ns = now_ns + 3_600 * SECOND_NS
+            old_ns = now_ns - self._settings.retention_days * 86_400 * SECOND_NS
             try:
                 if users := [user for user, _, _, oldest_ns in self._store.inbox.usage() if oldest_ns <= old_ns]:
                     self._store.commit([DropEvents(user, old_ns, only_acknowledged=False) for user in users])

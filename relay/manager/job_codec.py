@@ -19,7 +19,7 @@ from relay.manager.engine.model import (
     StoredTrigger,
     TriggerState,
 )
-from relay.protocol.ranges import Range
+from relay.model.ranges import Range
 from relay.protocol.released import RELEASED_TYPES
 from relay.protocol.v1 import request_pb2, trigger_pb2
 

@@ -14,21 +14,21 @@ import structlog
 from relay.errors import RelayError, StorageError
 from relay.eventlog import TRIGGER_TOPIC
 from relay.eventlog.access import offsets_since, read_range
-from relay.manager.engine.triggers import Notified
 from relay.manager.inbox import Inbox
 from relay.manager.settings import ManagerSettings
+from relay.manager.triggers.engine import Notified
 from relay.manager.workers import WorkerPool
+from relay.model.periods import SECOND_NS
+from relay.model.times import format_ns
 from relay.protocol.envelope import EnvelopeError, decode_record
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.times import format_ns
 from relay.protocol.v1.trigger_pb2 import CEPTriggerEvent
 from relay.protocol.v1.user_event_pb2 import ALERT_TRIGGERED, DeliverySpec, UserEvent
 
 __all__ = ["TriggerNotifier"]
 
 _log = structlog.get_logger(__name__)
-_READ_EVERY_NS = 30 * NANOSECONDS
-_OVERLAP_NS = 60 * NANOSECONDS
+_READ_EVERY_NS = 30 * SECOND_NS
+_OVERLAP_NS = 60 * SECOND_NS
 _FIRINGS_MAX = 100_000
 _BATCH = 500
 _PATTERN_CHARACTERS_MAX = 2_000
@@ -44,7 +44,7 @@ class TriggerNotifier:
         self._lane = pool.lane("firings_reader_failed")
         self._firings: deque[CEPTriggerEvent] = deque(maxlen=_FIRINGS_MAX)
         # Older firings may have left the inbox, and would be stored a second time.
-        self._since_ns = now_ns - settings.retention_days * 86_400 * NANOSECONDS + _OVERLAP_NS
+        self._since_ns = now_ns - settings.retention_days * 86_400 * SECOND_NS + _OVERLAP_NS
         self._due_ns = 0
         self._events: list[UserEvent] = []
 

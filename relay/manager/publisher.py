@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from google.protobuf.message import Message
 
-from relay.manager.engine.demand import DemandTracker
+from relay.manager.feeds.engine.demand import DemandTracker
 from relay.observability import Counters
 from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import VERSION_FRAME

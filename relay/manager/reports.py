@@ -9,16 +9,16 @@ from collections.abc import Mapping, Sequence
 import structlog
 
 from relay.manager.engine.broker import Broker
-from relay.manager.engine.jobs import JobTable
 from relay.manager.engine.model import Job
-from relay.manager.engine.realtime import RealtimeTable
-from relay.manager.engine.recording_health import Cause, Problem
-from relay.manager.recorder import Recorder
+from relay.manager.feeds.engine.realtime import RealtimeTable
+from relay.manager.fetches.engine.jobs import JobTable
+from relay.manager.recordings.engine.recording_health import Cause, HealthProblem
+from relay.manager.recordings.recorder import Recorder
+from relay.model.kinds.registry import KINDS
+from relay.model.periods import WANTED_PERIODS_MAX
+from relay.model.times import format_ns
 from relay.observability import Counters
-from relay.protocol.kinds.registry import KINDS
-from relay.protocol.periods import WANTED_PERIODS_MAX
 from relay.protocol.reasons import general_reason
-from relay.protocol.times import format_ns
 
 __all__ = ["engine_gauges", "recording_failures", "report_end", "report_refused_periods"]
 
@@ -52,7 +52,7 @@ def recording_failures(recorder: Recorder, now_ns: int) -> list[dict[str, object
         failures = [one for one in problems if one.is_failure(now_ns)]
         if not failures or (entry := recorder.recordings.entries.get(key)) is None:
             continue
-        by_reason: defaultdict[str, list[Problem]] = defaultdict(list)
+        by_reason: defaultdict[str, list[HealthProblem]] = defaultdict(list)
         for one in failures:
             by_reason[general_reason(one.reason, one.place.ticker)].append(one)
         reasons = [_described(own) for own in heapq.nlargest(_REASONS_MAX, by_reason.values(), key=len)]
@@ -60,7 +60,7 @@ def recording_failures(recorder: Recorder, now_ns: int) -> list[dict[str, object
     return found[:_FAILURES_MAX]
 
 
-def _described(failures: Sequence[Problem]) -> dict[str, object]:
+def _described(failures: Sequence[HealthProblem]) -> dict[str, object]:
     first = failures[0]
     return {
         "ticker": first.place.ticker,

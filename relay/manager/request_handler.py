@@ -7,11 +7,8 @@ from collections.abc import Callable, Sequence
 from relay.errors import AccessError, PeerError, RetryableError, StorageError
 from relay.manager.engine.commands import Command, PublishOutcome, SendReply
 from relay.manager.engine.driver_leases import DriverLeases
-from relay.manager.engine.jobs import JobTable
 from relay.manager.engine.model import HistoryRequest, Route, StoredRequest
-from relay.manager.engine.outcomes import pending, unknown_request
 from relay.manager.engine.quotas import Quotas
-from relay.manager.engine.repair import RepairWanted, read_replay
 from relay.manager.engine.requests import (
     RequestRules,
     check_admission,
@@ -19,12 +16,15 @@ from relay.manager.engine.requests import (
     notification_topic,
     read_request,
 )
-from relay.manager.engine.triggers import TriggerRegistry
-from relay.manager.lookups import SymbolsQuestion
+from relay.manager.feeds.engine.repair import RepairWanted, read_replay
+from relay.manager.fetches.engine.jobs import JobTable
+from relay.manager.fetches.engine.outcomes import pending, unknown_request
+from relay.manager.fetches.lookups import SymbolsQuestion
+from relay.manager.markets.statistics import StatisticsService
+from relay.manager.markets.symbols import SymbolService
 from relay.manager.ports import JobStore
-from relay.manager.recorder import Recorder
-from relay.manager.statistics import StatisticsService
-from relay.manager.symbols import SymbolService
+from relay.manager.recordings.recorder import Recorder
+from relay.manager.triggers.engine import TriggerRegistry
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode, RejectReason
 from relay.protocol.envelope import Envelope, EnvelopeError, EnvelopeLimits, decode

@@ -12,47 +12,47 @@ import structlog
 
 from relay.errors import StorageError
 from relay.eventlog import TRIGGER_TOPIC
-from relay.manager.control_publisher import ControlPublisher
 from relay.manager.engine.broker import Broker
 from relay.manager.engine.commands import Command, EndJob, PublishOutcome, SendReply
-from relay.manager.engine.demand import PeriodGrace
 from relay.manager.engine.driver_leases import DriverLeases
 from relay.manager.engine.exchange_schedule import ExchangeSchedule, served_exchanges
-from relay.manager.engine.feed_shares import ANONYMOUS, FeedShares
-from relay.manager.engine.jobs import JobTable
 from relay.manager.engine.model import Route
-from relay.manager.engine.realtime import RealtimeTable
-from relay.manager.engine.reconciler import Reconciler
-from relay.manager.engine.recordings import RecordingList
-from relay.manager.engine.refetch import repair_jobs
-from relay.manager.engine.triggers import TriggerRegistry
-from relay.manager.engine.work import WorkEngine, is_sound
 from relay.manager.executor import CommandExecutor
+from relay.manager.feeds.engine.demand import PeriodGrace
+from relay.manager.feeds.engine.feed_shares import ANONYMOUS, FeedShares
+from relay.manager.feeds.engine.realtime import RealtimeTable
+from relay.manager.feeds.imported_tickers import IMPORTED_REASON, ImportedTickers
+from relay.manager.feeds.repairs import RepairService
+from relay.manager.fetches.engine.jobs import JobTable
+from relay.manager.fetches.engine.refetch import repair_jobs
+from relay.manager.fetches.job_checks import JobChecks
+from relay.manager.fetches.log_watch import LogWatch
+from relay.manager.fetches.lookups import Answered, Failed, JobsQuestion, Result, TableLookups
 from relay.manager.forwarder import NotificationForwarder
-from relay.manager.imported_tickers import IMPORTED_REASON, ImportedTickers
 from relay.manager.inbox import Inbox
-from relay.manager.job_checks import JobChecks
-from relay.manager.log_watch import LogWatch
-from relay.manager.lookups import Answered, Failed, JobsQuestion, Result, TableLookups
+from relay.manager.markets.statistics import StatisticsService
+from relay.manager.markets.statistics_reader import StatisticsReader
+from relay.manager.markets.stored_names import StoredNames
+from relay.manager.markets.symbols import SymbolService
 from relay.manager.notifier import TriggerNotifier
 from relay.manager.ports import JobStore
 from relay.manager.publisher import Publisher
-from relay.manager.recorder import Recorder, RecorderReads
-from relay.manager.repairs import RepairService
+from relay.manager.recordings.engine.reconciler import Reconciler
+from relay.manager.recordings.engine.recordings import RecordingList
+from relay.manager.recordings.recorder import Recorder, RecorderReads
 from relay.manager.reports import engine_gauges, recording_failures, report_end, report_refused_periods
 from relay.manager.request_handler import RequestHandler
 from relay.manager.settings import ManagerSettings
 from relay.manager.sockets import ManagerSockets
 from relay.manager.startup_reads import StartupRead, last_trigger_events
-from relay.manager.statistics import StatisticsService
-from relay.manager.statistics_reader import StatisticsReader
-from relay.manager.stored_names import StoredNames
-from relay.manager.symbols import SymbolService
+from relay.manager.triggers.control_publisher import ControlPublisher
+from relay.manager.triggers.engine import TriggerRegistry
+from relay.manager.work import WorkEngine, is_sound
 from relay.manager.workers import WorkerPool
+from relay.model.periods import SECOND_NS
 from relay.observability import Counters
 from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import EnvelopeError, EnvelopeLimits, decode
-from relay.protocol.periods import NANOSECONDS
 from relay.protocol.registry import Channel
 from relay.protocol.v1 import work_pb2
 from relay.tables.port import PrematureRange, TableReader
@@ -60,10 +60,10 @@ from relay.tables.port import PrematureRange, TableReader
 __all__ = ["Leadership", "ManagerService", "ManagerSockets"]
 
 _log = structlog.get_logger(__name__)
-_TURN_MAX_NS = NANOSECONDS
+_TURN_MAX_NS = SECOND_NS
 """Beyond this, the time between two turns is a pause of the manager, in which no lease runs out."""
-_CLOCK_STEP_NS = 3 * NANOSECONDS
-_PRUNE_EVERY_NS = 3_600 * NANOSECONDS
+_CLOCK_STEP_NS = 3 * SECOND_NS
+_PRUNE_EVERY_NS = 3_600 * SECOND_NS
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +97,7 @@ class ManagerService:
         leadership: Leadership | None = None,
     ) -> None:
         self._term = leadership.term if leadership else 0
-        self._leases = DriverLeases(term=self._term, lease_ns=settings.lease_seconds * NANOSECONDS, now_ns=now_ns)
+        self._leases = DriverLeases(term=self._term, lease_ns=settings.lease_seconds * SECOND_NS, now_ns=now_ns)
         counters.set("manager.leader", 1)
         self._settings = settings
         self._store = store
@@ -109,10 +109,10 @@ class ManagerService:
         self._names = StoredNames(pool, open_tables, now_ns=now_ns)
         prefix = settings.topic_prefix
         self._log_watch = LogWatch(pool, topic_prefix=prefix)
-        reconcile_ns = settings.reconcile_seconds * NANOSECONDS
+        reconcile_ns = settings.reconcile_seconds * SECOND_NS
         self._checks = JobChecks(self._lookups, self._log_watch, counters, reconcile_ns=reconcile_ns)
         self._control = ControlPublisher(pool, topic_prefix=prefix, term=self._term)
-        self._periods = PeriodGrace(settings.realtime_stop_seconds * NANOSECONDS)
+        self._periods = PeriodGrace(settings.realtime_stop_seconds * SECOND_NS)
         self._replays = RepairService(pool, topic_prefix=prefix, imported=self._imported)
         statistics = StatisticsReader(
             pool, topic_prefix=prefix, found=lambda found, now_ns: self._statistics.found(found, now_ns=now_ns)
@@ -146,7 +146,7 @@ class ManagerService:
         self._clock_offset_ns: int | None = None
         self._turned_ns = now_ns
         self._exchanges = set(settings.exchanges)
-        self._symbol_schedule = ExchangeSchedule(settings.symbols_every_seconds * NANOSECONDS, now_ns=now_ns)
+        self._symbol_schedule = ExchangeSchedule(settings.symbols_every_seconds * SECOND_NS, now_ns=now_ns)
         self._statistics = StatisticsService(
             settings.statistics_rules(),
             exchanges=self._exchanges,
@@ -201,7 +201,7 @@ class ManagerService:
             Reconciler(self._table, self._quotas, _new_job_id, self._realtime.newest_of),
             self._recorder_reads,
             feeds=self._realtime,
-            lag_max_ns=self._settings.archive_lag_seconds * NANOSECONDS,
+            lag_max_ns=self._settings.archive_lag_seconds * SECOND_NS,
             fetch_symbols=self._symbols.refresh,
             now_ns=now_ns,
         )
@@ -251,7 +251,7 @@ class ManagerService:
             return
         step_ns = self._clock_offset_ns - before_ns
         self._counters.add("manager.clock_steps")
-        _log.warning("clock_stepped", seconds=step_ns // NANOSECONDS)
+        _log.warning("clock_stepped", seconds=step_ns // SECOND_NS)
         self._next_heartbeat_ns = 0
         self._next_prune_ns = now_ns + _PRUNE_EVERY_NS
         self._checks.hurry()
@@ -293,7 +293,7 @@ class ManagerService:
             self._execute(self._realtime.demand(self._demand(), now_ns=now_ns), now_ns=now_ns)
         if not any(topic.startswith((b"RESPONSE:", b"HISTORY_READY:")) for topic in topics):
             return
-        since_ns = now_ns - self._settings.republish_seconds * NANOSECONDS
+        since_ns = now_ns - self._settings.republish_seconds * SECOND_NS
         outbox = self._store.outbox(published_since_ns=since_ns)
         due = [outcome for outcome in outbox if outcome.topic.encode().startswith(tuple(topics))]
         self._execute([PublishOutcome(outcome) for outcome in due], now_ns=now_ns)
@@ -382,7 +382,7 @@ class ManagerService:
 
     def _run_periodic(self, *, now_ns: int) -> None:
         if now_ns >= self._next_heartbeat_ns:
-            self._next_heartbeat_ns = now_ns + self._settings.heartbeat_seconds * NANOSECONDS
+            self._next_heartbeat_ns = now_ns + self._settings.heartbeat_seconds * SECOND_NS
             served = served_exchanges(self._broker.slots, now_ns=now_ns)
             self._execute(self._symbols.tick(served, now_ns=now_ns), now_ns=now_ns)
             self._publisher.heartbeat(now_ns=now_ns)
@@ -430,7 +430,7 @@ class ManagerService:
 
     def _prune(self, *, now_ns: int) -> None:
         try:
-            pruned = self._store.prune(ended_before_ns=now_ns - self._settings.retention_days * 86_400 * NANOSECONDS)
+            pruned = self._store.prune(ended_before_ns=now_ns - self._settings.retention_days * 86_400 * SECOND_NS)
         except StorageError as error:
             _log.warning("prune_failed", error=str(error))
         else:

@@ -14,13 +14,13 @@ from relay.config.log_client import LogClientSettings
 from relay.config.recordings import RecordingSetting
 from relay.errors import SettingsError
 from relay.manager.engine.broker import BrokerLimits
-from relay.manager.engine.jobs import JobRules
-from relay.manager.engine.realtime import RealtimeRules
 from relay.manager.engine.requests import REQUEST_ROWS_MAX, RequestRules
-from relay.manager.engine.triggers import TRIGGERS_MAX, TriggerRules
-from relay.manager.statistics import StatisticsRules
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.tickers import BUILT_IN_EXCHANGES
+from relay.manager.feeds.engine.realtime import RealtimeRules
+from relay.manager.fetches.engine.jobs import JobRules
+from relay.manager.markets.statistics import StatisticsRules
+from relay.manager.triggers.engine import TRIGGERS_MAX, TriggerRules
+from relay.model.periods import SECOND_NS
+from relay.model.tickers import BUILT_IN_EXCHANGES
 from relay.tables.settings import check_address
 
 __all__ = ["ManagerSettings"]
@@ -190,48 +190,48 @@ class ManagerSettings(LogClientSettings):
 
     def broker_limits(self) -> BrokerLimits:
         """Return the broker's times; three repeats of an offer may be missed."""
-        repeat_ns = self.offer_repeat_seconds * NANOSECONDS
+        repeat_ns = self.offer_repeat_seconds * SECOND_NS
         return BrokerLimits(
-            lease_ns=self.lease_seconds * NANOSECONDS,
+            lease_ns=self.lease_seconds * SECOND_NS,
             repeat_ns=repeat_ns,
-            offer_ttl_ns=3 * repeat_ns + NANOSECONDS,
+            offer_ttl_ns=3 * repeat_ns + SECOND_NS,
             resends_max=self.resends_max,
-            park_max_ns=self.park_max_seconds * NANOSECONDS,
+            park_max_ns=self.park_max_seconds * SECOND_NS,
         )
 
     def realtime_rules(self) -> RealtimeRules:
         """Return the bounds of live jobs."""
         return RealtimeRules(
-            stop_ns=self.realtime_stop_seconds * NANOSECONDS,
-            keep_ns=self.retention_days * 86_400 * NANOSECONDS,
+            stop_ns=self.realtime_stop_seconds * SECOND_NS,
+            keep_ns=self.retention_days * 86_400 * SECOND_NS,
             jobs_max=self.realtime_jobs_max,
         )
 
     def statistics_rules(self) -> StatisticsRules:
         """Return the times of 24 h statistics."""
         return StatisticsRules(
-            every_ns=self.statistics_every_seconds * NANOSECONDS,
-            fresh_ns=self.statistics_fresh_seconds * NANOSECONDS,
-            wait_ns=self.statistics_wait_seconds * NANOSECONDS,
+            every_ns=self.statistics_every_seconds * SECOND_NS,
+            fresh_ns=self.statistics_fresh_seconds * SECOND_NS,
+            wait_ns=self.statistics_wait_seconds * SECOND_NS,
         )
 
     def trigger_rules(self) -> TriggerRules:
         """Return the bounds of triggers."""
         return TriggerRules(
             triggers_max=self.triggers_max,
-            republish_ns=self.triggers_republish_seconds * NANOSECONDS,
-            grace_ns=self.trigger_expiry_grace_seconds * NANOSECONDS,
-            keep_ns=self.retention_days * 86_400 * NANOSECONDS,
+            republish_ns=self.triggers_republish_seconds * SECOND_NS,
+            grace_ns=self.trigger_expiry_grace_seconds * SECOND_NS,
+            keep_ns=self.retention_days * 86_400 * SECOND_NS,
         )
 
     def job_rules(self) -> JobRules:
         """Return the bounds of a job's life."""
-        deadline_ns = self.deadline_seconds * NANOSECONDS
+        deadline_ns = self.deadline_seconds * SECOND_NS
         return JobRules(
             attempts_max=self.attempts_max,
             refusals_max=self.refusals_max,
-            closing_grace_ns=self.closing_grace_seconds * NANOSECONDS,
+            closing_grace_ns=self.closing_grace_seconds * SECOND_NS,
             deadline_ns=deadline_ns,
-            backoff_ns=self.backoff_seconds * NANOSECONDS,
+            backoff_ns=self.backoff_seconds * SECOND_NS,
             requests=RequestRules(rows_max=self.request_rows_max, deadline_ns=deadline_ns),
         )

@@ -11,21 +11,25 @@ from relay.errors import RelayError
 from relay.eventlog import EventLog
 from relay.eventlog.access import offsets_since, read_range
 from relay.manager.engine.commands import Command
-from relay.manager.workers import Lane
-from relay.protocol.periods import NANOSECONDS
+from relay.manager.workers import SerialQueue
+from relay.model.periods import SECOND_NS
 
 __all__ = ["StartupRead", "last_trigger_events"]
 
 T = TypeVar("T")
 _log = structlog.get_logger(__name__)
-_RETRY_NS = 5 * NANOSECONDS
+_RETRY_NS = 5 * SECOND_NS
 
 
 class StartupRead(Generic[T]):
     """Runs ``work`` on a lane until it succeeds, then calls ``done``; each failure is logged as ``failure_event``."""
 
     def __init__(
-        self, lane: Lane, work: Callable[[], T], done: Callable[[T, int], Iterable[Command] | None], failure_event: str
+        self,
+        lane: SerialQueue,
+        work: Callable[[], T],
+        done: Callable[[T, int], Iterable[Command] | None],
+        failure_event: str,
     ) -> None:
         self._lane = lane
         self._work = work

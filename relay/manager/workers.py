@@ -15,7 +15,7 @@ from relay.errors import RelayError, SettingsError
 from relay.eventlog import EventLog
 from relay.manager.engine.commands import Command
 
-__all__ = ["Lane", "WorkerPool"]
+__all__ = ["SerialQueue", "WorkerPool"]
 
 T = TypeVar("T")
 _Done = Callable[[T | RelayError, int], Iterable[Command] | None]
@@ -24,10 +24,10 @@ _SHARED_THREADS = 3
 _CLOSE_S = 2.0
 
 
-class Lane:
+class SerialQueue:
     """Tasks that run one after another, in order. Each user of a lane bounds how many it submits."""
 
-    def __init__(self, crash_event: str, start: Callable[[Lane], None], *, is_reserved: bool) -> None:
+    def __init__(self, crash_event: str, start: Callable[[SerialQueue], None], *, is_reserved: bool) -> None:
         self.crash_event = crash_event
         self.is_reserved = is_reserved
         self._start = start
@@ -55,10 +55,10 @@ class WorkerPool:
         self._wake = wake
         self._log: EventLog | None = None
         self._log_lock = threading.Lock()
-        self._waiting: deque[Lane] = deque()
+        self._waiting: deque[SerialQueue] = deque()
         self._shared_free = _SHARED_THREADS
-        self._started: queue.SimpleQueue[Lane | None] = queue.SimpleQueue()
-        self._finished: queue.SimpleQueue[tuple[Lane, object]] = queue.SimpleQueue()
+        self._started: queue.SimpleQueue[SerialQueue | None] = queue.SimpleQueue()
+        self._finished: queue.SimpleQueue[tuple[SerialQueue, object]] = queue.SimpleQueue()
         self._threads: list[threading.Thread] = []
         for _ in range(_SHARED_THREADS):
             self._add_thread()
@@ -77,7 +77,7 @@ class WorkerPool:
                 self._log = self._open_log()
             return self._log
 
-    def lane(self, crash_event: str, *, is_reserved: bool = False) -> Lane:
+    def lane(self, crash_event: str, *, is_reserved: bool = False) -> SerialQueue:
         """Return a new lane.
 
         Args:
@@ -87,7 +87,7 @@ class WorkerPool:
         """
         if is_reserved:
             self._add_thread()
-        return Lane(crash_event, self._start, is_reserved=is_reserved)
+        return SerialQueue(crash_event, self._start, is_reserved=is_reserved)
 
     def collect(self, *, now_ns: int) -> list[Command]:
         """Call back for the finished tasks, start the next ones, and return the callbacks' commands."""
@@ -120,7 +120,7 @@ class WorkerPool:
         self._threads.append(thread)
         thread.start()
 
-    def _start(self, lane: Lane) -> None:
+    def _start(self, lane: SerialQueue) -> None:
         if lane.is_reserved or self._shared_free:
             self._shared_free -= not lane.is_reserved
             self._started.put(lane)

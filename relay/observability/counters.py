@@ -7,10 +7,10 @@ from typing import Protocol
 
 from relay.observability.released import released_name
 
-__all__ = ["Cell", "Counters", "shown_name"]
+__all__ = ["CounterCell", "Counters", "shown_name"]
 
 
-class Cell(Protocol):
+class CounterCell(Protocol):
     """The storage of one counter's value. A cell in shared memory can be read by other processes."""
 
     def add(self, amount: int = 1) -> None:
@@ -52,7 +52,7 @@ class _AliasedCell:
 
     __slots__ = ("_alias", "_cell")
 
-    def __init__(self, cell: Cell, alias: Cell) -> None:
+    def __init__(self, cell: CounterCell, alias: CounterCell) -> None:
         self._cell = cell
         self._alias = alias
 
@@ -78,9 +78,9 @@ class Counters:
         new_cell: allocates a new counter's cell. If it is None or returns None, only this process sees the counter.
     """
 
-    def __init__(self, new_cell: Callable[[str], Cell | None] | None = None) -> None:
+    def __init__(self, new_cell: Callable[[str], CounterCell | None] | None = None) -> None:
         self._new_cell = new_cell
-        self._cells: dict[str, Cell] = {}
+        self._cells: dict[str, CounterCell] = {}
 
     def add(self, name: str, amount: int = 1) -> None:
         """Add to a counter; it starts at zero."""
@@ -105,9 +105,9 @@ class Counters:
         """Return a sorted copy of all values."""
         return {name: cell.get() for name, cell in sorted(self._cells.copy().items())}
 
-    def _begin(self, name: str) -> Cell:
+    def _begin(self, name: str) -> CounterCell:
         made = self._new_cell(name) if self._new_cell is not None else None
-        cell: Cell = made if made is not None else _OwnCell()
+        cell: CounterCell = made if made is not None else _OwnCell()
         if (alias := released_name(name)) is not None:
             cell = _AliasedCell(cell, self._begin(alias))
         return self._cells.setdefault(name, cell)

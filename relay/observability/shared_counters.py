@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from relay.observability.counters import Cell, Counters
+from relay.observability.counters import CounterCell, Counters
 
 if TYPE_CHECKING:
     import relay_accel
@@ -44,7 +44,7 @@ class SharedSet:
         self._set = _create(part.lower(), folder)
         self._close = weakref.finalize(self, _unlink, self._set, os.getpid())
 
-    def new_cell(self, name: str) -> Cell | None:
+    def new_cell(self, name: str) -> CounterCell | None:
         """Return a new counter's cell, or None if its name is not a valid label or the set is full."""
         with suppress(ValueError):
             return self._set.allocate(_TYPE_ID, name)

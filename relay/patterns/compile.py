@@ -10,10 +10,10 @@ from dataclasses import dataclass
 from enum import IntEnum
 
 from relay.errors import PeerError
+from relay.model.times import check_time_ns
 from relay.patterns.conditions import ConditionTable
 from relay.patterns.fields import PatternError, choice, duration_ns
 from relay.patterns.values import COOLDOWN_MS_MAX, STEPS_MAX, WINDOW_MS_MAX, CompiledPattern, Source, Stage, Tail
-from relay.protocol.times import check_time_ns
 from relay.protocol.v1 import trigger_pb2
 
 __all__ = ["CompiledPattern", "PatternError", "check_registration", "compile_pattern"]

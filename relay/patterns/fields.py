@@ -6,10 +6,10 @@ import re
 from typing import TypeVar
 
 from relay.errors import PeerError
-from relay.patterns.values import LEVEL_DECIMALS, LEVEL_DIGITS, NS_PER_MS
+from relay.model.periods import MILLISECOND_NS, check_period
+from relay.model.tickers import parse_ticker
+from relay.patterns.values import LEVEL_DECIMALS, LEVEL_DIGITS
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import check_period
-from relay.protocol.tickers import parse_ticker
 
 __all__ = ["PatternError", "choice", "duration_ns", "period", "ticker", "units", "whole"]
 
@@ -67,7 +67,7 @@ def duration_ns(place: str, milliseconds: int, *, max_ms: int, is_optional: bool
     if not (is_optional or milliseconds > 0) or milliseconds > max_ms:
         low = "0 (no limit)" if is_optional else "1"
         raise PatternError(place, f"expected {low} to {max_ms} milliseconds, got {milliseconds}")
-    return milliseconds * NS_PER_MS
+    return milliseconds * MILLISECOND_NS
 
 
 def whole(place: str, number: int, *, low: int, high: int) -> int:

@@ -6,9 +6,9 @@ from collections.abc import Callable, Mapping
 from fractions import Fraction
 from typing import Any, NamedTuple
 
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import DERIVATIVE, QUOTE
-from relay.protocol.scaled import decimals_needed, stored_number
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import DERIVATIVE, QUOTE
+from relay.model.scaled import decimals_needed, stored_number
 from relay.protocol.topics import feed_name
 
 __all__ = ["SERIES", "SERIES_TOPICS", "Series", "feed_of", "series_fault", "series_name", "split_series"]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from relay.protocol.periods import format_period
+from relay.model.periods import format_period
 from relay.protocol.v1 import trigger_pb2
 
 __all__ = ["pattern_text"]

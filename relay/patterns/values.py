@@ -10,8 +10,9 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import NamedTuple
 
+from relay.model.periods import DAY_MS
+from relay.model.scaled import DECIMALS_MAX
 from relay.patterns.series import feed_of, split_series
-from relay.protocol.scaled import DECIMALS_MAX
 
 __all__ = [
     "COMPARISONS_MAX",
@@ -22,7 +23,6 @@ __all__ = [
     "LEVEL_DIGITS",
     "MEMBERS_MAX",
     "MULTIPLE_MAX",
-    "NS_PER_MS",
     "PERCENT_MAX",
     "RATIO_DECIMALS",
     "REPEATS_MAX",
@@ -62,22 +62,20 @@ RATIO_DECIMALS = 6
 LEVEL_DECIMALS = 18
 LEVEL_DIGITS = 20
 """Decimals and digits before the point of a level, as of stored numbers."""
-NS_PER_MS = 1_000_000
 
-_DAY_MS = 86_400_000
 STEPS_MAX = 16
 MEMBERS_MAX = 16
 CONDITIONS_MAX = 48
 COMPARISONS_MAX = 16
 SOURCES_MAX = 8
-WINDOW_MS_MAX = 31 * _DAY_MS
-SILENCE_MS_MAX = 31 * _DAY_MS
-TICK_REACH_MS_MAX = _DAY_MS
+WINDOW_MS_MAX = 31 * DAY_MS
+SILENCE_MS_MAX = 31 * DAY_MS
+TICK_REACH_MS_MAX = DAY_MS
 """How far back ticks are kept for a window. Longer windows must use bars."""
 VOLUME_COUNT_MAX = 1_000
 REPEATS_MAX = 1_000
 REPEAT_EVENTS_MAX = 1_000_000
-COOLDOWN_MS_MAX = 366 * _DAY_MS
+COOLDOWN_MS_MAX = 366 * DAY_MS
 PERCENT_MAX = 1_000_000
 MULTIPLE_MAX = 1_000_000
 

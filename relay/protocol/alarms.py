@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from relay.model.periods import SECOND_NS
 from relay.protocol.backoff import backoff_ns
-from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["Alarm"]
 
-_CALM_MAX_NS = 3_600 * NANOSECONDS
+_CALM_MAX_NS = 3_600 * SECOND_NS
 """A problem that returns within this time is a relapse."""
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from itertools import pairwise
 
-from relay.protocol.periods import NANOSECONDS
+from relay.model.periods import SECOND_NS
 
-TRAIL_NS = NANOSECONDS // 10
+TRAIL_NS = SECOND_NS // 10
 """How long a busy connection's successor waits, so that its messages are repeats by then."""
-SKEW_NS = NANOSECONDS // 2
+SKEW_NS = SECOND_NS // 2
 """The exchange may send a message this much later on one connection than on another."""
 PING_AFTER_NS = 1_200_000_000
 """A silent connection is pinged. The heartbeats of Kraken and Coinbase, one a second, make that needless."""
@@ -16,37 +16,37 @@ PROMPT_NS = 2_250_000_000
 """A connection in doubt must be less late than this, so that a link near the limit does not flap."""
 DOUBT_NS = 2_750_000_000
 """A connection that is so late or silent is in doubt. That leaves a quarter second to tell the user within three."""
-REPLACED_NS = 3 * NANOSECONDS
+REPLACED_NS = 3 * SECOND_NS
 """How long a connection's messages wait for the one that it replaces."""
-DRAIN_MAX_NS = 120 * NANOSECONDS
+DRAIN_MAX_NS = 120 * SECOND_NS
 """How long they wait while that one is late, and still delivers."""
-FAR_BEHIND_NS = 5 * NANOSECONDS
+FAR_BEHIND_NS = 5 * SECOND_NS
 """A connection that stays so late is replaced."""
-CATCH_UP_NS = 5 * NANOSECONDS
+CATCH_UP_NS = 5 * SECOND_NS
 """For so long after a pause of the process, silence and delay say nothing about a connection."""
-QUIET_MARGIN_NS = 5 * NANOSECONDS
+QUIET_MARGIN_NS = 5 * SECOND_NS
 """How long the exchange may take to send an update of a book."""
 
-PULSE_NS = NANOSECONDS * 2 // 5
+PULSE_NS = SECOND_NS * 2 // 5
 """An ingestor that has or is a standby sends the manager some heartbeat this often."""
-PRESENT_NS = NANOSECONDS
+PRESENT_NS = SECOND_NS
 """A standby takes over only if its ingestor was heard within this time."""
-GONE_NS = 2 * NANOSECONDS
+GONE_NS = 2 * SECOND_NS
 """The standbys take over from an ingestor that is silent for so long."""
-WORK_HEARTBEAT_NS = 5 * NANOSECONDS
+WORK_HEARTBEAT_NS = 5 * SECOND_NS
 """Between two heartbeats of a job."""
-LEASE_NS = 15 * NANOSECONDS
+LEASE_NS = 15 * SECOND_NS
 """Unless the manager's settings say otherwise."""
-HOLD_NS = 30 * NANOSECONDS
+HOLD_NS = 30 * SECOND_NS
 """How long a shadow keeps messages."""
 
-AWAITED_REST_NS = 5 * NANOSECONDS
+AWAITED_REST_NS = 5 * SECOND_NS
 """As ``REST_NS``, for the trades of a subscriber or a trigger."""
-REST_NS = 10 * NANOSECONDS
+REST_NS = 10 * SECOND_NS
 """Between two heartbeats of a feed when nobody waits for them, in a process with many feeds."""
-RELEASE_NS = 35 * NANOSECONDS
+RELEASE_NS = 35 * SECOND_NS
 """How long a released feed waits to pass its successor's start: for an idle connection's ping, or a quiet row."""
-RESTART_NS = 180 * NANOSECONDS
+RESTART_NS = 180 * SECOND_NS
 """A feed that does not work for so long gets a new attempt. That is the last remedy, after the ingestor's own."""
 
 ORDERS = {

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from relay.protocol.ranges import Range, union
+from relay.model.ranges import Range, union
 from relay.protocol.v1.market_pb2 import PastRows
 
 __all__ = ["covered_by", "row_count"]

@@ -5,13 +5,13 @@ from __future__ import annotations
 import re
 
 from relay.errors import PeerError
-from relay.protocol.books.validity import DELISTED
+from relay.model.books.validity import DELISTED
+from relay.model.kinds.feeds import market_fault
+from relay.model.kinds.registry import KINDS, TICK, series_kind
+from relay.model.periods import SECOND_NS, WANTED_PERIODS_MAX, check_bar_count, check_period
+from relay.model.tickers import check_ticker_pattern
+from relay.model.times import check_time_ns, format_ns
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.feeds import market_fault
-from relay.protocol.kinds.registry import KINDS, TICK, series_kind
-from relay.protocol.periods import NANOSECONDS, WANTED_PERIODS_MAX, check_bar_count, check_period
-from relay.protocol.tickers import check_ticker_pattern
-from relay.protocol.times import check_time_ns, format_ns
 from relay.protocol.user_events import check_user
 from relay.protocol.v1.recording_pb2 import Recording
 
@@ -38,7 +38,7 @@ FEED_STARTING = "starting"
 """The problem of a feed until its attempt has said whether it works."""
 FROM_SETTINGS = "settings"
 """The owner of the entries in the manager's settings."""
-STARTING_NS = 30 * NANOSECONDS
+STARTING_NS = 30 * SECOND_NS
 """Not promised: a new feed proves nothing before its first record, and that wait is not worth a day's file."""
 _SNAPSHOT_WAIT = "no book: waiting for a snapshot; the exchange's rate limit allows the rest in about {} {}"
 _SNAPSHOT_WAIT_PATTERN = re.compile(_SNAPSHOT_WAIT.format(r"(\d{1,4})", "(min|s)"))

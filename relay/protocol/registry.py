@@ -8,7 +8,7 @@ from types import MappingProxyType
 
 from google.protobuf.message import Message
 
-from relay.protocol.kinds.registry import KINDS
+from relay.model.kinds.registry import KINDS
 from relay.protocol.v1 import (
     contract_pb2,
     market_pb2,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from google.protobuf.message import Message
 
+from relay.model.kinds.registry import FUNDING, TICK
+from relay.model.sources import API
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.registry import FUNDING, TICK
-from relay.protocol.sources import API
 from relay.protocol.v1.contract_pb2 import PastFunding
 from relay.protocol.v1.market_pb2 import PastRows, PastTrades
 from relay.protocol.v1.request_pb2 import HistoryReadyNotification, SubmitHistoricalRequest

@@ -6,10 +6,10 @@ import struct
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from relay.model.scaled import INT64_MAX
 from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import EnvelopeError
 from relay.protocol.registry import MessageType
-from relay.protocol.scaled import INT64_MAX
 from relay.protocol.v1 import market_pb2
 
 __all__ = [

@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from typing import ClassVar
 
 from relay.errors import PeerError
+from relay.model.kinds.registry import BOOK, KINDS, TICK
+from relay.model.periods import check_period
+from relay.model.tickers import Ticker, parse_ticker
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.registry import BOOK, KINDS, TICK
-from relay.protocol.periods import check_period
-from relay.protocol.tickers import Ticker, parse_ticker
 
 __all__ = [
     "DEMAND_PREFIX",

@@ -5,10 +5,10 @@ from __future__ import annotations
 from google.protobuf.message import Message
 
 from relay.errors import PeerError
+from relay.model.periods import check_period
+from relay.model.tickers import check_exchange, parse_ticker
+from relay.model.times import check_time_ns
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import check_period
-from relay.protocol.tickers import check_exchange, parse_ticker
-from relay.protocol.times import check_time_ns
 from relay.protocol.topics import is_uuid_text
 from relay.protocol.v1 import request_pb2
 

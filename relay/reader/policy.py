@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections import Counter
 
 from relay.access.table import Caller, Role
-from relay.protocol.times import format_ns
+from relay.model.periods import DAY_NS
+from relay.model.times import format_ns
 from relay.protocol.v1.read_pb2 import ReadRequest
 from relay.reader.reads import ACROSS_TICKERS, NARROWED
 
 __all__ = ["ReadPolicy"]
-
-_DAY_NS = 86_400 * 10**9
 
 
 class ReadPolicy:
@@ -33,8 +32,8 @@ class ReadPolicy:
             caller.require_ticker(request.ticker)
         elif request.kind != ReadRequest.SNAPSHOT and not caller.has_all_tickers:
             raise caller.outside_list("a read across all tickers")
-        if (day := now_ns // _DAY_NS) != self._day:
+        if (day := now_ns // DAY_NS) != self._day:
             self._day = day
             self.sent = Counter()
         if self.sent[caller.name] >= caller.user.limits.read_bytes_per_day:
-            raise caller.over_limit("read_bytes_per_day", f"wait until {format_ns((day + 1) * _DAY_NS)}")
+            raise caller.over_limit("read_bytes_per_day", f"wait until {format_ns((day + 1) * DAY_NS)}")

@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from relay.errors import PeerError, RetryableError
+from relay.model.kinds.registry import TICK, readable_kind
+from relay.model.periods import check_period
+from relay.model.tickers import check_ticker_pattern, parse_ticker
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.registry import TICK, readable_kind
-from relay.protocol.periods import check_period
 from relay.protocol.recordings import BARS
-from relay.protocol.tickers import check_ticker_pattern, parse_ticker
 from relay.protocol.v1.read_pb2 import ReadMore, ReadPart, ReadRequest
 from relay.tables.schema import VERDICTS_COLUMNS
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pyarrow as pa
 
-from relay.protocol.kinds.registry import TICK
+from relay.model.kinds.registry import TICK
 from relay.protocol.v1.read_pb2 import ReadRequest
 
 __all__ = ["as_released"]

@@ -11,9 +11,9 @@ from typing import Any
 import pyarrow as pa
 
 from relay.errors import RelayError
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import TICK, readable_kind
-from relay.protocol.ranges import Range, subtract, to_wire
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import TICK, readable_kind
+from relay.model.ranges import Range, subtract, to_wire
 from relay.protocol.v1.market_pb2 import Market
 from relay.protocol.v1.read_pb2 import ReadPart, ReadRequest
 from relay.reader.released import as_released
@@ -21,7 +21,7 @@ from relay.tables import TableSettings
 from relay.tables.pages import PagedTables
 from relay.tables.read.catalog_file import FollowedCatalog
 from relay.tables.rows.inventories import inventory_table
-from relay.tables.verify.verdicts import testimonies_text
+from relay.tables.verify.verdicts import results_to_json
 
 __all__ = ["scan"]
 
@@ -115,8 +115,8 @@ def _read_checks(tables: PagedTables, request: ReadRequest, span: Range) -> tupl
     if request.kind == ReadRequest.BOOK_REPEATS:
         return _ranges(tables.read_repeats(request.ticker, within=span)), span
     if request.kind == ReadRequest.FILES:
-        said = tables.files_testimonies(_kind(request), list(request.tickers), within=span)
-        return pa.table({"witnesses": [testimonies_text([one]) for one in said]}), span
+        said = tables.check_data_files(_kind(request), list(request.tickers), within=span)
+        return pa.table({"witnesses": [results_to_json([one]) for one in said]}), span
     read = partial(tables.read_verdicts, request.text, verdict=request.verdict, allowed=request.allowed)
     ends = read(within=span, names=["end_ns"])["end_ns"]
     if len(ends) > _VERDICTS_A_PAGE:

@@ -22,22 +22,22 @@ from rich.markup import escape
 from relay.access.folder import KeysFolder
 from relay.config import load_settings
 from relay.config.default_folder import DEFAULT_FOLDER, chosen_folder
+from relay.disk.usage import disk_state, folder_growth, folder_sizes
 from relay.errors import RelayError, RetryableError, SettingsError
 from relay.files.captures import captured_tickers, is_capture
 from relay.files.options import ReadOptions, read_options
+from relay.model.periods import align_down_ns
+from relay.model.tickers import parse_ticker
+from relay.model.times import format_ns, parse_iso_ns
 from relay.observability.console import table_console
-from relay.observability.disk import disk_state, folder_growth, folder_sizes
 from relay.plugins import entry_points_of
-from relay.protocol.periods import align_down_ns
-from relay.protocol.tickers import parse_ticker
-from relay.protocol.times import format_ns, parse_iso_ns
 from relay.supervisor.children import get_json
-from relay.supervisor.data_folder import RESTART_LEVEL, killed_parts, read_state
-from relay.supervisor.folder_exchanges import with_folders_exchanges
-from relay.supervisor.keys import status_token
+from relay.supervisor.folder.data_folder import RESTART_LEVEL, killed_parts, read_state
+from relay.supervisor.folder.folder_exchanges import with_folders_exchanges
 from relay.supervisor.launched import launched_pid
 from relay.supervisor.own_command import own_command
-from relay.supervisor.plan import RELAY
+from relay.supervisor.planning.keys import status_token
+from relay.supervisor.planning.plan import RELAY
 from relay.supervisor.replan import NEEDS_A_STOP
 from relay.supervisor.restart_requests import ask_for_restart
 from relay.supervisor.service import source_options, unit_text, variables_notice

@@ -18,8 +18,8 @@ import threading
 import time
 from pathlib import Path
 
+from relay.disk.room import SpaceNeed, lack_of_room
 from relay.observability.orphan import watch_parent
-from relay.observability.room import Need, lack_of_room
 
 __all__ = ["main"]
 
@@ -33,7 +33,7 @@ def main(arguments: list[str]) -> int:
     if arguments[0] == "--disk":
         disk = Path(arguments[1])
         arguments = arguments[2:]
-        if lack := lack_of_room(disk, Need.LOG_START):
+        if lack := lack_of_room(disk, SpaceNeed.LOG_START):
             _complain(f"not started: {lack}")
             return 1
     parent_pid = int(arguments[0])
@@ -62,7 +62,7 @@ def main(arguments: list[str]) -> int:
 
 
 def _kill_when_full(child: subprocess.Popen[bytes], disk: Path) -> None:
-    while not (lack := lack_of_room(disk, Need.LOG_RUNNING)):
+    while not (lack := lack_of_room(disk, SpaceNeed.LOG_RUNNING)):
         time.sleep(_LOOK_EVERY_S)
     child.kill()
     _complain(f"ended: {lack}")

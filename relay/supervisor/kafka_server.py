@@ -12,7 +12,7 @@ from pathlib import Path
 
 from relay.access.files import write_private
 from relay.errors import StorageError
-from relay.supervisor.event_log import segment_bytes
+from relay.supervisor.folder.event_log import segment_bytes
 from relay.supervisor.java import Java
 
 __all__ = ["JAVA_ENVIRONMENT", "KafkaServer", "is_prepared", "property_text"]

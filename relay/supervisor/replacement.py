@@ -17,9 +17,9 @@ from typing import Any
 from relay.errors import RelayError, SettingsError
 from relay.supervisor.children import Child, check_can_start, get_json
 from relay.supervisor.failure_reason import failure_reason
-from relay.supervisor.ingestors import SPARE
-from relay.supervisor.layout import Layout
 from relay.supervisor.part import Part
+from relay.supervisor.planning.ingestors import SPARE
+from relay.supervisor.planning.layout import PlatformLayout
 from relay.supervisor.settings import UpSettings
 from relay.supervisor.start_watch import StartWatch
 
@@ -32,7 +32,7 @@ _STARTING_S = 15.0
 
 def new_layout(
     request: Mapping[str, Any], environment: Mapping[str, str]
-) -> Generator[None, None, tuple[Layout, dict[str, int]]]:
+) -> Generator[None, None, tuple[PlatformLayout, dict[str, int]]]:
     """Run the installed code to plan the platform. Return the layout and the supervisor's own new settings.
 
     Raises:
@@ -58,7 +58,7 @@ def new_layout(
     if "refusal" in answer:
         raise SettingsError(answer["refusal"])
     found = answer["layout"]
-    layout = Layout([Part(**one) for one in found["parts"]], Part(**found["spare"]), found["config"])
+    layout = PlatformLayout([Part(**one) for one in found["parts"]], Part(**found["spare"]), found["config"])
     return layout, answer["settings"]
 
 
@@ -88,7 +88,7 @@ class Replacement:
         self._token = token
         self._report = report
 
-    def run(self, layout: Layout) -> Iterator[None]:
+    def run(self, layout: PlatformLayout) -> Iterator[None]:
         """Replace the parts in the order of an upgrade, the ingestors last.
 
         Raises:

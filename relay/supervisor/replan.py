@@ -15,12 +15,12 @@ from typing import Any
 
 from relay.config import load_settings
 from relay.errors import RelayError, SettingsError
-from relay.supervisor.data_folder import RESTART_LEVEL
-from relay.supervisor.event_log import choose_event_log
-from relay.supervisor.folder_exchanges import with_folders_exchanges
-from relay.supervisor.keys import open_keys
-from relay.supervisor.layout import lay_out
-from relay.supervisor.optional_ports import OPTIONAL_PORTS
+from relay.supervisor.folder.data_folder import RESTART_LEVEL
+from relay.supervisor.folder.event_log import choose_event_log
+from relay.supervisor.folder.folder_exchanges import with_folders_exchanges
+from relay.supervisor.planning.keys import open_keys
+from relay.supervisor.planning.layout import lay_out
+from relay.supervisor.planning.optional_ports import OPTIONAL_PORTS
 from relay.supervisor.settings import UpSettings
 
 __all__ = ["NEEDS_A_STOP", "fixed_settings", "replan"]

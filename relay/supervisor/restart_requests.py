@@ -15,9 +15,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from relay.access.files import write_private
+from relay.disk.room import FREE_BY_HAND, SpaceNeed, give_up_reserve, lack_of_room
 from relay.errors import RelayError, RetryableError
-from relay.observability.room import FREE_BY_HAND, Need, give_up_reserve, lack_of_room
-from relay.supervisor.data_folder import read_state
+from relay.supervisor.folder.data_folder import read_state
 
 __all__ = ["RestartRequest", "ask_for_restart", "forget_requests", "next_request"]
 
@@ -66,7 +66,7 @@ def ask_for_restart(folder: Path, pid: int, environment: Mapping[str, str]) -> G
     request = folder / "run" / f"restart-{time.time_ns()}.request"
     progress = request.with_suffix(".progress")
     give_up_reserve(folder)
-    if lack := lack_of_room(folder, Need.LOG_START):
+    if lack := lack_of_room(folder, SpaceNeed.LOG_START):
         raise RetryableError(f"nothing was changed, because the disk is full: {lack}; {FREE_BY_HAND}")
     try:
         progress.touch()

@@ -13,8 +13,8 @@ from pydantic import TypeAdapter, ValidationError
 
 from relay.config.known import read_tables
 from relay.errors import SettingsError
-from relay.supervisor.data_folder import check_data_folder
-from relay.supervisor.environment_file import ENVIRONMENT_FILE, read_environment_file
+from relay.supervisor.folder.data_folder import check_data_folder
+from relay.supervisor.folder.environment_file import ENVIRONMENT_FILE, read_environment_file
 from relay.supervisor.settings import UpSettings
 from relay.tables.folder_source import FolderSource
 

@@ -16,8 +16,8 @@ from relay.config.known import nearest
 from relay.config.recordings import RecordingSetting
 from relay.config.retention import RetentionDays
 from relay.files.options import ReadOptions
+from relay.model.tickers import BUILT_IN_EXCHANGES
 from relay.observability.memory import usable_memory_bytes
-from relay.protocol.tickers import BUILT_IN_EXCHANGES
 from relay.supervisor.sizing import Sizing
 from relay.tables.settings import TableSettings, folder_tables
 

@@ -15,9 +15,9 @@ from rich.markup import escape
 from rich.table import Table
 
 from relay.access.redaction import printable
-from relay.observability.disk import LOG_FOLDERS, DiskState
+from relay.disk.usage import LOG_FOLDERS, DiskState
+from relay.model.times import format_ns
 from relay.observability.memory import tree_memory_bytes
-from relay.protocol.times import format_ns
 from relay.supervisor.children import get_json
 from relay.supervisor.feed_tables import failing_feeds, recordings_table, tickers_table
 from relay.supervisor.part import part_title

@@ -13,32 +13,32 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from relay.disk.room import FREE_BY_HAND, SpaceNeed, give_up_reserve, keep_reserve, lack_of_room
+from relay.disk.usage import MAKE_ROOM
 from relay.errors import RelayError, RetryableError, SettingsError
-from relay.observability.disk import MAKE_ROOM
-from relay.observability.room import FREE_BY_HAND, Need, give_up_reserve, keep_reserve, lack_of_room
 from relay.protocol.codes import ErrorCode
-from relay.supervisor.backup import remove_pins
-from relay.supervisor.budget_keeper import BudgetKeeper
 from relay.supervisor.children import Child, check_can_start, is_ready, stop_all
-from relay.supervisor.class_archive import remove_old_archives
-from relay.supervisor.data_folder import RESTART_LEVEL, DataFolder, check_data_folder
-from relay.supervisor.data_source import claim_source
-from relay.supervisor.environment_file import (
+from relay.supervisor.folder.backup import remove_pins
+from relay.supervisor.folder.budget_keeper import BudgetKeeper
+from relay.supervisor.folder.data_folder import RESTART_LEVEL, DataFolder, check_data_folder
+from relay.supervisor.folder.data_source import claim_source
+from relay.supervisor.folder.environment_file import (
     ENVIRONMENT_FILE,
     create_environment_file,
     edited_environment,
     read_environment_file,
 )
-from relay.supervisor.event_log import LOG_PARTS, choose_event_log, log_folder
-from relay.supervisor.folder_exchanges import remember_exchanges
-from relay.supervisor.ingestors import adopt_spills
+from relay.supervisor.folder.event_log import LOG_PARTS, choose_event_log, log_folder
+from relay.supervisor.folder.folder_exchanges import remember_exchanges
+from relay.supervisor.folder.moved_tables import adopt_moved_tables
 from relay.supervisor.kafka_server import is_prepared
-from relay.supervisor.keys import open_keys, status_token
-from relay.supervisor.layout import config_file_of, lay_out, prepared_kafka
-from relay.supervisor.managers import check_manager_count, cluster_ports
-from relay.supervisor.moved_tables import adopt_moved_tables
-from relay.supervisor.optional_ports import OPTIONAL_PORTS, with_free_ports
-from relay.supervisor.plan import archive_part
+from relay.supervisor.planning.class_archive import remove_old_archives
+from relay.supervisor.planning.ingestors import adopt_spills
+from relay.supervisor.planning.keys import open_keys, status_token
+from relay.supervisor.planning.layout import config_file_of, lay_out, prepared_kafka
+from relay.supervisor.planning.managers import check_manager_count, cluster_ports
+from relay.supervisor.planning.optional_ports import OPTIONAL_PORTS, with_free_ports
+from relay.supervisor.planning.plan import archive_part
 from relay.supervisor.replacement import Replacement, new_layout
 from relay.supervisor.replan import fixed_settings
 from relay.supervisor.restart_requests import RestartRequest, forget_requests, next_request
@@ -89,7 +89,7 @@ class Supervisor:
         self._stopping = threading.Event()
         self._folder = check_data_folder(settings.data_folder)
         give_up_reserve(self._folder)
-        if lack := lack_of_room(self._folder, Need.LOG_START):
+        if lack := lack_of_room(self._folder, SpaceNeed.LOG_START):
             raise RetryableError(f"nothing was started, because the disk is full: {lack}; {FREE_BY_HAND}")
         self._data = DataFolder(self._folder)
         create_environment_file(self._folder)
@@ -250,7 +250,7 @@ class Supervisor:
 
     def _hold_log(self, child: Child, now_s: float) -> None:
         """Put a log server's start off while there is no room for its recovery."""
-        lack = lack_of_room(self._folder / child.part.name, Need.LOG_START)
+        lack = lack_of_room(self._folder / child.part.name, SpaceNeed.LOG_START)
         if lack:
             child.start_at_s = now_s + _STEADY_ROOM_S
         if lack and not self._is_log_waiting:
@@ -268,7 +268,7 @@ class Supervisor:
             self._report(str(error))
 
     def _watch_disk(self) -> None:
-        is_full = bool(lack_of_room(self._folder, Need.SPILL if self._is_full else Need.FEEDS))
+        is_full = bool(lack_of_room(self._folder, SpaceNeed.SPILL if self._is_full else SpaceNeed.FEEDS))
         if is_full != self._is_full:
             full = f"warning: the disk of {self._folder} is full, so nothing new is stored; {MAKE_ROOM}"
             self._report(full if is_full else "the disk has room again")

@@ -30,9 +30,14 @@ from sqlalchemy.orm import Session
 
 from relay.errors import RetryableError, SettingsError
 from relay.protocol.codes import ErrorCode
-from relay.tables.checked_scans import CheckedTable
 from relay.tables.errors import SET_ASIDE_ADVICE, DamagedTableError, unreadable_file
-from relay.tables.internals import LeanTransaction
+from relay.tables.iceberg.checked_scans import CheckedTable
+from relay.tables.iceberg.data_files import shared_spec
+from relay.tables.iceberg.definitions import TICKER_BUCKETS, define_table
+from relay.tables.iceberg.files import is_local
+from relay.tables.iceberg.internals import LeanTransaction
+from relay.tables.iceberg.recovery import DAMAGE, local_tables, roll_back
+from relay.tables.iceberg.versions import stored_versions, table_location
 from relay.tables.schema import (
     NAMESPACE,
     OHLC_TABLE,
@@ -40,11 +45,6 @@ from relay.tables.schema import (
     TABLE_COLUMNS,
 )
 from relay.tables.settings import TableSettings, check_address
-from relay.tables.storage.data_files import shared_spec
-from relay.tables.storage.definitions import TICKER_BUCKETS, define_table
-from relay.tables.storage.files import is_local
-from relay.tables.storage.recovery import DAMAGE, local_tables, roll_back
-from relay.tables.storage.versions import stored_versions, table_location
 
 __all__ = [
     "TICKER_BUCKETS",
@@ -75,8 +75,8 @@ _TABLE_PROPERTIES = {
 }
 
 _CATALOGS = {
-    "sql": "relay.tables.storage.sql_catalog.TimedSqlCatalog",
-    "rest": "relay.tables.storage.rest_catalog.TimedRestCatalog",
+    "sql": "relay.tables.iceberg.sql_catalog.TimedSqlCatalog",
+    "rest": "relay.tables.iceberg.rest_catalog.TimedRestCatalog",
 }
 
 
@@ -103,11 +103,11 @@ def open_catalog(settings: TableSettings) -> Catalog:
 
 def _file_access(warehouse: str) -> dict[str, str]:
     if warehouse.startswith(("s3:", "s3a:", "s3n:")):
-        return {"py-io-impl": "relay.tables.storage.object_store.ObjectStoreIO"}
+        return {"py-io-impl": "relay.tables.iceberg.object_store.ObjectStoreIO"}
     # For these, PyIceberg prefers fsspec to pyarrow.
     if warehouse.startswith(("abfs", "wasb", "hf:")):
         return {}
-    return {"py-io-impl": "relay.tables.storage.files.SyncedFileIO"}
+    return {"py-io-impl": "relay.tables.iceberg.files.SyncedFileIO"}
 
 
 @contextmanager

@@ -21,7 +21,8 @@ from pyiceberg.expressions import (
     Or,
 )
 
-from relay.protocol.ranges import Range
+from relay.model.periods import DAY_NS
+from relay.model.ranges import Range
 
 __all__ = [
     "bars_coverage_filter",
@@ -50,7 +51,6 @@ __all__ = [
 ]
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_DAY_NS = 86_400 * 10**9
 
 
 def stored_time(time_ns: int) -> datetime:
@@ -168,8 +168,7 @@ def stated_spans_filter(ticker: str, within: Range) -> BooleanExpression:
 def spans_of_days_filter(source: str, days: Iterable[int]) -> BooleanExpression:
     """Whole partitions of ``market.spans``, by days since the epoch."""
     ends = (
-        And(GreaterThanOrEqual("end", _text(day * _DAY_NS)), LessThan("end", _text((day + 1) * _DAY_NS)))
-        for day in days
+        And(GreaterThanOrEqual("end", _text(day * DAY_NS)), LessThan("end", _text((day + 1) * DAY_NS))) for day in days
     )
     return And(EqualTo("source", source), union(ends))
 

@@ -6,11 +6,11 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyiceberg.expressions import BooleanExpression
 
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.filters import bars_filter, ticker_bars_filter
-from relay.tables.reader import LakeTables
+from relay.tables.reader import LocalTableReader
 from relay.tables.schema import OHLC_TABLE
 
 __all__ = ["PagedTables"]
@@ -19,11 +19,11 @@ _BLIND_PAGES_MAX = 16
 """A range of up to this many full pages is cut by arithmetic. A longer one is probably mostly empty."""
 
 
-class PagedTables(LakeTables):
+class PagedTables(LocalTableReader):
     """Each method returns the first page of a range. Rows with the same time stay in one page."""
 
     def bars_page(self, ticker: str, period_seconds: int, within: Range, rows: int) -> Range:
-        page_ns = rows * period_seconds * NANOSECONDS
+        page_ns = rows * period_seconds * SECOND_NS
         if within.end_ns - within.start_ns <= _BLIND_PAGES_MAX * page_ns:
             return Range(within.start_ns, min(within.end_ns, within.start_ns + page_ns))
         return self._page(bars_filter(ticker, period_seconds, within), within, rows)

@@ -17,9 +17,9 @@ from pyiceberg.typedef import Identifier
 
 from relay.tables.catalog import TableSettings, open_table, storage_errors
 from relay.tables.read.catalog_file import FollowedCatalog
-from relay.tables.reader import LakeTables
+from relay.tables.reader import LocalTableReader
 from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, SPANS_TABLE, TABLE_COLUMNS
-from relay.tables.write.bulk import warehouse_properties
+from relay.tables.store.bulk import warehouse_properties
 
 __all__ = ["PinnedTables", "open_pinned", "pin_tables"]
 
@@ -54,9 +54,9 @@ def pin_tables(settings: TableSettings) -> PinnedTables:
     return PinnedTables(versions)
 
 
-def open_pinned(pinned: PinnedTables) -> LakeTables:
+def open_pinned(pinned: PinnedTables) -> LocalTableReader:
     """Open them for reading."""
-    return LakeTables(cast("FollowedCatalog", pinned))
+    return LocalTableReader(cast("FollowedCatalog", pinned))
 
 
 class _Catalog(NoopCatalog):

@@ -6,13 +6,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-from relay.protocol.ranges import Range
+from relay.model.ranges import Range
 from relay.protocol.v1 import market_pb2
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
-    from relay.protocol.range_array import RangeArray
+    from relay.model.range_array import RangeArray
 
 __all__ = ["CoverageRow", "FeedRange", "PrematureRange", "SeriesRange", "StoredSeries", "TableReader", "holes_of"]
 
@@ -121,7 +121,7 @@ class StoredSeries:
 
 def holes_of(series: StoredSeries) -> RangeArray:
     """Return a series' ``missing`` as arrays."""
-    from relay.protocol.range_array import RangeArray
+    from relay.model.range_array import RangeArray
 
     return RangeArray.of(series.covered, series.provisional, series.from_ticks).holes(series.inner)
 

@@ -11,9 +11,9 @@ import pyarrow.compute as pc
 from pyiceberg.expressions import AlwaysTrue, BooleanExpression
 from pyiceberg.table import Table
 
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.market_names import matches_search
-from relay.protocol.ranges import Range, intersect
+from relay.model.kinds.kind import Kind
+from relay.model.market_names import matches_search
+from relay.model.ranges import Range, intersect
 from relay.protocol.recordings import BARS
 from relay.protocol.v1 import market_pb2
 from relay.tables.catalog import TableSettings, open_table, storage_errors
@@ -64,21 +64,21 @@ from relay.tables.schema import (
     TICK_BARS_TABLE,
     fitted,
 )
+from relay.tables.store.imported_markets import ImportedMarkets
 from relay.tables.verify.bar_pairs import disputed_pairs
-from relay.tables.verify.files import files_testimonies
+from relay.tables.verify.files import check_data_files
+from relay.tables.verify.results import CheckResult
 from relay.tables.verify.stored import read_verdicts
-from relay.tables.verify.testimony import Testimony
-from relay.tables.write.imported_markets import ImportedMarkets
 
-__all__ = ["LakeTables", "open_tables"]
+__all__ = ["LocalTableReader", "open_tables"]
 
 
-def open_tables(settings: TableSettings) -> LakeTables:
+def open_tables(settings: TableSettings) -> LocalTableReader:
     """Open the tables for reading; they need not exist yet."""
-    return LakeTables(FollowedCatalog(settings))
+    return LocalTableReader(FollowedCatalog(settings))
 
 
-class LakeTables(FeedReads):
+class LocalTableReader(FeedReads):
     """A :class:`~relay.tables.port.TableReader` over an Iceberg catalog. One thread at a time."""
 
     @property
@@ -298,10 +298,10 @@ class LakeTables(FeedReads):
                 return SourceOffsets(job, cluster_id, topic_id)
             return stored_offsets(table, job=job, cluster_id=cluster_id, topic_id=topic_id)
 
-    def files_testimonies(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> list[Testimony]:
-        """See :func:`relay.tables.verify.files.files_testimonies`."""
+    def check_data_files(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> list[CheckResult]:
+        """See :func:`relay.tables.verify.files.check_data_files`."""
         with storage_errors(f"checking the files of market.{kind.storage.table}"):
-            return files_testimonies(open_table(self._catalog.current(), kind.storage.table), kind, tickers, within)
+            return check_data_files(open_table(self._catalog.current(), kind.storage.table), kind, tickers, within)
 
     def read_verdicts(
         self,

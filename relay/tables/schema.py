@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import pyarrow as pa
 
-from relay.protocol.kinds.registry import GAP, STORED_KINDS, TICK
-from relay.protocol.kinds.storage import SOURCE_COLUMNS, STORED_NUMBER, STORED_TIME, required
+from relay.model.kinds.registry import GAP, STORED_KINDS, TICK
+from relay.model.kinds.storage import SOURCE_COLUMNS, STORED_NUMBER, STORED_TIME, required
 
 __all__ = [
     "COVERAGE_COLUMNS",
@@ -189,7 +189,7 @@ SPANS_COLUMNS = pa.schema(
         pa.field("fetched_from", pa.string()),
     ]
 )
-"""What feeds, fetches and imports vouch for; see :class:`relay.protocol.evidence.Span`. ``origin`` is the imported
+"""What feeds, fetches and imports vouch for; see :class:`relay.model.evidence.Span`. ``origin`` is the imported
 file, a part of a fetch, or a stretch of a feed without a gap. ``evidence.source_of`` names the source."""
 TICK_BARS_COLUMNS = pa.schema(
     [

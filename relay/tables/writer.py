@@ -16,9 +16,9 @@ from pyiceberg.expressions import BooleanExpression
 from pyiceberg.table import Table
 
 from relay.errors import RetryableError
+from relay.model.evidence import SpanSource
+from relay.model.ranges import Range
 from relay.protocol.codes import ErrorCode
-from relay.protocol.evidence import SpanSource
-from relay.protocol.ranges import Range
 from relay.tables.catalog import (
     TableSettings,
     add_shared_spec,
@@ -32,6 +32,8 @@ from relay.tables.commits.file_changes import FileChange
 from relay.tables.commits.file_rewrites import without
 from relay.tables.commits.turns import one_thread_at_a_time
 from relay.tables.filters import bars_of_filter, exchanges_filter, spans_of_days_filter, union
+from relay.tables.iceberg.data_files import write_files
+from relay.tables.iceberg.recovery import sync_newest_commit
 from relay.tables.offsets import SourceOffsets, covered_offsets, stored_offsets
 from relay.tables.read.damage import require_sound
 from relay.tables.read.newest_ticks import newest_live_ns, newest_ticks
@@ -51,23 +53,21 @@ from relay.tables.schema import (
     TICKS_TABLE,
     fitted,
 )
-from relay.tables.storage.data_files import write_files
-from relay.tables.storage.recovery import sync_newest_commit
-from relay.tables.write.bulk import BULK_WRITE_PROPERTY, warehouse_properties
-from relay.tables.write.series_files import SeriesFiles, SeriesFileWriter
+from relay.tables.store.bulk import BULK_WRITE_PROPERTY, warehouse_properties
+from relay.tables.store.series_files import SeriesFiles, SeriesFileWriter
 
-__all__ = ["IcebergTables", "open_writable_tables"]
+__all__ = ["TableWriter", "open_writable_tables"]
 
 
-def open_writable_tables(settings: TableSettings) -> IcebergTables:
+def open_writable_tables(settings: TableSettings) -> TableWriter:
     """Open the catalog for writing and create the tables that are missing."""
     catalog = open_catalog(settings)
     with storage_errors("creating the tables"):
         ensure_tables(catalog)
-    return IcebergTables(catalog)
+    return TableWriter(catalog)
 
 
-class IcebergTables:
+class TableWriter:
     """Writes the tables by PyIceberg. The one writer of each table; one thread."""
 
     def __init__(self, catalog: Catalog) -> None:

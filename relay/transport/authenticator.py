@@ -20,7 +20,7 @@ from relay.access.rates import TokenBucket
 from relay.access.table import LOCAL, AccessTable, Caller, Role
 from relay.errors import SettingsError
 from relay.observability.hosts import exposure_warning
-from relay.transport.connections import Connection, Connections, PortRules
+from relay.transport.connections import AcceptedConnection, Connections, PortRules
 from relay.transport.curve import server_options
 from relay.transport.sockets import (
     Context,
@@ -54,7 +54,7 @@ class Received(NamedTuple):
     caller: Caller | None
     address: str = ""
     public: str = ""
-    connection: Connection | None = None
+    connection: AcceptedConnection | None = None
 
 
 class Authenticator:
@@ -178,7 +178,7 @@ class Authenticator:
         with self._lock:
             self._suspend(message.public, message.address, self._ports[socket], reason)
 
-    def disconnect(self, connection: Connection) -> None:
+    def disconnect(self, connection: AcceptedConnection) -> None:
         """Drop one connection; the peer may reconnect."""
         with self._lock:
             connection.disconnect()
@@ -286,7 +286,7 @@ class Authenticator:
                 if connection.is_open and connection.is_flooding(now_ns):
                     self._stop_flood(port, connection)
 
-    def _stop_flood(self, port: Connections, connection: Connection) -> None:
+    def _stop_flood(self, port: Connections, connection: AcceptedConnection) -> None:
         reason = f"sent more than {port.rules.bytes_burst} bytes at once or {port.rules.bytes_per_second} a second"
         with self._lock:
             connection.disconnect()

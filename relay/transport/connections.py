@@ -14,7 +14,7 @@ from relay.access.rates import TokenBucket
 from relay.access.table import Role
 from relay.transport.sockets import Socket, receive
 
-__all__ = ["Connection", "Connections", "PortRules", "receive_and_disconnect"]
+__all__ = ["AcceptedConnection", "Connections", "PortRules", "receive_and_disconnect"]
 
 _HEARTBEAT_BYTES_PER_SECOND = 2_048
 _BYTES_RECEIVED = struct.Struct("128xQ")
@@ -41,7 +41,7 @@ class PortRules:
 
 
 @dataclass(eq=False, slots=True)
-class Connection:
+class AcceptedConnection:
     """One accepted connection.
 
     Attributes:
@@ -88,7 +88,7 @@ class Connections:
 
     def __init__(self, rules: PortRules) -> None:
         self.rules = rules
-        self.open: dict[int, Connection] = {}
+        self.open: dict[int, AcceptedConnection] = {}
         self.keys_at: dict[str, set[str]] = {}
         self._per_address: Counter[str] = Counter()
 
@@ -109,7 +109,7 @@ class Connections:
                 with suppress(OSError):
                     budget = TokenBucket(self.rules.bytes_per_second, self.rules.bytes_burst)
                     handle = socket.fromfd(descriptor, borrowed.family, borrowed.type)
-                    self.open[descriptor] = Connection(handle, address, serial, budget)
+                    self.open[descriptor] = AcceptedConnection(handle, address, serial, budget)
                     self._per_address[address] += 1
                     return ""
             borrowed.shutdown(socket.SHUT_RDWR)
@@ -133,7 +133,7 @@ class Connections:
         """Return how many connections are known to use a key."""
         return sum(one.public == public and one.is_open for one in self.open.values())
 
-    def candidates(self, connection: Connection) -> set[str]:
+    def candidates(self, connection: AcceptedConnection) -> set[str]:
         """Return the keys that a connection may be using: a handshake names its address, but not its descriptor."""
         return {connection.public} if connection.public else self.keys_at.get(connection.address, set())
 

@@ -13,9 +13,9 @@ import structlog
 
 from relay.errors import RelayError
 from relay.eventlog import LogIdentity
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range
 from relay.observability import Counters
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2
 from relay.tables.catalog import ticker_bucket
 from relay.tables.offsets import HISTORY_JOB, SourceOffsets
@@ -35,7 +35,7 @@ _POLL_S = 1.0
 _TURN_MAX = 256
 _TOGETHER_TICKERS_MAX = 64
 _TOGETHER_SECONDS_MAX = 300
-_PART_NS = 6 * 3_600 * NANOSECONDS
+_PART_NS = 6 * 3_600 * SECOND_NS
 """A bucket's ticks are read in parts of this length, because a week of ticks may not fit in memory."""
 
 
@@ -213,7 +213,7 @@ class BarStore:
         tickers = [bucket.ticker for bucket in group]
         start_ns = group[0].start_ns
         period_seconds = group[0].period_seconds
-        end_ns = start_ns + period_seconds * NANOSECONDS
+        end_ns = start_ns + period_seconds * SECOND_NS
         gap_rows = lake.read_gaps_of(tickers)
         gaps = {ticker: gap_timeline_of(_of_ticker(gap_rows, ticker)) for ticker in tickers}
         for ticker, hole in self.holes:
@@ -286,7 +286,7 @@ def _part_of(bucket: Recompute, ticker: str, of: pa.Table | MadeBar, gaps: GapTi
     period_seconds = bucket.period_seconds
     start_ns = bucket.start_ns
     if isinstance(of, MadeBar):
-        is_incomplete = gaps.is_incomplete(start_ns, start_ns + period_seconds * NANOSECONDS)
+        is_incomplete = gaps.is_incomplete(start_ns, start_ns + period_seconds * SECOND_NS)
         return of._replace(
             period_seconds=period_seconds, start_ns=start_ns, incomplete=is_incomplete, is_final=True, revision=0
         )

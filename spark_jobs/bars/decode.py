@@ -9,10 +9,10 @@ import pyarrow as pa
 from google.protobuf.message import Message
 
 from relay.errors import PeerError
-from relay.protocol.periods import check_period
-from relay.protocol.times import TIME_NS_MAX
+from relay.model.periods import check_period
+from relay.model.times import TIME_NS_MAX
 from relay.protocol.v1 import market_pb2, work_pb2
-from spark_jobs.bars.engine.accumulator import TradeRun
+from spark_jobs.bars.engine.accumulator import SummedTrades
 from spark_jobs.bars.engine.values import BarHeartbeat, BarTrade, GapNotice, GapStatus
 from spark_jobs.runtime.records import RawRecord, in_log_order, records_of
 from spark_jobs.ticks.checks import AHEAD_NS_MAX, check_tick, check_ticker, messages_of, quote_of, trade_number
@@ -33,7 +33,7 @@ class FeedRecord(NamedTuple):
     ticker: str
     partition: int
     offset: int
-    payload: BarTrade | TradeRun | GapNotice | BarHeartbeat | PeriodsWanted
+    payload: BarTrade | SummedTrades | GapNotice | BarHeartbeat | PeriodsWanted
 
 
 def bar_events(records: pa.Table) -> Iterator[FeedRecord]:

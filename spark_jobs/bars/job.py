@@ -22,7 +22,7 @@ import structlog
 from relay.eventlog import CONTROL_TOPIC, HISTORY_TOPIC, TICK_TOPIC, LogIdentity
 from relay.eventlog.access import offsets_since, read_range
 from relay.eventlog.cursor import LogCursor
-from relay.protocol.periods import NANOSECONDS, WANTED_PERIODS_MAX
+from relay.model.periods import MINUTE_NS, SECOND_NS, WANTED_PERIODS_MAX
 from spark_jobs.bars.bar_store import BarLake, BarStore, stored_bar_offsets
 from spark_jobs.bars.decode import PeriodsWanted, bar_events
 from spark_jobs.bars.engine.values import BarRules, PendingBucket, Recompute
@@ -30,15 +30,14 @@ from spark_jobs.bars.messages import BarKey, FinalBar, key_of
 from spark_jobs.bars.publisher import BarPublisher
 from spark_jobs.bars.step import BarGauges, BarParameters, BarResult, BarShard, bars_step, resharded
 from spark_jobs.bars.wanted import WantedPeriods
-from spark_jobs.runtime.job_snapshots import JobSnapshots
 from spark_jobs.runtime.records import NO_RECORDS, record_tables
 from spark_jobs.runtime.refetch import RefetchRequests
+from spark_jobs.runtime.state.job_snapshots import JobSnapshots
 from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, StreamSpec, encoded
 
 __all__ = ["BarsJob"]
 
 _LOG = structlog.get_logger(__name__)
-_MINUTE_NS = 60 * NANOSECONDS
 
 
 class BarsJob(StreamJob[BarParameters, BarResult]):
@@ -65,7 +64,7 @@ class BarsJob(StreamJob[BarParameters, BarResult]):
         self._open_lake = open_lake
         self._counters = context.counters
         self._opened = ExitStack()
-        self._rules = BarRules(settings.bars_lateness_ms * 1_000_000, settings.bars_keep_seconds * NANOSECONDS)
+        self._rules = BarRules(settings.bars_lateness_ms * 1_000_000, settings.bars_keep_seconds * SECOND_NS)
         self._wanted = WantedPeriods(settings.bars_periods)
         self._gauges: list[BarGauges] = []
         self._refetch = RefetchRequests(context, spec.name)
@@ -78,7 +77,7 @@ class BarsJob(StreamJob[BarParameters, BarResult]):
         identity = identities[ticks]
         now_ns = context.clock()
         # Read the leases first: restoring the snapshot drops unwanted periods. Leases are renewed every few seconds.
-        recent = offsets_since(log, control, now_ns - _MINUTE_NS)
+        recent = offsets_since(log, control, now_ns - MINUTE_NS)
         control_ends = dict(enumerate(log.end_offsets(control)))
         for records in record_tables(read_range(log, control, starts=recent, ends=control_ends)):
             self._renew_leases(records)
@@ -86,8 +85,8 @@ class BarsJob(StreamJob[BarParameters, BarResult]):
         saved = self._snapshots.restore(lambda data: BarShard(data, self._parameters()))
         if saved is None:
             self.is_rebuilding = True
-            since_ns = now_ns - context.settings.bars_rebuild_hours * 60 * _MINUTE_NS
-            published = offsets_since(log, context.topic(HISTORY_TOPIC), since_ns - _MINUTE_NS)
+            since_ns = now_ns - context.settings.bars_rebuild_hours * 60 * MINUTE_NS
+            published = offsets_since(log, context.topic(HISTORY_TOPIC), since_ns - MINUTE_NS)
             self._open_outputs(identity, published, [], is_resumed=False)
             return {ticks: offsets_since(log, ticks, since_ns), control: control_ends}
         self.states = list(saved.shards)

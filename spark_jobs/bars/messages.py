@@ -5,7 +5,7 @@ from __future__ import annotations
 from decimal import Decimal
 from typing import Any, NamedTuple
 
-from relay.protocol.scaled import INT64_MAX, decimals_needed, from_scaled, is_storable, plain_text, to_scaled
+from relay.model.scaled import INT64_MAX, decimals_needed, from_scaled, is_storable, plain_text, to_scaled
 from relay.protocol.v1 import market_pb2
 from spark_jobs.bars.engine.values import MadeBar
 

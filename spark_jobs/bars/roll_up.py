@@ -11,9 +11,9 @@ from typing import Any
 
 import pyarrow as pa
 
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
-from relay.protocol.scaled import STORED_DECIMALS
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range
+from relay.model.scaled import STORED_DECIMALS
 from spark_jobs.bars.engine.values import MadeBar
 from spark_jobs.bars.stored_bar import QUOTE_DECIMALS, quote_units, stored_units
 
@@ -85,5 +85,5 @@ def _is_whole(bar: MadeBar) -> bool:
 
 
 def _follows(before: MadeBar, bar: MadeBar) -> bool:
-    is_later = before.start_ns + before.period_seconds * NANOSECONDS <= bar.start_ns
+    is_later = before.start_ns + before.period_seconds * SECOND_NS <= bar.start_ns
     return is_later and before.last_number + 1 == bar.first_number

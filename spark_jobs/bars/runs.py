@@ -11,10 +11,10 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-from relay.protocol.periods import NANOSECONDS
+from relay.model.periods import SECOND_NS
 from relay.protocol.tick_batch import TAKER_BUY, TickRow
 from spark_jobs.bars.decode import FeedRecord, record_events
-from spark_jobs.bars.engine.accumulator import Accumulator, TradeRun
+from spark_jobs.bars.engine.accumulator import Accumulator, SummedTrades
 from spark_jobs.bars.engine.values import BarTrade
 from spark_jobs.runtime.records import in_log_order, records_of
 from spark_jobs.ticks.batch_columns import BatchColumns, batch_columns, slices
@@ -40,7 +40,7 @@ def _runs(records: pa.Table, columns: BatchColumns) -> Iterator[tuple[int, FeedR
     record = columns.record
     number, time_ns, price, amount = (np.ascontiguousarray(rows[name]) for name in TickRow._fields[:4])
     is_cut = (np.diff(number) != 1) | (np.diff(time_ns) < 0)
-    for constant in (record, time_ns // NANOSECONDS, rows["price_decimals"], rows["amount_decimals"]):
+    for constant in (record, time_ns // SECOND_NS, rows["price_decimals"], rows["amount_decimals"]):
         is_cut |= constant[1:] != constant[:-1]
     firsts = np.flatnonzero(np.append(True, is_cut))
     lasts = np.append(firsts[1:], len(rows)) - 1
@@ -67,7 +67,9 @@ def _runs(records: pa.Table, columns: BatchColumns) -> Iterator[tuple[int, FeedR
         _tuples(*numbers),
         strict=True,
     ):
-        run = TradeRun(Accumulator(*decimals, *(first, last, *sums)), partial(_trades, rows, start, sums[-1], first[2]))
+        run = SummedTrades(
+            Accumulator(*decimals, *(first, last, *sums)), partial(_trades, rows, start, sums[-1], first[2])
+        )
         yield index, FeedRecord(keys[index].decode(), partition, first[2], run)
 
 

@@ -10,10 +10,10 @@ import msgspec
 import pyarrow as pa
 
 from relay.eventlog import partition_of
-from relay.protocol.periods import NANOSECONDS
+from relay.model.periods import SECOND_NS
 from relay.protocol.v1 import market_pb2
 from spark_jobs.bars.decode import PeriodsWanted
-from spark_jobs.bars.engine.accumulator import TradeRun
+from spark_jobs.bars.engine.accumulator import SummedTrades
 from spark_jobs.bars.engine.builder import BarBuilder
 from spark_jobs.bars.engine.values import (
     BarHeartbeat,
@@ -33,7 +33,7 @@ __all__ = ["BarGauges", "BarParameters", "BarResult", "BarShard", "bars_step", "
 
 _DECODER = msgspec.msgpack.Decoder(tuple[bytes, dict[str, int], int])
 _TICKERS_WITHOUT_REST = 200
-_REST_NS = 5 * NANOSECONDS
+_REST_NS = 5 * SECOND_NS
 """With more tickers, those whose bars nobody has subscribed by name get running bars once in this time."""
 
 
@@ -156,7 +156,7 @@ class BarShard:
             if self.partitions.get(ticker) != partition and not isinstance(payload, PeriodsWanted):
                 self._move(ticker, partition, result)
             self._may_have_holes.add(ticker)
-            if isinstance(payload, TradeRun):
+            if isinstance(payload, SummedTrades):
                 builder.on_run(ticker, payload)
             elif isinstance(payload, BarTrade):
                 builder.on_trade(ticker, payload)

@@ -8,8 +8,8 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.scaled import STORED_DECIMALS
+from relay.model.periods import SECOND_NS
+from relay.model.scaled import STORED_DECIMALS
 from relay.tables.rows.trade_sums import QUOTE_DECIMALS, trade_sums
 from spark_jobs.bars.engine.gaps import GapTimeline
 from spark_jobs.bars.engine.values import GapNotice, GapStatus, MadeBar
@@ -53,7 +53,7 @@ def bar_of_ticks(
         sums["trades"],
         sums["first_number"],
         sums["last_number"],
-        incomplete=lacks_ids or lacks_sides or gaps.is_incomplete(start_ns, start_ns + period_seconds * NANOSECONDS),
+        incomplete=lacks_ids or lacks_sides or gaps.is_incomplete(start_ns, start_ns + period_seconds * SECOND_NS),
         is_final=True,
         revision=0,
     )

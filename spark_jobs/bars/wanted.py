@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple
 
-from relay.protocol.periods import WANTED_PERIODS_MAX
+from relay.model.periods import WANTED_PERIODS_MAX
 
 __all__ = ["TickerPeriods", "WantedPeriods"]
 

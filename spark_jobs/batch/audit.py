@@ -8,10 +8,10 @@ from typing import Any, NamedTuple
 import pyarrow as pa
 from pyspark.sql import functions as f
 
-from relay.protocol.candles.comparison import BarPair
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
-from relay.protocol.scaled import plain_text
+from relay.model.candles.comparison import BarPair
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range
+from relay.model.scaled import plain_text
 from relay.tables.filters import stored_time
 from relay.tables.pinned import PinnedTables, open_pinned
 from relay.tables.schema import COVERAGE_TABLE, OHLC_TABLE
@@ -78,7 +78,7 @@ def audit(selection: BarSelection, tables: PinnedTables, *, limit: int) -> Audit
     gaps = list(_unfilled(timelines, selection.within))
     pairs = session.sql(
         _VERDICTS,
-        {"period_ns": selection.period_seconds * NANOSECONDS},
+        {"period_ns": selection.period_seconds * SECOND_NS},
         # Read coverage before candles, so that every covered candle is visible.
         coverage=selection.rows(COVERAGE_TABLE).where(f.col("period_seconds") == selection.period_seconds),
         ohlc=selection.bars(OHLC_TABLE),

@@ -8,19 +8,18 @@ from typing import NamedTuple
 
 import pyarrow as pa
 
-from relay.protocol.books.bars import bar_table
-from relay.protocol.books.confirmation import StoredQuotes
-from relay.protocol.books.journal import CHECKPOINT_NS
-from relay.protocol.books.samples import grid_of, sample_table
-from relay.protocol.kinds.registry import BOOK
-from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
-from relay.protocol.ranges import Range
-from relay.tables.write.bulk import SeriesView
-from spark_jobs.batch.shards import Counts, Output
+from relay.model.books.bars import bar_table
+from relay.model.books.confirmation import StoredQuotes
+from relay.model.books.journal import CHECKPOINT_NS
+from relay.model.books.samples import grid_of, sample_table
+from relay.model.kinds.registry import BOOK
+from relay.model.periods import HOUR_NS, align_down_ns, align_up_ns
+from relay.model.ranges import Range
+from relay.tables.store.bulk import SeriesView
+from spark_jobs.batch.shards import Counts, OutputFolder
 
 __all__ = ["BookJob", "BookShard"]
 
-_HOUR_NS = 3_600 * NANOSECONDS
 _PAGE_ROWS = 16_384
 _SAMPLED_LEVELS_MAX = 1_000_000
 _KEYS = pa.schema(map(BOOK.storage.columns.field, ("ticker", "time_ns")))
@@ -43,7 +42,7 @@ class BookJob:
     """
 
     view: SeriesView
-    output: Output
+    output: OutputFolder
     period_seconds: int = 0
     every_ns: int = 0
     depth: int = 0
@@ -57,13 +56,11 @@ class BookJob:
             first_ns = min(one.start_ns for one in spans)
             last_ns = max(one.end_ns for one in spans)
             first_ns = max(within.start_ns, align_down_ns(first_ns, period) if period else first_ns)
-            hours = {
-                hour for one in spans for hour in range(one.start_ns // _HOUR_NS, (one.end_ns - 1) // _HOUR_NS + 1)
-            }
-            hours |= {align_down_ns(hour * _HOUR_NS, period) // _HOUR_NS for hour in hours if period}
+            hours = {hour for one in spans for hour in range(one.start_ns // HOUR_NS, (one.end_ns - 1) // HOUR_NS + 1)}
+            hours |= {align_down_ns(hour * HOUR_NS, period) // HOUR_NS for hour in hours if period}
             for hour in sorted(hours):
-                start_ns = max(hour * _HOUR_NS, first_ns)
-                end_ns = min((hour + 1) * _HOUR_NS, last_ns, within.end_ns)
+                start_ns = max(hour * HOUR_NS, first_ns)
+                end_ns = min((hour + 1) * HOUR_NS, last_ns, within.end_ns)
                 if period:
                     start_ns = align_up_ns(start_ns, period)
                     end_ns = align_up_ns(end_ns, period)

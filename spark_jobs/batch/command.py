@@ -22,15 +22,15 @@ from rich.text import Text
 
 from relay.errors import PeerError, RetryableError, SettingsError, StorageError
 from relay.eventlog.kafka import KafkaEventLog
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import BOOK, QUOTE, TICK
+from relay.model.periods import align_up_ns, format_period, parse_period
+from relay.model.ranges import Range
+from relay.model.research_arguments import checked_markouts, checked_size
+from relay.model.tickers import check_ticker_pattern, parse_ticker
+from relay.model.time_arguments import checked_every
+from relay.model.times import TIME_NS_MAX, format_ns
 from relay.observability.console import table_console
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
-from relay.protocol.periods import align_up_ns, format_period, parse_period
-from relay.protocol.ranges import Range
-from relay.protocol.research_arguments import checked_markouts, checked_size
-from relay.protocol.tickers import check_ticker_pattern, parse_ticker
-from relay.protocol.time_arguments import checked_every
-from relay.protocol.times import TIME_NS_MAX, format_ns
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.filters import stored_time
 from relay.tables.pinned import open_pinned, pin_tables
@@ -39,16 +39,16 @@ from relay.tables.read.quote_joins import QuoteJoin
 from relay.tables.reader import open_tables
 from relay.tables.rows.sized_bars import BarMeasure
 from relay.tables.schema import TICKS_TABLE
+from relay.tables.store.bulk import SeriesView, warehouse_properties
 from relay.tables.verify.headlines import headline
 from relay.tables.verify.probable_conventions import decided, stored_peers
 from relay.tables.verify.verdicts import VerifiedDay
-from relay.tables.write.bulk import SeriesView, warehouse_properties
 from spark_jobs.batch.audit import audit
 from spark_jobs.batch.books import BookJob
 from spark_jobs.batch.rebuild import SolePublisher, rebuild_bars, sole_publisher
 from spark_jobs.batch.research import JoinJob, TradeBarsJob, bar_shards, join_shards, traded_times
 from spark_jobs.batch.selection import BarSelection, check_selected
-from spark_jobs.batch.shards import Counts, Output, totals_of
+from spark_jobs.batch.shards import Counts, OutputFolder, totals_of
 from spark_jobs.runtime.session import java_deaths, open_session
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.verify.daily_files import open_archives
@@ -146,7 +146,7 @@ def _run_book_job(name: str, settings: JobSettings, options: BatchOptions) -> in
     # Books need no table of quotes.
     with suppress(SettingsError):
         quotes = _pinned(settings, QUOTE)
-    job = BookJob(view, Output(folder, view.properties), period, *sampling, quotes=quotes)
+    job = BookJob(view, OutputFolder(folder, view.properties), period, *sampling, quotes=quotes)
     with storage_errors("reading market.books"):
         shards = job.shards(tickers, within)
     rows = _on_executors(name, settings, job.run, shards, job.output)
@@ -165,7 +165,7 @@ def _run_trade_job(name: str, settings: JobSettings, options: BatchOptions) -> i
         traded = traded_times(tables, patterns or ["*"], within)
         shards = join_shards(tables, traded, join) if sizing is None else bar_shards(tables, traded, within)
     trades = _pinned(settings, TICK)
-    output = Output(folder, trades.properties)
+    output = OutputFolder(folder, trades.properties)
     job = (
         JoinJob(trades, _pinned(settings, QUOTE), output, join, _pinned(settings, BOOK))
         if sizing is None
@@ -250,7 +250,7 @@ def _pinned(settings: JobSettings, kind: Kind) -> SeriesView:
 
 
 def _on_executors(
-    name: str, settings: JobSettings, task: Callable[[T], Counts], shards: Sequence[T], output: Output
+    name: str, settings: JobSettings, task: Callable[[T], Counts], shards: Sequence[T], output: OutputFolder
 ) -> list[dict[str, object]]:
     if not shards:
         return []

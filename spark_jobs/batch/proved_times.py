@@ -11,11 +11,11 @@ import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as f
 
-from relay.protocol.evidence import REACH_NS, Run, Span, joined, runs_of, spans_of
-from relay.protocol.intervals import IntervalSet
-from relay.protocol.kinds.registry import TICK
-from relay.protocol.ranges import Range
-from relay.protocol.times import TIME_NS_MAX
+from relay.model.evidence import REACH_NS, Run, Span, joined, runs_of, spans_of
+from relay.model.intervals import IntervalSet
+from relay.model.kinds.registry import TICK
+from relay.model.ranges import Range
+from relay.model.times import TIME_NS_MAX
 from relay.tables.read.missing import Evidence, proved_time
 from relay.tables.schema import SPANS_TABLE
 from spark_jobs.batch.selection import BarSelection

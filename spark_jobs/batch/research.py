@@ -11,10 +11,11 @@ from typing import NamedTuple
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.evidence import Span
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
-from relay.protocol.ranges import Range, intersect, subtract
+from relay.model.evidence import Span
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import BOOK, QUOTE, TICK
+from relay.model.periods import DAY_NS
+from relay.model.ranges import Range, intersect, subtract
 from relay.tables.read.exchange_clock import ExchangeClock
 from relay.tables.read.feed_reads import FeedReads
 from relay.tables.read.missing import evidence_in, missing
@@ -23,12 +24,11 @@ from relay.tables.read.rows_before import Times
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.rows.sized_bars import BarMeasure, sized_bars
 from relay.tables.rows.trade_sums import TRADE_COLUMNS
-from relay.tables.write.bulk import SeriesView
-from spark_jobs.batch.shards import Counts, Output
+from relay.tables.store.bulk import SeriesView
+from spark_jobs.batch.shards import Counts, OutputFolder
 
 __all__ = ["JoinJob", "TradeBarsJob", "TradeShard", "bar_shards", "join_shards", "traded_times"]
 
-_DAY_NS = 86_400 * 10**9
 _PAGE_ROWS = 250_000
 
 
@@ -53,7 +53,7 @@ class JoinJob:
 
     trades: SeriesView
     quotes: SeriesView
-    output: Output
+    output: OutputFolder
     join: QuoteJoin
     books: SeriesView | None = None
 
@@ -97,7 +97,7 @@ class TradeBarsJob:
     """Makes bars by count, amount or value."""
 
     trades: SeriesView
-    output: Output
+    output: OutputFolder
     by: BarMeasure
     size: Decimal
 
@@ -129,8 +129,8 @@ def join_shards(tables: FeedReads, traded: dict[str, Range], join: QuoteJoin) ->
     for ticker, span in sorted(traded.items()):
         spans = tables.claims(QUOTE, ticker, within=join.quote_span(span))
         mid_spans = tables.claims(QUOTE, join.mid_of, within=join.quote_span(span)) if join.mid_of else []
-        for day_ns in range(span.start_ns // _DAY_NS * _DAY_NS, span.end_ns, _DAY_NS):
-            [day] = intersect(span, [Range(day_ns, day_ns + _DAY_NS)])
+        for day_ns in range(span.start_ns // DAY_NS * DAY_NS, span.end_ns, DAY_NS):
+            [day] = intersect(span, [Range(day_ns, day_ns + DAY_NS)])
             near = join.quote_span(day)
             shards.append(TradeShard(ticker, day, _touching(spans, near), _touching(mid_spans, near)))
     return shards

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as f
 
-from relay.protocol.evidence import REACH_NS
-from relay.protocol.ranges import Range
+from relay.model.evidence import REACH_NS
+from relay.model.ranges import Range
 from relay.tables.catalog import open_table
 from relay.tables.read.catalog_file import FollowedCatalog
 from relay.tables.read.damage import require_sound

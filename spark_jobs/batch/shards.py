@@ -11,16 +11,16 @@ from urllib.parse import quote
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from relay.tables.storage.files import file_system
+from relay.tables.iceberg.files import file_system
 
-__all__ = ["Counts", "Output", "totals_of"]
+__all__ = ["Counts", "OutputFolder", "totals_of"]
 
 Counts = tuple[str, dict[str, int]]
 """A task's ticker, and what it has counted."""
 
 
 @dataclass(frozen=True, slots=True)
-class Output:
+class OutputFolder:
     """A new folder for Parquet files, or None to write nothing, and the properties of its store."""
 
     folder: str | None

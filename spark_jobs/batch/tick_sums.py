@@ -16,10 +16,10 @@ from pyspark.sql import DataFrame
 from pyspark.sql import functions as f
 from pyspark.sql.pandas.types import from_arrow_schema
 
-from relay.protocol.evidence import Span
-from relay.protocol.intervals import IntervalSet
-from relay.protocol.periods import NANOSECONDS, origin_seconds
-from relay.protocol.scaled import from_scaled, is_storable, plain_text
+from relay.model.evidence import Span
+from relay.model.intervals import IntervalSet
+from relay.model.periods import SECOND_NS, origin_seconds
+from relay.model.scaled import from_scaled, is_storable, plain_text
 from relay.tables.schema import GAPS_TABLE, TICK_BARS_COLUMNS, TICK_BARS_TABLE, TICKS_TABLE
 from spark_jobs.bars.engine.gaps import GapTimeline
 from spark_jobs.bars.stored_bar import QUOTE_DECIMALS, gap_timeline_of, quote_units, stored_units
@@ -79,7 +79,7 @@ class RebuiltBars(NamedTuple):
 def bars_from_ticks(selection: BarSelection) -> RebuiltBars:
     """Return one row for every selected bucket that has trades."""
     session = selection.session
-    period_ns = selection.period_seconds * NANOSECONDS
+    period_ns = selection.period_seconds * SECOND_NS
     # The sink commits gaps before ticks, so gaps that are read second include all that concern these ticks.
     all_ticks = selection.rows(TICKS_TABLE)
     ticks = all_ticks.where(f.col("time_ns") >= selection.within.start_ns)
@@ -98,7 +98,7 @@ def bars_from_ticks(selection: BarSelection) -> RebuiltBars:
 
 def bucket_sums(ticks: DataFrame, period_seconds: int) -> DataFrame:
     """Return each bucket's bar, with the parts of its :func:`quote_volume` in ``quoted`` and ``unquoted``."""
-    grid = {"period_ns": period_seconds * NANOSECONDS, "origin_ns": origin_seconds(period_seconds) * NANOSECONDS}
+    grid = {"period_ns": period_seconds * SECOND_NS, "origin_ns": origin_seconds(period_seconds) * SECOND_NS}
     return ticks.sparkSession.sql(_SUMS, grid, ticks=ticks)
 
 

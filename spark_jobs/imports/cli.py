@@ -17,9 +17,9 @@ from relay.access.redaction import printable
 from relay.errors import PeerError, SettingsError
 from relay.files.captures import CaptureOptions, is_capture
 from relay.files.options import ReadOptions, read_options
-from relay.protocol.kinds.registry import TICK
+from relay.model.kinds.registry import TICK
+from relay.model.tickers import check_ticker_pattern, parse_ticker
 from relay.protocol.recordings import BARS
-from relay.protocol.tickers import check_ticker_pattern, parse_ticker
 from spark_jobs.imports.raw_cli import RawOptions, run_raw
 
 if TYPE_CHECKING:
@@ -127,11 +127,11 @@ def _import(
     fill: bool,
 ) -> ImportOutcome | FillOutcome:
     from relay.config import load_settings
-    from spark_jobs.deletion.cli import finish_deletions
     from spark_jobs.imports.job import import_files
     from spark_jobs.imports.runners import ChunkRunner, run_here, run_on_executors, spark_output_hidden
     from spark_jobs.runtime.data_folder import written_config
     from spark_jobs.runtime.settings import JobSettings
+    from spark_jobs.upkeep.deletion.cli import finish_deletions
 
     settings = None
     if fill or not dry_run:
@@ -212,8 +212,8 @@ def _undo(
     request: ImportRequest, ticker: str | None, data: Path | None, config: Path | None, *, dry_run: bool, yes: bool
 ) -> None:
     from relay.files.detection import stated_kind
-    from spark_jobs.deletion.cli import undo_import
     from spark_jobs.imports.request import flags_of
+    from spark_jobs.upkeep.deletion.cli import undo_import
 
     unused = [name for name in request.given() if name != "kind"] + (["replace"] if request.replace else [])
     unused += [name for name, value in request.capture._asdict().items() if value is not None]

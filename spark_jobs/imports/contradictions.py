@@ -8,12 +8,12 @@ import numpy as np
 import pyarrow as pa
 
 from relay.errors import SettingsError
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.times import format_ns
+from relay.model.periods import SECOND_NS
+from relay.model.times import format_ns
 
 __all__ = ["check_zone", "unexpected_error"]
 
-_QUARTER_NS = 900 * NANOSECONDS
+_QUARTER_NS = 900 * SECOND_NS
 _ZONE_QUARTERS = sorted(range(-14 * 4, 14 * 4 + 1), key=abs)[1:]
 _ROWS_MIN = 10
 """Fewer rows may equal others by chance."""

@@ -13,12 +13,12 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.matching import RECEIPT_LAG_NS
-from relay.protocol.kinds.registry import BOOK
-from relay.protocol.kinds.storage import LOG_POSITION, SOURCE_COLUMNS
-from relay.protocol.ranges import Range, describe
-from relay.protocol.times import format_ns
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.matching import RECEIPT_LAG_NS
+from relay.model.kinds.registry import BOOK
+from relay.model.kinds.storage import LOG_POSITION, SOURCE_COLUMNS
+from relay.model.ranges import Range, describe
+from relay.model.times import format_ns
 from relay.tables.read.matching import is_well_inside, match_rows, places_in
 from spark_jobs.imports.contradictions import unexpected_error
 from spark_jobs.imports.resolve import ADDED, REPLACED, UNCHANGED, Resolution

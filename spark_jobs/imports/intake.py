@@ -27,16 +27,16 @@ from relay.files.series import SeriesOptions, SeriesReader
 from relay.files.source import NoRowsError
 from relay.files.staging import CHUNK_BYTES, Staging
 from relay.files.trade_values import cut_to_milliseconds, with_quote_amounts
+from relay.model.kinds.registry import BOOK, KINDS, TICK
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range, union
+from relay.model.settling import default_settling
+from relay.model.tickers import Ticker, parse_ticker
+from relay.model.venues import usual_unit
 from relay.observability.progress import progress_bar
-from relay.protocol.kinds.registry import BOOK, KINDS, TICK
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, union
-from relay.protocol.settling import default_settling
-from relay.protocol.tickers import Ticker, parse_ticker
-from relay.protocol.venues import usual_unit
+from relay.tables.iceberg.files import file_system
 from relay.tables.schema import TICKS_TABLE
-from relay.tables.storage.files import file_system
-from relay.tables.write.bulk import BulkWriter
+from relay.tables.store.bulk import BulkWriter
 from spark_jobs.imports.report import CAPTURE, FileReport
 from spark_jobs.imports.request import ImportRequest, check_options, file_name, options_of
 
@@ -258,7 +258,7 @@ class Intake:
     def _stage_table(self, file: MarketFile, request: ImportRequest, ticker: Ticker) -> None:
         plan = file.plan
         report = FileReport(str(file.path), plan.data_kind, file.source.container, plan.layout, file.columns)
-        settling_ns = default_settling(ticker.exchange).bars_seconds * NANOSECONDS
+        settling_ns = default_settling(ticker.exchange).bars_seconds * SECOND_NS
         report.settled_ns = min(file.path.stat().st_mtime_ns, time.time_ns()) - settling_ns
         reader = None
         if plan.form is not None:

@@ -19,19 +19,19 @@ import pyarrow as pa
 from relay.errors import RelayError, RetryableError, SettingsError
 from relay.files.bad_rows import LISTED_MAX
 from relay.files.rows import OFF_GRID, OTHER_GRID, is_mostly_on_grid
-from relay.protocol.evidence import Span
-from relay.protocol.intervals import IntervalSet
-from relay.protocol.kinds.matching import DISORDER_NS, matching_of
-from relay.protocol.kinds.registry import BOOK, KINDS, TICK
-from relay.protocol.periods import align_down_ns, align_up_ns, check_period
-from relay.protocol.ranges import Range, union
+from relay.model.evidence import Span
+from relay.model.intervals import IntervalSet
+from relay.model.kinds.matching import DISORDER_NS, matching_of
+from relay.model.kinds.registry import BOOK, KINDS, TICK
+from relay.model.periods import align_down_ns, align_up_ns, check_period
+from relay.model.ranges import Range, union
 from relay.tables import TableSettings
 from relay.tables.folder_source import FolderSource
 from relay.tables.port import FeedRange
 from relay.tables.reader import open_tables
 from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, OHLC_TABLE
+from relay.tables.store.bulk import BulkWriter, DataFile, SeriesView
 from relay.tables.verify.stored import VerdictWriter
-from relay.tables.write.bulk import BulkWriter, DataFile, SeriesView
 from spark_jobs.imports.feed_runs import EQUAL, NEW, REPLACING, Extent, check_continuation, joined_extents
 from spark_jobs.imports.intake import Intake, StagedSeries
 from spark_jobs.imports.plausibility import check_plausible

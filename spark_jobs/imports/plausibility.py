@@ -17,16 +17,16 @@ import numpy as np
 import pyarrow as pa
 
 from relay.errors import RelayError, SettingsError
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import BOOK, DERIVATIVE, FUNDING, MARK, QUOTE, TICK
-from relay.protocol.lives import absences_of
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, intersect
-from relay.protocol.scaled import plain_text
-from relay.protocol.times import format_ns
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import BOOK, DERIVATIVE, FUNDING, MARK, QUOTE, TICK
+from relay.model.lives import absences_of
+from relay.model.periods import HOUR_NS, SECOND_NS
+from relay.model.ranges import Range, intersect
+from relay.model.scaled import plain_text
+from relay.model.times import format_ns
 from relay.tables import TableSettings
 from relay.tables.folder_source import FolderSource
-from relay.tables.reader import LakeTables, open_tables
+from relay.tables.reader import LocalTableReader, open_tables
 from spark_jobs.imports.report import FileReport
 from spark_jobs.imports.request import ImportRequest
 from spark_jobs.imports.samples import SampledRow, price_of, whole_books
@@ -35,8 +35,7 @@ __all__ = ["check_plausible"]
 
 _ROWS_MIN = 10
 """What fewer rows suggest gives only a warning."""
-_HOUR_NS = 3_600 * NANOSECONDS
-_REACH_NS = 24 * _HOUR_NS
+_REACH_NS = 24 * HOUR_NS
 _FACTOR_IN_AN_HOUR = Decimal("1.5")
 _FACTOR_IN_A_DAY = Decimal(3)
 _RATE_MAX = Decimal("0.05")
@@ -46,7 +45,7 @@ _NEUTRAL_PERCENTS = (Decimal("0.01"), Decimal("0.005"), Decimal("0.00125"))
 """The rates of a calm market at most exchanges, for eight hours, four and one."""
 _PROBES_MAX = 32
 _NEIGHBORS = 5
-_WHOLE_BOOK_NS = 300 * NANOSECONDS
+_WHOLE_BOOK_NS = 300 * SECOND_NS
 """A whole book is stored at least this often."""
 _BOOK_COLUMNS = pa.schema(
     map(BOOK.storage.columns.field, ("number", "time_ns", "kind", "bid_prices", "price_decimals"))
@@ -67,7 +66,7 @@ class _StoredPrices(NamedTuple):
     high: Decimal
 
     def allow(self, price: Decimal) -> bool:
-        factor = _FACTOR_IN_AN_HOUR if self.distance_ns <= _HOUR_NS else _FACTOR_IN_A_DAY
+        factor = _FACTOR_IN_AN_HOUR if self.distance_ns <= HOUR_NS else _FACTOR_IN_A_DAY
         return self.low / factor <= price <= self.high * factor
 
 
@@ -150,7 +149,7 @@ def _rate_doubts(file: FileReport) -> Iterator[_Doubt]:
 class _KnownMarket:
     """What the tables know of the import's market. Simulated listings and prices say nothing about real files."""
 
-    def __init__(self, lake: LakeTables, request: ImportRequest, source: FolderSource) -> None:
+    def __init__(self, lake: LocalTableReader, request: ImportRequest, source: FolderSource) -> None:
         self._lake = lake
         self._request = request
         self._ticker = str(request.ticker)
@@ -170,7 +169,7 @@ class _KnownMarket:
 
     def _life_doubts(self, file: FileReport) -> Iterator[_Doubt]:
         """Exchanges go on publishing candles and funding after an end, and their lists lack earlier lives."""
-        first_ns = file.first_ns + (file.period_seconds or 0) * NANOSECONDS
+        first_ns = file.first_ns + (file.period_seconds or 0) * SECOND_NS
         for absence in absences_of(self._states):
             if intersect(Range(min(first_ns, file.last_ns), file.last_ns + 1), [absence.span]):
                 is_inside = absence.span.start_ns < file.first_ns and file.last_ns < absence.span.end_ns
@@ -213,7 +212,7 @@ class _KnownMarket:
             bars = self._lake.read_bars(self._ticker, period, within=around)
             if len(bars):
                 starts = bars["start"].cast("int64").to_numpy() * 1_000
-                distances = abs(np.clip(time_ns, starts, starts + period * NANOSECONDS - 1) - time_ns)
+                distances = abs(np.clip(time_ns, starts, starts + period * SECOND_NS - 1) - time_ns)
                 at = int(distances.argmin())
                 yield _StoredPrices(int(distances[at]), bars["low"][at].as_py(), bars["high"][at].as_py())
 

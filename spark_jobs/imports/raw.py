@@ -13,21 +13,21 @@ import pyarrow as pa
 from relay.errors import SettingsError
 from relay.files.raw.extract import Extract, RawSelection, StoredBook, write_capture
 from relay.files.reader import DUPLICATES
-from relay.protocol.books.journal import CHECKPOINT_NS
-from relay.protocol.books.stored import HEAD_COLUMNS, sampled, stretches_of
-from relay.protocol.books.withdrawals import is_update
-from relay.protocol.kinds.matching import RECEIPT_LAG_NS
-from relay.protocol.kinds.registry import BOOK, KINDS, TICK
-from relay.protocol.ranges import Range, describe, intersect, subtract, union
-from relay.protocol.times import format_ns
+from relay.model.books.journal import CHECKPOINT_NS
+from relay.model.books.stored import HEAD_COLUMNS, sampled, stretches_of
+from relay.model.books.withdrawals import is_update
+from relay.model.kinds.matching import RECEIPT_LAG_NS
+from relay.model.kinds.registry import BOOK, KINDS, TICK
+from relay.model.ranges import Range, describe, intersect, subtract, union
+from relay.model.times import format_ns
 from relay.tables import TableSettings
 from relay.tables.folder_source import FolderSource
 from relay.tables.port import FeedRange
 from relay.tables.read.matching import count_differences
 from relay.tables.read.series_snapshot import SeriesSnapshot
-from relay.tables.reader import LakeTables, open_tables
-from relay.tables.write.bulk import BulkWriter
-from relay.tables.write.hole_fills import book_holes
+from relay.tables.reader import LocalTableReader, open_tables
+from relay.tables.store.bulk import BulkWriter
+from relay.tables.store.hole_fills import book_holes
 from spark_jobs.imports.fill.job import fill_from_files
 from spark_jobs.imports.fill.report import FillOutcome
 from spark_jobs.imports.fill.task import without
@@ -150,7 +150,7 @@ def _replace(request: RawRequest, path: Path, tables: TableSettings, *, is_dry_r
 
 
 def _close_edges(
-    request: RawRequest, path: Path, tables: TableSettings, lake: LakeTables, known: Mapping[str, Sequence[Range]]
+    request: RawRequest, path: Path, tables: TableSettings, lake: LocalTableReader, known: Mapping[str, Sequence[Range]]
 ) -> list[str]:
     """Fill the time that was known before a replacement and is not now. Return warnings about what stays missing.
 
@@ -172,7 +172,7 @@ def _close_edges(
     return warnings
 
 
-def _lost(lake: LakeTables, ticker: str, known: Mapping[str, Sequence[Range]]) -> dict[str, list[Range]]:
+def _lost(lake: LocalTableReader, ticker: str, known: Mapping[str, Sequence[Range]]) -> dict[str, list[Range]]:
     """Return by kind the parts of ascending ranges that are not known now."""
     found = {}
     for kind, ranges in known.items():
@@ -182,11 +182,11 @@ def _lost(lake: LakeTables, ticker: str, known: Mapping[str, Sequence[Range]]) -
     return found
 
 
-def _known(lake: LakeTables, ticker: str, kind: str, within: Range) -> list[Range]:
+def _known(lake: LocalTableReader, ticker: str, kind: str, within: Range) -> list[Range]:
     return without([within], lake.missing(KINDS[kind], ticker, within=within))
 
 
-def _with_neighbors(lake: LakeTables, ticker: str, kind: str, within: Range) -> Range:
+def _with_neighbors(lake: LocalTableReader, ticker: str, kind: str, within: Range) -> Range:
     """Widen a range to the last stored row before it and the first after it."""
     times = lake.snapshot(KINDS[kind]).neighbors(ticker, within)["time_ns"].to_pylist()
     start_ns = max((one for one in times if one < within.start_ns), default=within.start_ns)
@@ -194,7 +194,7 @@ def _with_neighbors(lake: LakeTables, ticker: str, kind: str, within: Range) -> 
     return Range(start_ns, last_ns + 1)
 
 
-def _differences(lake: LakeTables, series: StagedSeries) -> tuple[int, int]:
+def _differences(lake: LocalTableReader, series: StagedSeries) -> tuple[int, int]:
     """Return how many of the new rows, and of those that they would replace, have no equal."""
     kind = KINDS[series.kind]
     snapshot = lake.snapshot(kind)
@@ -257,7 +257,7 @@ def _next_whole_book_ns(request: RawRequest, tables: TableSettings) -> int:
     return end_ns
 
 
-def _check_no_loss(lake: LakeTables, ticker: str, kind: str, proved: Sequence[Range]) -> None:
+def _check_no_loss(lake: LocalTableReader, ticker: str, kind: str, proved: Sequence[Range]) -> None:
     """Refuse a replacement that would delete stored rows in a hole between the proved ranges."""
     stored = lake.snapshot(KINDS[kind])
     for hole in subtract(Range(proved[0].start_ns, proved[-1].end_ns), proved):

@@ -11,10 +11,10 @@ import click
 
 from relay.access.redaction import printable
 from relay.errors import PeerError, SettingsError
-from relay.protocol.kinds.registry import KINDS, TICK, kind_word
-from relay.protocol.ranges import Range
-from relay.protocol.tickers import typed_ticker
-from relay.protocol.time_arguments import parse_time_ns
+from relay.model.kinds.registry import KINDS, TICK, kind_word
+from relay.model.ranges import Range
+from relay.model.tickers import typed_ticker
+from relay.model.time_arguments import parse_time_ns
 
 if TYPE_CHECKING:
     from relay.tables import TableSettings
@@ -54,9 +54,9 @@ def run_raw(
     as_json: bool,
 ) -> None:
     """Import the raw messages, or write them as a capture."""
-    from spark_jobs.deletion.cli import finish_deletions
     from spark_jobs.imports.raw import RawRequest, import_raw, save_capture
     from spark_jobs.runtime.data_folder import data_folder_of
+    from spark_jobs.upkeep.deletion.cli import finish_deletions
 
     if is_fill + request.replace + (options.output is not None) != 1:
         raise click.UsageError("--raw needs one of --fill, --replace and --output")

@@ -13,13 +13,13 @@ import pyarrow.compute as pc
 
 from relay.files.bad_rows import BadRows
 from relay.files.columns import listed
-from relay.protocol.kinds.form import forms_of
-from relay.protocol.kinds.registry import BOOK, KINDS, TICK
-from relay.protocol.periods import format_period
-from relay.protocol.ranges import Range
+from relay.model.kinds.form import forms_of
+from relay.model.kinds.registry import BOOK, KINDS, TICK
+from relay.model.periods import format_period
+from relay.model.ranges import Range
+from relay.model.scaled import plain_text
+from relay.model.times import TIME_NS_MAX, format_ns
 from relay.protocol.recordings import BARS
-from relay.protocol.scaled import plain_text
-from relay.protocol.times import TIME_NS_MAX, format_ns
 from spark_jobs.imports.feed_runs import EQUAL, NEW, REPLACING, Extent, extent_of
 from spark_jobs.imports.resolve import ADDED, KEPT
 from spark_jobs.imports.samples import FileSample

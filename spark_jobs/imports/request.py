@@ -10,7 +10,7 @@ from relay.errors import SettingsError
 from relay.files.captures import CaptureOptions
 from relay.files.columns import ColumnPlan
 from relay.files.options import ReadOptions
-from relay.protocol.tickers import Ticker
+from relay.model.tickers import Ticker
 
 __all__ = ["ImportRequest", "check_options", "file_name", "flags_of", "options_of"]
 

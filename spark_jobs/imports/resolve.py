@@ -13,14 +13,14 @@ import pyarrow.compute as pc
 
 from relay.errors import SettingsError
 from relay.files.rows import grid_offsets, off_grid_error
-from relay.protocol.kinds.form import forms_of
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.matching import SAME_RECORD_NS, every_row, matching_of
-from relay.protocol.kinds.registry import TICK
-from relay.protocol.kinds.tick.matching import has_exchange_ids
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
-from relay.protocol.times import format_ns
+from relay.model.kinds.form import forms_of
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.matching import SAME_RECORD_NS, every_row, matching_of
+from relay.model.kinds.registry import TICK
+from relay.model.kinds.tick.matching import has_exchange_ids
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range
+from relay.model.times import format_ns
 from relay.tables.read.matching import Matches, contradicting, doubled_trades, match_rows, parted_at_edges, places_in
 from relay.tables.rows.merge import BAR_NUMBERS, differing_bars, fetched_mask
 from relay.tables.schema import OHLC_COLUMNS, STORED_TIME, TICKS_COLUMNS, fitted
@@ -95,7 +95,7 @@ def as_ticks(rows: pa.Table, *, ticker: str) -> pa.Table:
 def bar_spans(starts_ns: pa.ChunkedArray, period_seconds: int) -> list[Range]:
     """Return the ranges of consecutive bars."""
     starts = np.sort(starts_ns.to_numpy())
-    period_ns = period_seconds * NANOSECONDS
+    period_ns = period_seconds * SECOND_NS
     firsts = starts[np.diff(starts, prepend=-(2**62)) != period_ns]
     lasts = starts[np.diff(starts, append=2**63 - 1) != period_ns]
     return [Range(first, last + period_ns) for first, last in zip(firsts.tolist(), lasts.tolist(), strict=True)]
@@ -265,7 +265,7 @@ def _displaced(kind: Kind, new: pa.Table, stored: pa.Table, matches: Matches) ->
 
 def _series_of(kind: Kind, rows: pa.Table) -> tuple[Any, pa.ChunkedArray]:
     """Return the rows' times to the second, in which sources agree, and their first value."""
-    return rows["time_ns"].to_numpy() // NANOSECONDS * NANOSECONDS, rows[matching_of(kind).values[0]]
+    return rows["time_ns"].to_numpy() // SECOND_NS * SECOND_NS, rows[matching_of(kind).values[0]]
 
 
 def _resolved(

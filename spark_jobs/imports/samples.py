@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.scaled import from_scaled
+from relay.model.scaled import from_scaled
 
 __all__ = ["FileSample", "SampledRow", "price_of", "whole_books"]
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from relay.protocol.evidence import Span, SpanSource
-from relay.protocol.kinds.registry import TICK
-from relay.protocol.ranges import Range, subtract, union
+from relay.model.evidence import Span, SpanSource
+from relay.model.kinds.registry import TICK
+from relay.model.ranges import Range, subtract, union
 from relay.tables.rows.spans import span_row, spans_table
 from relay.tables.schema import SPANS_TABLE
-from relay.tables.write.bulk import BulkWriter
+from relay.tables.store.bulk import BulkWriter
 from spark_jobs.imports.report import FileReport
 from spark_jobs.imports.request import file_name
 from spark_jobs.imports.step import ChunkResult

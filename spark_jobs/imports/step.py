@@ -24,14 +24,14 @@ from relay.files.rows import (
     unique_trades,
 )
 from relay.files.staging import Chunk
-from relay.protocol.kinds.matching import matching_of
-from relay.protocol.kinds.registry import KINDS
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
-from relay.protocol.times import format_ns
+from relay.model.kinds.matching import matching_of
+from relay.model.kinds.registry import KINDS
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range
+from relay.model.times import format_ns
 from relay.tables.read.matching import differing
 from relay.tables.schema import OHLC_COLUMNS, TICKS_COLUMNS
-from relay.tables.write.bulk import DataFile, SeriesView
+from relay.tables.store.bulk import DataFile, SeriesView
 from spark_jobs.imports.feed_runs import Extent, resolve_runs
 from spark_jobs.imports.resolve import (
     Resolution,
@@ -48,7 +48,7 @@ __all__ = ["EDGE_IDS", "ChunkResult", "ImportParameters", "InputFile", "import_s
 EDGE_IDS = 200
 """How far trade ids may be out of order between neighboring chunks."""
 _PAGE_ROWS = 16_384
-_CLOCK_SLACK_NS = 300 * NANOSECONDS
+_CLOCK_SLACK_NS = 300 * SECOND_NS
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,7 +144,7 @@ def _labelled(parameters: ImportParameters, source: int, rows: pa.Table, key: st
     if parameters.kind in KINDS:
         return rows.set_column(rows.schema.get_field_index("imported_from"), "imported_from", names)
     if parameters.period_seconds:
-        is_young = pc.greater(rows["time"], file.settled_ns - parameters.period_seconds * NANOSECONDS)
+        is_young = pc.greater(rows["time"], file.settled_ns - parameters.period_seconds * SECOND_NS)
         at = rows.schema.get_field_index("is_unfinished")
         rows = rows.set_column(at, "is_unfinished", pc.or_(rows["is_unfinished"], is_young))
     elif rows["id"].null_count:

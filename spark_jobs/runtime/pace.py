@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-__all__ = ["Pace"]
+__all__ = ["BatchSizer"]
 
 _TARGET_S = 30
 """Half of the minute after which rows count as overdue."""
@@ -11,7 +11,7 @@ _RECORDS_MIN = 1_000
 _GROWTH_MAX = 8
 
 
-class Pace:
+class BatchSizer:
     """The speed of one job.
 
     Attributes:

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 import structlog
 
-from relay.protocol.periods import NANOSECONDS
+from relay.model.periods import SECOND_NS
 from relay.protocol.topics import REFETCH_PREFIX
 from relay.protocol.v1 import market_pb2
 from spark_jobs.runtime.stream_job import JobContext
@@ -14,8 +14,8 @@ from spark_jobs.runtime.stream_job import JobContext
 __all__ = ["LostTrades", "RefetchRequests"]
 
 _LOG = structlog.get_logger(__name__)
-_RETRY_NS = 15 * NANOSECONDS
-_RETRY_MAX_NS = 600 * NANOSECONDS
+_RETRY_NS = 15 * SECOND_NS
+_RETRY_MAX_NS = 600 * SECOND_NS
 
 LostTrades = tuple[str, int, int, int, int]
 """Ticker, first and last id, and the times around them."""

@@ -28,7 +28,7 @@ from relay.errors import RetryableError
 from relay.eventlog.access import read_range
 from relay.eventlog.cursor import LogCursor
 from spark_jobs.runtime.executors import LocalExecutor, ShardOutput, SparkBatch
-from spark_jobs.runtime.pace import Pace
+from spark_jobs.runtime.pace import BatchSizer
 from spark_jobs.runtime.progress import QueryProgress
 from spark_jobs.runtime.records import NO_RECORDS, newest_ms, offset_ranges, record_tables, ticks_in
 from spark_jobs.runtime.stream_job import BatchEnd, StreamJob
@@ -74,7 +74,7 @@ class StreamRunner:
         self.needs_spark = False
         self.newest_ms = 0
         self.local_executor: LocalExecutor | None = None
-        self._pace = Pace()
+        self._pace = BatchSizer()
         self._is_limited = False
         self._stepped_ms = 0
         self._place = _IN_DRIVER

@@ -13,8 +13,8 @@ from pyspark.sql import SparkSession
 
 from relay.errors import RetryableError, SettingsError
 from relay.observability.exit_codes import how_ended
-from relay.supervisor.class_archive import archive_options
 from relay.supervisor.java import find_java
+from relay.supervisor.planning.class_archive import archive_options
 from spark_jobs.runtime.catalog import spark_catalog_properties
 from spark_jobs.runtime.settings import JobSettings
 

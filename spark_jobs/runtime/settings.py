@@ -16,7 +16,7 @@ from relay.config.log_client import LogClientSettings
 from relay.config.retention import RetentionDays
 from relay.errors import PeerError
 from relay.eventlog import BOOK_TOPICS, TopicSpec, platform_topics
-from relay.protocol.periods import check_period
+from relay.model.periods import check_period
 from relay.tables import TableSettings
 
 __all__ = ["JobSettings"]

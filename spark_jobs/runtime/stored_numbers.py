@@ -8,7 +8,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.kinds.storage import stored_numbers
+from relay.model.kinds.storage import stored_numbers
 from relay.tables.schema import STORED_NUMBER
 
 __all__ = ["stored_numbers_of_text", "stored_numbers_of_units"]

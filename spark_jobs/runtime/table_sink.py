@@ -12,7 +12,7 @@ from relay.eventlog.cursor import LogCursor
 from relay.observability import Counters
 from relay.tables.offsets import SourceOffsets
 from relay.tables.schema import QUARANTINE_TABLE
-from relay.tables.writer import IcebergTables
+from relay.tables.writer import TableWriter
 from spark_jobs.runtime.stream_job import BatchEnd
 from spark_jobs.runtime.topic_reader import resume_offsets
 
@@ -25,7 +25,7 @@ class TableSink:
     A table that gets no rows makes no commit. The commits of the others say how far it is (decision 0001).
     """
 
-    def __init__(self, tables: IcebergTables, job: str, topic: str, identity: LogIdentity, counters: Counters) -> None:
+    def __init__(self, tables: TableWriter, job: str, topic: str, identity: LogIdentity, counters: Counters) -> None:
         self._tables = tables
         self._job = job
         self.topic = topic

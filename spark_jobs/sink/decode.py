@@ -9,12 +9,12 @@ import pyarrow as pa
 from google.protobuf.message import Message
 
 from relay.errors import PeerError
+from relay.model.evidence import WITNESSED, Span, SpanSource
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import TICK
+from relay.model.times import TIME_NS_MAX
 from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import EnvelopeError
-from relay.protocol.evidence import WITNESSED, Span, SpanSource
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import TICK
-from relay.protocol.times import TIME_NS_MAX
 from relay.protocol.v1 import market_pb2
 from relay.tables.rows.spans import latest_spans, span_row, spans_table
 from relay.tables.schema import QUARANTINE_COLUMNS
@@ -24,14 +24,14 @@ from spark_jobs.ticks.batch_columns import slices
 from spark_jobs.ticks.checks import AHEAD_NS_MAX, TICK_TIME_NS_MIN, check_ticker, messages_of, trade_number
 from spark_jobs.ticks.decode import TickRows, ticks_of_columns
 
-__all__ = ["Decoded", "decode_records"]
+__all__ = ["SinkRows", "decode_records"]
 
 _CONVERTED_AT_ONCE = 2_000
 _Unfit = dict[tuple[int, int], tuple[RawRecord, Exception]]
 """Records with an invalid message, by log position."""
 
 
-class Decoded(NamedTuple):
+class SinkRows(NamedTuple):
     """The rows of one micro-batch; ``rows`` is by table, with those of late states only if there are any."""
 
     rows: Mapping[str, pa.Table]
@@ -39,7 +39,7 @@ class Decoded(NamedTuple):
     quarantine: pa.Table
 
 
-def decode_records(records: pa.Table, kinds: Sequence[Kind], *, seen_at_us: int) -> Decoded:
+def decode_records(records: pa.Table, kinds: Sequence[Kind], *, seen_at_us: int) -> SinkRows:
     """Decode the records of a log topic that carries ``kinds``. Invalid ones go to quarantine, with the reason."""
     batch = _Batch(kinds)
     tables = batch.decode(records)
@@ -52,7 +52,7 @@ def decode_records(records: pa.Table, kinds: Sequence[Kind], *, seen_at_us: int)
         quarantine_row(record, str(_reason(error)), error, seen_at_us=seen_at_us)
         for _, (record, error) in sorted(batch.unfit.items())
     ]
-    return Decoded(
+    return SinkRows(
         tables,
         latest_spans(spans_table(batch.spans.values())),
         pa.Table.from_pylist(quarantine, schema=QUARANTINE_COLUMNS),

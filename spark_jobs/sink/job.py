@@ -9,12 +9,12 @@ from pyspark.sql import DataFrame
 
 from relay.eventlog import LogIdentity
 from relay.eventlog.cursor import LogCursor
-from relay.protocol.kinds.registry import KINDS, LOG_TOPICS
+from relay.model.kinds.registry import KINDS, LOG_TOPICS
 from relay.tables.catalog import TICKER_BUCKETS
+from relay.tables.iceberg.data_files import SHARED_PARTS_MIN
 from relay.tables.schema import GAPS_TABLE, QUARANTINE_TABLE, TICKS_TABLE
-from relay.tables.storage.data_files import SHARED_PARTS_MIN
-from relay.tables.write.series_files import SeriesFiles
-from relay.tables.writer import IcebergTables
+from relay.tables.store.series_files import SeriesFiles
+from relay.tables.writer import TableWriter
 from spark_jobs.runtime.refetch import RefetchRequests
 from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, StreamSpec
 from spark_jobs.runtime.table_sink import TableSink
@@ -42,7 +42,7 @@ _RECENT_MS = 600_000
 class SinkJob(StreamJob[SinkParameters, SinkResult]):
     """Stores each record once. Micro-batches are seconds apart, because every commit adds files for readers to open."""
 
-    def __init__(self, context: JobContext, tables: IcebergTables, name: str) -> None:
+    def __init__(self, context: JobContext, tables: TableWriter, name: str) -> None:
         self._kinds = SINKS[name]
         self._series = [kind.storage.table for kind in self._kinds if kind.storage.number]
         self._small = [kind.storage.table for kind in self._kinds if not kind.storage.number]
@@ -148,7 +148,3 @@ class SinkJob(StreamJob[SinkParameters, SinkResult]):
 
     def save(self, cursors: Mapping[str, LogCursor]) -> None:
         self._sink.keep_up((*self._series, *self._small), BatchEnd(0, cursors), behind_max=0)
-
-
-ArchiveJob = SinkJob
-"""The released name."""

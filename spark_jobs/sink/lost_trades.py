@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 import numpy as np
 import pyarrow as pa
 
-from relay.protocol.intervals import IntervalSet
+from relay.model.intervals import IntervalSet
 from spark_jobs.lost_trades import GapNotice, GapStatus, HoleFinder, IdGap
 from spark_jobs.runtime.refetch import LostTrades
 
@@ -85,7 +85,3 @@ class SinkHoles:
             if not any(one.first <= hole.first and hole.last <= one.last for one in holes):
                 holes[:] = [*holes, hole][-_HOLES_MAX:]
                 self._holed.add(ticker)
-
-
-ArchiveHoles = SinkHoles
-"""The released name."""

@@ -9,10 +9,10 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.message_columns import MessageColumns, columns_of_records
+from relay.model.kinds.kind import Kind
+from relay.model.message_columns import MessageColumns, columns_of_records
+from relay.model.times import TIME_NS_MAX
 from relay.protocol.record_batch import batch_head
-from relay.protocol.times import TIME_NS_MAX
 from spark_jobs.ticks.checks import AHEAD_NS_MAX, TICK_TIME_NS_MIN, ticker_of
 
 __all__ = ["take_record_batches"]

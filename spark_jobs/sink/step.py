@@ -8,12 +8,12 @@ from typing import NamedTuple
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.kinds.kind import Kind
+from relay.model.kinds.kind import Kind
 from relay.tables.catalog import ticker_bucket
 from relay.tables.offsets import SourceOffsets
 from relay.tables.schema import TICKS_TABLE
-from relay.tables.write.late_states import without_timely_copies
-from relay.tables.write.series_files import SeriesFiles, SeriesFileWriter
+from relay.tables.store.late_states import without_timely_copies
+from relay.tables.store.series_files import SeriesFiles, SeriesFileWriter
 from spark_jobs.runtime.records import with_keys
 from spark_jobs.sink.decode import decode_records
 from spark_jobs.sink.lost_trades import IdRun, id_runs
@@ -116,9 +116,3 @@ def _write_late(
         contested=writer.contested,
     )
     return writer.write(new)._replace(contested=tuple(contested.items())), len(rows[name])
-
-
-# The released names.
-ArchiveParameters = SinkParameters
-ArchiveResult = SinkResult
-archive_step = sink_step

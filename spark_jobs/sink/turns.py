@@ -6,7 +6,7 @@ import threading
 from collections.abc import Iterable
 from dataclasses import replace
 
-from relay.tables.write.series_files import SeriesFiles, SeriesFileWriter
+from relay.tables.store.series_files import SeriesFiles, SeriesFileWriter
 
 __all__ = ["TICK_WRITERS"]
 

@@ -10,9 +10,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import NDArray
 
-from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS
+from relay.model.scaled import INT64_MAX, STORED_DECIMALS
+from relay.model.times import TIME_NS_MAX
 from relay.protocol.tick_batch import BATCH_PREFIX, HEADER, ROW, ROWS_MAX, TickRow
-from relay.protocol.times import TIME_NS_MAX
 from spark_jobs.ticks.checks import AHEAD_NS_MAX, TICK_TIME_NS_MIN, ticker_of
 
 __all__ = ["BatchColumns", "batch_columns", "slices"]

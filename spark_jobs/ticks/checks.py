@@ -8,13 +8,13 @@ from functools import lru_cache
 from google.protobuf.message import Message
 
 from relay.errors import PeerError
+from relay.model.periods import SECOND_NS
+from relay.model.scaled import INT64_MAX, STORED_DECIMALS
+from relay.model.tickers import parse_ticker
+from relay.model.times import TIME_NS_MAX
 from relay.protocol.envelope import decode_record
-from relay.protocol.periods import NANOSECONDS
 from relay.protocol.record_batch import RECORD_BATCH_PREFIX, batch_messages
-from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS
 from relay.protocol.tick_batch import BATCH_PREFIX, batch_epoch, batch_rows, tick_of_row
-from relay.protocol.tickers import parse_ticker
-from relay.protocol.times import TIME_NS_MAX
 from relay.protocol.v1 import market_pb2
 from spark_jobs.runtime.records import RawRecord
 
@@ -31,7 +31,7 @@ __all__ = [
 
 TICK_TIME_NS_MIN = 473_385_600_000_000_000
 """The start of 1985. No supported exchange has earlier trades."""
-AHEAD_NS_MAX = 600 * NANOSECONDS
+AHEAD_NS_MAX = 600 * SECOND_NS
 """How far an exchange's clock may be ahead of an ingestor's. A trade from the far future would block earlier bars."""
 _TICKERS_MAX = 65_536
 

@@ -8,9 +8,9 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.message_columns import MessageColumns
-from relay.protocol.scaled import STORED_DECIMALS
-from relay.protocol.sources import API
+from relay.model.message_columns import MessageColumns
+from relay.model.scaled import STORED_DECIMALS
+from relay.model.sources import API
 from relay.protocol.tick_batch import BACKFILL, TAKER_BUY
 from relay.protocol.v1 import market_pb2
 from relay.tables.schema import TICKS_COLUMNS

@@ -20,12 +20,12 @@ from typing import Any, NamedTuple
 import msgspec
 
 from relay.errors import PeerError
+from relay.model.times import TIME_NS_MAX
 from relay.patterns.series import split_series
 from relay.patterns.values import Source
-from relay.protocol.times import TIME_NS_MAX
 from relay.protocol.v1 import trigger_pb2
 from spark_jobs.bars.decode import FeedRecord
-from spark_jobs.bars.engine.accumulator import TradeRun
+from spark_jobs.bars.engine.accumulator import SummedTrades
 from spark_jobs.bars.engine.builder import BarBuilder
 from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade, GapNotice, MadeBar
 from spark_jobs.runtime.records import RawRecord
@@ -158,7 +158,7 @@ class TriggerEvaluator:
             payload = event.payload
             if ticker not in self._named:
                 continue
-            if isinstance(payload, TradeRun):
+            if isinstance(payload, SummedTrades):
                 self._bars.on_run(ticker, payload)
                 self._on_trades(ticker, payload.trades(), fired)
             elif isinstance(payload, BarTrade):

@@ -17,13 +17,13 @@ from relay.errors import PeerError
 from relay.eventlog import CONTROL_TOPIC, TICK_TOPIC, TRIGGER_TOPIC, LogIdentity, partition_of
 from relay.eventlog.access import offsets_since, read_range
 from relay.eventlog.cursor import LogCursor
+from relay.model.periods import SECOND_NS
 from relay.patterns.compile import check_registration
 from relay.patterns.series import SERIES_TOPICS
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import NANOSECONDS
 from relay.protocol.v1 import trigger_pb2
-from spark_jobs.runtime.job_snapshots import JobSnapshots
 from spark_jobs.runtime.records import NO_RECORDS, in_log_order, with_keys
+from spark_jobs.runtime.state.job_snapshots import JobSnapshots
 from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, StreamSpec
 from spark_jobs.triggers.definitions import TermFence, definition_of
 from spark_jobs.triggers.evaluator import TriggerEvaluator
@@ -36,8 +36,8 @@ __all__ = ["TriggersJob"]
 _LOG = structlog.get_logger(__name__)
 _CLUSTER_SHARDS = 8
 _DEFINITIONS_MAX = 100_000
-_LEAD_NS = 60 * NANOSECONDS
-_EXPIRED_NS = 86_400 * NANOSECONDS
+_LEAD_NS = 60 * SECOND_NS
+_EXPIRED_NS = 86_400 * SECOND_NS
 _LOSSES = (
     "forced",
     "buffer_overflow",
@@ -168,7 +168,7 @@ class TriggersJob(StreamJob[TriggerParameters, TriggerResult]):
         registered = [trigger.since_ns for shard in shards for trigger in shard.matcher.triggers.values()]
         if not registered:
             return {}
-        oldest_ns = self.context.clock() - self.context.settings.triggers_rebuild_hours * 3600 * NANOSECONDS
+        oldest_ns = self.context.clock() - self.context.settings.triggers_rebuild_hours * 3600 * SECOND_NS
         return offsets_since(self.context.log, topic, max(min(registered) - _LEAD_NS, oldest_ns))
 
     def _account(self, results: Sequence[TriggerResult]) -> None:

@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterable, Mapping
 import msgspec
 
 from relay.eventlog import EventLog
+from relay.model.periods import SECOND_NS
 from relay.observability import Counters
-from relay.protocol.periods import NANOSECONDS
 from relay.protocol.topics import response_topic, trigger_topic
 from relay.protocol.v1 import trigger_pb2
 from spark_jobs.runtime.notifier import ManagerNotifier
@@ -23,7 +23,7 @@ __all__ = ["TriggerEventPublisher"]
 
 _TRIGGERS_MAX = 1_000_000
 _AGAIN_MAX = 10_000
-_AGAIN_NS = 60 * NANOSECONDS
+_AGAIN_NS = 60 * SECOND_NS
 
 
 class _Last(msgspec.Struct):

@@ -22,9 +22,9 @@ def main() -> int:
     import structlog
 
     from relay.errors import RelayError
+    from relay.model.ranges import Range
     from relay.observability import configure_logging, end_group, watch_parent
     from relay.observability.verdict_note import VerdictNote, write_note
-    from relay.protocol.ranges import Range
     from relay.tables import TableSettings
     from spark_jobs.verify.daily_files import open_archives
     from spark_jobs.verify.finished_days import verify_finished_days

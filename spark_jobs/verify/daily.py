@@ -18,20 +18,19 @@ import structlog
 
 from relay.access.redaction import redact
 from relay.errors import RelayError
+from relay.model.periods import DAY_NS, DAY_SECONDS
+from relay.model.ranges import Range
+from relay.model.times import format_ns
 from relay.observability import Counters
-from relay.observability.awaited_day import AwaitedDay, write_awaited_day
 from relay.observability.exit_codes import how_ended
+from relay.observability.next_verification import NextVerification, write_next_verification
 from relay.observability.verdict_note import read_note
-from relay.protocol.ranges import Range
-from relay.protocol.times import format_ns
 from relay.tables.verify.files import may_have_rows
-from relay.tables.verify.testimony import DAY_NS
 from spark_jobs.runtime.settings import JobSettings
 
 __all__ = ["DailyVerification"]
 
 _LOG = structlog.get_logger(__name__)
-_DAY_S = 86_400
 _FIRST_AFTER_S = 600
 """After a start, catching up with the log comes first."""
 _RETRY_AFTER_S = 3_600
@@ -92,7 +91,7 @@ class DailyVerification:
 
     def _due_day(self, now_s: float) -> int:
         """After the open hours, a day's holes are filled and its candles have settled."""
-        return int(now_s - self._settings.maintenance_open_day_hours * 3_600) // _DAY_S
+        return int(now_s - self._settings.maintenance_open_day_hours * 3_600) // DAY_SECONDS
 
     def _summary(self) -> str:
         return read_note(Path(self._settings.checkpoint_folder)).summary
@@ -146,12 +145,14 @@ class DailyVerification:
     def _publish(self) -> None:
         """Tell the notifier which day is next. On a full disk, a later poll does."""
         settings = self._settings
-        due_s = self._awaited_day * _DAY_S + settings.maintenance_open_day_hours * 3_600
-        day = AwaitedDay(_date_before(self._awaited_day), due_s, self._failure)
+        due_s = self._awaited_day * DAY_SECONDS + settings.maintenance_open_day_hours * 3_600
+        day = NextVerification(_date_before(self._awaited_day), due_s, self._failure)
         self._is_published = False
         with suppress(OSError):
             if "://" not in settings.checkpoint_folder:
-                write_awaited_day(Path(settings.checkpoint_folder), day if settings.maintenance_verify_days else None)
+                write_next_verification(
+                    Path(settings.checkpoint_folder), day if settings.maintenance_verify_days else None
+                )
             self._is_published = True
 
 

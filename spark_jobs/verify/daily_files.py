@@ -13,20 +13,20 @@ import pyarrow.compute as pc
 import structlog
 
 from relay.errors import RelayError, SettingsError
-from relay.protocol.kinds.matching import DISORDER_NS, TIME_STEP_NS
-from relay.protocol.kinds.registry import TICK
+from relay.model.kinds.matching import DISORDER_NS, TIME_STEP_NS
+from relay.model.kinds.registry import TICK
+from relay.model.ranges import Range, intersect, union
 from relay.protocol.past_rows import covered_by
-from relay.protocol.ranges import Range, intersect, union
 from relay.protocol.v1.market_pb2 import PastRows
 from relay.tables.read.matching import unequaled_rows
 from relay.tables.verify.reads import MarketReads
+from relay.tables.verify.results import CheckResult, DifferenceCollector, common
 from relay.tables.verify.row_pairs import note_rows, rows_in, whole_steps
-from relay.tables.verify.testimony import Findings, Testimony, common
 from relay.tables.verify.verdicts import ARCHIVE
-from spark_jobs.past.trades import trade_rows
+from spark_jobs.fetch.rows.trades import trade_rows
 from spark_jobs.runtime.records import RawRecord
 
-__all__ = ["Archives", "archive_testimony", "open_archives"]
+__all__ = ["Archives", "check_against_archive", "open_archives"]
 
 _LOG = structlog.get_logger(__name__)
 _ROWS_AT_ONCE = 50_000
@@ -35,7 +35,7 @@ _NO_RECORD = RawRecord("", 0, 0, b"", b"")
 
 
 class Archives(Protocol):
-    """See ``ingestors.archived_trades.ArchivedTrades``."""
+    """See ``ingestors.fetch.archived_trades.ArchivedTrades``."""
 
     is_simulated: bool
     raw_folder: Path
@@ -50,14 +50,14 @@ class Archives(Protocol):
 def open_archives(config: Path | None) -> Archives | None:
     """Return those that the ingestor's settings switch on; None where the jobs lack these or the adapters."""
     try:
-        archives: Archives = import_module("ingestors.archived_trades").open_archives(config)
+        archives: Archives = import_module("ingestors.fetch.archived_trades").open_archives(config)
     except (ImportError, SettingsError) as error:
         _LOG.warning("archives_not_opened", error=str(error))
         return None
     return archives
 
 
-def archive_testimony(reads: MarketReads, span: Range, archives: Archives) -> Testimony:
+def check_against_archive(reads: MarketReads, span: Range, archives: Archives) -> CheckResult:
     """Compare the time of which both sides have all trades."""
     comparison = _Comparison(reads, span)
     try:
@@ -75,7 +75,7 @@ class _Comparison:
         self._left = span
         self._rows = TICK.storage.columns.empty_table().select(_COLUMNS)
         self._covered: list[Range] = []
-        self._findings = Findings()
+        self._findings = DifferenceCollector()
         self._source = ""
         self._is_independent = False
 
@@ -87,7 +87,7 @@ class _Comparison:
         if len(self._rows) >= _ROWS_AT_ONCE and self._covered:
             self._compare_until((self._covered[-1].end_ns - DISORDER_NS) // TIME_STEP_NS * TIME_STEP_NS)
 
-    def testimony(self) -> Testimony:
+    def testimony(self) -> CheckResult:
         self._compare_until(self._left.end_ns)
         silence = "no sound daily file has the time that is stored in full"
         return self._findings.testimony(ARCHIVE, self._shared(), silence, is_independent=self._is_independent)

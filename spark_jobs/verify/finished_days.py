@@ -14,25 +14,26 @@ import structlog
 
 from relay.access.redaction import redact
 from relay.errors import RelayError
+from relay.model.kinds.registry import KINDS, TICK
+from relay.model.periods import DAY_NS
+from relay.model.ranges import Range
 from relay.observability.verdict_note import VerdictNote
-from relay.protocol.kinds.registry import KINDS, TICK
-from relay.protocol.ranges import Range
 from relay.tables import TableSettings
 from relay.tables.errors import file_named_by
+from relay.tables.iceberg.file_cache import clear_file_caches
 from relay.tables.read.catalog_file import FollowedCatalog
-from relay.tables.reader import LakeTables
-from relay.tables.storage.file_cache import clear_file_caches
+from relay.tables.reader import LocalTableReader
 from relay.tables.upkeep.set_aside import DamagedFiles
 from relay.tables.verify import probable_conventions as conventions
 from relay.tables.verify.day_contents import DayContents, day_contents, has_changed, misdated_series, rows_version
 from relay.tables.verify.days import batches_of, check_files, verify_market
 from relay.tables.verify.plan import MarketDay, days_of, plan_days
+from relay.tables.verify.results import CheckResult
 from relay.tables.verify.stored import VerdictWriter
-from relay.tables.verify.testimony import DAY_NS, Testimony
 from relay.tables.verify.verdicts import VerifiedDay
 from spark_jobs.verify import reasons
 from spark_jobs.verify.kills import KillCounts
-from spark_jobs.verify.news import News
+from spark_jobs.verify.news import VerdictNotices
 from spark_jobs.verify.row_witnesses import RowWitnesses
 
 __all__ = ["verify_finished_days"]
@@ -66,7 +67,7 @@ def verify_finished_days(
         RetryableError: the tables are unavailable. What was verified until then is stored.
     """
     with closing(VerdictWriter(settings)) as writer, closing(FollowedCatalog(settings)) as catalog:
-        night = _Night(settings, catalog, writer, News(tell), KillCounts(kills_path, recent.end_ns))
+        night = _Night(settings, catalog, writer, VerdictNotices(tell), KillCounts(kills_path, recent.end_ns))
         days = days_of(recent, [recent])
         stored = writer.days()
         # New days come first, because the retry of an earlier one may end the process again.
@@ -88,11 +89,16 @@ class _Night:
     """What the days of one run share."""
 
     def __init__(
-        self, settings: TableSettings, catalog: FollowedCatalog, writer: VerdictWriter, news: News, kills: KillCounts
+        self,
+        settings: TableSettings,
+        catalog: FollowedCatalog,
+        writer: VerdictWriter,
+        news: VerdictNotices,
+        kills: KillCounts,
     ) -> None:
         self.settings = settings
         self.catalog = catalog
-        self.tables = LakeTables(catalog)
+        self.tables = LocalTableReader(catalog)
         self.writer = writer
         self.news = news
         self.kills = kills
@@ -179,7 +185,7 @@ class _Day:
             for at in range(0, len(batch), step):
                 self._verify_and_store(batch[at : at + step], files)
 
-    def _verify_and_store(self, markets: Sequence[MarketDay], files: Mapping[str, Mapping[str, Testimony]]) -> None:
+    def _verify_and_store(self, markets: Sequence[MarketDay], files: Mapping[str, Mapping[str, CheckResult]]) -> None:
         """Repeat markets whose rows change meanwhile: an import cannot withdraw a verdict before it is stored."""
         catalog = self._night.catalog.current()
         for _ in range(_TRIES_MAX):
@@ -195,7 +201,7 @@ class _Day:
             files = {}
         self._store([conventions.excused(one).withdrawn(()) for one in verdicts if one.ticker in changed])
 
-    def _verdicts_of(self, market: MarketDay, files: Mapping[str, Testimony] | None) -> list[VerifiedDay]:
+    def _verdicts_of(self, market: MarketDay, files: Mapping[str, CheckResult] | None) -> list[VerifiedDay]:
         if self._night.kills.is_given_up(market.ticker):
             return self._failed(market, _KILLED)
         try:
@@ -208,7 +214,7 @@ class _Day:
 
     def _failed(self, market: MarketDay, reason: str) -> list[VerifiedDay]:
         """Return verdicts that say why, and that keep the differences which are known."""
-        failure = Testimony(reasons.FAILURE, silence=reason)
+        failure = CheckResult(reasons.FAILURE, silence=reason)
         found = []
         for kind in sorted(market.kinds - market.skipped):
             earlier = self._known.get((market.ticker, kind))
@@ -263,7 +269,7 @@ class _Day:
         return self._read_or_set_aside()
 
 
-def _stored(tables: LakeTables, day: Range) -> dict[tuple[str, str], VerifiedDay]:
+def _stored(tables: LocalTableReader, day: Range) -> dict[tuple[str, str], VerifiedDay]:
     return {_key(one): one for one in map(VerifiedDay.of_row, tables.read_verdicts("*", within=day).to_pylist())}
 
 

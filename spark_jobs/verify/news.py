@@ -4,22 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range
+from relay.model.times import format_ns
 from relay.observability.verdict_note import VerdictNote
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
-from relay.protocol.times import format_ns
 from relay.tables.verify.headlines import headline, percent_text
 from relay.tables.verify.probable_conventions import Convention
-from relay.tables.verify.testimony import length_ns
+from relay.tables.verify.results import length_ns
 from relay.tables.verify.verdicts import RAW, VerifiedDay
 from spark_jobs.verify.reasons import FAILURE
 
-__all__ = ["News"]
+__all__ = ["VerdictNotices"]
 
 _LINES_MAX = 20
 
 
-class News:
+class VerdictNotices:
     """Collects the lines of one run, and tells all of them whenever there is a new one."""
 
     def __init__(self, tell: Callable[[VerdictNote], None]) -> None:
@@ -82,7 +82,7 @@ def _summary(day: Range, verdicts: Sequence[VerifiedDay]) -> str:
     if not verdicts:
         return f"{_date(day)}: no feed has stored anything"
     rows = sum(one.rows or 0 for one in verdicts)
-    missing_s = -(-sum(length_ns(one.holes) for one in verdicts) // NANOSECONDS)
+    missing_s = -(-sum(length_ns(one.holes) for one in verdicts) // SECOND_NS)
     holed = sum(bool(one.holes) for one in verdicts)
     line = f"{_date(day)}: {rows:,} rows in {len(verdicts):,} series; {missing_s:,} s missing in {holed:,} of them"
     line += f"; {headline(verdicts)}"

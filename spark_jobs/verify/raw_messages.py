@@ -15,22 +15,23 @@ import pyarrow.compute as pc
 
 from relay.errors import SettingsError
 from relay.files.raw.blocks import FILE_NS_MAX, raw_files
-from relay.protocol.evidence import Run, joined, runs_of
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.matching import RECEIPT_LAG_NS
-from relay.protocol.kinds.registry import BOOK, KINDS, TICK
-from relay.protocol.ranges import Range, intersect, union
+from relay.model.evidence import Run, joined, runs_of
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.matching import RECEIPT_LAG_NS
+from relay.model.kinds.registry import BOOK, KINDS, TICK
+from relay.model.periods import MINUTE_NS
+from relay.model.ranges import Range, intersect, union
 from relay.tables import TableSettings
 from relay.tables.read.matching import places_in, unequaled_rows
 from relay.tables.reader import open_tables
 from relay.tables.verify.reads import MarketReads
+from relay.tables.verify.results import CheckResult, DifferenceCollector, common
 from relay.tables.verify.row_pairs import note_rows, whole_steps
-from relay.tables.verify.testimony import MINUTE_NS, Findings, Testimony, common
 from relay.tables.verify.verdicts import RAW, VerifiedDay
 from spark_jobs.imports.intake import StagedSeries
 from spark_jobs.imports.raw import RawRequest, parsed_again
 
-__all__ = ["NOT_KEPT", "kept_time", "raw_testimony", "with_raw_messages"]
+__all__ = ["NOT_KEPT", "check_against_raw_messages", "kept_time", "with_raw_messages"]
 
 NOT_KEPT = "no raw messages of the stored time are kept"
 _WINDOW_NS = 60 * MINUTE_NS
@@ -44,7 +45,9 @@ _SCALED = {
 def with_raw_messages(verdicts: Sequence[VerifiedDay], folder: Path, settings: TableSettings) -> list[VerifiedDay]:
     """Add a testimony to the verdicts on feeds."""
     return [
-        one.with_testimony(raw_testimony(one, folder, settings)) if one.rows and not KINDS[one.kind].no_feed else one
+        one.with_testimony(check_against_raw_messages(one, folder, settings))
+        if one.rows and not KINDS[one.kind].no_feed
+        else one
         for one in verdicts
     ]
 
@@ -54,13 +57,13 @@ def kept_time(folder: Path) -> list[Range]:
     return union(Range(one.start_ns - FILE_NS_MAX, one.start_ns + 2 * FILE_NS_MAX) for one in raw_files(folder))
 
 
-def raw_testimony(day: VerifiedDay, folder: Path, settings: TableSettings) -> Testimony:
+def check_against_raw_messages(day: VerifiedDay, folder: Path, settings: TableSettings) -> CheckResult:
     """Compare a verdict's span hour by hour."""
     kind = KINDS[day.kind]
     silence = NOT_KEPT
     if not (kept := intersect(day.span, kept_time(folder))):
-        return Testimony(RAW, silence=silence, is_independent=False)
-    findings = Findings()
+        return CheckResult(RAW, silence=silence, is_independent=False)
+    findings = DifferenceCollector()
     checked: list[Range] = []
     with closing(open_tables(settings)) as tables:
         proved = common(kept, MarketReads(tables, day.ticker).proved(kind, day.span))
@@ -83,7 +86,7 @@ def _windows(span: Range, wanted: Sequence[Range]) -> Iterator[Range]:
 
 
 def _compare(
-    reads: MarketReads, series: StagedSeries, span: Range, whole: Sequence[Range], findings: Findings
+    reads: MarketReads, series: StagedSeries, span: Range, whole: Sequence[Range], findings: DifferenceCollector
 ) -> list[Range]:
     """Return the compared time. ``whole`` is the time of which the raw messages have every row."""
     kind = TICK if series.kind == "trades" else KINDS[series.kind]

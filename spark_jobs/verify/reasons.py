@@ -7,14 +7,14 @@ from collections.abc import Iterator, Sequence
 import pyarrow.compute as pc
 
 from relay.errors import RelayError
-from relay.protocol.kinds.registry import KINDS, TICK
-from relay.protocol.ranges import Range
+from relay.model.kinds.registry import KINDS, TICK
+from relay.model.ranges import Range
 from relay.tables.errors import file_named_by
 from relay.tables.port import SeriesRange
-from relay.tables.reader import LakeTables
+from relay.tables.reader import LocalTableReader
 from relay.tables.verify.candles import StoredCandles, read_candles
 from relay.tables.verify.day_contents import DayContents
-from relay.tables.verify.testimony import Difference, Testimony
+from relay.tables.verify.results import CheckResult, Difference
 from relay.tables.verify.verdicts import CANDLES, VerifiedDay
 
 __all__ = ["FAILURE", "has_other_rows", "is_withdrawn", "names_a_file", "with_other_candles", "with_other_files"]
@@ -40,18 +40,18 @@ def has_other_rows(verdict: VerifiedDay, contents: DayContents) -> bool:
     return verdict.rows not in (None, series.rows if series else 0)
 
 
-def with_other_files(tables: LakeTables, verdicts: Sequence[VerifiedDay]) -> Iterator[VerifiedDay]:
+def with_other_files(tables: LocalTableReader, verdicts: Sequence[VerifiedDay]) -> Iterator[VerifiedDay]:
     """Check the files of some verdicts on one day. Yield those of which a file was damaged or mended since."""
     for kind in {one.kind for one in verdicts}:
         own = [one for one in verdicts if one.kind == kind]
-        said = tables.files_testimonies(KINDS[kind], [one.ticker for one in own], within=own[0].span)
+        said = tables.check_data_files(KINDS[kind], [one.ticker for one in own], within=own[0].span)
         for verdict, files in zip(own, said, strict=True):
-            earlier = verdict.testimony("files") or Testimony("files")
+            earlier = verdict.testimony("files") or CheckResult("files")
             if files.difference_count != earlier.difference_count or not _damage(earlier) <= _damage(files):
                 yield verdict
 
 
-def with_other_candles(tables: LakeTables, verdicts: Sequence[VerifiedDay]) -> Iterator[VerifiedDay]:
+def with_other_candles(tables: LocalTableReader, verdicts: Sequence[VerifiedDay]) -> Iterator[VerifiedDay]:
     """Yield the verdicts on one day's trades whose candles were fetched, replaced, damaged or mended since."""
     of_trades = (one for one in verdicts if one.kind == TICK.name and one.rows is not None)
     compared = [(one, said) for one in of_trades if (said := one.testimony(CANDLES)) is not None]
@@ -64,7 +64,7 @@ def with_other_candles(tables: LakeTables, verdicts: Sequence[VerifiedDay]) -> I
                 yield verdict
 
 
-def _fingerprints(tables: LakeTables, tickers: Sequence[str], span: Range) -> dict[str, str]:
+def _fingerprints(tables: LocalTableReader, tickers: Sequence[str], span: Range) -> dict[str, str]:
     """Markets share their files of candles, so those are read once. There is no result if one is damaged."""
     try:
         covered = tables.coverage_of([SeriesRange(ticker, 60, span) for ticker in tickers])
@@ -79,7 +79,7 @@ def _fingerprints(tables: LakeTables, tickers: Sequence[str], span: Range) -> di
     }
 
 
-def _has_other_candles(tables: LakeTables, verdict: VerifiedDay, said: Testimony) -> bool:
+def _has_other_candles(tables: LocalTableReader, verdict: VerifiedDay, said: CheckResult) -> bool:
     try:
         fingerprint = read_candles(tables, verdict.ticker, verdict.span).fingerprint()
     except RelayError as error:
@@ -89,5 +89,5 @@ def _has_other_candles(tables: LakeTables, verdict: VerifiedDay, said: Testimony
     return bool(_damage(said)) or fingerprint != said.basis
 
 
-def _damage(said: Testimony | None) -> set[Difference]:
+def _damage(said: CheckResult | None) -> set[Difference]:
     return {one for one in said.differences if one.what == "file"} if said else set()

@@ -16,22 +16,22 @@ from pathlib import Path
 import structlog
 
 from relay.errors import RelayError
-from relay.protocol.feed_limits import QUOTES_FROM_BOOKS
-from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
-from relay.protocol.ranges import Range, intersect
+from relay.model.feed_limits import QUOTES_FROM_BOOKS
+from relay.model.kinds.registry import BOOK, QUOTE, TICK
+from relay.model.periods import HOUR_NS
+from relay.model.ranges import Range, intersect
 from relay.tables import TableSettings
 from relay.tables.folder_source import FolderSource
 from relay.tables.reader import open_tables
 from relay.tables.verify.reads import MarketReads
-from relay.tables.verify.testimony import MINUTE_NS, Testimony
+from relay.tables.verify.results import CheckResult
 from relay.tables.verify.verdicts import ARCHIVE, RAW, VerifiedDay
-from spark_jobs.verify.daily_files import Archives, archive_testimony
-from spark_jobs.verify.raw_messages import NOT_KEPT, kept_time, raw_testimony
+from spark_jobs.verify.daily_files import Archives, check_against_archive
+from spark_jobs.verify.raw_messages import NOT_KEPT, check_against_raw_messages, kept_time
 
 __all__ = ["RowWitnesses"]
 
 _LOG = structlog.get_logger(__name__)
-_HOUR_NS = 60 * MINUTE_NS
 _NO_TIME = "the night's time for raw messages was used up"
 _FREE_BYTES_MIN = 2 * 10**9
 """Both unpack and sort on the disk, whose last room is for the recording."""
@@ -58,12 +58,12 @@ class RowWitnesses:
         if not self.raw_folder or not _has_own_messages(day):
             yield day
             return
-        said = day.testimony(RAW) or Testimony(RAW, silence=NOT_KEPT, is_independent=False)
+        said = day.testimony(RAW) or CheckResult(RAW, silence=NOT_KEPT, is_independent=False)
         for hour in self._unchecked_hours(day.span, said):
             if time.monotonic() >= until_s:
-                said = said.extended(Testimony(RAW, silence=_NO_TIME, is_independent=False))
+                said = said.extended(CheckResult(RAW, silence=_NO_TIME, is_independent=False))
                 break
-            ask = partial(raw_testimony, replace(day, span=hour), self.raw_folder, self.settings)
+            ask = partial(check_against_raw_messages, replace(day, span=hour), self.raw_folder, self.settings)
             later = _asked(day, RAW, ask)
             # An hour without stored rows must not hide why another could not be checked.
             if later.difference_count or later.silence != NOT_KEPT:
@@ -71,9 +71,9 @@ class RowWitnesses:
                 yield day.with_testimony(said)
         yield day.with_testimony(said)
 
-    def _unchecked_hours(self, span: Range, said: Testimony) -> list[Range]:
+    def _unchecked_hours(self, span: Range, said: CheckResult) -> list[Range]:
         """The order is random, so that a night which is too short samples other hours than the one before."""
-        hours = (Range(at, min(span.end_ns, at + _HOUR_NS)) for at in range(span.start_ns, span.end_ns, _HOUR_NS))
+        hours = (Range(at, min(span.end_ns, at + HOUR_NS)) for at in range(span.start_ns, span.end_ns, HOUR_NS))
         left = [hour for hour in hours if intersect(hour, self._kept) and not intersect(hour, said.checked)]
         return random.sample(left, len(left))
 
@@ -88,7 +88,7 @@ class RowWitnesses:
         if not (self.archives and is_open and self._is_archived(day, self.archives)):
             return day
         with closing(open_tables(self.settings)) as tables:
-            ask = partial(archive_testimony, MarketReads(tables, day.ticker), day.span, self.archives)
+            ask = partial(check_against_archive, MarketReads(tables, day.ticker), day.span, self.archives)
             return day.with_testimony(_asked(day, ARCHIVE, ask))
 
     def _is_archived(self, day: VerifiedDay, archives: Archives) -> bool:
@@ -98,12 +98,12 @@ class RowWitnesses:
         return not source.kind or source.simulates(day.ticker) == archives.is_simulated
 
 
-def _asked(day: VerifiedDay, witness: str, ask: Callable[[], Testimony]) -> Testimony:
+def _asked(day: VerifiedDay, witness: str, ask: Callable[[], CheckResult]) -> CheckResult:
     """What one witness cannot read must not end the night for all others."""
     folder = tempfile.gettempdir()
     if (free := shutil.disk_usage(folder).free) < _FREE_BYTES_MIN:
         silence = f"expected {_FREE_BYTES_MIN // 10**6:,} MB free in {folder}, found {free // 10**6:,}; make room"
-        return Testimony(witness, silence=silence, is_independent=False)
+        return CheckResult(witness, silence=silence, is_independent=False)
     try:
         return ask()
     except RelayError as error:
@@ -111,7 +111,7 @@ def _asked(day: VerifiedDay, witness: str, ask: Callable[[], Testimony]) -> Test
     except Exception as error:  # noqa: BLE001 - the adapters parse whatever the exchange has sent
         _LOG.exception("witness_failed", witness=witness, ticker=day.ticker, kind=day.kind)
         silence = f"it failed with {type(error).__name__}; see the log of the jobs"
-    return Testimony(witness, silence=silence, is_independent=False)
+    return CheckResult(witness, silence=silence, is_independent=False)
 
 
 def _has_own_messages(day: VerifiedDay) -> bool:

@@ -7,7 +7,8 @@ from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import dataclass
 
-from relay.protocol.ranges import Range
+from relay.model.periods import DAY_NS
+from relay.model.ranges import Range
 from relay.tables import TableSettings
 from relay.tables.catalog import ticker_bucket
 from relay.tables.pinned import PinnedTables, open_pinned
@@ -18,7 +19,6 @@ from relay.tables.verify.day_contents import RowsVersion, has_changed, rows_vers
 from relay.tables.verify.days import batches_of, verify_days
 from relay.tables.verify.plan import MarketDay, plan_days, unmatched_error
 from relay.tables.verify.stored import VerdictWriter
-from relay.tables.verify.testimony import DAY_NS
 from relay.tables.verify.verdicts import VerifiedDay
 
 __all__ = ["VerifyJob", "verify_shards"]

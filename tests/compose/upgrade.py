@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 
-from relay.protocol.times import format_ns
+from relay.model.times import format_ns
 from relay_client import Client
 from tests.compose.stack import Stack
 from tests.support.processes import wait_until

@@ -11,8 +11,6 @@ import aiohttp
 import pytest
 
 from ingestors.clock import system_clock
-from ingestors.engine.feeds.books.schedule import BookAction
-from ingestors.engine.feeds.values import BadTrade, BookChange, Leave, Messages, Refused, Subscribed
 from ingestors.exchanges.ccxt.rest import CcxtAdapter
 from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.ccxt.with_sockets import coded_errors, rest_through_ccxt
@@ -21,6 +19,8 @@ from ingestors.exchanges.past.port import PastTask
 from ingestors.exchanges.registry import definition_of, segment_of
 from ingestors.exchanges.settings import ExchangeConfig
 from ingestors.exchanges.trade_parsing import Scale
+from ingestors.feeds.engine.books.schedule import BookAction
+from ingestors.feeds.engine.values import BadMessage, BookChange, Leave, Messages, Refused, Subscribed
 from ingestors.simulation.contract_state import (
     funding_rate,
     interest_samples,
@@ -30,17 +30,17 @@ from ingestors.simulation.contract_state import (
 )
 from ingestors.simulation.server import SimulatedExchange
 from ingestors.simulation.stand_in import stand_ins
+from relay.model.kinds.registry import KINDS, QUOTE
+from relay.model.ranges import Range, union
+from relay.model.scaled import from_scaled
 from relay.observability import Counters
-from relay.protocol.kinds.registry import KINDS, QUOTE
 from relay.protocol.past_rows import covered_by
-from relay.protocol.ranges import Range, union
-from relay.protocol.scaled import from_scaled
 from tests.conformance.test_adapters import NOON, next_frame, open_api, subscribed
-from tests.support.book_world import Kept
-from tests.support.books import step_levels
-from tests.support.ingestors import MINUTE_NS, no_jitter
-from tests.support.simulated import GENEROUS
-from tests.support.stand_in import in_loop
+from tests.support.exchanges.simulated import GENEROUS
+from tests.support.exchanges.stand_in import in_loop
+from tests.support.feeds.book_world import Kept
+from tests.support.feeds.books import step_levels
+from tests.support.feeds.ingestors import MINUTE_NS, no_jitter
 
 STEP_NS = 100_000_000
 
@@ -73,7 +73,7 @@ class Feed:
     async def receive(self, wanted):
         self.frames.append(await next_frame(self.socket, self.events, wanted))
         events = self.protocol.on_message(self.frames[-1], self.now[0])
-        assert not [event for event in events if isinstance(event, BadTrade | Refused | Leave)]
+        assert not [event for event in events if isinstance(event, BadMessage | Refused | Leave)]
         self.events += events
         return events
 

@@ -15,19 +15,19 @@ from itertools import count
 import aiohttp
 import pytest
 
-from ingestors.engine.feeds.values import BadTrade, Leave, Refused, Subscribed, Trades
 from ingestors.exchanges.definition import AdapterContext, LocalNumbers
 from ingestors.exchanges.registry import definition_of
+from ingestors.feeds.engine.values import BadMessage, Leave, Refused, Subscribed, Trades
 from ingestors.simulation.server import SimulatedExchange
 from ingestors.simulation.stand_in import stand_ins
 from relay.config.exchanges import registered_exchanges
-from relay.protocol.ranges import Range
-from relay.protocol.tickers import parse_ticker
-from relay.protocol.times import parse_iso_ns
-from tests.support.fills import Fill
-from tests.support.ingestors import MINUTE_NS, batches, bench, covered, history_request, no_jitter, rows
-from tests.support.live import listing
-from tests.support.simulated import GENEROUS
+from relay.model.ranges import Range
+from relay.model.tickers import parse_ticker
+from relay.model.times import parse_iso_ns
+from tests.support.exchanges.simulated import GENEROUS
+from tests.support.feeds.fills import Fill
+from tests.support.feeds.ingestors import MINUTE_NS, batches, bench, covered, history_request, no_jitter, rows
+from tests.support.feeds.live import listing
 from tests.unit.relay.tables.test_candle_rule import compared
 
 NOON = parse_iso_ns("2024-03-05T12:00:00Z")
@@ -211,7 +211,7 @@ def test_every_trade_is_read_exactly_and_nothing_is_reported_as_wrong(session):
     protocol = session.protocol()
     events = [event for frame in session.frames for event in protocol.on_message(frame, NOON)]
     assert trades_in(events) == session.trades
-    assert [event for event in events if isinstance(event, BadTrade | Refused | Leave)] == []
+    assert [event for event in events if isinstance(event, BadMessage | Refused | Leave)] == []
 
 
 def test_a_frame_that_is_cut_short_yields_no_trade_and_leaves_the_protocol_usable(session):

@@ -9,11 +9,11 @@ import numpy as np
 import pyarrow as pa
 import pytest
 
-from ingestors.engine.history.trade_bars import TradeBars
-from ingestors.engine.history.values import ReadCounts
 from ingestors.engine.values import Trade
-from relay.protocol.ranges import Range
-from relay.protocol.scaled import decimals_needed, from_scaled, is_storable
+from ingestors.fetch.engine.trade_bars import TradeBarBuilder
+from ingestors.fetch.engine.values import ReadCounts
+from relay.model.ranges import Range
+from relay.model.scaled import decimals_needed, from_scaled, is_storable
 from relay.tables.rows.trade_sums import joined_sums, run_starts, stored_bars, trade_sums
 from spark_jobs.bars.engine.accumulator import Accumulator
 from spark_jobs.bars.engine.gaps import GapTimeline
@@ -152,7 +152,7 @@ def live(trades, _request):
 
 def fetched(trades, _request):
     span = Range(START_NS, START_NS + 3 * len(MARKETS) * MINUTE_NS)
-    builder = TradeBars(span, period_seconds=60, counts=ReadCounts())
+    builder = TradeBarBuilder(span, period_seconds=60, counts=ReadCounts())
     for trade in reversed(trades):
         builder.add(trade)
     return [bar_of_row({name: getattr(bar, name) for name in Bar._fields}) for bar in builder.settle(span.end_ns).bars]

@@ -9,19 +9,19 @@ from pathlib import Path
 import pyarrow as pa
 import pytest
 
+from relay.model.ranges import Range
 from relay.observability import Counters
-from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2
 from relay.tables.catalog import open_catalog
 from relay.tables.offsets import SourceOffsets
 from relay.tables.reader import open_tables
 from relay.tables.schema import NAMESPACE, OHLC_TABLE
 from relay.tables.writer import open_writable_tables
-from spark_jobs.history.contradictions import ContradictionLog
-from spark_jobs.history.writers import DriverBarsWriter, SparkBarsWriter
+from spark_jobs.fetch.bars.contradictions import ContradictionLog
+from spark_jobs.fetch.bars.writers import DriverBarsWriter, SparkBarsWriter
 from spark_jobs.runtime.records import RawRecord
-from tests.support.batches import BTC, FETCHED_NS, batch, record, tick_bar
-from tests.support.stream_jobs import history_batch
+from tests.support.stored.batches import BTC, FETCHED_NS, batch, record, tick_bar
+from tests.support.stored.stream_jobs import history_batch
 
 pytestmark = pytest.mark.spark
 

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, Phase, given, settings
 
-from ingestors.engine.connections.commands import LiveProtocol
+from ingestors.feeds.engine.connections.commands import LiveProtocol
 from tests.support.accelerator import accelerator
-from tests.support.binance_sbe import SentMessage, binary_values, drawn_messages, json_texts, trades_of
-from tests.support.live import listing
+from tests.support.exchanges.binance_sbe import SentMessage, binary_values, drawn_messages, json_texts, trades_of
+from tests.support.feeds.live import listing
 
 accelerator()
 from ingestors.exchanges.binance.sbe import BinanceSbeProtocol  # noqa: E402

@@ -8,22 +8,22 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from relay.protocol.books.confirmation import StoredQuotes
-from relay.protocol.books.journal import BookJournal
-from relay.protocol.books.levels import PriceLevels
-from relay.protocol.kinds.registry import BOOK, QUOTE
-from relay.protocol.ranges import Range
-from relay.tables import manifests
+from relay.model.books.confirmation import StoredQuotes
+from relay.model.books.journal import BookJournal
+from relay.model.books.levels import PriceLevels
+from relay.model.kinds.registry import BOOK, QUOTE
+from relay.model.ranges import Range
 from relay.tables.catalog import open_catalog
+from relay.tables.commits import manifests
 from relay.tables.port import FeedRange
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.reader import open_tables
+from relay.tables.store.bulk import BulkWriter
+from relay.tables.store.hole_fills import book_holes
 from relay.tables.upkeep.tidying import tidy_manifests
-from relay.tables.write.bulk import BulkWriter
-from relay.tables.write.hole_fills import book_holes
 from relay_client import Book
 from spark_jobs.batch.books import BookJob, BookShard
-from spark_jobs.batch.shards import Output
+from spark_jobs.batch.shards import OutputFolder
 from tests.conformance.test_missing import (
     LOSS,
     SPAN,
@@ -40,10 +40,10 @@ from tests.conformance.test_missing import (
     view_of,
 )
 from tests.integration.relay_client.test_commands import relay
-from tests.support.books import pager, table_of
 from tests.support.client_world import ready_world
-from tests.support.lake import lake_in
-from tests.support.reader import running_reader
+from tests.support.feeds.books import pager, table_of
+from tests.support.servers.reader import running_reader
+from tests.support.stored.lake import lake_in
 from tests.support.web import web_server
 
 
@@ -126,7 +126,7 @@ def test_the_routes_and_the_job_report_it(world, case, tmp_path):
     query = {"ticker": case.ticker, **TEXTS}
     for route in ("book-updates", "book-samples"):
         check(case, {route: ranges(world.http.get(f"/api/{route}", params=query).json()["missing"])})
-    job = BookJob(view_of(world, BOOK), Output(f"file://{tmp_path}", {}), 0, S, 1, view_of(world, QUOTE))
+    job = BookJob(view_of(world, BOOK), OutputFolder(f"file://{tmp_path}", {}), 0, S, 1, view_of(world, QUOTE))
     job.run(BookShard(case.ticker, WITHIN))
     check_seconds(case, pq.read_table(tmp_path)["is_valid"].to_pylist())
 

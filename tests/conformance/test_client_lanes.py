@@ -6,13 +6,13 @@ from concurrent.futures import Future
 import pyarrow as pa
 import pytest
 
+from relay.model.kinds.registry import QUOTE
 from relay.protocol.envelope import encode
-from relay.protocol.kinds.registry import QUOTE
 from relay.protocol.topics import parse_market_topic
 from relay.protocol.v1 import book_pb2, market_pb2
 from relay.transport.broadcast import record_of, split_record
 from relay_client.connection.buffer import BufferPolicy, ItemBuffer
-from relay_client.connection.dispatcher import LiveFeed, LiveFeeds
+from relay_client.connection.dispatcher import DispatchTarget, LiveFeeds
 from relay_client.engine.feeds.feed_group import FeedGroup
 from relay_client.engine.feeds.rules import FeedRules
 from relay_client.live.batches import batches
@@ -88,7 +88,7 @@ def play(seed, *, is_native, is_repairing=False, items_max=10**6, policy=BufferP
     chance, live = random.Random(seed), LiveFeeds(lambda _: Future(), lambda _: None)
     log, rules = [], FeedRules(is_repairing=is_repairing, repair_ns=5 * 10**9)
     source, (transmitter, receiver) = records(chance, log), accelerator.Broadcast.heap(1 << 16)
-    first, second = (LiveFeed(FeedGroup(rules), ItemBuffer(items_max, policy)) for _ in "12")
+    first, second = (DispatchTarget(FeedGroup(rules), ItemBuffer(items_max, policy)) for _ in "12")
     source = with_quotes(chance, source) if "quote" in kinds else source
     topics = [parse_market_topic(f"{ticker}|{kind}") for kind in kinds for ticker in TICKERS[:2]]
     for topic in topics:
@@ -166,7 +166,7 @@ def test_a_backlog_on_the_socket_uses_the_lanes_and_is_not_doubled_by_the_broadc
 ):
     monkeypatch.setattr("relay_client.connection.dispatcher._DOUBLES_MAX", doubles_max)
     live, (transmitter, receiver) = LiveFeeds(lambda _: Future(), lambda _: None), accelerator.Broadcast.heap(1 << 20)
-    feed = LiveFeed(FeedGroup(FeedRules()), ItemBuffer(10**6, BufferPolicy.DROP_OLDEST))
+    feed = DispatchTarget(FeedGroup(FeedRules()), ItemBuffer(10**6, BufferPolicy.DROP_OLDEST))
     live.add(feed, parse_market_topic(f"{TICKERS[0]}|tick"), None, 0)
 
     def bursts(first, end):

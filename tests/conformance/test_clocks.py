@@ -15,7 +15,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from relay.protocol.tickers import parse_ticker
+from relay.model.tickers import parse_ticker
 from relay_client import Book, ClockWarning, Quote
 from spark_jobs.imports.job import ImportRequest, run_import
 from tests.integration.relay_client.test_commands import relay

@@ -7,20 +7,20 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pytest
 
-from relay.protocol.evidence import Span, SpanSource
-from relay.protocol.kinds.registry import TICK
-from relay.protocol.ranges import subtract
-from relay.protocol.tickers import parse_ticker
+from relay.model.evidence import Span, SpanSource
+from relay.model.kinds.registry import TICK
+from relay.model.ranges import subtract
+from relay.model.tickers import parse_ticker
 from relay.tables import TableSettings
 from relay.tables.offsets import SourceOffsets
 from relay.tables.reader import open_tables
 from relay.tables.rows.spans import latest_spans, span_row, spans_table
 from relay.tables.schema import GAPS_COLUMNS, GAPS_TABLE, SPANS_COLUMNS
-from relay_client.history.tick_flows import read_measured
+from relay_client.stored.tick_flows import read_measured
 from spark_jobs.imports.job import ImportRequest, run_import
-from tests.support.empty_tables import copied_tables
 from tests.support.recordings import TICKER, Life
 from tests.support.seeds import seeds
+from tests.support.stored.empty_tables import copied_tables
 
 NUMBER_COLUMNS = TICK.storage.number_columns
 SEEDS = 1_000 if os.environ.get("MARKET_RELAY_RANDOM_EXAMPLES") else 25

@@ -9,12 +9,12 @@ from functools import partial
 
 import pytest
 
-from ingestors.engine.feeds.values import BookChange
-from relay.protocol.contracts import AmountUnit
+from ingestors.feeds.engine.values import BookChange
+from relay.model.contracts import AmountUnit
 from relay.protocol.topics import snapshot_topic
 from relay.protocol.v1 import book_pb2, market_pb2
-from tests.support import lane_frames
-from tests.support.lane_ingestor import Ingestor
+from tests.support.feeds import lane_frames
+from tests.support.feeds.lane_ingestor import Ingestor
 from tests.support.seeds import seeds
 
 pytest.importorskip("relay_accel._native")

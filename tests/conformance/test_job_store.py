@@ -26,7 +26,7 @@ from relay.manager.engine.commands import (
     SaveRecording,
     SaveTrigger,
 )
-from relay.manager.engine.evidence import Evidence
+from relay.manager.engine.evidence import JobEvidence
 from relay.manager.engine.model import (
     Assignment,
     HistoryRequest,
@@ -39,7 +39,7 @@ from relay.manager.engine.model import (
 )
 from relay.manager.ports import JobStore
 from relay.manager.store_sqlite import SCHEMA_VERSION, SqliteJobStore
-from relay.protocol.ranges import Range
+from relay.model.ranges import Range
 from relay.protocol.v1 import trigger_pb2
 from relay.protocol.v1.market_pb2 import OHLC
 from relay.protocol.v1.recording_pb2 import Recording
@@ -370,6 +370,6 @@ def test_the_evidence_of_an_ended_job_is_not_replicated():
     accelerator()
     from relay.manager.cluster.codec import decode_batch, encode_batch
 
-    [command] = encode_batch([replace(end(), evidence=Evidence("j", 1, (), bar=OHLC()))])
+    [command] = encode_batch([replace(end(), evidence=JobEvidence("j", 1, (), bar=OHLC()))])
     assert b"evidence" not in command
     assert decode_batch(command[2:]) == [end()]

@@ -12,8 +12,8 @@ from tests.support.accelerator import accelerator
 accelerator()
 from relay.protocol.registry import SBE_IDS, SYMBOL_DEFINITION_ID, Channel, channel_types  # noqa: E402
 from relay_accel import market, sbe  # noqa: E402
-from tests.support import market_sbe_oracle as oracle  # noqa: E402
-from tests.support.market_messages import any_message  # noqa: E402
+from tests.support.encodings import market_sbe_oracle as oracle  # noqa: E402
+from tests.support.encodings.market_messages import any_message  # noqa: E402
 
 TYPES = {number: channel_types(Channel.MARKET_DATA)[number] for number in SBE_IDS}
 NUMBERS = st.integers(0, 2**64 - 1)

@@ -14,7 +14,7 @@ from relay_client import AsyncClient, Bar, Client, Gap, HistoryJoined, Loss, Rep
 from relay_client.engine.control.route import Route
 from tests.support.accelerator import accelerator, has_accelerator
 from tests.support.client_world import BTC, GatewayWorld, ready_world
-from tests.support.live_world import BTC_TICK, FIRST_NS, LiveWorld, gap
+from tests.support.feeds.live_world import BTC_TICK, FIRST_NS, LiveWorld, gap
 from tests.support.processes import free_port, wait_until
 
 WITH_TICKS = (BTC_TICK, f"{BTC}|gap", f"{BTC}|heartbeat")

@@ -13,7 +13,7 @@ accelerator()
 from relay.protocol.market_symbols import SbeMarketDecoder, SbeMarketEncoder, SbeOutcome  # noqa: E402
 from relay.protocol.registry import SBE_IDS, Channel, channel_types  # noqa: E402
 from relay.protocol.v1 import market_pb2  # noqa: E402
-from tests.support.market_messages import any_message, body_of  # noqa: E402
+from tests.support.encodings.market_messages import any_message, body_of  # noqa: E402
 
 CLASSES = [channel_types(Channel.MARKET_DATA)[number] for number in SBE_IDS]
 

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
+from relay.model.kinds.registry import BOOK, QUOTE, TICK
 from relay.protocol.record_batch import record_batch
 from relay.protocol.v1 import book_pb2, market_pb2
 from spark_jobs.sink import record_batches

@@ -10,36 +10,37 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from relay.protocol.books import rule
-from relay.protocol.books.journal import BookJournal
-from relay.protocol.books.levels import PriceLevels
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
-from relay.protocol.ranges import Range, describe, intersect, subtract
-from relay.protocol.times import format_ns
+from relay.model.books import rule
+from relay.model.books.journal import BookJournal
+from relay.model.books.levels import PriceLevels
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import BOOK, QUOTE, TICK
+from relay.model.ranges import Range, describe, intersect, subtract
+from relay.model.times import format_ns
 from relay.protocol.v1 import recording_pb2
-from relay.tables import TableSettings, inventory, manifests
+from relay.tables import TableSettings
 from relay.tables.catalog import open_catalog
+from relay.tables.commits import manifests
 from relay.tables.port import FeedRange
-from relay.tables.read import summary_reads
+from relay.tables.read import inventory, summary_reads
 from relay.tables.read.quote_joins import QuoteJoin
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.reader import open_tables
 from relay.tables.rows.deleted import Deletion
+from relay.tables.store.bulk import BulkWriter
+from relay.tables.store.hole_fills import book_holes
 from relay.tables.upkeep.deletion import TableDeleter
 from relay.tables.upkeep.tidying import tidy_manifests
-from relay.tables.write.bulk import BulkWriter
-from relay.tables.write.hole_fills import book_holes
 from relay_client import Gap
 from relay_client.common.times import parse_time_ns
 from spark_jobs.batch.books import BookJob
 from spark_jobs.batch.research import JoinJob, TradeBarsJob, bar_shards, join_shards
-from spark_jobs.batch.shards import Output
+from spark_jobs.batch.shards import OutputFolder
 from tests.integration.relay_client.test_commands import relay
-from tests.support.books import table_of
 from tests.support.client_world import ready_world
-from tests.support.lake import lake_in
-from tests.support.reader import running_reader
+from tests.support.feeds.books import table_of
+from tests.support.servers.reader import running_reader
+from tests.support.stored.lake import lake_in
 from tests.support.web import web_server
 
 S = 10**9
@@ -363,7 +364,7 @@ def view_of(world, kind):
 
 @pytest.mark.parametrize("case", BOOKS, ids=lambda case: case.topic)
 def test_the_job_that_samples_books(world, case, tmp_path):
-    job = BookJob(view_of(world, BOOK), Output(f"file://{tmp_path}", {}), every_ns=S, depth=1)
+    job = BookJob(view_of(world, BOOK), OutputFolder(f"file://{tmp_path}", {}), every_ns=S, depth=1)
     for shard in job.shards([case.ticker], WITHIN):
         job.run(shard)
     check_seconds(case, pq.read_table(tmp_path)["is_valid"].to_pylist())
@@ -373,12 +374,12 @@ def test_the_jobs_on_trades(world, tmp_path):
     ticker = TRADES.ticker
     trades = view_of(world, TICK)
     [shard] = bar_shards(world.lake, [ticker], WITHIN)
-    TradeBarsJob(trades, Output(f"file://{tmp_path}/bars", {}), "count", Decimal(100)).run(shard)
+    TradeBarsJob(trades, OutputFolder(f"file://{tmp_path}/bars", {}), "count", Decimal(100)).run(shard)
     bars = pq.read_table(tmp_path / "bars").to_pylist()
     assert [(bar["first_trade_id"] - 1, bar["last_trade_id"] - 1) for bar in bars] == [(1, 9), (15, 19), (30, 58)]
 
     join = QuoteJoin(with_quote=False, markouts={"later": S // 2})
     [shard] = join_shards(world.lake, {ticker: WITHIN}, join)
-    JoinJob(trades, view_of(world, QUOTE), Output(f"file://{tmp_path}/joined", {}), join).run(shard)
+    JoinJob(trades, view_of(world, QUOTE), OutputFolder(f"file://{tmp_path}/joined", {}), join).run(shard)
     rows = pq.read_table(tmp_path / "joined").to_pylist()
     assert [row["time_ns"] for row in rows if row["later"] is None] == [hole.start_ns for hole in QUOTES.missing]

@@ -9,7 +9,7 @@ from decimal import Decimal
 import numpy as np
 import pytest
 
-from relay.protocol.books import twin
+from relay.model.books import twin
 from relay.protocol.v1.book_pb2 import BookUpdate
 from tests.support.seeds import seeds
 

@@ -13,24 +13,24 @@ import pytest
 from ingestors.exchanges.registry import definition_of, segment_of
 from ingestors.simulation import archive_files
 from ingestors.simulation.stand_in import stand_ins
-from relay.protocol.books.withdrawals import is_update
-from relay.protocol.kinds.form import own_columns
-from relay.protocol.kinds.registry import KINDS
-from relay.protocol.ranges import Range, intersect
-from relay.protocol.scaled import from_scaled
-from relay.protocol.tickers import parse_ticker
+from relay.model.books.withdrawals import is_update
+from relay.model.kinds.form import own_columns
+from relay.model.kinds.registry import KINDS
+from relay.model.ranges import Range, intersect
+from relay.model.scaled import from_scaled
+from relay.model.tickers import parse_ticker
 from relay.tables.rows.merge import BAR_NUMBERS
-from relay.tables.write.bulk import BulkWriter
+from relay.tables.store.bulk import BulkWriter
 from spark_jobs.imports.job import ImportRequest, run_import
 from spark_jobs.run import STREAMING_JOBS
 from tests.conformance.test_adapters import OTHER_APIS
-from tests.integration.spark_jobs.test_past_trades import DAYS, NEW_YEAR, TICKER, TRADES, inside
-from tests.support.archives import DAY, MIDNIGHT, ArchiveLake, S
-from tests.support.binance_files import API, ARCHIVE, BinanceWithFiles
-from tests.support.books import levels_of, stored_books
-from tests.support.ingestors import bench, history_request
-from tests.support.routes import RECORDED, ROUTES, Routes
-from tests.support.stream_jobs import DrivenJob
+from tests.integration.spark_jobs.fetch.test_past_trades import DAYS, NEW_YEAR, TICKER, TRADES, inside
+from tests.support.exchanges.archives import DAY, MIDNIGHT, ArchiveLake, S
+from tests.support.exchanges.binance_files import API, ARCHIVE, BinanceWithFiles
+from tests.support.feeds.books import levels_of, stored_books
+from tests.support.feeds.ingestors import bench, history_request
+from tests.support.feeds.routes import RECORDED, ROUTES, Routes
+from tests.support.stored.stream_jobs import DrivenJob
 
 COMPARED = Range(RECORDED.start_ns + 3 * S, RECORDED.end_ns - 2 * S)
 SINCE_MIDNIGHT = Range(MIDNIGHT + 1, MIDNIGHT + DAY)

@@ -17,9 +17,9 @@ from tests.support.accelerator import accelerator
 
 accelerator()
 from relay_accel import sbe  # noqa: E402
-from tests.support.sbe_mutations import MUTATIONS, STRICTER  # noqa: E402
+from tests.support.encodings.sbe_mutations import MUTATIONS, STRICTER  # noqa: E402
+from tests.support.encodings.sbe_schemas import drawn_schemas  # noqa: E402
 from tests.support.sbe_reference import SbeReference, flat  # noqa: E402
-from tests.support.sbe_schemas import drawn_schemas  # noqa: E402
 
 PROTO = Path(__file__).resolve().parents[2] / "proto"
 ORDERS = {"little": "<", "big": ">"}

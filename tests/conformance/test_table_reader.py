@@ -9,17 +9,17 @@ import pyarrow as pa
 import pytest
 
 from relay.manager.engine.model import Job, JobKind, JobState
-from relay.manager.lookups import gather_evidence
-from relay.protocol.ranges import Range
+from relay.manager.fetches.lookups import gather_evidence
+from relay.model.ranges import Range
 from relay.tables.catalog import TableSettings
 from relay.tables.offsets import SourceOffsets
 from relay.tables.port import CoverageRow, SeriesRange, TableReader
 from relay.tables.reader import open_tables
 from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, OHLC_COLUMNS
-from tests.support.empty_tables import copied_tables
-from tests.support.lake import lake_in
-from tests.support.reader import remote_tables, running_reader
-from tests.support.tables import MemoryTables, coverage_row
+from tests.support.servers.reader import remote_tables, running_reader
+from tests.support.stored.empty_tables import copied_tables
+from tests.support.stored.lake import lake_in
+from tests.support.stored.tables import MemoryTables, coverage_row
 
 BTC = "BTC/USDT.BINANCE"
 MINUTE = 60 * 10**9

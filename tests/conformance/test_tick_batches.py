@@ -11,11 +11,11 @@ import pytest
 
 from relay.eventlog import TICK_TOPIC, platform_topics
 from relay.eventlog.memory import MemoryEventLog
-from relay.manager.engine.repair import RepairWanted, read_replay
-from relay.manager.recent_scans import RecentScans
-from relay.manager.repairs import replay
+from relay.manager.feeds.engine.repair import RepairWanted, read_replay
+from relay.manager.feeds.recent_scans import RecentScans
+from relay.manager.feeds.repairs import replay
+from relay.model.kinds.registry import TICK
 from relay.protocol.envelope import encode_record
-from relay.protocol.kinds.registry import TICK
 from relay.protocol.record_batch import record_batch as record_batch_of
 from relay.protocol.tick_batch import BATCH_PREFIX, HEADER, ROW, TickRow, batch_rows, tick_of_row
 from relay.protocol.topics import parse_market_topic
@@ -31,7 +31,7 @@ from spark_jobs.bars.engine.values import BarRules
 from spark_jobs.bars.step import BarParameters, bars_step
 from spark_jobs.bars.wanted import WantedPeriods
 from spark_jobs.runtime.records import RECORD_SCHEMA
-from tests.support.sink import decode_ticks
+from tests.support.stored.sink import decode_ticks
 
 TICKERS = ("BTC/USDT.BINANCE", "ETH/USDT.BINANCE")
 START_NS, EPOCH = 1_700_000_000 * 10**9, 9

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from relay.protocol.times import format_ns
-from tests.support.class_archive import ensure_class_archive
+from relay.model.times import format_ns
 from tests.support.platform import Platform
+from tests.support.servers.class_archive import ensure_class_archive
 
 BUSY_TICKERS = ("POL/USDT.BINANCE", "ETH/USD.KRAKEN", "SOL/USD.COINBASE")
 BUSY_RATE, BUSY_SINCE_NS = 20, int(time.time()) * 10**9

@@ -8,7 +8,7 @@ from decimal import Decimal
 
 import pytest
 
-from relay.protocol.ranges import Range
+from relay.model.ranges import Range
 from relay_client import Bar, Client, ClientSettings, Tick
 from tests.support.platform import Platform
 from tests.support.processes import wait_until

@@ -13,9 +13,9 @@ from ingestors.simulation.candle_conventions import float_volume
 from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.records import Visible
 from ingestors.simulation.server import SimulatedExchange
-from relay.protocol.ranges import Range
-from relay.protocol.scaled import from_scaled
-from relay.protocol.times import parse_iso_ns
+from relay.model.ranges import Range
+from relay.model.scaled import from_scaled
+from relay.model.times import parse_iso_ns
 from relay.supervisor.settings import UpSettings
 from relay_client import when
 from tests.e2e.conftest import BUSY_RATE, BUSY_SINCE_NS, BUSY_TICKERS

@@ -7,11 +7,11 @@ from contextlib import closing
 
 import pytest
 
-from relay.protocol.times import format_ns
+from relay.model.times import format_ns
 from relay_client import Quote, Tick
-from tests.support.kafka import flip_batches
 from tests.support.platform import Platform
 from tests.support.processes import wait_until
+from tests.support.servers.kafka import flip_batches
 
 pytestmark = [pytest.mark.e2e, pytest.mark.release, pytest.mark.timeout(900)]
 TICKER = "DOGE/USDT.BINANCE"

@@ -7,9 +7,9 @@ import pytest
 from relay_client import Tick
 from tests.e2e import test_kill_matrix, test_triggers
 from tests.support.accelerator import accelerator
-from tests.support.kafka import overwrite_batches
 from tests.support.platform import Platform
 from tests.support.processes import wait_until
+from tests.support.servers.kafka import overwrite_batches
 
 accelerator()
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900)]

@@ -11,9 +11,9 @@ from relay.access.key_file import KeyFile
 from relay.errors import AccessError
 from relay_client import Client, ClientSettings, when
 from tests.support.accelerator import accelerator
-from tests.support.keyed_relay import BTC, ETH, START_NS
 from tests.support.platform import RELAY, Platform
 from tests.support.processes import wait_until
+from tests.support.servers.keyed_relay import BTC, ETH, START_NS
 
 HOST = "127.0.0.2"
 

@@ -14,8 +14,8 @@ from decimal import Decimal
 
 import pytest
 
-from relay.protocol.ranges import Range
-from relay.protocol.times import parse_iso_ns
+from relay.model.ranges import Range
+from relay.model.times import parse_iso_ns
 from relay.protocol.v1 import request_pb2
 from tests.support.platform import MINUTE_NS, Platform
 from tests.support.processes import wait_until

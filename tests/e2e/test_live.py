@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from relay.protocol.ranges import Range
+from relay.model.ranges import Range
 from relay_client import Client, ClientSettings, Gap, Loss, Tick
 from tests.support.platform import Platform
 from tests.support.processes import wait_until

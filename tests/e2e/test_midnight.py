@@ -5,11 +5,11 @@ from contextlib import closing
 
 import pytest
 
-from relay.protocol.times import format_ns
+from relay.model.times import format_ns
 from tests.support.platform import Platform
 from tests.support.processes import wait_until
+from tests.support.servers.webhook import webhook
 from tests.support.shifted_clock import ShiftedClock
-from tests.support.webhook import webhook
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(1_200)]
 

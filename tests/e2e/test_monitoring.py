@@ -12,8 +12,8 @@ import pytest
 
 from relay.supervisor.settings import Ports
 from tests.e2e.conftest import BUSY_TICKERS
-from tests.support.log_server import RunningLogServer
 from tests.support.processes import Process, free_port, wait_until
+from tests.support.servers.log_server import RunningLogServer
 
 FOLDER = Path(__file__).resolve().parents[2] / "docker" / "monitoring"
 pytestmark = [

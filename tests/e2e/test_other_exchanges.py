@@ -10,11 +10,11 @@ import pytest
 
 from ingestors.simulation.plain_rest import trade_texts
 from ingestors.simulation.server import SimulatedExchange
-from relay.protocol.ranges import Range
-from relay.protocol.times import format_ns
+from relay.model.ranges import Range
+from relay.model.times import format_ns
 from tests.e2e.test_chaos import assert_becomes, failing
-from tests.support.books import expected_books, levels_of, step_levels
-from tests.support.captured_trades import RECORDINGS, captured_trades
+from tests.support.feeds.books import expected_books, levels_of, step_levels
+from tests.support.feeds.captured_trades import RECORDINGS, captured_trades
 from tests.support.platform import Platform
 from tests.support.processes import wait_until
 

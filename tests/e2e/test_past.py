@@ -9,15 +9,15 @@ import pytest
 
 from relay.errors import PeerError
 from relay.manager.store_sqlite import SqliteJobStore
-from relay.protocol.ranges import Range
-from relay.protocol.times import parse_iso_ns
+from relay.model.ranges import Range
+from relay.model.times import parse_iso_ns
 from relay.tables.backup.relocation import relocate_tables
 from relay.tables.reader import open_tables
 from relay_client import Bar, HistoryJoined
 from relay_client.common.times import from_ns
-from tests.support.lake import lake_in
 from tests.support.platform import MINUTE_NS, Platform
 from tests.support.processes import wait_until
+from tests.support.stored.lake import lake_in
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(600)]
 

@@ -15,7 +15,7 @@ from decimal import Decimal
 import pytest
 from aiohttp import web
 
-from relay.protocol.times import format_ns
+from relay.model.times import format_ns
 from tests.support.platform import Platform
 from tests.support.processes import eventually, free_port, wait_until
 

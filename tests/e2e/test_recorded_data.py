@@ -10,7 +10,7 @@ from pathlib import Path
 import pyarrow.parquet as pq
 import pytest
 
-from relay.protocol.ranges import Range
+from relay.model.ranges import Range
 from relay.protocol.v1 import request_pb2
 from tests.support.platform import MINUTE_NS, Platform
 from tests.support.processes import wait_until

@@ -8,8 +8,8 @@ from decimal import Decimal
 import pytest
 
 from relay.errors import PeerError
-from relay.protocol.ranges import Range
-from relay.protocol.times import format_ns
+from relay.model.ranges import Range
+from relay.model.times import format_ns
 from tests.support.platform import MINUTE_NS, Platform
 from tests.support.processes import wait_until
 

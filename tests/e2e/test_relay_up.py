@@ -13,8 +13,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from relay.protocol.ranges import Range
-from relay.protocol.times import parse_iso_ns
+from relay.model.ranges import Range
+from relay.model.times import parse_iso_ns
 from tests.support.platform import MINUTE_NS, RELAY, Platform
 from tests.support.processes import Process, is_alive, wait_until
 
@@ -108,7 +108,7 @@ def test_wrong_arguments_are_told_before_anything_starts(tmp_path: Path, argumen
 ARCHIVING_PARENT = """
 import signal, sys
 from pathlib import Path
-from relay.supervisor.plan import archive_part
+from relay.supervisor.planning.plan import archive_part
 from relay.supervisor.children import Child
 
 config = Path(sys.argv[1])

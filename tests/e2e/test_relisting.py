@@ -9,7 +9,7 @@ from contextlib import closing, suppress
 import pytest
 from aiohttp import web
 
-from relay.protocol.id_series import SERIES_STEP
+from relay.model.id_series import SERIES_STEP
 from relay_client import Gap, Tick
 from tests.support.platform import Platform
 from tests.support.processes import wait_until

@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 
 from relay_client import BookUnavailableError
-from tests.support.books import check_played_books, expected_books, shows
+from tests.support.feeds.books import check_played_books, expected_books, shows
 from tests.support.platform import Platform
 from tests.support.processes import wait_until
 

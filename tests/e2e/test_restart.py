@@ -8,7 +8,7 @@ from itertools import pairwise
 
 import pytest
 
-from relay.protocol.times import format_ns
+from relay.model.times import format_ns
 from relay_client import Gap, Tick
 from tests.e2e.conftest import BUSY_TICKERS, drive_busy_markets
 from tests.support.platform import Platform

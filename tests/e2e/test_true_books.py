@@ -9,13 +9,13 @@ from contextlib import closing, suppress
 import httpx
 import pytest
 
-from relay.protocol.times import format_ns
+from relay.model.times import format_ns
 from relay_client import Book, BookUnavailable, BookUnavailableError, BookUpdate, Gap
+from tests.support.exchanges.true_exchange import SNAPSHOT_LEVELS, Judge, S, books_of_updates, sides_of
+from tests.support.exchanges.true_server import TrueServer
 from tests.support.platform import Platform
 from tests.support.processes import wait_until
 from tests.support.seeds import new_seeds
-from tests.support.true_exchange import SNAPSHOT_LEVELS, Judge, S, books_of_updates, sides_of
-from tests.support.true_server import TrueServer
 
 BUSY, QUIET, PERPETUAL = TICKERS = ("BTC/USDT.BINANCE", "ETH/USDT.BINANCE", "BTC/USDT:USDT.BINANCE")
 LOAD_NS = 3 * S

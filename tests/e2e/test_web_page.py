@@ -8,7 +8,7 @@ from decimal import Decimal
 import pytest
 from playwright.sync_api import expect
 
-from relay.protocol.times import format_ns
+from relay.model.times import format_ns
 from relay_client import ClientSettings, EventType, UserEvents, when
 from tests.e2e.conftest import BUSY_RATE, BUSY_TICKERS
 from tests.support.processes import wait_until

@@ -10,7 +10,7 @@ import pytest
 from relay.errors import RetryableError
 from relay.eventlog.kafka import KafkaEventLog
 from relay.eventlog.port import TopicSpec
-from tests.support.kafka import RunningKafka
+from tests.support.servers.kafka import RunningKafka
 
 pytestmark = pytest.mark.kafka
 

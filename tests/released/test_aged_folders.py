@@ -8,16 +8,16 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pytest
 
-from relay.protocol.ranges import Range
+from relay.model.ranges import Range
 from relay.tables.backup.relocation import relocate_tables
 from relay.tables.catalog import existing_table, open_catalog
+from relay.tables.iceberg.data_files import write_files
 from relay.tables.port import FeedRange
 from relay.tables.read import summary_reads
 from relay.tables.reader import open_tables
-from relay.tables.storage.data_files import write_files
 from relay.tables.upkeep.tidying import tidy_manifests
 from tests.released.folders import unpack
-from tests.support.lake import lake_in
+from tests.support.stored.lake import lake_in
 
 DAY_NS = 86_400 * 10**9
 DAYS = 40
@@ -87,5 +87,7 @@ def test_a_kept_summary_is_not_used_for_a_time_within_its_file(tmp_path):
         table = existing_table(catalog, "ticks")
         times = table.scan().to_arrow()["time_ns"].sort()
         for since_ns in (0, times[len(times) // 2].as_py(), times[len(times) // 3].as_py(), 0):
-            counted, _ = summary_reads.summary_of(table, summary_reads.Question(None, lambda rows: rows, since_ns, 0))
+            counted, _ = summary_reads.summary_of(
+                table, summary_reads.SummaryQuery(None, lambda rows: rows, since_ns, 0)
+            )
             assert pc.sum(counted["rows"]).as_py() == pc.sum(pc.greater_equal(times, since_ns)).as_py()

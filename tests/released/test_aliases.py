@@ -1,5 +1,8 @@
 """Released names have the same effect as the current ones."""
 
+from importlib import import_module
+from pathlib import Path
+
 import pytest
 
 import relay_client
@@ -9,9 +12,9 @@ from relay.observability.released import RELEASED_METRICS
 
 
 def test_released_module_paths_import_the_same_classes():
+    from relay_client.history import Bar, History
     from relay_client.settings import ClientSettings
 
-    from relay_client.history import Bar, History
     from relay_client.triggers import Triggers
 
     for found in (Bar, History, ClientSettings, Triggers):
@@ -42,28 +45,25 @@ def test_the_transport_package_keeps_its_released_exports():
     )
 
 
-def test_moved_engine_modules_import_by_their_released_paths():
-    from ingestors.engine.batches import BatchLimits
-    from relay_client.engine.live_values import Loss
-    from relay_client.engine.tick_feed import TickFeed
-
-    assert BatchLimits.__module__ == "ingestors.engine.history.batches"
-    assert Loss is relay_client.Loss
-    assert TickFeed.on_tick is TickFeed.on_timer
+def test_the_names_that_extensions_and_pickles_of_0_5_0_use_are_imported_from_the_current_modules():
+    for line in (Path(__file__).parent / "v11" / "imports.txt").read_text().splitlines():
+        path, *names = line.split()
+        module = import_module(path)
+        assert module.__name__.replace(".", "/") in module.__file__, "it was loaded a second time"
+        assert [name for name in names if not hasattr(module, name)] == [], path
 
 
-def test_the_file_reader_imports_by_its_released_path():
-    from relay.recordings.reader import RecordedFile
-
-    from relay.files.reader import MarketFile
-
-    assert RecordedFile is MarketFile
+def test_pickles_of_earlier_releases_find_the_values_of_live_feeds():
+    assert import_module("relay_client.engine.live_values").Loss is relay_client.Loss
+    assert import_module("relay_client.engine.items").Tick is relay_client.Tick
 
 
-def test_the_sink_and_the_replay_import_by_their_released_names():
-    from spark_jobs.archive.job import ArchiveJob
+def test_a_module_that_a_moved_package_lacks_is_not_found():
+    with pytest.raises(ModuleNotFoundError, match=r"relay\.protocol\.kinds\.nothing"):
+        import_module("relay.protocol.kinds.nothing")
 
+
+def test_the_replay_imports_by_its_released_name():
     from ingestors.simulation.replay import Recording, ReplayedMarket
-    from spark_jobs.sink.job import SinkJob
 
-    assert (ArchiveJob, Recording) == (SinkJob, ReplayedMarket)
+    assert Recording is ReplayedMarket

@@ -7,7 +7,7 @@ from pathlib import Path
 import pyarrow as pa
 import pytest
 
-from relay.protocol.kinds.registry import KINDS
+from relay.model.kinds.registry import KINDS
 from relay.protocol.v1.read_pb2 import ReadRequest
 from relay.reader.released import as_released
 from relay.tables.port import StoredSeries

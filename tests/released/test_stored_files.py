@@ -7,10 +7,10 @@ import pytest
 from relay.manager.store_sqlite import SqliteJobStore
 from relay.tables.backup.relocation import relocate_tables
 from relay.tables.catalog import open_catalog
-from relay.tables.checked_scans import check_all_listed, checked_manifests
+from relay.tables.iceberg.checked_scans import check_all_listed, checked_manifests
 from tests.released.folders import FOLDERS, TABLE_CHECKS, unpack
 from tests.support.client_world import ready_world
-from tests.support.lake import lake_in
+from tests.support.stored.lake import lake_in
 
 
 @pytest.mark.parametrize("name", FOLDERS)

@@ -6,7 +6,7 @@ from pathlib import Path
 from pyiceberg.table.metadata import TableMetadataUtil
 
 from relay.tables.catalog import ensure_tables, open_catalog
-from tests.support.lake import lake_in
+from tests.support.stored.lake import lake_in
 
 
 def layout(metadata):

@@ -4,8 +4,8 @@ from contextlib import closing
 
 import pytest
 
-from tests.support.keyed_relay import KeyedRelay
 from tests.support.processes import free_port
+from tests.support.servers.keyed_relay import KeyedRelay
 
 
 @pytest.fixture(scope="package")

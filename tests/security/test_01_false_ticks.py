@@ -2,7 +2,7 @@
 
 import zmq
 
-from tests.support.keyed_relay import BTC, ETH, tick
+from tests.support.servers.keyed_relay import BTC, ETH, tick
 
 
 def test_the_fast_path_admits_only_ingestors(relay):

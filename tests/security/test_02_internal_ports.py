@@ -7,7 +7,7 @@ from relay.access.admin import PARTS
 from relay.protocol.envelope import decode, encode
 from relay.protocol.registry import Channel
 from relay.protocol.v1 import work_pb2
-from tests.support.keyed_relay import submission
+from tests.support.servers.keyed_relay import submission
 
 
 @pytest.mark.parametrize(

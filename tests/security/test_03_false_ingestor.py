@@ -5,14 +5,14 @@ import asyncio
 import zmq
 
 from ingestors.clock import system_clock
-from ingestors.engine.slots.leases import ExchangeSlots, SlotEngine
-from ingestors.worker import Worker
+from ingestors.slots.engine.leases import ExchangeSlots, SlotEngine
+from ingestors.slots.worker import Worker
 from relay.observability import Counters
 from relay.protocol.envelope import encode
 from relay.protocol.v1 import work_pb2
 from relay.transport import new_context
-from tests.support.keyed_relay import submission
 from tests.support.processes import wait_until
+from tests.support.servers.keyed_relay import submission
 
 
 def test_the_work_port_admits_only_ingestors(relay):

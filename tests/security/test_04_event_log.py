@@ -17,8 +17,8 @@ from relay.supervisor.java import find_java
 from relay.supervisor.kafka_server import KafkaServer
 from spark_jobs.runtime.settings import JobSettings
 from tests.support.keys import Keys
-from tests.support.log_server import RunningLogServer
 from tests.support.processes import Process, free_port, wait_until
+from tests.support.servers.log_server import RunningLogServer
 
 
 def connect(server, settings):

@@ -21,8 +21,8 @@ from relay.transport import (
 )
 from relay.transport.authenticator import Authenticator
 from relay_client import when
-from tests.support.keyed_relay import BTC, START_NS, submission
 from tests.support.processes import wait_until
+from tests.support.servers.keyed_relay import BTC, START_NS, submission
 
 Trigger = trigger_pb2.CEPTriggerRequest
 PATTERN = when(BTC).crosses("1").build()

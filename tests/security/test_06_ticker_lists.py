@@ -10,8 +10,8 @@ from relay.errors import AccessError
 from relay.protocol.v1 import request_pb2, trigger_pb2
 from relay_client import when
 from tests.support.accelerator import accelerator
-from tests.support.keyed_relay import BTC, ETH, START_NS, KeyedRelay, submission, tick
 from tests.support.processes import free_port, wait_until
+from tests.support.servers.keyed_relay import BTC, ETH, START_NS, KeyedRelay, submission, tick
 
 
 def test_no_form_of_subscription_reaches_a_foreign_ticker(relay):

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import zmq
 
-from tests.support.keyed_relay import BTC, tick
+from tests.support.servers.keyed_relay import BTC, tick
 
 
 def test_what_passes_a_recording_proxy_is_encrypted(relay):

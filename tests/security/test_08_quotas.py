@@ -9,14 +9,14 @@ import zmq
 
 from relay.access.owners import new_id
 from relay.access.policy import RequestRate
-from relay.access.table import LOCAL, Limits
+from relay.access.table import LOCAL, UserLimits
 from relay.errors import AccessError, RetryableError
 from relay.protocol.envelope import decode, encode
 from relay.protocol.registry import Channel
 from relay.protocol.v1 import recording_pb2, request_pb2, trigger_pb2, work_pb2
 from relay_client import when
-from tests.support.keyed_relay import BTC, ETH, submission
 from tests.support.processes import wait_until
+from tests.support.servers.keyed_relay import BTC, ETH, submission
 
 
 def test_the_33rd_running_request(relay):
@@ -102,7 +102,7 @@ def test_the_event_port_suspends_such_a_key_too(relay):
 
 
 def test_a_flood_is_recognized_after_the_burst_and_512_refusals():
-    rate, handled = RequestRate(Limits()), 0
+    rate, handled = RequestRate(UserLimits()), 0
     while not rate.is_flooding(0):
         handled += 1
         if not rate.refusal(LOCAL, 0):

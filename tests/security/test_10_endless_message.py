@@ -5,7 +5,7 @@ import socket
 import zmq
 
 from relay.access.rates import TokenBucket
-from relay.transport.connections import Connection
+from relay.transport.connections import AcceptedConnection
 from tests.support.processes import wait_until
 
 
@@ -30,7 +30,7 @@ def test_a_message_that_grows_below_the_rate_limit_is_noticed_too():
         socket.create_connection(listener.getsockname()) as peer,
         listener.accept()[0] as accepted,
     ):
-        connection, verdicts = Connection(accepted, "", 0, TokenBucket(20_000, 30_000)), []
+        connection, verdicts = AcceptedConnection(accepted, "", 0, TokenBucket(20_000, 30_000)), []
         for second in range(4):
             peer.sendall(bytes(10_000))
             accepted.recv(10_000, socket.MSG_WAITALL)

@@ -2,8 +2,8 @@
 
 import zmq
 
-from tests.support.keyed_relay import BTC
 from tests.support.processes import wait_until
+from tests.support.servers.keyed_relay import BTC
 
 
 def test_100_sleepers_beside_a_stream(relay):

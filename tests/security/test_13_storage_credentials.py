@@ -10,17 +10,17 @@ import pytest
 from pyarrow.fs import FileSelector, S3FileSystem
 
 from relay.errors import AccessError, SettingsError
+from relay.model.ranges import Range
 from relay.protocol.envelope import encode
-from relay.protocol.ranges import Range
 from relay.protocol.v1.read_pb2 import ReadMore, ReadPart, ReadRequest
 from relay.tables import TableSettings
 from relay.tables.writer import open_writable_tables
 from relay.transport import SocketKind, new_context, open_socket
 from tests.support.keys import Keys
-from tests.support.lake import add_ticks, lake_in
-from tests.support.object_store import running_object_store
 from tests.support.processes import free_port, wait_until
-from tests.support.reader import remote_tables, running_reader
+from tests.support.servers.object_store import running_object_store
+from tests.support.servers.reader import remote_tables, running_reader
+from tests.support.stored.lake import add_ticks, lake_in
 
 BTC, EVER = "BTC/USDT.BINANCE", Range(0, 2**62)
 

@@ -12,8 +12,8 @@ from websockets.exceptions import ConnectionClosedError, InvalidStatus
 
 from relay.config.descriptors import allow_descriptors
 from relay.protocol.v1 import recording_pb2, trigger_pb2
-from tests.support.keyed_relay import BTC, ETH
 from tests.support.keys import ROOT_PASSWORD
+from tests.support.servers.keyed_relay import BTC, ETH
 from tests.support.web import chromium, stream, web_server
 
 PASSWORD, SITE = "correct horse battery", "https://dashboard.example.org"

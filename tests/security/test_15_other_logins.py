@@ -9,7 +9,7 @@ import pytest
 import zmq
 
 from relay.errors import AccessError, SettingsError
-from relay.supervisor.keys import open_keys
+from relay.supervisor.planning.keys import open_keys
 from relay.supervisor.settings import UpSettings
 from relay.transport.handshake import refusal_of
 from tests.support.keys import Keys

@@ -7,8 +7,8 @@ from relay.errors import AccessError
 from relay.protocol.envelope import decode
 from relay.protocol.registry import Channel
 from relay_client import when
-from tests.support.keyed_relay import BTC, ETH
 from tests.support.processes import wait_until
+from tests.support.servers.keyed_relay import BTC, ETH
 
 
 def test_a_revoked_key_loses_stream_requests_and_reconnects_while_others_go_on(relay):

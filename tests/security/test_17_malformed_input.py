@@ -11,8 +11,8 @@ from relay.protocol.envelope import VERSION_FRAME, EnvelopeError, decode, encode
 from relay.protocol.registry import Channel, channel_types
 from relay.protocol.v1 import request_pb2, trigger_pb2
 from relay_client import when
-from tests.support.keyed_relay import BTC, submission, tick
 from tests.support.seeds import new_seeds
+from tests.support.servers.keyed_relay import BTC, submission, tick
 
 
 def mutations(bodies, count, seed=17):

@@ -12,9 +12,9 @@ from relay.access.redaction import redact, remember_secret
 from relay.errors import RelayError, RetryableError
 from relay_client.web.problems import api_error
 from tests.support.keys import ROOT_PASSWORD
-from tests.support.lake import lake_in
 from tests.support.platform import RELAY
-from tests.support.reader import remote_tables, running_reader
+from tests.support.servers.reader import remote_tables, running_reader
+from tests.support.stored.lake import lake_in
 
 SECRET = 'planted"s3cr3t\\value'
 CARELESS = """

@@ -10,11 +10,11 @@ from operator import attrgetter
 
 import pyarrow.compute as pc
 
-from relay.protocol.books.stored import sampled, stretches_of
-from relay.protocol.books.validity import MUTE
-from relay.protocol.kinds.registry import BOOK
-from relay.protocol.ranges import Range
-from relay.protocol.times import parse_iso_ns
+from relay.model.books.stored import sampled, stretches_of
+from relay.model.books.validity import MUTE
+from relay.model.kinds.registry import BOOK
+from relay.model.ranges import Range
+from relay.model.times import parse_iso_ns
 from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1.book_pb2 import BookUpdate
 from relay.protocol.v1.market_pb2 import Heartbeat

@@ -7,17 +7,17 @@ from bisect import bisect_left
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
-from ingestors.engine.feeds.values import LiveLimits, LiveTrade
 from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.values import ListingStatus
 from ingestors.exchanges.binance.books import read_snapshot
 from ingestors.exchanges.trade_paging import IdPage, page_by_id
+from ingestors.feeds.engine.values import LiveLimits, LiveTrade
 from relay.errors import PeerError
 from relay.protocol.codes import ErrorCode
 from relay.protocol.v1.book_pb2 import Quote
 from tests.simulation.scheduler import MINUTE, MS, SECOND, Pipe
 from tests.simulation.wires import PRICE, BinanceWire, BybitWire, symbol_of
-from tests.support.live import listing
+from tests.support.feeds.live import listing
 
 LIMITS = LiveLimits(
     tickers_max=2,

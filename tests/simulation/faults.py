@@ -6,7 +6,7 @@ import math
 from inspect import isgeneratorfunction
 
 from ingestors.engine.outcomes import CallOutcome, OutcomeKind
-from relay.protocol.kinds.registry import KINDS
+from relay.model.kinds.registry import KINDS
 from tests.simulation.parts import RECORDED_KINDS, store_markets
 from tests.simulation.scheduler import HOUR, MINUTE, MS, SECOND, START
 

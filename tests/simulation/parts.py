@@ -11,28 +11,28 @@ from operator import attrgetter
 from types import SimpleNamespace
 from unittest.mock import patch
 
-from ingestors.engine.connections.commands import PlanRules
-from ingestors.engine.feeds.commands import GapFillRules
-from ingestors.engine.feeds.ordering import Rising
-from ingestors.engine.slots.job_state import ExchangeSlots, JobResult
-from ingestors.engine.slots.leases import SlotEngine
 from ingestors.exchanges.definition import BestPrices, BookSync, ConsecutiveIds, LocalNumbers
-from ingestors.live.connections import LiveConnections
-from ingestors.live.dependencies import FeedDependencies
-from ingestors.live.forwarder import LogForwarder
-from ingestors.live.lanes import ExchangeLanes
-from ingestors.live.live_market import LiveMarket
-from ingestors.live.service import LiveService
-from ingestors.worker import Worker
+from ingestors.feeds.connections import LiveConnections
+from ingestors.feeds.dependencies import FeedDependencies
+from ingestors.feeds.engine.commands import GapFillRules
+from ingestors.feeds.engine.connections.commands import PlanRules
+from ingestors.feeds.engine.ordering import Rising
+from ingestors.feeds.forwarder import LogForwarder
+from ingestors.feeds.lanes import ExchangeLanes
+from ingestors.feeds.live_market import LiveMarket
+from ingestors.feeds.service import LiveService
+from ingestors.slots.engine.job_state import ExchangeSlots, JobResult
+from ingestors.slots.engine.leases import SlotEngine
+from ingestors.slots.worker import Worker
 from relay.errors import RelayError
 from relay.manager.engine.quotas import Quotas
 from relay.manager.loop import turn
 from relay.manager.service import ManagerService
 from relay.manager.settings import ManagerSettings
-from relay.manager.workers import Lane
+from relay.manager.workers import SerialQueue
+from relay.model.kinds.registry import KINDS
 from relay.observability import Counters
 from relay.protocol.envelope import encode
-from relay.protocol.kinds.registry import KINDS
 from relay.protocol.stamps import Stamper
 from relay.protocol.topics import feed_name
 from relay.protocol.v1.market_pb2 import Market
@@ -59,14 +59,14 @@ def replaced_borders(world):
         return await world.exchanges[name].open(socket, kind)
 
     replacements = {
-        "ingestors.live.connections.LiveSocket": Socket,
-        "ingestors.live.connections.open_socket": open_socket,
-        "ingestors.worker.open_async_socket": lambda link, *_, **__: link,
-        "ingestors.worker.receive": _Link.receive,
-        "ingestors.worker.send": _Link.send,
-        "ingestors.worker.reconnect": lambda link, _: link.connect(),
-        "ingestors.worker.key_of": lambda _: None,
-        "ingestors.worker.refusal_of": lambda *_, **__: None,
+        "ingestors.feeds.connections.LiveSocket": Socket,
+        "ingestors.feeds.connections.open_socket": open_socket,
+        "ingestors.slots.worker.open_async_socket": lambda link, *_, **__: link,
+        "ingestors.slots.worker.receive": _Link.receive,
+        "ingestors.slots.worker.send": _Link.send,
+        "ingestors.slots.worker.reconnect": lambda link, _: link.connect(),
+        "ingestors.slots.worker.key_of": lambda _: None,
+        "ingestors.slots.worker.refusal_of": lambda *_, **__: None,
         "relay.manager.executor.send": _Port.send,
         "relay.manager.publisher.send": _Port.send,
         "relay.manager.publisher.receive": _Port.receive,
@@ -108,7 +108,7 @@ class _Pool:
         self._started = []
 
     def lane(self, crash_event, *, is_reserved=False):
-        return Lane(crash_event, lambda lane: self._started.append(lane), is_reserved=is_reserved)  # noqa: PLW0108
+        return SerialQueue(crash_event, lambda lane: self._started.append(lane), is_reserved=is_reserved)  # noqa: PLW0108
 
     def collect(self, *, now_ns):
         commands = []

@@ -8,12 +8,12 @@ from types import SimpleNamespace
 from ingestors.engine.outcomes import ExchangeError, OutcomeKind
 from ingestors.exchanges.past.trade_fetch import TradesFetch
 from ingestors.exchanges.past.trades import PastSide
-from ingestors.past_fetch import PastFetch
+from ingestors.fetch.rows import PastFetch
 from relay.errors import PeerError, RetryableError
 from relay.eventlog import PAST_TOPIC
+from relay.model.settling import SettlingTimes
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import encode_record
-from relay.protocol.settling import SettlingTimes
 
 
 async def fetch_past(exchange, request, log, clock):

@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from relay.protocol.ranges import Range, subtract
+from relay.model.ranges import Range, subtract
 from relay_client import Tick
 from tests.simulation import checks
 from tests.simulation.parts import HANDOVER

@@ -10,22 +10,22 @@ import pyarrow as pa
 
 from relay.errors import AccessError, RetryableError
 from relay.eventlog import PAST_TOPIC
-from relay.protocol.evidence import LOCAL_NUMBERS, WITNESSED, Span, SpanSource, joined, runs_of, spans_of_rows
-from relay.protocol.kinds.registry import KINDS
-from relay.protocol.ranges import Range, intersect
+from relay.model.evidence import LOCAL_NUMBERS, WITNESSED, Span, SpanSource, joined, runs_of, spans_of_rows
+from relay.model.kinds.registry import KINDS
+from relay.model.ranges import Range, intersect
 from relay.protocol.record_batch import batch_messages
 from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1 import market_pb2
 from relay.tables.read.missing import Evidence, proved_time
 from relay.tables.rows.coverage import coverage_row
 from relay.tables.rows.spans import span_row
-from relay.tables.write.rival_runs import without_rivals
-from spark_jobs.past.decode import read_fetched, receipt_of, span_rows
-from spark_jobs.past.series import fit_to_stored
+from relay.tables.store.overlapping_runs import without_overlaps
+from spark_jobs.fetch.rows.decode import read_fetched, receipt_of, span_rows
+from spark_jobs.fetch.rows.series import fit_to_stored
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.ticks.checks import messages_of
 from tests.simulation.scheduler import MS, SECOND, Pipe
-from tests.support.tables import MemoryTables
+from tests.support.stored.tables import MemoryTables
 
 _KIND_OF = {kind.message: kind.name for kind in KINDS.values()}
 
@@ -193,7 +193,7 @@ class Tables(MemoryTables):
             stored = self.rows[feed].values()
             return _table(name, [one for one in stored if within.start_ns <= one.timestamp < within.end_ns])
 
-        rows, contested = without_rivals(
+        rows, contested = without_overlaps(
             _table(name, messages),
             KINDS[name],
             read,

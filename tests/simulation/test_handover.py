@@ -5,8 +5,8 @@ from itertools import pairwise
 
 import pytest
 
-from ingestors.engine.connections import traffic
-from relay.protocol.ranges import Range, subtract
+from ingestors.feeds.engine.connections import traffic
+from relay.model.ranges import Range, subtract
 from relay.protocol.topics import feed_name
 from relay.protocol.v1.book_pb2 import BookUpdate
 from relay_client import BookUnavailable, Gap, Loss, StateChanged

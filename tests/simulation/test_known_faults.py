@@ -4,17 +4,17 @@ from collections import deque
 
 import pytest
 
-from ingestors.engine.connections.reconnect import ConnectGate
-from ingestors.engine.feeds.proof import ConnectionProof
-from ingestors.engine.feeds.trades import FeedEngine
 from ingestors.engine.outcomes import CallOutcome, OutcomeKind
-from ingestors.live.service import LiveService
+from ingestors.feeds.engine.connections.reconnect import ConnectGate
+from ingestors.feeds.engine.proof import ConnectionProof
+from ingestors.feeds.engine.trades import TradeEngine
+from ingestors.feeds.service import LiveService
 from relay.eventlog import TICK_TOPIC
-from relay.manager.engine.feed_watchdog import FeedWatchdog
-from relay.manager.engine.reconciler import Reconciler
-from relay.manager.engine.sink_watch import SinkWatch
+from relay.manager.feeds.engine.feed_watchdog import FeedWatchdog
+from relay.manager.recordings.engine.reconciler import Reconciler
+from relay.manager.recordings.engine.sink_watch import SinkWatch
 from relay.manager.service import ManagerService
-from relay.protocol.id_series import SERIES_STEP
+from relay.model.id_series import SERIES_STEP
 from relay.protocol.v1.recording_pb2 import RecordingHole
 from tests.simulation.checks import progress
 from tests.simulation.parts import store_markets
@@ -76,7 +76,7 @@ def _ids_start_again_during_a_downtime(world):
 
 
 def _every_lower_id_is_a_repeat(monkeypatch):
-    monkeypatch.setattr(FeedEngine, "_is_restart", lambda *_: False)
+    monkeypatch.setattr(TradeEngine, "_is_restart", lambda *_: False)
 
 
 def _the_archive_lags(world):

@@ -4,7 +4,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from relay.protocol.ranges import Range, subtract
+from relay.model.ranges import Range, subtract
 from relay.protocol.topics import feed_name
 from tests.simulation import checks
 from tests.simulation.scheduler import MINUTE, SECOND

@@ -2,7 +2,7 @@
 
 from collections import defaultdict
 
-from ingestors.engine.feeds.roles import Active, Shadow
+from ingestors.feeds.engine.roles import Active, Shadow
 from relay.protocol.topics import split_feed
 from tests.simulation.parts import Ingestor
 from tests.simulation.scheduler import SECOND

@@ -4,8 +4,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from ingestors.engine.feeds.roles import Active, Shadow
-from relay.protocol.ranges import Range, subtract
+from ingestors.feeds.engine.roles import Active, Shadow
+from relay.model.ranges import Range, subtract
 from relay_client import BookUnavailable, BookUpdate, Gap
 from tests.simulation import checks
 from tests.simulation.scheduler import MINUTE, MS, SECOND

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from relay.protocol.ranges import Range, subtract
+from relay.model.ranges import Range, subtract
 from relay_client import Quote, Tick
 from tests.simulation import checks
 from tests.simulation.scheduler import MINUTE, SECOND

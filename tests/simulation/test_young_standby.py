@@ -2,8 +2,8 @@
 
 import pytest
 
-from ingestors.engine.feeds.roles import Active
-from relay.protocol.ranges import Range, subtract
+from ingestors.feeds.engine.roles import Active
+from relay.model.ranges import Range, subtract
 from tests.simulation import checks
 from tests.simulation.scheduler import SECOND
 from tests.simulation.steps import run_until
@@ -41,7 +41,7 @@ def _missing_after_kill(tickers, age_s, seed, *, has_marks=True):
 
 @pytest.fixture(autouse=True)
 def _feeds_rest_as_if_there_were_hundreds(monkeypatch):
-    monkeypatch.setattr("ingestors.live.heartbeats._FEEDS_WITHOUT_REST", 0)
+    monkeypatch.setattr("ingestors.feeds.heartbeats._FEEDS_WITHOUT_REST", 0)
 
 
 @pytest.mark.parametrize("age_s", [0, 5, 61])

@@ -10,7 +10,7 @@ from ingestors.exchanges.binance.socket import BinanceProtocol
 from ingestors.exchanges.binance.usdm.socket import UsdmQuotes
 from ingestors.exchanges.bybit.socket import BybitBooks, BybitQuotes, BybitTrades
 from tests.simulation.scheduler import MS
-from tests.support.lane_frames import compact, levels
+from tests.support.feeds.lane_frames import compact, levels
 
 PRICE = 100
 

@@ -14,24 +14,24 @@ import pyarrow as pa
 import zmq
 
 from relay.errors import RetryableError
+from relay.model.periods import SECOND_NS, align_down_ns
+from relay.model.ranges import Range, to_wire
 from relay.protocol.envelope import decode, encode
-from relay.protocol.periods import NANOSECONDS, align_down_ns
-from relay.protocol.ranges import Range, to_wire
 from relay.protocol.registry import Channel
 from relay.protocol.v1 import market_pb2, recording_pb2, request_pb2, trigger_pb2
 from relay.tables.catalog import TableSettings
 from relay.tables.offsets import SourceOffsets
 from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, OHLC_COLUMNS
 from relay_client import Client, ClientSettings
-from tests.support.empty_tables import copied_tables
 from tests.support.forked import ForkedRelay
 from tests.support.processes import free_port, wait_until
+from tests.support.stored.empty_tables import copied_tables
 
 __all__ = ["BASE_NS", "BTC", "MINUTE_NS", "GatewayWorld", "ScriptedManager", "minutes", "ready_world"]
 
 BTC = "BTC/USDT.BINANCE"
-MINUTE_NS = 60 * NANOSECONDS
-BASE_NS = 1_700_000_040 * NANOSECONDS
+MINUTE_NS = 60 * SECOND_NS
+BASE_NS = 1_700_000_040 * SECOND_NS
 _REACHED = SourceOffsets("history", "cluster", "topic", {0: 10})
 _Submit, _Response = request_pb2.SubmitHistoricalRequest, request_pb2.SubmitResponse
 _Ready = request_pb2.HistoryReadyNotification

@@ -18,14 +18,14 @@ from typing import Any
 
 import zmq
 
+from relay.model.ranges import Range
 from relay.protocol.envelope import decode, encode
-from relay.protocol.ranges import Range
 from relay.protocol.registry import Channel
 from relay.protocol.v1 import request_pb2
-from relay.supervisor.data_folder import read_state
+from relay.supervisor.folder.data_folder import read_state
 from relay.supervisor.settings import Ports
 from relay.tables import TableSettings
-from relay.tables.reader import LakeTables, open_tables
+from relay.tables.reader import LocalTableReader, open_tables
 from relay_client import Client, ClientSettings
 from tests.support.forked import run_forked
 from tests.support.processes import Process, free_port, wait_until
@@ -204,7 +204,7 @@ class Platform:
         assert isinstance(found, Status)
         return found
 
-    def lake(self) -> LakeTables:
+    def lake(self) -> LocalTableReader:
         """The tables, read directly."""
         uri, warehouse = f"sqlite:///{self.folder}/lake/catalog.db", f"file://{self.folder}/lake/warehouse"
         return open_tables(TableSettings(uri, warehouse))

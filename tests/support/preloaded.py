@@ -14,7 +14,7 @@ _MODULES = (
     "relay.observability.logs",
     "relay.supervisor.commands",
     "relay.tables.reader",
-    "relay.tables.storage.sql_catalog",
+    "relay.tables.iceberg.sql_catalog",
     "relay_client.cli",
     "spark_jobs.imports.job",
     "tests.support.forked",

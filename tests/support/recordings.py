@@ -9,13 +9,13 @@ from dataclasses import dataclass
 
 import pyarrow as pa
 
-from ingestors.engine.feeds.commands import Emit, EmitGap, Fill, GapFillRules
-from ingestors.engine.feeds.records import FeedRecords
-from ingestors.engine.feeds.trades import FeedEngine
-from ingestors.engine.feeds.values import LiveTrade, LostCause
+from ingestors.feeds.engine.commands import Emit, EmitGap, Fill, GapFillRules
+from ingestors.feeds.engine.records import FeedRecords
+from ingestors.feeds.engine.trades import TradeEngine
+from ingestors.feeds.engine.values import LiveTrade, LostCause
+from relay.model.ranges import Range
 from relay.protocol.envelope import VERSION_FRAME
-from relay.protocol.ranges import Range
-from tests.support.sink import decode_ticks
+from tests.support.stored.sink import decode_ticks
 
 TICKER = "BTC/USDT.BINANCE"
 SECOND = 10**9
@@ -119,7 +119,7 @@ class Life:
         # The manager forgets a feed that was idle for long.
         resume = self._resume if self.random.random() < 0.7 else None
         number, time_ns = (resume.number, resume.time_ns) if resume else (None, 0)
-        self._engine = FeedEngine(resume_after=number, resumed_ns=time_ns, rules=GapFillRules(), count=lambda *_: None)
+        self._engine = TradeEngine(resume_after=number, resumed_ns=time_ns, rules=GapFillRules(), count=lambda *_: None)
         self._records = FeedRecords(TICKER, "ingestor", 7, self._attempt)
         self._execute(self._engine.start())
 

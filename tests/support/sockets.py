@@ -12,7 +12,7 @@ from typing import Any
 import aiohttp
 
 from ingestors.simulation.server import SimulatedExchange
-from relay.protocol.times import parse_iso_ns
+from relay.model.times import parse_iso_ns
 
 __all__ = ["HandClock", "Listener", "Row", "converse", "rest_rows", "rows_of", "subscription"]
 

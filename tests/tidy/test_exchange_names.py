@@ -9,15 +9,16 @@ from tests.tidy.test_tidy import name_of, product
 EXEMPT = {
     "the registry": ("relay/config/exchanges.py",),
     "file layouts": tuple(
-        f"relay/files/{name}.py" for name in ("layouts", "columns", "documents", "contracts", "books", "book_messages")
+        f"relay/files/{name}.py"
+        for name in ("layouts", "columns", "formats/documents", "contracts", "books", "book_messages")
     ),
-    "Tardis's names": ("relay/protocol/venues.py",),
+    "Tardis's names": ("relay/model/venues.py",),
     "NautilusTrader's names": ("relay_client/export/nautilus.py",),
     "defaults": (
-        "relay/protocol/tickers.py",
-        "relay/protocol/settling.py",
-        "relay/protocol/feed_limits.py",
-        "relay/protocol/candles/conventions.py",
+        "relay/model/tickers.py",
+        "relay/model/settling.py",
+        "relay/model/feed_limits.py",
+        "relay/model/candles/conventions.py",
         "ingestors/simulation/limits.py",
         "ingestors/simulation/socket_values.py",
     ),

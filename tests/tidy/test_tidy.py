@@ -11,7 +11,17 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 PRODUCT = ("relay/", "ingestors/", "spark_jobs/", "clients/", "accelerator/")
-EXACT = ("relay/protocol/", "relay/patterns/", "ingestors/engine/", "ingestors/exchanges/", "spark_jobs/history/")
+EXACT = (
+    "relay/protocol/",
+    "relay/model/",
+    "ingestors/feeds/engine/",
+    "ingestors/fetch/engine/",
+    "ingestors/slots/engine/",
+    "relay/patterns/",
+    "ingestors/engine/",
+    "ingestors/exchanges/",
+    "spark_jobs/fetch/bars/",
+)
 # Put together from halves, so that this file names none of them either.
 HOSTS = (
     "python" + "hosted",

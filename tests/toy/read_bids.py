@@ -5,7 +5,7 @@ import sys
 import urllib.request
 from decimal import Decimal
 
-from relay.protocol.times import format_ns
+from relay.model.times import format_ns
 from relay_client import Client, Gap, StateChanged
 from tests.support.processes import wait_until
 

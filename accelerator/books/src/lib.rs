@@ -1,4 +1,4 @@
-//! The price levels of an order book. `relay/protocol/books/twin.py` does the same in Python, and sequence rules live there too.
+//! The price levels of an order book. `relay/model/books/twin.py` does the same in Python, and sequence rules live there too.
 
 mod levels;
 mod pairs;

@@ -1,4 +1,4 @@
-//! Measures the engine for `benchmarks/log.py`: `log_rate FOLDER sync|rate|latency COUNT`. Prints two numbers.
+//! Measures the engine for `benchmarks/accelerator/log.py`: `log_rate FOLDER sync|rate|latency COUNT`. Prints two numbers.
 
 use std::hint::black_box;
 use std::io::Write;

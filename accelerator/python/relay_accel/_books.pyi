@@ -1,6 +1,6 @@
 """The platform's order book levels (docs/decisions/0076). Not a public interface.
 
-``relay.protocol.books.twin`` has the same classes in Python, and documents them.
+``relay.model.books.twin`` has the same classes in Python, and documents them.
 """
 
 from collections.abc import Sequence

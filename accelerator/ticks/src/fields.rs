@@ -1,4 +1,4 @@
-//! Serialized messages as one column for each field. `relay/protocol/message_columns.py` does the same in Python.
+//! Serialized messages as one column for each field. `relay/model/message_columns.py` does the same in Python.
 //!
 //! It reads what ingestors write, and declines the rest, which Python then decodes or rejects with a reason.
 

@@ -11,35 +11,24 @@
             print(tick.price, tick.amount)
 """
 
-from relay.protocol.contracts import AmountUnit
-from relay.protocol.kinds.book.value import BookUpdate, Level
-from relay.protocol.kinds.candles.value import PriceCandle
-from relay.protocol.kinds.derivative.value import DerivativeTicker
-from relay.protocol.kinds.funding.value import Funding
-from relay.protocol.kinds.kind import Record
-from relay.protocol.kinds.liquidation.value import Liquidation
-from relay.protocol.kinds.openinterest.value import OpenInterest
-from relay.protocol.kinds.quote.value import Quote
+from relay.model.contracts import AmountUnit
+from relay.model.kinds.book.value import BookUpdate, Level
+from relay.model.kinds.candles.value import PriceCandle
+from relay.model.kinds.derivative.value import DerivativeTicker
+from relay.model.kinds.funding.value import Funding
+from relay.model.kinds.kind import Record
+from relay.model.kinds.liquidation.value import Liquidation
+from relay.model.kinds.openinterest.value import OpenInterest
+from relay.model.kinds.quote.value import Quote
 from relay.tables.port import StoredSeries, StoredSource
 from relay_client.async_client import AsyncClient
+from relay_client.checks.api import Disagreement
 from relay_client.client import Client
 from relay_client.common.settings import ClientSettings
 from relay_client.engine.feeds.trigger_feed import MatchedEvent, TriggerEvent, TriggerLoss
 from relay_client.events.producer import UserEvents
 from relay_client.events.stream import AsyncEventStream, EventStream
 from relay_client.events.values import EventType, Priority, UserEvent
-from relay_client.history.book_samples import BookBatches
-from relay_client.history.checks import Disagreement
-from relay_client.history.fetching import RecordFetch, TickFetch
-from relay_client.history.inventory import Inventory
-from relay_client.history.outcome import Outcome, Progress, Request, RequestStatus
-from relay_client.history.quote_clocks import ClockWarning
-from relay_client.history.result import Bar, Histories, History
-from relay_client.history.sized_bars import TradeBars
-from relay_client.history.stored_batches import StoredBatches
-from relay_client.history.stored_books import BookSamples, BookUpdates, QuoteSamples
-from relay_client.history.stored_records import StoredRecords
-from relay_client.history.stored_ticks import StoredTicks
 from relay_client.live.async_subscription import AsyncSubscription
 from relay_client.live.async_tick_player import AsyncTickPlayer
 from relay_client.live.subscription import FeedItem, Subscription
@@ -57,6 +46,17 @@ from relay_client.pattern_builder import (
     when,
 )
 from relay_client.released import install_aliases
+from relay_client.stored.books.results import BookSamples, BookUpdates, QuoteSamples
+from relay_client.stored.books.samples import BookBatches
+from relay_client.stored.fetching import RecordFetch, TickFetch
+from relay_client.stored.inventory import Inventory
+from relay_client.stored.outcome import Outcome, Progress, Request, RequestStatus
+from relay_client.stored.quotes.clocks import ClockWarning
+from relay_client.stored.result import Bar, Histories, History
+from relay_client.stored.sized_bars import TradeBars
+from relay_client.stored.stored_batches import StoredBatches
+from relay_client.stored.stored_records import StoredRecords
+from relay_client.stored.stored_ticks import StoredTicks
 from relay_client.ticker_lists import ByTicker
 from relay_client.triggers.api import AsyncTriggerEvents, AsyncTriggers, TriggerEvents, Triggers
 from relay_client.triggers.flows import Trigger

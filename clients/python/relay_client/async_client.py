@@ -11,27 +11,27 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
 from relay.errors import PeerError
-from relay.protocol.times import TimeUnit
+from relay.model.times import TimeUnit
 from relay_client.calls.bars import AsyncBarCalls
 from relay_client.calls.books import AsyncBookCalls
 from relay_client.calls.contracts import AsyncContractCalls
 from relay_client.calls.fetching import AsyncFetchCalls
 from relay_client.calls.stored import AsyncStoredCalls
+from relay_client.checks.api import AsyncBarChecks
 from relay_client.client import SYMBOLS_MAX
 from relay_client.common.flow import run, run_async
 from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport
 from relay_client.common.times import TimeLike
 from relay_client.connection.context import ClientContext, open_context
 from relay_client.events.stream import AsyncEventCalls
-from relay_client.history.checks import AsyncBarChecks
-from relay_client.history.inventory import Inventory, read_inventory
-from relay_client.history.past_symbols import read_symbols_at
 from relay_client.live.async_subscription import AsyncSubscription
 from relay_client.live.core import Item
 from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Plan, Policy, TopicsLike, new_plan
 from relay_client.market_flows import check_tickers, find_symbols, read_statistics, read_symbol_history
 from relay_client.recordings.api import AsyncRecordings
 from relay_client.sql.query import OnShare, read_sql
+from relay_client.stored.inventory import Inventory, read_inventory
+from relay_client.stored.past_symbols import read_symbols_at
 from relay_client.ticker_lists import expand_tickers, expand_topics
 from relay_client.triggers.api import AsyncTriggers
 from relay_client.values.relay_info import RelayInfo

@@ -10,26 +10,26 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
 from relay.errors import PeerError
-from relay.protocol.times import TimeUnit
+from relay.model.times import TimeUnit
 from relay_client.calls.bars import BarCalls
 from relay_client.calls.books import BookCalls
 from relay_client.calls.contracts import ContractCalls
 from relay_client.calls.fetching import FetchCalls
 from relay_client.calls.stored import StoredCalls
+from relay_client.checks.api import BarChecks
 from relay_client.common.flow import run
 from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport
 from relay_client.common.times import TimeLike
 from relay_client.connection.context import ClientContext, open_context
 from relay_client.events.stream import EventCalls
-from relay_client.history.checks import BarChecks
-from relay_client.history.inventory import Inventory, read_inventory
-from relay_client.history.past_symbols import read_symbols_at
 from relay_client.live.core import Item
 from relay_client.live.options import BUFFER_MAX, NumberKind, Order, Plan, Policy, TopicsLike, new_plan
 from relay_client.live.subscription import Subscription
 from relay_client.market_flows import check_tickers, find_symbols, read_statistics, read_symbol_history
 from relay_client.recordings.api import Recordings
 from relay_client.sql.query import OnShare, read_sql
+from relay_client.stored.inventory import Inventory, read_inventory
+from relay_client.stored.past_symbols import read_symbols_at
 from relay_client.ticker_lists import expand_tickers, expand_topics
 from relay_client.triggers.api import Triggers
 from relay_client.values.relay_info import RelayInfo

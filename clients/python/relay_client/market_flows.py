@@ -9,9 +9,9 @@ from contextlib import contextmanager
 from functools import partial
 
 from relay.errors import PeerError, RetryableError, SettingsError
+from relay.model.kinds.feeds import unserved_text
+from relay.model.tickers import check_exchange
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.feeds import unserved_text
-from relay.protocol.tickers import check_exchange
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay_client.common.arguments import checked_ticker, flag, seconds, upper_case, whole
 from relay_client.common.arguments import text as checked_text

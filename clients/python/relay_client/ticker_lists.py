@@ -9,9 +9,9 @@ from functools import wraps
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from relay.errors import PeerError, SettingsError
+from relay.model.kinds.registry import kind_word
+from relay.model.ranges import Range
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.registry import kind_word
-from relay.protocol.ranges import Range
 from relay_client.common.arguments import checked_pattern, items, typed_kind
 from relay_client.common.flow import Flow
 from relay_client.common.frames import Tabular

@@ -6,10 +6,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from decimal import ROUND_HALF_EVEN, Context, Decimal, localcontext
 
-from ingestors.engine.history.batches import BatchLimits
 from ingestors.engine.markets.usd_rates import DerivedRate, usd_rates, usd_volume
-from relay.protocol.scaled import plain_text
-from relay.protocol.tickers import Ticker
+from ingestors.fetch.engine.batches import BatchLimits
+from relay.model.scaled import plain_text
+from relay.model.tickers import Ticker
 from relay.protocol.v1 import market_pb2
 
 __all__ = ["DayStatistics", "StatisticsPage", "statistics_records"]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from decimal import Decimal
 
 from ingestors.engine.values import Capabilities, Listing
-from relay.protocol.scaled import STORED_DECIMALS, decimals_needed, plain_text
+from relay.model.scaled import STORED_DECIMALS, decimals_needed, plain_text
 from relay.protocol.v1 import market_pb2
 
 __all__ = ["market_record"]

@@ -16,8 +16,8 @@ from typing import NamedTuple
 
 from ingestors.engine.values import Listing
 from relay.errors import PeerError
-from relay.protocol.market_names import is_respelling, is_telling
-from relay.protocol.tickers import Ticker, parse_ticker
+from relay.model.market_names import is_respelling, is_telling
+from relay.model.tickers import Ticker, parse_ticker
 
 __all__ = ["MarketNames", "NamedMarkets", "StoredName"]
 

@@ -21,7 +21,7 @@ from decimal import ROUND_HALF_EVEN, Context, Decimal
 from fractions import Fraction
 from typing import Protocol
 
-from relay.protocol.tickers import Ticker
+from relay.model.tickers import Ticker
 
 __all__ = ["RATE_DIGITS", "USD_COINS", "USD_DECIMALS", "DerivedRate", "TradedMarket", "usd_rates", "usd_volume"]
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from functools import partial
 
-from ingestors.engine.feeds.ordering import Rising
 from ingestors.engine.values import BARS
 from ingestors.exchanges.binance.archive import BinanceArchive, daily_trades, spot_bars
 from ingestors.exchanges.binance.best_prices import open_best_prices
@@ -28,8 +27,9 @@ from ingestors.exchanges.definition import (
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.past.files.downloads import Downloads
 from ingestors.exchanges.settings import ExchangeConfig
+from ingestors.feeds.engine.ordering import Rising
 from relay.config.public_data import switch_advice
-from relay.protocol.settling import SettlingTimes
+from relay.model.settling import SettlingTimes
 
 __all__ = ["DEFINITION"]
 

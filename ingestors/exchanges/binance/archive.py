@@ -15,7 +15,6 @@ from urllib.parse import quote
 
 import structlog
 
-from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.values import BarsPage, FetchedBar, Listing
 from ingestors.exchanges.archives import ArchiveError, ArchiveFile
 from ingestors.exchanges.binance.rest import INTERVALS
@@ -23,23 +22,23 @@ from ingestors.exchanges.binance.settings import BinanceSettings
 from ingestors.exchanges.binance.socket import BinanceStream
 from ingestors.exchanges.definition import AdapterContext
 from ingestors.exchanges.past.files.downloads import Downloads
-from ingestors.exchanges.past.files.source import HOUR_NS, NEIGHBORS_NS, FileSource, days_of, months_of
+from ingestors.exchanges.past.files.source import NEIGHBORS_NS, FileSource, days_of, months_of
 from ingestors.exchanges.past.port import PastSource, PastTask
+from ingestors.fetch.engine.values import BarsWanted
 from relay.errors import PeerError, SettingsError
+from relay.model.periods import DAY_NS, HOUR_NS, SECOND_NS
+from relay.model.ranges import Range
+from relay.model.sources import archive_source
+from relay.model.times import parse_iso_ns
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
-from relay.protocol.sources import archive_source
-from relay.protocol.times import parse_iso_ns
 
 if TYPE_CHECKING:
-    from ingestors.engine.history.past_trades import TradeColumns
+    from ingestors.fetch.engine.past_trades import TradeColumns
 
 __all__ = ["BinanceArchive", "daily_trades", "monthly_bars", "spot_bars"]
 
 _LOG = structlog.get_logger(__name__)
-_DAY_NS = 86_400 * NANOSECONDS
-_TRADES_MIN_NS = 3_600 * NANOSECONDS
+_TRADES_MIN_NS = 3_600 * SECOND_NS
 """For less of a day, the API's pages cost less than the day's file."""
 _FILE_BARS_MIN = 3_000
 """A file takes two requests, and a page of the API holds a thousand bars."""
@@ -97,7 +96,7 @@ def monthly_bars(context: AdapterContext[BinanceSettings], root: str) -> list[Pa
         Downloads(context.config, context.counters, context.transport, has_checksums=True),
         files,
         first_ns=_FIRST_NS,
-        delay_ns=8 * _DAY_NS,
+        delay_ns=8 * DAY_NS,
         is_newest_first=False,
     )
     return [source]
@@ -140,8 +139,8 @@ class BinanceArchive:
         return _Bars(self, listing, within, now_ns)
 
     async def check(self, listing: Listing, *, now_ns: int) -> str:
-        end_ns = (now_ns // _DAY_NS - 1) * _DAY_NS
-        [file] = self.trade_files(listing, Range(end_ns - _DAY_NS, end_ns), now_ns=now_ns)
+        end_ns = (now_ns // DAY_NS - 1) * DAY_NS
+        [file] = self.trade_files(listing, Range(end_ns - DAY_NS, end_ns), now_ns=now_ns)
         try:
             await self._downloads.head(f"{self._url}/{file.path}.CHECKSUM")
         except (ArchiveError, PeerError) as error:
@@ -181,7 +180,7 @@ class _Bars:
         self._failures = 0
 
     async def page(self, wanted: BarsWanted) -> BarsPage | None:
-        period_ns = wanted.period_seconds * NANOSECONDS
+        period_ns = wanted.period_seconds * SECOND_NS
         rows = list[FetchedBar]()
         # The API sends a row for every bucket, so only an unbroken series is certain to be its answer.
         for start_ns in range(wanted.window.start_ns, wanted.window.end_ns, period_ns)[: wanted.rows_max]:
@@ -197,7 +196,7 @@ class _Bars:
         name = f"klines/{self._symbol}/{interval}/{self._symbol}-{interval}"
         months = _months(name, Range(start_ns, start_ns + 1), self._now_ns)
         for file in (file for month in months for file in (month, *month.parts)):
-            count = (file.span.end_ns - file.span.start_ns) // (period_seconds * NANOSECONDS)
+            count = (file.span.end_ns - file.span.start_ns) // (period_seconds * SECOND_NS)
             is_worth = _FILE_BARS_MIN <= count <= 100_000 and _is_whole(file, self._within, self._now_ns)
             # An archive that cannot be reached would cost a timeout for each file.
             if is_worth and file.span.start_ns <= start_ns < file.span.end_ns and self._failures < 3:
@@ -220,20 +219,20 @@ class _Bars:
 
 def _months(name: str, within: Range, now_ns: int) -> Iterator[ArchiveFile]:
     """Yield the months that touch a range, each with those of its days that have ended."""
-    month = datetime.fromtimestamp(within.start_ns // NANOSECONDS // 86_400 * 86_400, UTC).replace(day=1)
+    month = datetime.fromtimestamp(within.start_ns // SECOND_NS // 86_400 * 86_400, UTC).replace(day=1)
     while _ns(month) < min(within.end_ns, now_ns):
         following = (month + timedelta(days=32)).replace(day=1)
         days = [
-            ArchiveFile(f"daily/{name}-{day:%Y-%m-%d}.zip", Range(_ns(day), _ns(day) + _DAY_NS))
+            ArchiveFile(f"daily/{name}-{day:%Y-%m-%d}.zip", Range(_ns(day), _ns(day) + DAY_NS))
             for day in (month + timedelta(days=index) for index in range((following - month).days))
-            if _ns(day) + _DAY_NS <= now_ns
+            if _ns(day) + DAY_NS <= now_ns
         ]
         yield ArchiveFile(f"monthly/{name}-{month:%Y-%m}.zip", Range(_ns(month), _ns(following)), days)
         month = following
 
 
 def _ns(time: datetime) -> int:
-    return int(time.timestamp()) * NANOSECONDS
+    return int(time.timestamp()) * SECOND_NS
 
 
 def _overlap_ns(one: Range, other: Range) -> int:

@@ -9,7 +9,6 @@ from urllib.parse import parse_qs, urlsplit
 import msgspec
 
 from ingestors.clock import Clock
-from ingestors.engine.feeds.values import BadTrade, BookChange, FeedEvent, Messages
 from ingestors.engine.values import Listing
 from ingestors.exchanges.binance.socket import BinanceProtocol
 from ingestors.exchanges.definition import BookSync, ShallowSnapshots
@@ -17,6 +16,7 @@ from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.numbers import as_list, as_object, whole
 from ingestors.exchanges.quotes import make_quote
 from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, SequenceNumber, excerpt, head_text, ticks_ns
+from ingestors.feeds.engine.values import BadMessage, BookChange, FeedEvent, Messages
 
 __all__ = ["BinanceBookProtocol", "BinanceQuoteProtocol", "OtherStream", "book_sync", "read_snapshot", "snapshots_from"]
 
@@ -64,7 +64,7 @@ class OtherStream(BinanceProtocol):
         scale = self._scales.get(symbol.upper())
         if scale is None or kind != self._stream:
             return ()
-        return (BadTrade(scale.ticker, f"unreadable message: {error}; {excerpt(data)}"),)
+        return (BadMessage(scale.ticker, f"unreadable message: {error}; {excerpt(data)}"),)
 
 
 class BinanceBookProtocol(OtherStream):

@@ -9,13 +9,13 @@ from urllib.parse import parse_qs, urlsplit
 
 import msgspec
 
-from ingestors.engine.feeds.ordering import Distinct, Merged, Rising
-from ingestors.engine.feeds.values import FeedEvent, Leave, LostCause
 from ingestors.exchanges.binance.books import BinanceBookProtocol, BinanceQuoteProtocol, read_snapshot
 from ingestors.exchanges.binance.socket import BinanceProtocol
 from ingestors.exchanges.binance.usdm.socket import UsdmBooks, UsdmLiquidations, UsdmMarks, UsdmQuotes, UsdmTrades
 from ingestors.exchanges.capture import CapturedConnection
 from ingestors.exchanges.trade_parsing import head_text
+from ingestors.feeds.engine.ordering import DistinctEvents, Merged, Rising
+from ingestors.feeds.engine.values import FeedEvent, Leave, LostCause
 from relay.errors import SettingsError
 from relay.files.captures import CaptureOptions
 from relay.files.collector_lines import Addresses
@@ -63,7 +63,7 @@ def unified(name: str, *, is_contract: bool = False) -> str:
 
 class _Connection(CapturedConnection):
     is_fetched = True
-    sequencers = {"quote": Rising, "derivative": Merged, "liquidation": Distinct}  # noqa: RUF012 - the base class declares it
+    sequencers = {"quote": Rising, "derivative": Merged, "liquidation": DistinctEvents}  # noqa: RUF012 - the base class declares it
 
     def __init__(self, url: str, options: CaptureOptions, names: dict[str, str]) -> None:
         # A contract and its spot market have the same symbol.

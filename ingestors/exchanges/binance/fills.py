@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
 from ingestors.clock import Clock
-from ingestors.engine.feeds.values import LiveTrade, TradeMark
 from ingestors.engine.outcomes import ExchangeError
 from ingestors.engine.values import Listing
 from ingestors.exchanges.binance.settings import MARKET_DATA_HOST
@@ -15,6 +14,7 @@ from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.numbers import as_list, whole
 from ingestors.exchanges.trade_paging import PAGES_MAX, IdPage, ReadRow, not_shown, page_by_id, read_rows
 from ingestors.exchanges.trade_parsing import Scale, make_trade, ticks_ns
+from ingestors.feeds.engine.values import LiveTrade, TradeMark
 
 __all__ = ["BinanceFiller", "read_aggregate"]
 

@@ -10,8 +10,6 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from ingestors.engine.budget import BudgetLimits
-from ingestors.engine.history.trades_reader import TradesWanted
-from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.markets.day_statistics import DayStatistics, StatisticsPage
 from ingestors.engine.values import EXACT, BarsPage, Capabilities, FetchedBar, Listing, ListingStatus, Trade, TradesPage
 from ingestors.exchanges.host_gate import optional_endpoint
@@ -30,9 +28,11 @@ from ingestors.exchanges.numbers import (
 )
 from ingestors.exchanges.port import StatisticsCall
 from ingestors.exchanges.statistics_rows import by_native_symbol, read_statistics, trade_count
+from ingestors.fetch.engine.trades_reader import TradesWanted
+from ingestors.fetch.engine.values import BarsWanted
 from relay.errors import PeerError
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.times import from_unit, magnitude_unit
+from relay.model.periods import MILLISECOND_NS, SECOND_NS
+from relay.model.times import from_unit, magnitude_unit
 
 __all__ = ["INTERVALS", "BinanceAdapter", "Endpoints", "bars_page", "read_binance_row"]
 
@@ -56,11 +56,10 @@ INTERVALS = {
 _PAGE_ROWS_MAX = 1_000
 _ON_LOOP_MAX = 200
 """A longer market list is read on a thread, so that live ticks do not wait for it."""
-_MILLISECOND_NS = 1_000_000
 _UNIT_NS = {"s": 10**9, "ms": 10**6, "us": 10**3, "ns": 1}
 _STATUSES = {"TRADING": ListingStatus.ACTIVE, "PRE_TRADING": ListingStatus.PRE}
 """The others (END_OF_DAY, HALT, BREAK, CANCEL_ONLY) match no orders and count as HALTED."""
-_DELISTED_AFTER_NS = 7 * 86_400 * NANOSECONDS
+_DELISTED_AFTER_NS = 7 * 86_400 * SECOND_NS
 
 
 class Endpoints(NamedTuple):
@@ -118,8 +117,8 @@ class BinanceAdapter:
             listing.native_symbol,
             INTERVALS[wanted.period_seconds],
             {
-                "startTime": wanted.window.start_ns // _MILLISECOND_NS,
-                "endTime": wanted.window.end_ns // _MILLISECOND_NS - 1,
+                "startTime": wanted.window.start_ns // MILLISECOND_NS,
+                "endTime": wanted.window.end_ns // MILLISECOND_NS - 1,
                 "limit": wanted.rows_max,
             },
         )
@@ -127,7 +126,7 @@ class BinanceAdapter:
 
     async def fetch_trades_page(self, listing: Listing, wanted: TradesWanted) -> TradesPage:
         """Fetch a page of aggregated trades. The cursor is the first id of the next page."""
-        start = {"startTime": str(-(-wanted.start_ns // _MILLISECOND_NS))}
+        start = {"startTime": str(-(-wanted.start_ns // MILLISECOND_NS))}
         params = start if wanted.cursor is None else {"fromId": wanted.cursor}
         answer = await self._host.get(
             f"{self._api.prefix}/aggTrades",

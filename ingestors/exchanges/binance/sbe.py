@@ -17,11 +17,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from ingestors.engine.feeds.values import BadTrade, FeedEvent, LiveTrade, Trades
 from ingestors.engine.values import Listing
 from ingestors.exchanges.binance.socket import BinanceProtocol
 from ingestors.exchanges.trade_parsing import BAD, Scale, rescaled
-from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN
+from ingestors.feeds.engine.values import BadMessage, FeedEvent, LiveTrade, Trades
+from relay.model.periods import MICROSECOND_NS
+from relay.model.times import TIME_NS_MAX, TIME_NS_MIN
 from relay_accel import sbe
 
 __all__ = ["SCHEMA_FILE", "BinanceSbeProtocol"]
@@ -29,7 +30,6 @@ __all__ = ["SCHEMA_FILE", "BinanceSbeProtocol"]
 SCHEMA_FILE = Path(__file__).with_name("binance_trades.xml")
 _TRADES = sbe.load(SCHEMA_FILE).messages["TradesStreamEvent"]
 _EXCERPT_BYTES = 64
-_MICROSECOND_NS = 1_000
 _MAKERS = (0, 1)
 
 _Row = tuple[int, int, int, int | None]
@@ -56,19 +56,19 @@ class BinanceSbeProtocol(BinanceProtocol):
         try:
             _, time_us, price_exponent, amount_exponent, rows, symbol = _TRADES.decode(data).to_tuple()
         except sbe.DecodeError as error:
-            return (BadTrade("", f"unreadable message: {error}; {data[:_EXCERPT_BYTES].hex()}"),)
+            return (BadMessage("", f"unreadable message: {error}; {data[:_EXCERPT_BYTES].hex()}"),)
         scale = self._scales.get(symbol)
         if scale is None:
             return ()
         # As in JSON: the time of the trade, not the later one of the event.
-        return _events(rows, scale, time_us * _MICROSECOND_NS, (-price_exponent, -amount_exponent), received_ns)
+        return _events(rows, scale, time_us * MICROSECOND_NS, (-price_exponent, -amount_exponent), received_ns)
 
 
 def _events(
     rows: Sequence[_Row], scale: Scale, time_ns: int, decimals: tuple[int, int], received_ns: int
 ) -> Sequence[FeedEvent]:
     trades: list[LiveTrade] = []
-    bad: list[BadTrade] = []
+    bad: list[BadMessage] = []
     price_decimals, amount_decimals = decimals
     is_in_time = TIME_NS_MIN <= time_ns <= TIME_NS_MAX
     for number, price, amount, maker in rows:
@@ -78,7 +78,7 @@ def _events(
             price_units, price_shown = rescaled(price, price_decimals, scale.price_decimals)
             units, shown = rescaled(amount, amount_decimals, scale.amount_decimals)
         except BAD as error:
-            bad.append(BadTrade(scale.ticker, f"{error}; trade {number}"))
+            bad.append(BadMessage(scale.ticker, f"{error}; trade {number}"))
             continue
         # The buyer was the maker, so the taker sold.
         trades.append(LiveTrade(number, time_ns, price_units, units, price_shown, shown, maker == 0, received_ns))

@@ -7,8 +7,10 @@ from typing import Literal
 
 import msgspec
 
-from ingestors.engine.feeds.values import (
-    BadTrade,
+from ingestors.engine.values import Listing
+from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, Scale, excerpt, is_rate_error, make_trade, ticks_ns
+from ingestors.feeds.engine.values import (
+    BadMessage,
     FeedEvent,
     Leave,
     LiveLimits,
@@ -18,10 +20,8 @@ from ingestors.engine.feeds.values import (
     Subscribed,
     Trades,
 )
-from ingestors.engine.values import Listing
-from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, Scale, excerpt, is_rate_error, make_trade, ticks_ns
+from relay.model.periods import SECOND_NS
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["LIMITS", "BinanceProtocol", "BinanceStream"]
 
@@ -34,10 +34,10 @@ LIMITS = LiveLimits(
     # Five are allowed, and answers to the exchange's pings count as well.
     messages_per_second_max=3,
     connects_max=300,
-    connects_window_ns=300 * NANOSECONDS,
+    connects_window_ns=300 * SECOND_NS,
     # The exchange pings every twenty seconds.
-    silence_ns=50 * NANOSECONDS,
-    lifetime_ns=24 * 3_600 * NANOSECONDS,
+    silence_ns=50 * SECOND_NS,
+    lifetime_ns=24 * 3_600 * SECOND_NS,
 )
 _STREAMS_PER_MESSAGE = 100
 
@@ -76,7 +76,7 @@ _HEADS = msgspec.json.Decoder(_Head)
 
 
 class BinanceProtocol:
-    """Implements :class:`~ingestors.engine.connections.commands.LiveProtocol`.
+    """Implements :class:`~ingestors.feeds.engine.connections.commands.LiveProtocol`.
 
     Args:
         stream: ``trade``, or ``aggTrade`` where single trades are unavailable. Subclasses read other streams.
@@ -136,7 +136,7 @@ class BinanceProtocol:
                 received_ns=received_ns,
             )
         except BAD as error:
-            return (BadTrade(scale.ticker, f"{error}; {excerpt(data)}"),)
+            return (BadMessage(scale.ticker, f"{error}; {excerpt(data)}"),)
         return (Trades(scale.ticker, (trade,)),)
 
     def on_timer(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - the port's signature
@@ -177,12 +177,12 @@ class BinanceProtocol:
         try:
             stream = _HEADS.decode(data).stream
         except UNREADABLE:
-            return (BadTrade("", f"unreadable message: {error}; {excerpt(data)}"),)
+            return (BadMessage("", f"unreadable message: {error}; {excerpt(data)}"),)
         symbol, _, kind = stream.partition("@")
         scale = self._scales.get(symbol.upper())
         if stream and kind != self._stream:
             return ()
-        return (BadTrade("" if scale is None else scale.ticker, f"unreadable trade: {error}; {excerpt(data)}"),)
+        return (BadMessage("" if scale is None else scale.ticker, f"unreadable trade: {error}; {excerpt(data)}"),)
 
 
 def _shutdown() -> Sequence[FeedEvent]:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from ingestors.engine.connections.commands import LiveProtocol
 from ingestors.exchanges.binance.settings import BinanceSettings
 from ingestors.exchanges.binance.socket import BinanceStream
+from ingestors.feeds.engine.connections.commands import LiveProtocol
 from relay.errors import SettingsError
 from relay.protocol.codes import ErrorCode
 

@@ -8,7 +8,6 @@ from functools import partial
 from operator import attrgetter
 from typing import ClassVar
 
-from ingestors.engine.feeds.ordering import Distinct, Merged, Rising
 from ingestors.engine.outcomes import OutcomeKind
 from ingestors.exchanges.bybit.archive import ARCHIVED
 from ingestors.exchanges.bybit.best_prices import open_best_prices
@@ -21,7 +20,8 @@ from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.ccxt.with_sockets import coded_errors, rest_through_ccxt
 from ingestors.exchanges.definition import BookSync, ExchangeDefinition, LiveSide, LocalNumbers, Ordering
 from ingestors.exchanges.settings import BookChannel
-from relay.protocol.tickers import Ticker
+from ingestors.feeds.engine.ordering import DistinctEvents, Merged, Rising
+from relay.model.tickers import Ticker
 
 __all__ = ["DEFINITION", "BybitSettings"]
 
@@ -85,7 +85,7 @@ def _of_category(category: str) -> ExchangeDefinition[BybitSettings]:
     live = {
         **spot.live,
         "derivative": lambda _context, _host: side(BybitDerivatives, Merged),
-        "liquidation": lambda _context, _host: side(BybitLiquidations, Distinct),
+        "liquidation": lambda _context, _host: side(BybitLiquidations, DistinctEvents),
     }
     busy_symbol = "BTC/USDT:USDT" if category == "linear" else "BTC/USD:BTC"
     return replace(spot, live=live, past={**ARCHIVED, **PAST}, busy_symbol=busy_symbol)

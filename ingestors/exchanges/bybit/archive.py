@@ -11,21 +11,21 @@ from urllib.parse import quote
 from ingestors.exchanges.archives import ArchiveFile
 from ingestors.exchanges.definition import AdapterContext, OpenSources, RestSide
 from ingestors.exchanges.past.files.downloads import Downloads
-from ingestors.exchanges.past.files.source import HOUR_NS, FileSource, SwitchedOff, days_of
+from ingestors.exchanges.past.files.source import FileSource, SwitchedOff, days_of
 from ingestors.exchanges.past.port import PastSource, PastTask
 from relay.config.public_data import switch_advice
-from relay.protocol.kinds.registry import BOOK, TICK
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
-from relay.protocol.sources import archive_source
-from relay.protocol.times import parse_iso_ns
+from relay.model.kinds.registry import BOOK, TICK
+from relay.model.periods import HOUR_NS, SECOND_NS
+from relay.model.ranges import Range
+from relay.model.sources import archive_source
+from relay.model.times import parse_iso_ns
 
 __all__ = ["ARCHIVED"]
 
 _SWITCH = "bybit-archive"
 _SOURCE = archive_source("bybit")
 _FIRST_DAY_OF_200_LEVELS = date(2025, 8, 21)
-_OVERHANG_NS = 30 * NANOSECONDS
+_OVERHANG_NS = 30 * SECOND_NS
 """A file of books ends with the next file's first snapshot, a second or two after midnight."""
 
 

@@ -7,12 +7,12 @@ from collections.abc import Callable, Iterable
 from datetime import datetime
 from urllib.parse import parse_qs, urlsplit
 
-from ingestors.engine.feeds.ordering import Distinct, Merged, Rising
-from ingestors.engine.feeds.values import FeedEvent
 from ingestors.exchanges.bybit.derivatives import BybitDerivatives, BybitLiquidations
 from ingestors.exchanges.bybit.socket import BybitBooks, BybitProtocol, BybitQuotes, BybitTrades
 from ingestors.exchanges.capture import CapturedConnection
 from ingestors.exchanges.trade_parsing import head_text
+from ingestors.feeds.engine.ordering import DistinctEvents, Merged, Rising
+from ingestors.feeds.engine.values import FeedEvent
 from relay.files.captures import CaptureOptions
 from relay.files.collector_lines import Addresses
 
@@ -30,7 +30,7 @@ _TOPICS: dict[str, tuple[str, Callable[[], BybitProtocol]]] = {
 
 
 class _Bybit(CapturedConnection):
-    sequencers = {"quote": Rising, "derivative": Merged, "liquidation": Distinct}  # noqa: RUF012 - the base class declares it
+    sequencers = {"quote": Rising, "derivative": Merged, "liquidation": DistinctEvents}  # noqa: RUF012 - the base class declares it
 
     def __init__(self, url: str, options: CaptureOptions, names: dict[str, str]) -> None:
         super().__init__(url, options, names)

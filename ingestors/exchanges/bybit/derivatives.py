@@ -6,11 +6,11 @@ from collections.abc import Sequence
 
 import msgspec
 
-from ingestors.engine.feeds.values import FeedEvent, Messages
 from ingestors.exchanges.bybit.socket import BybitMessage, BybitProtocol
 from ingestors.exchanges.channels import side_of
 from ingestors.exchanges.derivatives import make_derivative, make_liquidation
 from ingestors.exchanges.trade_parsing import Scale, ticks_ns
+from ingestors.feeds.engine.values import FeedEvent, Messages
 
 __all__ = ["BybitDerivatives", "BybitLiquidations"]
 

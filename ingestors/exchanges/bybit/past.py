@@ -12,13 +12,13 @@ from ingestors.exchanges.definition import AdapterContext, OpenSources, RestSide
 from ingestors.exchanges.numbers import as_list, as_object, number
 from ingestors.exchanges.past.contract_rows import open_interest, price_candle, read_page
 from ingestors.exchanges.past.grid import GridPages
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import FUNDING, INDEX, MARK, OPEN_INTEREST
-from relay.protocol.ranges import Range
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import FUNDING, INDEX, MARK, OPEN_INTEREST
+from relay.model.periods import MILLISECOND_NS
+from relay.model.ranges import Range
 
 __all__ = ["PAST"]
 
-_MILLISECOND_NS = 10**6
 _PAGE_ROWS = 200
 _CANDLE_ROWS = 1_000
 
@@ -32,8 +32,8 @@ async def _rows(rest: RestSide, path: str, listing: Listing, query: dict[str, st
 
 async def _open_interest(rest: RestSide, listing: Listing, within: Range) -> Sequence[Any]:
     query: dict[str, str | int] = {"intervalTime": "5min", "limit": _PAGE_ROWS}
-    query["startTime"] = within.start_ns // _MILLISECOND_NS
-    query["endTime"] = within.end_ns // _MILLISECOND_NS - 1
+    query["startTime"] = within.start_ns // MILLISECOND_NS
+    query["endTime"] = within.end_ns // MILLISECOND_NS - 1
     return read_page(await _rows(rest, "open-interest", listing, query), _sample)
 
 
@@ -47,8 +47,8 @@ def _sample(row: Any) -> Any:
 # "Get Mark Price Kline", and the same of the index: {"result": {"list": [["1700006400000", "5", "7", "4", "6"]]}}
 async def _candles(kind: Kind, rest: RestSide, listing: Listing, within: Range) -> Sequence[Any]:
     query: dict[str, str | int] = {"interval": "1", "limit": _CANDLE_ROWS}
-    query["start"] = within.start_ns // _MILLISECOND_NS
-    query["end"] = within.end_ns // _MILLISECOND_NS - 1
+    query["start"] = within.start_ns // MILLISECOND_NS
+    query["end"] = within.end_ns // MILLISECOND_NS - 1
     return read_page(await _rows(rest, f"{kind.name}-price-kline", listing, query), partial(price_candle, kind))
 
 

@@ -9,7 +9,11 @@ from typing import ClassVar
 
 import msgspec
 
-from ingestors.engine.feeds.values import (
+from ingestors.engine.values import Listing
+from ingestors.exchanges.channels import ChannelProtocol, side_of
+from ingestors.exchanges.quotes import make_quote
+from ingestors.exchanges.trade_parsing import Scale, SequenceNumber, make_unnumbered, ticks_ns
+from ingestors.feeds.engine.values import (
     BookChange,
     FeedEvent,
     LiveLimits,
@@ -19,12 +23,8 @@ from ingestors.engine.feeds.values import (
     Subscribed,
     Trades,
 )
-from ingestors.engine.values import Listing
-from ingestors.exchanges.channels import ChannelProtocol, side_of
-from ingestors.exchanges.quotes import make_quote
-from ingestors.exchanges.trade_parsing import Scale, SequenceNumber, make_unnumbered, ticks_ns
+from relay.model.periods import SECOND_NS
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["BybitBooks", "BybitFastBooks", "BybitMessage", "BybitProtocol", "BybitQuotes", "BybitTrades"]
 
@@ -82,11 +82,11 @@ class BybitProtocol(ChannelProtocol):
         books_max=100,
         messages_per_second_max=10,
         connects_max=500,
-        connects_window_ns=300 * NANOSECONDS,
-        silence_ns=45 * NANOSECONDS,
+        connects_window_ns=300 * SECOND_NS,
+        silence_ns=45 * SECOND_NS,
     )
     ping = b'{"op":"ping"}'
-    ping_ns = 20 * NANOSECONDS
+    ping_ns = 20 * SECOND_NS
     symbol_pattern = re.compile(rb'"topic":"[\w.]*\.([^".]*)"')
     topic: ClassVar[str]
 

@@ -7,18 +7,17 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, cast
 
-from ingestors.engine.history.funding import Settlement
 from ingestors.engine.values import Listing
 from ingestors.exchanges.ccxt.rest import CcxtAdapter
 from ingestors.exchanges.definition import AdapterContext, RestSide
 from ingestors.exchanges.numbers import number, whole
 from ingestors.exchanges.past.funding import FundingPages
-from relay.protocol.ranges import Range
-from relay.protocol.times import from_unit
+from ingestors.fetch.engine.funding import Settlement
+from relay.model.periods import MILLISECOND_NS
+from relay.model.ranges import Range
+from relay.model.times import from_unit
 
 __all__ = ["CcxtFunding"]
-
-_MILLISECOND_NS = 1_000_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,8 +40,8 @@ class CcxtFunding:
 
     async def page(self, adapter: CcxtAdapter, listing: Listing, within: Range) -> Sequence[Settlement]:
         """Return the settlements of a range, and perhaps those at its edges."""
-        since_ms = within.start_ns // _MILLISECOND_NS - 1
-        end = {self.end: within.end_ns // _MILLISECOND_NS + 1}
+        since_ms = within.start_ns // MILLISECOND_NS - 1
+        end = {self.end: within.end_ns // MILLISECOND_NS + 1}
         rows = await adapter.call("fetch_funding_rate_history", listing.native_symbol, since_ms, self.page_rows, end)
         return [
             Settlement(from_unit(whole(row["timestamp"]), "ms"), number(row["info"].get(self.rate, row["fundingRate"])))

@@ -11,8 +11,8 @@ from typing import Any, ClassVar
 from ingestors.engine.values import Listing
 from ingestors.exchanges.ccxt.rest import CcxtAdapter
 from ingestors.exchanges.market_list import LeftOutError, Listings, make_ticker
-from relay.protocol.contracts import AmountUnit
-from relay.protocol.times import from_unit
+from relay.model.contracts import AmountUnit
+from relay.model.times import from_unit
 
 __all__ = ["OwnMarketsAdapter"]
 

@@ -13,10 +13,6 @@ from typing import Any, ClassVar
 
 from ingestors.clock import system_clock
 from ingestors.engine.budget import BudgetLimits
-from ingestors.engine.history.row_search import RowSearch, Search
-from ingestors.engine.history.rows import place_rows
-from ingestors.engine.history.trades_reader import TradesWanted
-from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.markets.day_statistics import DayStatistics, StatisticsPage
 from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind, http_date_ns
 from ingestors.engine.values import BarsPage, Capabilities, FetchedBar, Fidelity, Listing, ListingStatus, TradesPage
@@ -31,19 +27,22 @@ from ingestors.exchanges.numbers import decode_json, increment, number, optional
 from ingestors.exchanges.port import StatisticsCall
 from ingestors.exchanges.settings import ExchangeConfig
 from ingestors.exchanges.statistics_rows import by_native_symbol, read_statistics
+from ingestors.fetch.engine.row_search import RowSearch, Search
+from ingestors.fetch.engine.rows import place_rows
+from ingestors.fetch.engine.trades_reader import TradesWanted
+from ingestors.fetch.engine.values import BarsWanted
 from relay.config.exchanges import registered_exchanges
 from relay.errors import SettingsError
+from relay.model.periods import MILLISECOND_NS, SECOND_NS, align_down_ns, align_up_ns
+from relay.model.ranges import Range
+from relay.model.times import from_unit
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
-from relay.protocol.ranges import Range
-from relay.protocol.times import from_unit
 
 __all__ = ["CcxtAdapter", "is_known_to_ccxt", "keep_numbers_as_text", "open_ccxt", "read_ccxt_row"]
 
 _PAGE_ROWS_MAX = 100
-_MILLISECOND_NS = 1_000_000
-_AHEAD_MAX_NS = 120 * NANOSECONDS
+_AHEAD_MAX_NS = 120 * SECOND_NS
 """A local clock may be this far ahead of an answer's date, which is coarse and may come from a cache."""
 _ONLY_TRADES = tuple((kind, "only trades and candles come through ccxt") for kind in ("book", "quote"))
 _PRECISION_DECIMAL_PLACES = 2
@@ -127,7 +126,7 @@ class CcxtAdapter:
         self.client = client
         self._exchange = exchange
         self._symbols: dict[str, str] = {}
-        self._settling_ns = context.config.settling.bars_seconds * NANOSECONDS
+        self._settling_ns = context.config.settling.bars_seconds * SECOND_NS
         off_grid = context.config.own.off_grid_periods
         self._timeframes = {
             seconds: name for seconds, name in spot_timeframes(client).items() if seconds not in off_grid
@@ -155,8 +154,8 @@ class CcxtAdapter:
     async def server_time_ns(self) -> int:
         """Return the exchange's time, or the local time if it offers none."""
         if self.client.has.get("fetchTime"):
-            return whole(await self.call("fetch_time")) * _MILLISECOND_NS
-        return whole(self.client.milliseconds()) * _MILLISECOND_NS
+            return whole(await self.call("fetch_time")) * MILLISECOND_NS
+        return whole(self.client.milliseconds()) * MILLISECOND_NS
 
     async def markets(self) -> Listings:
         """Return the markets from ccxt's index by id, because its index by symbol keeps only one for each symbol."""
@@ -210,7 +209,7 @@ class CcxtAdapter:
             from_ns = unserved.end_ns
         else:
             kept_seconds = self._limits.kept_seconds(period_seconds)
-            edge_ns = 0 if kept_seconds is None else align_up_ns(now_ns - kept_seconds * NANOSECONDS, period_seconds)
+            edge_ns = 0 if kept_seconds is None else align_up_ns(now_ns - kept_seconds * SECOND_NS, period_seconds)
             # A known limit only saves requests: bars before it are still found.
             beyond_ns = await run(rows.earlier(edge_ns)) if before_ns < edge_ns else None
             if beyond_ns is not None and before_ns < beyond_ns:
@@ -265,24 +264,24 @@ class CcxtAdapter:
         if (date_ns := http_date_ns(headers.get("date", ""))) is None:
             return
         age = headers.get("age", "")
-        date_ns += int(age) * NANOSECONDS if age.isdecimal() else 0
-        ahead_ns = whole(self.client.milliseconds()) * _MILLISECOND_NS - date_ns
+        date_ns += int(age) * SECOND_NS if age.isdecimal() else 0
+        ahead_ns = whole(self.client.milliseconds()) * MILLISECOND_NS - date_ns
         if ahead_ns > _AHEAD_MAX_NS and end_ns > date_ns - self._settling_ns:
             text = (
                 f"expected the ingestor's clock to agree with that of {self._exchange}, found it "
-                f"{ahead_ns // NANOSECONDS} s ahead; synchronise it, because it decides which bars are final"
+                f"{ahead_ns // SECOND_NS} s ahead; synchronise it, because it decides which bars are final"
             )
             raise ExchangeError(CallOutcome(OutcomeKind.UNKNOWN, text))
 
     async def _fetch(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
         """Fetch bars, starting one bar early because some exchanges leave out the bar at ``since``."""
-        period_ns = wanted.period_seconds * NANOSECONDS
+        period_ns = wanted.period_seconds * SECOND_NS
         since_ns = max(0, wanted.window.start_ns - period_ns)
         limit = min(wanted.rows_max + 1, (wanted.window.end_ns - since_ns) // period_ns)
         timeframe = self._timeframes[wanted.period_seconds]
         await self.call("load_markets")
-        since_ms = since_ns // _MILLISECOND_NS
-        params = self._candle_parameters(since_ms + limit * period_ns // _MILLISECOND_NS)
+        since_ms = since_ns // MILLISECOND_NS
+        params = self._candle_parameters(since_ms + limit * period_ns // MILLISECOND_NS)
         rows = await self.call("fetch_ohlcv", listing.native_symbol, timeframe, since_ms, limit, params)
         self._served.add(wanted.period_seconds)
         return read_bars(
@@ -301,7 +300,7 @@ class CcxtAdapter:
                 raise
         if wanted.period_seconds not in self._served:
             end_ns = align_down_ns(await self.server_time_ns(), wanted.period_seconds)
-            newest = Range(end_ns - wanted.period_seconds * NANOSECONDS, end_ns)
+            newest = Range(end_ns - wanted.period_seconds * SECOND_NS, end_ns)
             await self._fetch(listing, BarsWanted(wanted.period_seconds, newest, 1))
         return BarsPage(())
 

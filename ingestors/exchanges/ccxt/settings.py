@@ -9,7 +9,7 @@ from pydantic import AfterValidator, Field, PositiveInt
 
 from ingestors.exchanges.settings import ExchangeSettings
 from relay.errors import PeerError
-from relay.protocol.periods import parse_period
+from relay.model.periods import parse_period
 
 __all__ = ["CcxtSettings"]
 

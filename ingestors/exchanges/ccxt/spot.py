@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from relay.errors import PeerError
-from relay.protocol.periods import WEEK_SECONDS, parse_period
+from relay.model.periods import WEEK_SECONDS, parse_period
 
 __all__ = ["keep_to_spot", "spot_timeframes"]
 

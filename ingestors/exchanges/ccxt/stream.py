@@ -13,16 +13,6 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from ingestors.engine.feeds.values import (
-    BadTrade,
-    Connected,
-    Disconnected,
-    LiveTrade,
-    LostCause,
-    Refused,
-    SocketEvent,
-    Trades,
-)
 from ingestors.engine.outcomes import OutcomeKind
 from ingestors.engine.values import Listing
 from ingestors.exchanges.ccxt.errors import outcome_of
@@ -35,6 +25,16 @@ from ingestors.exchanges.network import trust_store
 from ingestors.exchanges.numbers import decode_json, whole
 from ingestors.exchanges.proxy import proxy_for
 from ingestors.exchanges.trade_parsing import BAD, Scale, make_unnumbered, ticks_ns
+from ingestors.feeds.engine.values import (
+    BadMessage,
+    Connected,
+    Disconnected,
+    LiveTrade,
+    LostCause,
+    Refused,
+    SocketEvent,
+    Trades,
+)
 from relay.errors import RelayError
 from relay.protocol.backoff import backoff_ns
 from relay.protocol.codes import ErrorCode
@@ -145,10 +145,10 @@ class CcxtStream:
             trades = self._read(rows, watch.listing)
         except (*BAD, LookupError) as error:
             watch.fault = f"ccxt returned an invalid trade: {error}"
-            watch.consumer(BadTrade(ticker, watch.fault))
+            watch.consumer(BadMessage(ticker, watch.fault))
             return
         if len(rows) >= _CACHED_TRADES:
-            watch.consumer(BadTrade(ticker, f"ccxt keeps only {_CACHED_TRADES} trades for a slow reader"))
+            watch.consumer(BadMessage(ticker, f"ccxt keeps only {_CACHED_TRADES} trades for a slow reader"))
         if not watch.is_up:
             watch.is_up = True
             watch.fault = ""
@@ -230,7 +230,7 @@ class CcxtStream:
                     socket.on_message_callback(socket, decode_json(data) if is_json else data)
                 except (ValueError, RelayError) as error:
                     for ticker, watch in list(self._watches.items()):
-                        watch.consumer(BadTrade(ticker, f"unreadable message: {error}"))
+                        watch.consumer(BadMessage(ticker, f"unreadable message: {error}"))
 
             socket.handle_text_or_binary_message = on_frame
             return socket

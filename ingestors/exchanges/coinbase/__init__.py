@@ -23,7 +23,7 @@ from ingestors.exchanges.definition import (
     RestSide,
 )
 from ingestors.exchanges.http import HostClient
-from relay.protocol.settling import SettlingTimes
+from relay.model.settling import SettlingTimes
 
 __all__ = ["DEFINITION"]
 

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 
 import msgspec
 
-from ingestors.engine.feeds.values import BadTrade, BookChange, FeedEvent, LatestTrade, Trades
 from ingestors.exchanges.coinbase.socket import CoinbaseProtocol
 from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, excerpt, head_text
+from ingestors.feeds.engine.values import BadMessage, BookChange, FeedEvent, LatestTrade, Trades
 
 __all__ = ["CoinbaseBookProtocol"]
 
@@ -59,4 +59,4 @@ class CoinbaseBookProtocol(CoinbaseProtocol):
             return [one for one in super().on_message(data, received_ns) if not isinstance(one, Trades | LatestTrade)]
         if product and product not in self._scales:
             return ()
-        return (BadTrade(product and self._scales[product].ticker, f"unreadable message: {error}; {excerpt(data)}"),)
+        return (BadMessage(product and self._scales[product].ticker, f"unreadable message: {error}; {excerpt(data)}"),)

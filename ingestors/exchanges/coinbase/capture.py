@@ -5,13 +5,13 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
-from ingestors.engine.feeds.values import FeedEvent
 from ingestors.exchanges.capture import CapturedConnection
 from ingestors.exchanges.coinbase.advanced.books import CoinbaseAdvancedBookProtocol
 from ingestors.exchanges.coinbase.advanced.socket import CoinbaseAdvancedProtocol
 from ingestors.exchanges.coinbase.books import CoinbaseBookProtocol
 from ingestors.exchanges.coinbase.socket import CoinbaseProtocol
 from ingestors.exchanges.trade_parsing import head_text
+from ingestors.feeds.engine.values import FeedEvent
 
 __all__ = ["CONNECTION"]
 

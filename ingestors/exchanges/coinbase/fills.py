@@ -6,14 +6,14 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
 from ingestors.clock import Clock
-from ingestors.engine.feeds.values import LiveTrade, TradeMark
 from ingestors.engine.values import Listing
 from ingestors.exchanges.coinbase.socket import is_bought
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.numbers import as_list, whole
 from ingestors.exchanges.trade_paging import IdPage, first_by_id, page_by_id, read_rows
 from ingestors.exchanges.trade_parsing import Scale, make_trade
-from relay.protocol.times import parse_iso_ns
+from ingestors.feeds.engine.values import LiveTrade, TradeMark
+from relay.model.times import parse_iso_ns
 
 __all__ = ["CoinbaseFiller"]
 

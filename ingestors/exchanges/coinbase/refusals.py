@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from ingestors.engine.feeds.values import FeedEvent, Refused, RequestRejected
 from ingestors.engine.values import Listing, ListingStatus
+from ingestors.feeds.engine.values import FeedEvent, Refused, RequestRejected
 from relay.protocol.codes import ErrorCode
 
 __all__ = ["UnnamedRefusals"]

@@ -6,8 +6,6 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
-from ingestors.engine.history.trades_reader import TradesWanted
-from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.markets.day_statistics import DayStatistics, StatisticsPage
 from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.request_plan import Need
@@ -37,8 +35,10 @@ from ingestors.exchanges.numbers import (
 )
 from ingestors.exchanges.port import StatisticsCall
 from ingestors.exchanges.statistics_rows import by_native_symbol, read_statistics
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.times import format_ns, parse_iso_ns
+from ingestors.fetch.engine.trades_reader import TradesWanted
+from ingestors.fetch.engine.values import BarsWanted
+from relay.model.periods import SECOND_NS
+from relay.model.times import format_ns, parse_iso_ns
 
 __all__ = ["CoinbaseAdapter", "product_status", "read_coinbase_stats"]
 
@@ -76,7 +76,7 @@ class CoinbaseAdapter:
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
         """Fetch a page of candles. Both bounds are inclusive, and the endpoint ignores one without the other."""
-        last_ns = wanted.window.end_ns - wanted.period_seconds * NANOSECONDS
+        last_ns = wanted.window.end_ns - wanted.period_seconds * SECOND_NS
         answer = await self._host.get(
             f"/products/{listing.native_symbol}/candles",
             {
@@ -86,7 +86,7 @@ class CoinbaseAdapter:
             },
             endpoint="candles",
         )
-        return read_bars(as_list(answer.json, "candles"), _bar, start_ns=lambda row: whole(row[0]) * NANOSECONDS)
+        return read_bars(as_list(answer.json, "candles"), _bar, start_ns=lambda row: whole(row[0]) * SECOND_NS)
 
     async def fetch_trades_page(self, listing: Listing, wanted: TradesWanted) -> TradesPage:
         """Fetch a page of trades. Paging is by trade id only: the cursor is the newest known id."""
@@ -174,7 +174,7 @@ def product_status(entry: Mapping[str, Any]) -> ListingStatus:
 def _bar(row: list[Any]) -> FetchedBar:
     """Read time, LOW, HIGH, OPEN, CLOSE, volume."""
     return FetchedBar(
-        start_ns=whole(row[0]) * NANOSECONDS,
+        start_ns=whole(row[0]) * SECOND_NS,
         open=number(row[3]),
         high=number(row[2]),
         low=number(row[1]),

@@ -7,8 +7,11 @@ from collections.abc import Sequence
 
 import msgspec
 
-from ingestors.engine.feeds.values import (
-    BadTrade,
+from ingestors.engine.values import Listing
+from ingestors.exchanges.coinbase.refusals import UnnamedRefusals
+from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, IsoTimes, Scale, excerpt, is_rate_error, make_trade
+from ingestors.feeds.engine.values import (
+    BadMessage,
     FeedEvent,
     LatestTrade,
     LiveLimits,
@@ -17,11 +20,8 @@ from ingestors.engine.feeds.values import (
     Subscribed,
     Trades,
 )
-from ingestors.engine.values import Listing
-from ingestors.exchanges.coinbase.refusals import UnnamedRefusals
-from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, IsoTimes, Scale, excerpt, is_rate_error, make_trade
+from relay.model.periods import SECOND_NS
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["LIMITS", "CoinbaseProtocol", "is_bought", "named_products"]
 
@@ -33,10 +33,10 @@ LIMITS = LiveLimits(
     messages_per_second_max=6,
     is_rate_shared=True,
     connects_max=8,
-    connects_window_ns=NANOSECONDS,
+    connects_window_ns=SECOND_NS,
     # Every product has a heartbeat each second.
-    silence_ns=10 * NANOSECONDS,
-    subscribe_within_ns=5 * NANOSECONDS,
+    silence_ns=10 * SECOND_NS,
+    subscribe_within_ns=5 * SECOND_NS,
 )
 _PRODUCT = re.compile(r"\w+-\w+")
 
@@ -71,7 +71,7 @@ _HEADS = msgspec.json.Decoder(_Head)
 
 
 class CoinbaseProtocol:
-    """Implements :class:`~ingestors.engine.connections.commands.LiveProtocol`."""
+    """Implements :class:`~ingestors.feeds.engine.connections.commands.LiveProtocol`."""
 
     _channel = "matches"
     _confirming: tuple[str, ...] = ("matches",)
@@ -146,7 +146,7 @@ class CoinbaseProtocol:
                 sequence=message.sequence,
             )
         except BAD as error:
-            return (BadTrade(scale.ticker, f"{error}; trade {message.trade_id}"),)
+            return (BadMessage(scale.ticker, f"{error}; trade {message.trade_id}"),)
         # ``last_match`` repeats the last trade before the subscription.
         return (Trades(scale.ticker, (trade,), message.type == "last_match"),)
 
@@ -157,7 +157,7 @@ class CoinbaseProtocol:
         try:
             return (LatestTrade(scale.ticker, message.last_trade_id, self._times.ns(message.time)),)
         except BAD as error:
-            return (BadTrade("", f"unreadable heartbeat: {error}"),)
+            return (BadMessage("", f"unreadable heartbeat: {error}"),)
 
     def _subscribed(self, message: _Message) -> Sequence[FeedEvent]:
         names = [
@@ -189,10 +189,12 @@ class CoinbaseProtocol:
         try:
             head = _HEADS.decode(data)
         except UNREADABLE:
-            return (BadTrade("", f"unreadable message: {error}; {excerpt(data)}"),)
+            return (BadMessage("", f"unreadable message: {error}; {excerpt(data)}"),)
         scale = self._scales.get(head.product_id)
         is_trade = scale is not None and head.type in ("match", "last_match")
-        return (BadTrade(scale.ticker if is_trade and scale else "", f"unreadable message: {error}; {excerpt(data)}"),)
+        return (
+            BadMessage(scale.ticker if is_trade and scale else "", f"unreadable message: {error}; {excerpt(data)}"),
+        )
 
 
 def is_bought(maker_side: str) -> bool:

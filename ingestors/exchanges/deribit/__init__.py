@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, ClassVar
 
-from ingestors.engine.feeds.ordering import Latest, Merged
 from ingestors.engine.outcomes import OutcomeKind
 from ingestors.exchanges.ccxt.funding import CcxtFunding
 from ingestors.exchanges.ccxt.settings import CcxtSettings
@@ -28,8 +27,9 @@ from ingestors.exchanges.deribit.rest import DeribitAdapter
 from ingestors.exchanges.deribit.socket import DeribitBooks, DeribitQuotes, DeribitTrades
 from ingestors.exchanges.past.files.source import SwitchedOff
 from ingestors.exchanges.past.port import PastSource
+from ingestors.feeds.engine.ordering import Latest, Merged
 from relay.config.public_data import switch_advice
-from relay.protocol.sources import archive_source
+from relay.model.sources import archive_source
 
 __all__ = ["DEFINITION", "DeribitSettings"]
 

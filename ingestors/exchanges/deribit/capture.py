@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from datetime import datetime
 
-from ingestors.engine.feeds.ordering import Latest, Merged
-from ingestors.engine.feeds.values import FeedEvent
 from ingestors.exchanges.capture import CapturedConnection
 from ingestors.exchanges.deribit.derivatives import DeribitDerivatives
 from ingestors.exchanges.deribit.socket import DeribitBooks, DeribitQuotes, DeribitTrades
 from ingestors.exchanges.trade_parsing import head_text
+from ingestors.feeds.engine.ordering import Latest, Merged
+from ingestors.feeds.engine.values import FeedEvent
 
 __all__ = ["CONNECTION"]
 

@@ -6,11 +6,11 @@ from collections.abc import Sequence
 
 import msgspec
 
-from ingestors.engine.feeds.values import FeedEvent, Messages
 from ingestors.exchanges.channels import side_of
 from ingestors.exchanges.deribit.socket import DeribitProtocol
 from ingestors.exchanges.derivatives import make_derivative, make_liquidation
 from ingestors.exchanges.trade_parsing import Scale, ticks_ns
+from ingestors.feeds.engine.values import FeedEvent, Messages
 
 __all__ = ["DeribitDerivatives", "DeribitLiquidations"]
 

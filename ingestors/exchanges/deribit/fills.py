@@ -6,13 +6,13 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
 from ingestors.clock import Clock
-from ingestors.engine.feeds.values import LiveTrade
 from ingestors.engine.values import Listing
 from ingestors.exchanges.channels import side_of
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.numbers import as_list, as_object, whole
 from ingestors.exchanges.trade_paging import IdPage, page_by_id, read_rows
 from ingestors.exchanges.trade_parsing import Scale, make_trade, ticks_ns
+from ingestors.feeds.engine.values import LiveTrade
 
 __all__ = ["DeribitFiller"]
 

@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Sequence
 from functools import partial
 
-from ingestors.engine.feeds.values import LiveTrade, TradeMark
 from ingestors.engine.values import Listing
 from ingestors.exchanges.deribit.fills import DeribitFiller
 from ingestors.exchanges.trade_paging import first_by_id
+from ingestors.feeds.engine.values import LiveTrade, TradeMark
 
 __all__ = ["DeribitHistory"]
 

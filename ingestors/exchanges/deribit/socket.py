@@ -9,7 +9,10 @@ from typing import ClassVar
 
 import msgspec
 
-from ingestors.engine.feeds.values import (
+from ingestors.exchanges.channels import ChannelProtocol, side_of
+from ingestors.exchanges.quotes import make_quote
+from ingestors.exchanges.trade_parsing import Scale, SequenceNumber, make_trade, ticks_ns
+from ingestors.feeds.engine.values import (
     BookChange,
     FeedEvent,
     LiveLimits,
@@ -19,11 +22,8 @@ from ingestors.engine.feeds.values import (
     Subscribed,
     Trades,
 )
-from ingestors.exchanges.channels import ChannelProtocol, side_of
-from ingestors.exchanges.quotes import make_quote
-from ingestors.exchanges.trade_parsing import Scale, SequenceNumber, make_trade, ticks_ns
+from relay.model.periods import SECOND_NS
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["DeribitBooks", "DeribitProtocol", "DeribitQuotes", "DeribitTrades"]
 
@@ -90,11 +90,11 @@ class DeribitProtocol(ChannelProtocol):
         connections_max=32,
         messages_per_second_max=3,
         connects_max=30,
-        connects_window_ns=60 * NANOSECONDS,
-        silence_ns=30 * NANOSECONDS,
+        connects_window_ns=60 * SECOND_NS,
+        silence_ns=30 * SECOND_NS,
     )
     ping = b'{"jsonrpc":"2.0","id":0,"method":"public/test","params":{}}'
-    ping_ns = 10 * NANOSECONDS
+    ping_ns = 10 * SECOND_NS
     symbol_pattern = re.compile(rb'"channel":"\w+\.([^".]*)[".]')
     channel: ClassVar[str]
     interval: ClassVar[str] = ".100ms"

@@ -7,7 +7,6 @@ from dataclasses import replace
 from functools import partial
 from typing import ClassVar
 
-from ingestors.engine.feeds.ordering import Latest, Merged
 from ingestors.exchanges.ccxt.funding import CcxtFunding
 from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.ccxt.with_sockets import rest_through_ccxt
@@ -24,6 +23,7 @@ from ingestors.exchanges.hyperliquid.socket import (
     HyperliquidTrades,
 )
 from ingestors.exchanges.settings import BookChannel
+from ingestors.feeds.engine.ordering import Latest, Merged
 
 __all__ = ["DEFINITION", "HyperliquidSettings"]
 

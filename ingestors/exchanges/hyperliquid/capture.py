@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from ingestors.engine.feeds.ordering import Latest, Merged
-from ingestors.engine.feeds.values import FeedEvent
 from ingestors.exchanges.capture import CapturedConnection
 from ingestors.exchanges.hyperliquid.derivatives import HyperliquidDerivatives
 from ingestors.exchanges.hyperliquid.socket import HyperliquidBooks, HyperliquidQuotes, HyperliquidTrades
 from ingestors.exchanges.trade_parsing import head_text
+from ingestors.feeds.engine.ordering import Latest, Merged
+from ingestors.feeds.engine.values import FeedEvent
 from relay.files.collector_lines import Addresses
 
 __all__ = ["CONNECTION"]

@@ -6,15 +6,13 @@ from collections.abc import Sequence
 
 import msgspec
 
-from ingestors.engine.feeds.values import FeedEvent, Messages
 from ingestors.exchanges.derivatives import make_derivative
 from ingestors.exchanges.hyperliquid.socket import HyperliquidProtocol
-from relay.protocol.scaled import plain_text, stored_number
+from ingestors.feeds.engine.values import FeedEvent, Messages
+from relay.model.periods import HOUR_NS, HOUR_SECONDS
+from relay.model.scaled import plain_text, stored_number
 
 __all__ = ["HyperliquidDerivatives"]
-
-_HOUR_SECONDS = 3_600
-_HOUR_NS = _HOUR_SECONDS * 10**9
 
 
 class _Context(msgspec.Struct, gc=False, rename="camel"):
@@ -49,7 +47,7 @@ class HyperliquidDerivatives(HyperliquidProtocol):
             index_price=row.ctx.oracle_px,
             open_interest=plain_text(stored_number(row.ctx.open_interest) / 2),
             funding_rate=row.ctx.funding,
-            funding_interval_seconds=_HOUR_SECONDS,
-            funding_time_ns=(received_ns // _HOUR_NS + 1) * _HOUR_NS,
+            funding_interval_seconds=HOUR_SECONDS,
+            funding_time_ns=(received_ns // HOUR_NS + 1) * HOUR_NS,
         )
         return (Messages(scale.ticker, (change,)),)

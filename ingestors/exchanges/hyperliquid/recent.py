@@ -6,7 +6,6 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from ingestors.clock import Clock
-from ingestors.engine.feeds.values import LiveTrade
 from ingestors.engine.values import Listing
 from ingestors.exchanges.channels import side_of
 from ingestors.exchanges.http import HostClient
@@ -14,6 +13,7 @@ from ingestors.exchanges.hyperliquid.weights import query_weight
 from ingestors.exchanges.numbers import as_list, whole
 from ingestors.exchanges.trade_paging import read_recent
 from ingestors.exchanges.trade_parsing import Scale, make_unnumbered, ticks_ns
+from ingestors.feeds.engine.values import LiveTrade
 
 __all__ = ["recent_trades"]
 

@@ -14,7 +14,7 @@ from ingestors.engine.markets.day_statistics import DayStatistics, StatisticsPag
 from ingestors.engine.values import Listing, ListingStatus
 from ingestors.exchanges.ccxt.contracts import ContractRules
 from ingestors.exchanges.ccxt.own_markets import OwnMarketsAdapter
-from ingestors.exchanges.hyperliquid.tokens import Token, read_tokens
+from ingestors.exchanges.hyperliquid.tokens import SpotToken, read_tokens
 from ingestors.exchanges.hyperliquid.weights import query_weight
 from ingestors.exchanges.market_list import Listings, make_ticker
 from ingestors.exchanges.numbers import as_list, as_object, optional_number, whole
@@ -89,7 +89,7 @@ class HyperliquidAdapter(OwnMarketsAdapter):
         meta, universe, states = _parts(await self._ask(type="metaAndAssetCtxs", **query))
         return meta, [{**(states[at] if at < len(states) else {}), **row} for at, row in enumerate(universe)]
 
-    def _spot_market(self, tokens: Mapping[int, Token], row: _Row) -> Listing:
+    def _spot_market(self, tokens: Mapping[int, SpotToken], row: _Row) -> Listing:
         base, quote = (tokens[whole(index)] for index in row["tokens"])
         listing = self._spot(str(row["name"]), base.asset, quote.asset)
         released_as = make_ticker(base.released_as, quote.released_as, self._exchange)

@@ -9,7 +9,10 @@ from typing import ClassVar
 
 import msgspec
 
-from ingestors.engine.feeds.values import (
+from ingestors.exchanges.channels import ChannelProtocol, side_of
+from ingestors.exchanges.quotes import make_quote
+from ingestors.exchanges.trade_parsing import make_unnumbered, ticks_ns
+from ingestors.feeds.engine.values import (
     BookChange,
     FeedEvent,
     LiveLimits,
@@ -18,10 +21,7 @@ from ingestors.engine.feeds.values import (
     Subscribed,
     Trades,
 )
-from ingestors.exchanges.channels import ChannelProtocol, side_of
-from ingestors.exchanges.quotes import make_quote
-from ingestors.exchanges.trade_parsing import make_unnumbered, ticks_ns
-from relay.protocol.periods import NANOSECONDS
+from relay.model.periods import SECOND_NS
 
 __all__ = ["HyperliquidBooks", "HyperliquidFastBooks", "HyperliquidProtocol", "HyperliquidQuotes", "HyperliquidTrades"]
 
@@ -88,14 +88,14 @@ class HyperliquidProtocol(ChannelProtocol):
         messages_per_second_max=200,
         is_rate_shared=True,
         connects_max=30,
-        connects_window_ns=60 * NANOSECONDS,
-        silence_ns=45 * NANOSECONDS,
+        connects_window_ns=60 * SECOND_NS,
+        silence_ns=45 * SECOND_NS,
         # Not documented: recorders see the close "Expired" after 10,002 to 10,592 s.
-        lifetime_ns=10_000 * NANOSECONDS,
+        lifetime_ns=10_000 * SECOND_NS,
         polls_per_minute=6,
     )
     ping = b'{"method":"ping"}'
-    ping_ns = 20 * NANOSECONDS
+    ping_ns = 20 * SECOND_NS
     symbol_pattern = re.compile(rb'"coin":"([^"]*)"')
     channel: ClassVar[str]
     options: ClassVar[Mapping[str, bool]] = {}

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from ingestors.exchanges.numbers import whole
 
-__all__ = ["Token", "read_tokens"]
+__all__ = ["SpotToken", "read_tokens"]
 
 _WRAPPED = {
     "HPENGU": "PENGU",
@@ -26,7 +26,7 @@ _WRAPPED = {
 """For tokens whose full name does not say that Unit wraps them. Stored tickers depend on it, so it never changes."""
 
 
-class Token(NamedTuple):
+class SpotToken(NamedTuple):
     """A spot token.
 
     Attributes:
@@ -41,7 +41,7 @@ class Token(NamedTuple):
     size_decimals: int
 
 
-def read_tokens(rows: Iterable[Any]) -> dict[int, Token]:
+def read_tokens(rows: Iterable[Any]) -> dict[int, SpotToken]:
     """Return tokens by their ``index`` field, which is not their position. If two share a name, the older keeps it."""
     readable = [row for row in rows if isinstance(row, dict) and {"index", "name", "szDecimals"} <= row.keys()]
     tokens = {}
@@ -51,7 +51,7 @@ def read_tokens(rows: Iterable[Any]) -> dict[int, Token]:
         plain, released_as = _plain_names(row)
         asset = name if plain.upper() in taken else plain
         taken.add(asset.upper())
-        tokens[whole(row["index"])] = Token(name, asset, released_as, whole(row["szDecimals"]))
+        tokens[whole(row["index"])] = SpotToken(name, asset, released_as, whole(row["szDecimals"]))
     return tokens
 
 

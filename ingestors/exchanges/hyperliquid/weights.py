@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from relay.protocol.periods import parse_period
+from relay.model.periods import HOUR_MS, parse_period
 
 __all__ = ["query_weight"]
 
-_HOUR_MS = 3_600_000
 _CANDLES_MAX = 5_000
 _SETTLEMENTS_MAX = 500
 
@@ -26,7 +25,7 @@ def query_weight(query: Mapping[str, Any]) -> int:
         case "fundingHistory":
             rows = _SETTLEMENTS_MAX
             if "endTime" in query:
-                rows = (int(query["endTime"]) - int(query["startTime"])) // _HOUR_MS + 1
+                rows = (int(query["endTime"]) - int(query["startTime"])) // HOUR_MS + 1
             return 20 + -(-min(max(rows, 0), _SETTLEMENTS_MAX) // 20)
         case "recentTrades":
             return 21

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from functools import partial
 
-from ingestors.engine.feeds.positions import Positioned
 from ingestors.exchanges.definition import (
     AdapterContext,
     BookSync,
@@ -21,7 +20,8 @@ from ingestors.exchanges.kraken.fills import KrakenFiller
 from ingestors.exchanges.kraken.rest import KrakenAdapter
 from ingestors.exchanges.kraken.settings import KrakenSettings
 from ingestors.exchanges.kraken.socket import KrakenProtocol, socket_symbol
-from relay.protocol.settling import SettlingTimes
+from ingestors.feeds.engine.positions import Positioned
+from relay.model.settling import SettlingTimes
 
 __all__ = ["DEFINITION"]
 

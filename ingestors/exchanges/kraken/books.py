@@ -8,12 +8,12 @@ from itertools import product
 
 import msgspec
 
-from ingestors.engine.feeds.positions import PositionCounter
-from ingestors.engine.feeds.values import BadTrade, BookChange, FeedEvent, Messages
 from ingestors.exchanges.kraken.socket import KrakenProtocol
 from ingestors.exchanges.quotes import make_quote
 from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, Scale, excerpt, head_text
-from relay.protocol.books.levels import PriceLevels
+from ingestors.feeds.engine.positions import PositionCounter
+from ingestors.feeds.engine.values import BadMessage, BookChange, FeedEvent, Messages
+from relay.model.books.levels import PriceLevels
 
 __all__ = ["DEPTHS", "KrakenBookProtocol", "KrakenQuoteProtocol"]
 
@@ -85,7 +85,7 @@ class _OtherChannel(KrakenProtocol):
         symbol = head_text(data, b"symbol")
         if symbol and symbol not in self._scales:
             return ()
-        return (BadTrade(symbol and self._scales[symbol].ticker, f"unreadable message: {error}; {excerpt(data)}"),)
+        return (BadMessage(symbol and self._scales[symbol].ticker, f"unreadable message: {error}; {excerpt(data)}"),)
 
 
 class KrakenBookProtocol(_OtherChannel):

@@ -9,17 +9,17 @@ from typing import Any
 
 import msgspec
 
-from ingestors.engine.connections.commands import LiveProtocol
-from ingestors.engine.feeds.ordering import InOrder
-from ingestors.engine.feeds.values import BadTrade, FeedEvent
 from ingestors.exchanges.capture import CapturedConnection
 from ingestors.exchanges.kraken.books import DEPTHS, KrakenBookProtocol, KrakenQuoteProtocol
 from ingestors.exchanges.kraken.socket import KrakenProtocol
 from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, excerpt, head_text
+from ingestors.feeds.engine.connections.commands import LiveProtocol
+from ingestors.feeds.engine.ordering import InOrder
+from ingestors.feeds.engine.values import BadMessage, FeedEvent
 from relay.files.captures import CaptureOptions
-from relay.protocol.scaled import parse_number
-from relay.protocol.tickers import ASSET_ALIASES
-from relay.protocol.times import format_ns
+from relay.model.scaled import parse_number
+from relay.model.tickers import ASSET_ALIASES
+from relay.model.times import format_ns
 
 __all__ = ["CONNECTION"]
 
@@ -54,7 +54,7 @@ class _Kraken(CapturedConnection):
             if channel == "book" and symbols:
                 return self.parsed("book", _books_of(self._depth_of(symbols[0], text)), symbols, text, received_ns)
         except (*UNREADABLE, *BAD, LookupError, TypeError, AttributeError) as error:
-            return [("book", BadTrade("", f"unreadable message: {error}; {excerpt(text)}"))]
+            return [("book", BadMessage("", f"unreadable message: {error}; {excerpt(text)}"))]
         if channel == "ticker":
             return self.parsed("quote", KrakenQuoteProtocol, symbols, text, received_ns)
         return self.parsed("tick", KrakenProtocol, symbols, text, received_ns) if channel == "trade" else ()

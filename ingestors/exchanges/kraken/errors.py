@@ -7,7 +7,7 @@ import re
 from ingestors.engine.budget import BudgetLimits
 from ingestors.engine.outcomes import HttpAnswer, OutcomeKind
 from ingestors.exchanges.http import Dialect
-from relay.protocol.periods import NANOSECONDS
+from relay.model.periods import SECOND_NS
 
 __all__ = ["DEFAULT_LIMITS", "DIALECT"]
 
@@ -45,7 +45,7 @@ def _body_kind(answer: HttpAnswer) -> OutcomeKind | None:
 def _retry_at_ns(answer: HttpAnswer) -> int | None:
     match = _THROTTLED_UNTIL.search(answer.text)
     # A fraction may follow, so the pause lasts to the end of that second.
-    return (int(match[1]) + 1) * NANOSECONDS if match else None
+    return (int(match[1]) + 1) * SECOND_NS if match else None
 
 
 DIALECT = Dialect(_body_kind, retry_at_ns=_retry_at_ns)

@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Any
 
 from ingestors.clock import Clock
-from ingestors.engine.feeds.values import LiveTrade, TradeMark
 from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
 from ingestors.exchanges.http import HostClient
@@ -14,6 +13,7 @@ from ingestors.exchanges.kraken.rest import cursor_before, pair_parameters
 from ingestors.exchanges.numbers import as_list, as_object, seconds_ns, whole
 from ingestors.exchanges.trade_paging import PAGES_MAX, STEPS_BACK_NS, not_shown, read_rows
 from ingestors.exchanges.trade_parsing import Scale, make_trade
+from ingestors.feeds.engine.values import LiveTrade, TradeMark
 
 __all__ = ["KrakenFiller"]
 

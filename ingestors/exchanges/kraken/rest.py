@@ -7,8 +7,6 @@ from decimal import Decimal
 from functools import partial
 from typing import Any
 
-from ingestors.engine.history.trades_reader import TradesWanted
-from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.markets.day_statistics import DayStatistics, StatisticsPage
 from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.values import EXACT, BarsPage, Capabilities, FetchedBar, Listing, ListingStatus, Trade, TradesPage
@@ -27,8 +25,10 @@ from ingestors.exchanges.numbers import (
 )
 from ingestors.exchanges.port import StatisticsCall
 from ingestors.exchanges.statistics_rows import by_native_symbol, read_statistics, trade_count
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.tickers import ASSET_ALIASES
+from ingestors.fetch.engine.trades_reader import TradesWanted
+from ingestors.fetch.engine.values import BarsWanted
+from relay.model.periods import SECOND_NS
+from relay.model.tickers import ASSET_ALIASES
 
 __all__ = ["KrakenAdapter", "cursor_before", "pair_parameters", "read_kraken_entry"]
 
@@ -103,12 +103,12 @@ class KrakenAdapter:
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
         """Fetch candles. The endpoint's ``since`` is exclusive, and it takes no end."""
-        since = wanted.window.start_ns // NANOSECONDS - wanted.period_seconds
+        since = wanted.window.start_ns // SECOND_NS - wanted.period_seconds
         result = await self._result(
             "OHLC", {**pair_parameters(listing), "interval": wanted.period_seconds // 60, "since": since}
         )
         rows = as_list(_of_pair(result), "OHLC rows")
-        return read_bars(rows, _bar, start_ns=lambda row: whole(row[0]) * NANOSECONDS)
+        return read_bars(rows, _bar, start_ns=lambda row: whole(row[0]) * SECOND_NS)
 
     async def fetch_trades_page(self, listing: Listing, wanted: TradesWanted) -> TradesPage:
         """Fetch a page of trades. The cursor is passed back to the exchange unchanged."""
@@ -214,7 +214,7 @@ def _of_pair(result: object) -> object:
 
 def _bar(row: list[Any]) -> FetchedBar:
     return FetchedBar(
-        start_ns=whole(row[0]) * NANOSECONDS,
+        start_ns=whole(row[0]) * SECOND_NS,
         open=number(row[1]),
         high=number(row[2]),
         low=number(row[3]),

@@ -6,18 +6,6 @@ from collections.abc import Iterable, Sequence
 
 import msgspec
 
-from ingestors.engine.feeds.values import (
-    BadTrade,
-    FeedEvent,
-    Leave,
-    LiveLimits,
-    LiveTrade,
-    LostCause,
-    Refused,
-    RequestRejected,
-    Subscribed,
-    Trades,
-)
 from ingestors.engine.values import Listing
 from ingestors.exchanges.trade_parsing import (
     BAD,
@@ -29,8 +17,20 @@ from ingestors.exchanges.trade_parsing import (
     is_rate_error,
     make_trade,
 )
+from ingestors.feeds.engine.values import (
+    BadMessage,
+    FeedEvent,
+    Leave,
+    LiveLimits,
+    LiveTrade,
+    LostCause,
+    Refused,
+    RequestRejected,
+    Subscribed,
+    Trades,
+)
+from relay.model.periods import SECOND_NS
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["LIMITS", "KrakenProtocol", "socket_symbol"]
 
@@ -41,12 +41,12 @@ LIMITS = LiveLimits(
     messages_per_second_max=5,
     polls_per_minute=6,
     connects_max=150,
-    connects_window_ns=600 * NANOSECONDS,
+    connects_window_ns=600 * SECOND_NS,
     # A heartbeat comes every second when nothing else does.
-    silence_ns=10 * NANOSECONDS,
+    silence_ns=10 * SECOND_NS,
 )
 _SYMBOLS_PER_MESSAGE = 50
-_PING_NS = 30 * NANOSECONDS
+_PING_NS = 30 * SECOND_NS
 _TRADES_HEAD = b'{"channel":"trade"'
 _UNKNOWN = ("not supported", "not found", "unknown", "invalid", "malformed", "delisted")
 
@@ -98,13 +98,13 @@ _SYSTEMS = msgspec.json.Decoder(list[_System])
 
 
 class KrakenProtocol:
-    """Implements :class:`~ingestors.engine.connections.commands.LiveProtocol`.
+    """Implements :class:`~ingestors.feeds.engine.connections.commands.LiveProtocol`.
 
     Args:
         maintenance_wait_ns: how long to stay away after the exchange reported that it is in maintenance.
     """
 
-    def __init__(self, *, maintenance_wait_ns: int = 30 * NANOSECONDS) -> None:
+    def __init__(self, *, maintenance_wait_ns: int = 30 * SECOND_NS) -> None:
         self._maintenance_wait_ns = maintenance_wait_ns
         self._scales: dict[str, Scale] = {}
         self._channel: dict[str, object] = {"channel": "trade"}
@@ -137,7 +137,7 @@ class KrakenProtocol:
                 return self._trades(data, received_ns)
             systems = _SYSTEMS.decode(message.data) if message.channel == "status" else ()
         except UNREADABLE as error:
-            return (BadTrade("", f"unreadable message: {error}; {excerpt(data)}"),)
+            return (BadMessage("", f"unreadable message: {error}; {excerpt(data)}"),)
         if any(entry.system == "maintenance" for entry in systems):
             text = "the exchange is in maintenance"
             return (Leave(LostCause.DISCONNECT, text, wait_ns=self._maintenance_wait_ns),)
@@ -176,7 +176,7 @@ class KrakenProtocol:
         return (RequestRejected(text),)
 
     def _trades(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
-        bad: list[BadTrade] = []
+        bad: list[BadMessage] = []
         rows: Iterable[_Row]
         try:
             message = _TRADES.decode(data)
@@ -186,7 +186,7 @@ class KrakenProtocol:
             try:
                 loose = _LOOSE.decode(data)
             except UNREADABLE:
-                return (BadTrade("", f"unreadable message: {error}; {excerpt(data)}"),)
+                return (BadMessage("", f"unreadable message: {error}; {excerpt(data)}"),)
             kind = loose.type
             rows = decoded_each(loose.data, _ROWS, ticker="", bad=bad)
         by_ticker: dict[str, list[LiveTrade]] = {}
@@ -197,7 +197,7 @@ class KrakenProtocol:
             try:
                 trade = self._trade(row, scale, received_ns)
             except BAD as error:
-                bad.append(BadTrade(scale.ticker, f"{error}; trade {row.trade_id}"))
+                bad.append(BadMessage(scale.ticker, f"{error}; trade {row.trade_id}"))
                 continue
             trades = by_ticker.get(scale.ticker)
             if trades is None:

@@ -7,7 +7,6 @@ from dataclasses import replace
 from operator import attrgetter
 from typing import ClassVar
 
-from ingestors.engine.feeds.ordering import Distinct, Latest, Merged
 from ingestors.engine.outcomes import OutcomeKind
 from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.ccxt.with_sockets import coded_errors, rest_through_ccxt
@@ -19,6 +18,7 @@ from ingestors.exchanges.okx.fills import OkxFiller
 from ingestors.exchanges.okx.past import PAST
 from ingestors.exchanges.okx.rest import OkxAdapter
 from ingestors.exchanges.okx.socket import OkxBooks, OkxProtocol, OkxQuotes, OkxTrades
+from ingestors.feeds.engine.ordering import DistinctEvents, Latest, Merged
 
 __all__ = ["DEFINITION", "OkxSettings"]
 
@@ -75,7 +75,7 @@ _CONTRACTS = replace(
         **_SPOT.live,
         "derivative": lambda _context, _host: LiveSide("socket_url", OkxDerivatives, Merged, "json mark-price"),
         "liquidation": lambda _context, _host: LiveSide(
-            "socket_url", OkxLiquidations, Distinct, "json liquidation-orders"
+            "socket_url", OkxLiquidations, DistinctEvents, "json liquidation-orders"
         ),
     },
     past={**ARCHIVED, **PAST},

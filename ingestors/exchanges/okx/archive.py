@@ -8,29 +8,22 @@ from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
-from ingestors.engine.history.funding import INTERVAL_MAX_NS
 from ingestors.exchanges.archives import ArchiveFile
 from ingestors.exchanges.definition import AdapterContext, OpenSources, RestSide
 from ingestors.exchanges.numbers import as_list, as_object
 from ingestors.exchanges.past.files.downloads import AbsentFileError, Downloads
-from ingestors.exchanges.past.files.source import (
-    DAY_NS,
-    HOUR_NS,
-    NEIGHBORS_NS,
-    FileSource,
-    SwitchedOff,
-    days_of,
-    months_of,
-)
+from ingestors.exchanges.past.files.source import NEIGHBORS_NS, FileSource, SwitchedOff, days_of, months_of
 from ingestors.exchanges.past.funding import FundingPages
 from ingestors.exchanges.past.port import PastSource, PastTask
+from ingestors.fetch.engine.funding import INTERVAL_MAX_NS
 from relay.config.public_data import switch_advice
 from relay.errors import PeerError
+from relay.model.kinds.registry import BOOK, TICK
+from relay.model.periods import DAY_NS, HOUR_NS, MILLISECOND_NS
+from relay.model.ranges import Range
+from relay.model.sources import archive_source
+from relay.model.times import parse_iso_ns
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.registry import BOOK, TICK
-from relay.protocol.ranges import Range
-from relay.protocol.sources import archive_source
-from relay.protocol.times import parse_iso_ns
 
 __all__ = ["ARCHIVED", "funding_sources", "trades_advice"]
 
@@ -44,7 +37,6 @@ _API_NS = 80 * DAY_NS
 _TRADES = 1
 _FUNDING = 3
 _BOOKS = 4
-_MILLISECOND_NS = 10**6
 
 
 def _stem(task: PastTask) -> str:
@@ -81,8 +73,8 @@ async def _locate(context: AdapterContext[Any], rest: RestSide, module: int, tas
         query["instType"] = "SPOT"
         query["instIdList"] = listing.exchange_id
     # The margin makes the answer independent of the zone in which the index reads these times.
-    query["begin"] = (file.span.start_ns - DAY_NS) // _MILLISECOND_NS
-    query["end"] = file.span.end_ns // _MILLISECOND_NS
+    query["begin"] = (file.span.start_ns - DAY_NS) // MILLISECOND_NS
+    query["end"] = file.span.end_ns // MILLISECOND_NS
     answer = await task.ask(partial(rest.host.get, "/api/v5/public/market-data-history", query, weight=4))
     for group in as_list(as_object(answer.json, "an index").get("data"), "an index"):
         for market in as_list(as_object(group, "a group").get("details"), "markets"):

@@ -10,15 +10,15 @@ from itertools import zip_longest
 
 import msgspec
 
-from ingestors.engine.feeds.ordering import Distinct, Latest, Merged
-from ingestors.engine.feeds.values import BookChange, FeedEvent
 from ingestors.exchanges.capture import CapturedConnection
 from ingestors.exchanges.okx.derivatives import OkxDerivatives, OkxLiquidations
 from ingestors.exchanges.okx.socket import OkxBooks, OkxMessage, OkxProtocol, OkxQuotes, OkxTrades
 from ingestors.exchanges.trade_parsing import Scale, head_text
-from relay.protocol.books.levels import PriceLevels
-from relay.protocol.contracts import AmountUnit, is_contract
-from relay.protocol.scaled import from_scaled, parse_number, plain_text
+from ingestors.feeds.engine.ordering import DistinctEvents, Latest, Merged
+from ingestors.feeds.engine.values import BookChange, FeedEvent
+from relay.model.books.levels import PriceLevels
+from relay.model.contracts import AmountUnit, is_contract
+from relay.model.scaled import from_scaled, parse_number, plain_text
 
 __all__ = ["CONNECTION"]
 
@@ -80,7 +80,7 @@ _CONTRACT_CHANNELS: dict[str, tuple[str, type[OkxProtocol]]] = {
 
 
 class _Okx(CapturedConnection):
-    sequencers = {"quote": Latest, "derivative": Merged, "liquidation": Distinct}  # noqa: RUF012 - the base class declares it
+    sequencers = {"quote": Latest, "derivative": Merged, "liquidation": DistinctEvents}  # noqa: RUF012 - the base class declares it
 
     def ticker_of(self, symbol: str) -> str:
         base, quote, *rest = symbol.split("-")

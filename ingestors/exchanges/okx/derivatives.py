@@ -6,12 +6,12 @@ from collections.abc import Sequence
 
 import msgspec
 
-from ingestors.engine.feeds.values import FeedEvent, Messages, Subscribed
 from ingestors.engine.values import Listing
 from ingestors.exchanges.channels import side_of
 from ingestors.exchanges.derivatives import make_derivative, make_liquidation
 from ingestors.exchanges.okx.socket import OkxMessage, OkxProtocol
 from ingestors.exchanges.trade_parsing import Scale, ticks_ns
+from ingestors.feeds.engine.values import FeedEvent, Messages, Subscribed
 
 __all__ = ["OkxDerivatives", "OkxLiquidations"]
 

@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
 from ingestors.clock import Clock
-from ingestors.engine.feeds.values import LiveTrade, TradeMark
 from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.values import Listing
 from ingestors.exchanges.channels import side_of
@@ -14,7 +13,8 @@ from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.numbers import as_list, as_object, whole
 from ingestors.exchanges.trade_paging import IdPage, page_by_id, read_rows
 from ingestors.exchanges.trade_parsing import Scale, make_trade, ticks_ns
-from relay.protocol.times import format_ns
+from ingestors.feeds.engine.values import LiveTrade, TradeMark
+from relay.model.times import format_ns
 
 __all__ = ["OkxFiller"]
 

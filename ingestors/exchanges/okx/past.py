@@ -14,13 +14,13 @@ from ingestors.exchanges.okx.archive import funding_sources
 from ingestors.exchanges.past.contract_rows import open_interest, price_candle, read_page
 from ingestors.exchanges.past.grid import GridPages
 from ingestors.exchanges.past.port import PastSource
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import FUNDING, INDEX, MARK, OPEN_INTEREST
-from relay.protocol.ranges import Range
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import FUNDING, INDEX, MARK, OPEN_INTEREST
+from relay.model.periods import MILLISECOND_NS
+from relay.model.ranges import Range
 
 __all__ = ["API_FUNDING", "PAST"]
 
-_MILLISECOND_NS = 10**6
 _PAGE_ROWS = 100
 _SAMPLES_KEPT_SECONDS = 1_440 * OPEN_INTEREST.row_seconds
 
@@ -34,8 +34,8 @@ async def _rows(rest: RestSide, path: str, query: dict[str, str | int], *, weigh
 # "Get contract open interest history": {"data": [["1700006400000", "CONTRACTS", "COINS", "US DOLLARS"]]}
 async def _open_interest(rest: RestSide, listing: Listing, within: Range) -> Sequence[Any]:
     query: dict[str, str | int] = {"instId": listing.listed_as, "period": "5m"}
-    query["begin"] = within.start_ns // _MILLISECOND_NS - 1
-    query["end"] = within.end_ns // _MILLISECOND_NS - 1
+    query["begin"] = within.start_ns // MILLISECOND_NS - 1
+    query["end"] = within.end_ns // MILLISECOND_NS - 1
     rows = await _rows(rest, "rubik/stat/contracts/open-interest-history", query, weight=2)
     # The value is in US dollars, also where the quote asset is another.
     has_value = listing.ticker.quote == "USD"
@@ -45,8 +45,8 @@ async def _open_interest(rest: RestSide, listing: Listing, within: Range) -> Seq
 # "Get mark price candlesticks history", likewise of the index: {"data": [["1700006400000", "5", "7", "4", "6", "1"]]}
 async def _candles(kind: Kind, rest: RestSide, listing: Listing, within: Range) -> Sequence[Any]:
     query: dict[str, str | int] = {"instId": listing.listed_as if kind is MARK else listing.index_symbol, "bar": "1m"}
-    query["before"] = within.start_ns // _MILLISECOND_NS - 1
-    query["after"] = within.end_ns // _MILLISECOND_NS
+    query["before"] = within.start_ns // MILLISECOND_NS - 1
+    query["after"] = within.end_ns // MILLISECOND_NS
     path = "market/history-mark-price-candles" if kind is MARK else "market/history-index-candles"
     return read_page(await _rows(rest, path, query, weight=2), partial(price_candle, kind))
 

@@ -10,7 +10,10 @@ from typing import ClassVar
 
 import msgspec
 
-from ingestors.engine.feeds.values import (
+from ingestors.exchanges.channels import ChannelProtocol, side_of
+from ingestors.exchanges.quotes import make_quote
+from ingestors.exchanges.trade_parsing import Scale, SequenceNumber, make_trade, ticks_ns
+from ingestors.feeds.engine.values import (
     BookChange,
     FeedEvent,
     Leave,
@@ -22,11 +25,8 @@ from ingestors.engine.feeds.values import (
     Subscribed,
     Trades,
 )
-from ingestors.exchanges.channels import ChannelProtocol, side_of
-from ingestors.exchanges.quotes import make_quote
-from ingestors.exchanges.trade_parsing import Scale, SequenceNumber, make_trade, ticks_ns
+from relay.model.periods import SECOND_NS
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["OkxBooks", "OkxMessage", "OkxProtocol", "OkxQuotes", "OkxTrades"]
 
@@ -91,11 +91,11 @@ class OkxProtocol(ChannelProtocol):
         books_max=29,
         messages_per_second_max=3,
         connects_max=3,
-        connects_window_ns=NANOSECONDS,
-        silence_ns=30 * NANOSECONDS,
+        connects_window_ns=SECOND_NS,
+        silence_ns=30 * SECOND_NS,
     )
     ping = b"ping"
-    ping_ns = 10 * NANOSECONDS
+    ping_ns = 10 * SECOND_NS
     symbol_pattern = re.compile(rb'"instId":"([^"]*)"')
     channel: ClassVar[str]
 
@@ -106,7 +106,7 @@ class OkxProtocol(ChannelProtocol):
 
     def on_timer(self, now_ns: int) -> list[bytes]:
         self._now_ns = now_ns
-        while self._asked_ns and 0 < self._asked_ns[0] < now_ns - 3_600 * NANOSECONDS:
+        while self._asked_ns and 0 < self._asked_ns[0] < now_ns - 3_600 * SECOND_NS:
             self._asked_ns.popleft()
         return super().on_timer(now_ns)
 

@@ -8,11 +8,11 @@ from typing import Any, TypeVar
 
 from ingestors.exchanges.numbers import number, whole
 from relay.errors import PeerError
+from relay.model.kinds.candles.value import CANDLE_PRICES, FETCHED_SECONDS, candle_number, check_prices
+from relay.model.kinds.kind import Kind, time_number
+from relay.model.scaled import plain_text, stored_number
+from relay.model.times import from_unit
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.candles.value import CANDLE_PRICES, FETCHED_SECONDS, candle_number, check_prices
-from relay.protocol.kinds.kind import Kind, time_number
-from relay.protocol.scaled import plain_text, stored_number
-from relay.protocol.times import from_unit
 from relay.protocol.v1.contract_pb2 import OpenInterest
 
 __all__ = ["open_interest", "price_candle", "read_page"]

@@ -6,21 +6,20 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 
-from ingestors.engine.history.funding import INTERVAL_MAX_NS, Settlement, settlements_of
 from ingestors.engine.values import Listing
 from ingestors.exchanges.past.port import Lack, PastPlan, PastTask, counted, rows_record
+from ingestors.fetch.engine.funding import INTERVAL_MAX_NS, Settlement, settlements_of
 from relay.errors import PeerError
+from relay.model.periods import HOUR_NS, SECOND_NS
+from relay.model.ranges import Range, subtract
+from relay.model.sources import API
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, subtract
-from relay.protocol.sources import API
 
 __all__ = ["FundingPages"]
 
-_HOUR_NS = 3_600 * NANOSECONDS
 _RECORD_ROWS_MAX = 2_000
-_SETTLING_NS = 300 * NANOSECONDS
-_EARLIEST_NS = 1_451_606_400 * NANOSECONDS
+_SETTLING_NS = 300 * SECOND_NS
+_EARLIEST_NS = 1_451_606_400 * SECOND_NS
 """There were no perpetuals before 2016."""
 
 
@@ -44,7 +43,7 @@ class FundingPages:
     @property
     def _window_ns(self) -> int:
         """The longest range whose settlements fit one answer, even if they are hourly."""
-        return (self.page_rows - 2) * _HOUR_NS
+        return (self.page_rows - 2) * HOUR_NS
 
     async def plan(self, task: PastTask, ranges: Sequence[Range]) -> PastPlan:
         """Plan the requests. Raises NOT_IMPLEMENTED for a future that pays no funding."""
@@ -53,7 +52,7 @@ class FundingPages:
             text = f"expected a perpetual such as BTC/USDT:USDT.BINANCE, got {listing.ticker}, which has no funding"
             raise PeerError(text, code=ErrorCode.NOT_IMPLEMENTED)
         lengths = [max(0, one.end_ns - max(one.start_ns, _EARLIEST_NS)) for one in ranges]
-        rows = sum(lengths) // (self.usual_hours * _HOUR_NS)
+        rows = sum(lengths) // (self.usual_hours * HOUR_NS)
         requests = sum(-(-(length + 2 * INTERVAL_MAX_NS) // self._window_ns) for length in lengths)
         cost = f"about {counted(rows, 'settlement')} from {task.exchange.name}, in {counted(requests, 'request')}"
         return PastPlan(ranges, rows, cost, partial(self._run, task, ranges))

@@ -10,16 +10,16 @@ from typing import Any
 from ingestors.engine.values import Listing
 from ingestors.exchanges.past.port import Lack, PastPlan, PastTask, counted, rows_record
 from relay.errors import PeerError
+from relay.model.periods import SECOND_NS, align_down_ns, align_up_ns
+from relay.model.ranges import Range, union
+from relay.model.sources import API
+from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
-from relay.protocol.ranges import Range, union
-from relay.protocol.sources import API
-from relay.protocol.times import format_ns
 
 __all__ = ["GridPages"]
 
 _ROWS_MAX = 10_000_000
-_SETTLING_NS = 60 * NANOSECONDS
+_SETTLING_NS = 60 * SECOND_NS
 """These rows are computed by the clock, so unlike a bar they wait for no late trade."""
 
 
@@ -40,7 +40,7 @@ class GridPages:
 
     @property
     def _step_ns(self) -> int:
-        return self.step_seconds * NANOSECONDS
+        return self.step_seconds * SECOND_NS
 
     async def plan(self, task: PastTask, ranges: Sequence[Range]) -> PastPlan:
         """Leave out the steps that have not ended, and those that the API has dropped."""
@@ -49,7 +49,7 @@ class GridPages:
         now_ns = await task.ask(partial(task.exchange.server_time_ns, enough_ns=enough_ns))
         oldest_ns = 0
         if self.kept_seconds is not None:
-            oldest_ns = align_up_ns(now_ns - self.kept_seconds * NANOSECONDS, self.step_seconds)
+            oldest_ns = align_up_ns(now_ns - self.kept_seconds * SECOND_NS, self.step_seconds)
         newest_ns = align_down_ns(now_ns - _SETTLING_NS, self.step_seconds)
         served = []
         for one in ranges:

@@ -10,10 +10,10 @@ from google.protobuf.message import Message
 
 from ingestors.engine.values import Listing
 from ingestors.exchanges.port import ExchangeAdapter
+from relay.model.ranges import Range
+from relay.model.scaled import plain_text
+from relay.model.settling import SettlingTimes
 from relay.protocol.codes import ErrorCode
-from relay.protocol.ranges import Range
-from relay.protocol.scaled import plain_text
-from relay.protocol.settling import SettlingTimes
 from relay.protocol.v1.market_pb2 import PastRows, TradeReference
 
 __all__ = [

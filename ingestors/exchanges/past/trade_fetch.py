@@ -7,17 +7,17 @@ from contextlib import aclosing, suppress
 from functools import partial
 from typing import NamedTuple
 
-from ingestors.engine.feeds.values import LiveTrade, TradeMark
-from ingestors.engine.history.past_trades import TradeWalk, columns_of
 from ingestors.exchanges.archives import LONG_FETCH_REQUESTS, ArchiveError, ArchiveFile
 from ingestors.exchanges.past.port import OUT_OF_REACH, Lack, PastPlan, PastTask, counted, with_unit
 from ingestors.exchanges.past.trades import PastSide
+from ingestors.feeds.engine.values import LiveTrade, TradeMark
+from ingestors.fetch.engine.past_trades import TradeWalk, columns_of
 from relay.errors import PeerError
+from relay.model.id_series import SERIES_STEP, exchange_id, is_restart
+from relay.model.periods import SECOND_NS, align_down_ns, align_up_ns
+from relay.model.ranges import Range, subtract
+from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
-from relay.protocol.id_series import SERIES_STEP, exchange_id, is_restart
-from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
-from relay.protocol.ranges import Range, subtract
-from relay.protocol.times import format_ns
 from relay.protocol.v1 import market_pb2
 
 __all__ = ["PAGED_TRADES_MAX", "TRADES_MAX", "TradesFetch"]
@@ -143,7 +143,7 @@ class TradesFetch:
         """Return the part before the old ids' last second, or else the part after it. Series are numbered in order."""
         old_ns = align_down_ns(first[1], 1)
         new_ns = align_up_ns(within.end_ns, 1)
-        while new_ns - old_ns > NANOSECONDS:
+        while new_ns - old_ns > SECOND_NS:
             middle_ns = align_down_ns((old_ns + new_ns) // 2, 1)
             found = await self._first_at(middle_ns)
             if found is not None and found[0] >= first[0]:
@@ -175,7 +175,7 @@ class TradesFetch:
 
     async def _earlier_trade(self, time_ns: int) -> TradeMark | None:
         for seconds in _STEPS_BACK_SECONDS:
-            since_ns = max(0, time_ns - seconds * NANOSECONDS)
+            since_ns = max(0, time_ns - seconds * SECOND_NS)
             try:
                 found = await self._first_at(since_ns)
             except PeerError as error:
@@ -204,7 +204,7 @@ class TradesFetch:
 
     @property
     def _lag_ns(self) -> int:
-        return self._exchange.settling.trades_seconds * NANOSECONDS
+        return self._exchange.settling.trades_seconds * SECOND_NS
 
     def _piece(
         self, within: Range, mark: TradeMark, last: int, now_ns: int, quiet_ns: int, *, is_proved: bool
@@ -221,13 +221,13 @@ class TradesFetch:
         first_at = partial(self._past.trades.first_at, self._listing)
         second_ns = align_down_ns(stored.timestamp, 1)
         try:
-            first = await self._ask(partial(first_at, second_ns - NANOSECONDS))
+            first = await self._ask(partial(first_at, second_ns - SECOND_NS))
         except PeerError as error:
             if error.code not in OUT_OF_REACH:
                 raise
             # The stored trade is too old to compare with, but the wanted ones may still be served.
             return
-        after = await self._ask(partial(first_at, second_ns + 2 * NANOSECONDS))
+        after = await self._ask(partial(first_at, second_ns + 2 * SECOND_NS))
         if first is None:
             return
         number = exchange_id(stored.number) if first[0] < SERIES_STEP else stored.number

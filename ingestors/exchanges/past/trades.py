@@ -12,8 +12,8 @@ from ingestors.exchanges.archives import FileArchive
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.past.port import PastPlan, PastTask
 from ingestors.exchanges.trade_paging import PastTradeSource
-from relay.protocol.ranges import Range
-from relay.protocol.sources import API
+from relay.model.ranges import Range
+from relay.model.sources import API
 
 __all__ = ["PastSide"]
 

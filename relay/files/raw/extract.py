@@ -22,10 +22,10 @@ from typing import Any, BinaryIO, NamedTuple
 from relay.errors import SettingsError
 from relay.files.capture_lines import ANSWER, CONNECTED, NOTE, SENT, CaptureLine, line_of, parse_line
 from relay.files.raw.blocks import FILE_NS_MAX, BlockHead, RawFile, heads_of, raw_files, sections, text_of
-from relay.protocol.books.levels import Bounds, PriceLevels
-from relay.protocol.kinds.registry import BOOK, KINDS
-from relay.protocol.ranges import Range, describe, union
-from relay.protocol.times import TIME_NS_MAX
+from relay.model.books.levels import Bounds, PriceLevels
+from relay.model.kinds.registry import BOOK, KINDS
+from relay.model.ranges import Range, describe, union
+from relay.model.times import TIME_NS_MAX
 
 __all__ = ["Extract", "RawSelection", "StoredBook", "write_capture"]
 

@@ -4,7 +4,16 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-__all__ = ["Broadcast", "Command", "Publish", "Recheck", "SendToClient", "SendToManager", "ServeUnicast", "Upstream"]
+__all__ = [
+    "Broadcast",
+    "Command",
+    "Publish",
+    "Recheck",
+    "SendToClient",
+    "SendToManager",
+    "ServeUnicast",
+    "UpstreamSubscription",
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +39,7 @@ class Publish:
 
 
 @dataclass(frozen=True, slots=True)
-class Upstream:
+class UpstreamSubscription:
     """Subscribe (or unsubscribe) a topic at the publishers, or only at the manager."""
 
     topic: bytes
@@ -69,4 +78,4 @@ class ServeUnicast:
     topics: tuple[bytes, ...]
 
 
-Command = ServeUnicast | SendToClient | SendToManager | Publish | Upstream | Broadcast | Recheck
+Command = ServeUnicast | SendToClient | SendToManager | Publish | UpstreamSubscription | Broadcast | Recheck

@@ -12,11 +12,18 @@ from dataclasses import dataclass
 from google.protobuf.message import Message
 
 from relay.errors import PeerError, RelayError
-from relay.gateway.engine.commands import Command, Publish, SendToClient, SendToManager, ServeUnicast, Upstream
+from relay.gateway.engine.commands import (
+    Command,
+    Publish,
+    SendToClient,
+    SendToManager,
+    ServeUnicast,
+    UpstreamSubscription,
+)
 from relay.gateway.engine.subscriptions import UpstreamTopics
+from relay.model.kinds.registry import KINDS
 from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import SBE_VERSION, VERSION, VERSION_FRAME, EnvelopeError, EnvelopeLimits, decode, encode
-from relay.protocol.kinds.registry import KINDS
 from relay.protocol.registry import Channel, MessageType, channel_types
 from relay.protocol.replies import refusal, reply_routing, unavailable
 from relay.protocol.stamps import Stamper
@@ -139,7 +146,7 @@ class GatewayEngine:
             is_socket_asked: whether the loop can tell if anybody holds a topic, and answers ``Recheck``.
         """
         self._upstream.is_socket_asked = is_socket_asked
-        return [Upstream(prefix, on=True) for prefix in NOTIFICATION_PREFIXES]
+        return [UpstreamSubscription(prefix, on=True) for prefix in NOTIFICATION_PREFIXES]
 
     def manager_available(self, now_ns: int) -> bool:
         """Return whether the manager has sent a heartbeat within three intervals."""

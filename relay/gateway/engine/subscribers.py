@@ -8,7 +8,7 @@ from collections.abc import Callable
 from relay.access.policy import authorize_subscription
 from relay.access.table import Caller
 from relay.errors import AccessError
-from relay.gateway.engine.commands import Command, Publish, Upstream
+from relay.gateway.engine.commands import Command, Publish, UpstreamSubscription
 from relay.protocol.envelope import encode
 from relay.protocol.topics import holder_topic, is_refused_subscription, parse_demand, wanted_topic
 from relay.protocol.v1 import request_pb2
@@ -38,7 +38,7 @@ class Holders:
         if not self._counts[topic]:
             del self._counts[topic]
         if was_held != (topic in self._counts):
-            self._changes.append(Upstream(topic, on=not was_held, is_for_manager=True))
+            self._changes.append(UpstreamSubscription(topic, on=not was_held, is_for_manager=True))
 
     def take_changes(self) -> list[Command]:
         """Return what the manager has not been told yet."""

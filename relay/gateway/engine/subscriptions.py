@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from itertools import islice
 
-from relay.gateway.engine.commands import Broadcast, Command, Recheck, Upstream
+from relay.gateway.engine.commands import Broadcast, Command, Recheck, UpstreamSubscription
 from relay.protocol.topics import (
     DEMAND_PREFIX,
     SBE_DEMAND_PREFIX,
@@ -58,7 +58,7 @@ class UpstreamTopics:
             commands.append(Broadcast(wanted, on=True))
         if wanted not in self._forwarded:
             self._forwarded.add(wanted)
-            commands.append(Upstream(wanted, on=True))
+            commands.append(UpstreamSubscription(wanted, on=True))
         return commands
 
     def unsubscribed(self, topic: bytes) -> list[Command]:
@@ -97,7 +97,7 @@ class UpstreamTopics:
             self._forwarded.discard(topic)
             for name in _names(topic):
                 self._counts.pop(name, None)
-            commands.append(Upstream(topic, on=False))
+            commands.append(UpstreamSubscription(topic, on=False))
         return commands
 
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 from google.protobuf.message import Message
 
-from relay.manager.engine.evidence import Evidence
+from relay.manager.engine.evidence import JobEvidence
 from relay.manager.engine.model import HistoryRequest, Job, RealtimeJob, Route, StoredOutcome, StoredTrigger
 
 __all__ = [
@@ -66,7 +66,7 @@ class EndJob:
     job: Job
     outcomes: tuple[StoredOutcome, ...]
     ended_ns: int
-    evidence: Evidence | None = field(default=None, compare=False)
+    evidence: JobEvidence | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

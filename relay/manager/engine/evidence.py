@@ -7,15 +7,15 @@ from dataclasses import dataclass
 from enum import Enum
 
 from relay.manager.engine.model import Job, JobKind, JobState
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range, intersect, subtract, union
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, intersect, subtract, union
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay.tables.port import CoverageRow
 
 __all__ = [
-    "Evidence",
-    "Verdict",
+    "JobDecision",
+    "JobEvidence",
     "beginning",
     "can_pass",
     "conclude",
@@ -51,7 +51,7 @@ _NOTHING_THERE = frozenset(
 _STATUS = request_pb2.HistoryReadyNotification
 
 
-class Verdict(Enum):
+class JobDecision(Enum):
     """What to do with a job."""
 
     WAIT = "wait"
@@ -85,7 +85,7 @@ class LogEnds:
 
 
 @dataclass(frozen=True, slots=True)
-class Evidence:
+class JobEvidence:
     """The result of one read of the tables for one job. Coverage was read before the bars and the snapshot.
 
     Attributes:
@@ -161,42 +161,42 @@ def is_worth_counting(job: Job, covered: tuple[Range, ...], last: CoverageRow | 
     return job.closing or last is not None or is_whole(job, covered)
 
 
-def is_complete(job: Job, evidence: Evidence) -> bool:
+def is_complete(job: Job, evidence: JobEvidence) -> bool:
     """Return whether the request is answered in full."""
     return evidence.nth_bar_ns is not None or is_whole(job, evidence.covered)
 
 
-def judge(job: Job, evidence: Evidence, *, attempts_max: int) -> Verdict:
+def judge(job: Job, evidence: JobEvidence, *, attempts_max: int) -> JobDecision:
     """Decide what to do with a job, given the evidence from the tables."""
     if is_complete(job, evidence) or job.closing:
-        return Verdict.END
+        return JobDecision.END
     if job.state is JobState.CHECKING:
-        return Verdict.FETCH
+        return JobDecision.FETCH
     if job.state is JobState.DISPATCHED:
-        return Verdict.WAIT
+        return JobDecision.WAIT
     if evidence.last is None:
-        return Verdict.LOST if is_delivery_lost(job, evidence) else Verdict.WAIT
+        return JobDecision.LOST if is_delivery_lost(job, evidence) else JobDecision.WAIT
     return _judge_closed(job, evidence, evidence.last, is_last_attempt=job.attempts_counted >= attempts_max)
 
 
-def _judge_closed(job: Job, evidence: Evidence, last: CoverageRow, *, is_last_attempt: bool) -> Verdict:
+def _judge_closed(job: Job, evidence: JobEvidence, last: CoverageRow, *, is_last_attempt: bool) -> JobDecision:
     """Decide by the closing row of an attempt that left something open."""
     if job.state is JobState.QUEUED and (job.error_code or can_pass(last.error_code)):
-        return Verdict.WAIT
+        return JobDecision.WAIT
     if is_last_attempt:
-        return Verdict.END
+        return JobDecision.END
     if can_pass(last.error_code):
-        return Verdict.FETCH
-    return Verdict.LOST if is_progress_lost(job, evidence) else Verdict.END
+        return JobDecision.FETCH
+    return JobDecision.LOST if is_progress_lost(job, evidence) else JobDecision.END
 
 
-def is_delivery_lost(job: Job, evidence: Evidence) -> bool:
+def is_delivery_lost(job: Job, evidence: JobEvidence) -> bool:
     """Return whether the history job has read all that the log held after the delivery, and met no closing batch."""
     is_waiting = job.state is JobState.DELIVERED and not job.error_code and evidence.attempt == job.attempt
     return is_waiting and 0 < job.delivered_ns < evidence.log_read_ns
 
 
-def is_progress_lost(job: Job, evidence: Evidence) -> bool:
+def is_progress_lost(job: Job, evidence: JobEvidence) -> bool:
     """Return whether acknowledged batches are missing, although the closing row, which follows them, has arrived."""
     if job.kind is JobKind.PAST:
         # Stored rows can refute what a fetch has claimed, and another attempt would only claim it again.
@@ -205,14 +205,14 @@ def is_progress_lost(job: Job, evidence: Evidence) -> bool:
     return any(subtract(piece, evidence.covered) for piece in job.logged)
 
 
-def missing_of(job: Job, evidence: Evidence, wanted: Range) -> list[Range]:
+def missing_of(job: Job, evidence: JobEvidence, wanted: Range) -> list[Range]:
     """Return what of a request's range is not covered; after the bar that fills the limit nothing is missing."""
     if evidence.nth_bar_ns is not None:
-        wanted = Range(wanted.start_ns, min(wanted.end_ns, evidence.nth_bar_ns + job.period_seconds * NANOSECONDS))
+        wanted = Range(wanted.start_ns, min(wanted.end_ns, evidence.nth_bar_ns + job.period_seconds * SECOND_NS))
     return subtract(wanted, evidence.covered)
 
 
-def conclude(job: Job, evidence: Evidence) -> tuple[_STATUS.Status, str, str]:
+def conclude(job: Job, evidence: JobEvidence) -> tuple[_STATUS.Status, str, str]:
     """Return status, error code and error text of a job that ends."""
     last = evidence.last
     if job.is_of_exchange and not job.error_code:

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from relay.manager.engine.slots import Slot, SlotState
-from relay.protocol.periods import NANOSECONDS
+from relay.model.periods import SECOND_NS
 from relay.protocol.v1 import work_pb2
 
 __all__ = ["ExchangeSchedule", "is_due", "served_exchanges"]
 
-_SETTLE_NS = 30 * NANOSECONDS
+_SETTLE_NS = 30 * SECOND_NS
 """The delay after a start, which lets clients' requests go first."""
-_RETRY_NS = 300 * NANOSECONDS
-_PARTIAL_NS = 30 * NANOSECONDS
-_OFFER_AGE_NS = 60 * NANOSECONDS
+_RETRY_NS = 300 * SECOND_NS
+_PARTIAL_NS = 30 * SECOND_NS
+_OFFER_AGE_NS = 60 * SECOND_NS
 _HELD = (SlotState.FREE, SlotState.BUSY)
 
 

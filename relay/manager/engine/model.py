@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
-from relay.protocol.kinds.registry import KINDS, TICK
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
+from relay.model.kinds.registry import KINDS, TICK
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range
 from relay.protocol.topics import feed_name
 from relay.protocol.v1.recording_pb2 import Recording
 
@@ -162,7 +162,7 @@ class Job:
     def bars(self) -> int:
         """How many bars its range spans. Other rows, which are not counted yet, weigh as their kind says."""
         seconds = self.period_seconds or KINDS.get(self.data_kind, TICK).row_seconds
-        return (self.fetch.end_ns - self.fetch.start_ns) // (seconds * NANOSECONDS)
+        return (self.fetch.end_ns - self.fetch.start_ns) // (seconds * SECOND_NS)
 
     @property
     def is_of_exchange(self) -> bool:

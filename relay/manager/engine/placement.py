@@ -9,14 +9,14 @@ from collections import Counter
 from dataclasses import dataclass, replace
 
 from relay.manager.engine.model import Assignment
-from relay.protocol.kinds.registry import BOOK, QUOTE
-from relay.protocol.periods import NANOSECONDS
+from relay.model.kinds.registry import BOOK, QUOTE
+from relay.model.periods import SECOND_NS
 
 __all__ = ["LiveFeed", "Placement"]
 
 _WEIGHTS = {BOOK.name: 4, QUOTE.name: 2}
 """The presumed load of a kind, where that of any other is 1."""
-_NEXT_OFFER_NS = 2 * NANOSECONDS
+_NEXT_OFFER_NS = 2 * SECOND_NS
 """An ingestor offers a few slots at a time. After one was taken, a feed waits so long for the next."""
 
 

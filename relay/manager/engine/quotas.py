@@ -10,7 +10,7 @@ from relay.access.table import AccessTable, Caller
 from relay.errors import AccessError, RetryableError
 from relay.manager.engine.model import HistoryRequest, Job, JobKind
 from relay.manager.engine.requests import charged_rows
-from relay.protocol.kinds.registry import TICK
+from relay.model.kinds.registry import TICK
 
 __all__ = ["Quotas"]
 

@@ -7,13 +7,13 @@ from dataclasses import dataclass
 
 from relay.errors import PeerError
 from relay.manager.engine.model import HistoryRequest, Job, JobKind, JobState
+from relay.model.kinds.registry import KINDS, series_kind
+from relay.model.periods import SECOND_NS, align_down_ns, align_up_ns, bar_count, check_period
+from relay.model.ranges import Range
+from relay.model.tickers import parse_ticker
+from relay.model.times import check_time_ns
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.registry import KINDS, series_kind
-from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, bar_count, check_period
-from relay.protocol.ranges import Range
 from relay.protocol.released import current_request
-from relay.protocol.tickers import parse_ticker
-from relay.protocol.times import check_time_ns
 from relay.protocol.topics import is_uuid_text, request_topic, response_topic
 from relay.protocol.v1 import request_pb2
 
@@ -43,7 +43,7 @@ _KINDS = {
     _Submit.PAST_COST: JobKind.PAST_COST,
     _Submit.RUNNING_BAR: JobKind.RUNNING_BAR,
 }
-_ANSWER_NS = 60 * NANOSECONDS
+_ANSWER_NS = 60 * SECOND_NS
 """Nobody waits longer for a running bar."""
 _WITHOUT_PERIOD = (JobKind.PAST, JobKind.PAST_COST)
 
@@ -53,7 +53,7 @@ class RequestRules:
     """Bounds that are settings."""
 
     rows_max: int = REQUEST_ROWS_MAX
-    deadline_ns: int = 900 * NANOSECONDS
+    deadline_ns: int = 900 * SECOND_NS
 
 
 def read_request(message: request_pb2.SubmitHistoricalRequest, *, job_id: str, now_ns: int) -> HistoryRequest:
@@ -165,7 +165,7 @@ def fetch_range(request: HistoryRequest, *, now_ns: int) -> Range:
         return Range(request.start_ns, max(request.start_ns, min(request.end_ns, now_ns)))
     if request.kind is JobKind.RUNNING_BAR:
         start_ns = align_down_ns(request.start_ns, request.period_seconds)
-        return Range(start_ns, start_ns + request.period_seconds * NANOSECONDS)
+        return Range(start_ns, start_ns + request.period_seconds * SECOND_NS)
     start_ns = align_up_ns(request.start_ns, request.period_seconds)
     end_ns = min(align_up_ns(request.end_ns, request.period_seconds), align_down_ns(now_ns, request.period_seconds))
     return Range(start_ns, max(start_ns, end_ns))

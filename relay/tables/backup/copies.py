@@ -23,12 +23,12 @@ from pyiceberg.table.metadata import TableMetadataUtil
 from relay.errors import RetryableError, SettingsError, StorageError
 from relay.tables.catalog import check_catalog_name, open_sql_catalog, storage_errors
 from relay.tables.errors import SET_ASIDE_ADVICE, DamagedFileError
+from relay.tables.iceberg.checked_reads import check_file, unchecked
+from relay.tables.iceberg.files import SyncedFileIO, file_system, is_local, list_folder, plain_path, sync_path
+from relay.tables.iceberg.recovery import catalog_rows, files_of, set_tables
 from relay.tables.read.damage import set_aside_folder
 from relay.tables.schema import NAMESPACE, OHLC_TABLE
 from relay.tables.settings import TableSettings, folder_tables
-from relay.tables.storage.checked_reads import check_file, unchecked
-from relay.tables.storage.files import SyncedFileIO, file_system, is_local, list_folder, plain_path, sync_path
-from relay.tables.storage.recovery import catalog_rows, files_of, set_tables
 
 __all__ = ["FILES_AT_ONCE", "TableCopy", "current_only", "folder_heads"]
 

@@ -17,13 +17,13 @@ from pyiceberg.table.snapshots import Snapshot
 
 from relay.errors import SettingsError, StorageError
 from relay.tables.catalog import check_catalog_name, open_sql_catalog, storage_errors
-from relay.tables.checked_scans import checked_entries, checked_manifests
 from relay.tables.errors import DamagedTableError
+from relay.tables.iceberg.checked_scans import checked_entries, checked_manifests
+from relay.tables.iceberg.files import is_local, plain_path
+from relay.tables.iceberg.recovery import DAMAGE, add_table, catalog_rows, files_of, point_to
+from relay.tables.iceberg.versions import Version, stored_files, stored_tables, stored_versions, table_location
 from relay.tables.schema import NAMESPACE
 from relay.tables.settings import TableSettings, catalog_timeout_s
-from relay.tables.storage.files import is_local, plain_path
-from relay.tables.storage.recovery import DAMAGE, add_table, catalog_rows, files_of, point_to
-from relay.tables.storage.versions import Version, stored_files, stored_tables, stored_versions, table_location
 
 __all__ = ["Repair", "rebuild_catalog"]
 

@@ -19,13 +19,13 @@ from pyiceberg.typedef import Record
 from pyiceberg.types import StructType
 
 from relay.errors import StorageError
-from relay.tables.avro_files import rewritten_avro
 from relay.tables.catalog import open_catalog, storage_errors
+from relay.tables.iceberg.avro_files import rewritten_avro
+from relay.tables.iceberg.files import SyncedFileIO, plain_path
+from relay.tables.iceberg.recovery import DAMAGE, catalog_rows, check_avro, is_intact, local_tables, point_to
+from relay.tables.iceberg.versions import version_number
 from relay.tables.schema import NAMESPACE
 from relay.tables.settings import TableSettings
-from relay.tables.storage.files import SyncedFileIO, plain_path
-from relay.tables.storage.recovery import DAMAGE, catalog_rows, check_avro, is_intact, local_tables, point_to
-from relay.tables.storage.versions import version_number
 
 __all__ = ["MetadataRewriter", "relocate_tables"]
 

@@ -14,12 +14,12 @@ from relay.tables.backup.copies import FILES_AT_ONCE, current_only, folder_heads
 from relay.tables.backup.relocation import MetadataRewriter
 from relay.tables.catalog import check_catalog_name, open_sql_catalog, storage_errors
 from relay.tables.errors import DamagedFileError
+from relay.tables.iceberg.checked_reads import check_file
+from relay.tables.iceberg.files import SyncedFileIO, plain_path
+from relay.tables.iceberg.recovery import DAMAGE, files_of, set_tables
+from relay.tables.iceberg.versions import Version, stored_files, stored_tables, stored_versions, table_location
 from relay.tables.schema import NAMESPACE
 from relay.tables.settings import TableSettings
-from relay.tables.storage.checked_reads import check_file
-from relay.tables.storage.files import SyncedFileIO, plain_path
-from relay.tables.storage.recovery import DAMAGE, files_of, set_tables
-from relay.tables.storage.versions import Version, stored_files, stored_tables, stored_versions, table_location
 
 __all__ = ["upload_tables"]
 

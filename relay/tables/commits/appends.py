@@ -8,7 +8,7 @@ from pyiceberg.io import FileIO
 from pyiceberg.manifest import DataFile
 
 from relay.tables.commits.file_changes import FileChange
-from relay.tables.internals import LeanTransaction
+from relay.tables.iceberg.internals import LeanTransaction
 
 __all__ = ["append_files"]
 

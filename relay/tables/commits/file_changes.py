@@ -26,10 +26,9 @@ from pyiceberg.table.refs import MAIN_BRANCH, SnapshotRefType
 from pyiceberg.table.snapshots import Operation, Snapshot, SnapshotSummaryCollector, Summary, update_snapshot_summaries
 from pyiceberg.table.update import AddSnapshotUpdate, AssertRefSnapshotId, SetSnapshotRefUpdate
 
-from relay.tables.checked_scans import checked_entries
 from relay.tables.commits.manifests import (
     FILE_SUMMARIES,
-    Calendar,
+    WindowScheme,
     doubts_in,
     file_name,
     live_count,
@@ -38,9 +37,10 @@ from relay.tables.commits.manifests import (
     write_manifest,
 )
 from relay.tables.commits.scan_cache import head_manifests
-from relay.tables.internals import LeanTransaction, ListWriter, fields_of
+from relay.tables.iceberg.checked_scans import checked_entries
+from relay.tables.iceberg.internals import LeanTransaction, ListWriter, fields_of
+from relay.tables.iceberg.parallel import in_parallel
 from relay.tables.rows.summaries import FileDoubts, SummarizedFile, rebuilt_kind, source_columns
-from relay.tables.storage.parallel import in_parallel
 
 __all__ = ["FULL_ENTRIES", "FileChange", "FilesGoneError", "last_removal"]
 
@@ -158,7 +158,7 @@ class FileChange:
         self._replaced = None
 
     def _write_manifests(self, table: Table, manifests: Sequence[ManifestFile]) -> None:
-        calendars = {spec_id: Calendar.of(spec) for spec_id, spec in table.specs().items()}
+        calendars = {spec_id: WindowScheme.of(spec) for spec_id, spec in table.specs().items()}
         data = [one for one in manifests if one.content == ManifestContent.DATA]
         replaced = self._holding(table, data, calendars) | {one for one in data if one.manifest_path in self._regrouped}
         if self._regrouped - {one.manifest_path for one in replaced}:
@@ -192,7 +192,7 @@ class FileChange:
         return found
 
     def _holding(
-        self, table: Table, manifests: Sequence[ManifestFile], calendars: Mapping[int, Calendar]
+        self, table: Table, manifests: Sequence[ManifestFile], calendars: Mapping[int, WindowScheme]
     ) -> set[ManifestFile]:
         """Return the manifests that list a removed file."""
         units = {(file.spec_id, calendars[file.spec_id].unit_of(file)) for file in self._removed.values()}
@@ -263,7 +263,7 @@ def last_removal(table: Table) -> str:
     return str(head.snapshot_id) if head.summary.operation in (Operation.OVERWRITE, Operation.DELETE) else ""
 
 
-def _due_for_merging(manifests: Sequence[ManifestFile], calendars: Mapping[int, Calendar]) -> set[ManifestFile]:
+def _due_for_merging(manifests: Sequence[ManifestFile], calendars: Mapping[int, WindowScheme]) -> set[ManifestFile]:
     """Return the manifests to merge: ten or more of one window whose file counts have the same number of digits.
 
     So an entry is rewritten at most three times.
@@ -277,7 +277,7 @@ def _due_for_merging(manifests: Sequence[ManifestFile], calendars: Mapping[int, 
     return {one for one, tier in tiers.items() if counts[tier] >= _MERGED_AT_ONCE and tier[1] is not None}
 
 
-def _by_manifest(entries: Iterable[ManifestEntry], calendars: Mapping[int, Calendar]) -> list[list[ManifestEntry]]:
+def _by_manifest(entries: Iterable[ManifestEntry], calendars: Mapping[int, WindowScheme]) -> list[list[ManifestEntry]]:
     """Group entries by window. Changed entries stay apart from existing ones, because they may change again."""
     groups = defaultdict[tuple[int, int, bool], list[ManifestEntry]](list)
     for entry in entries:

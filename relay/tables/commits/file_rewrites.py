@@ -13,12 +13,12 @@ from pyiceberg.schema import Schema
 from pyiceberg.table import FileScanTask, Table
 
 from relay.tables.commits.scan_cache import plan_files
-from relay.tables.internals import all_rows_match
+from relay.tables.iceberg.checked_reads import forget_checks
+from relay.tables.iceberg.data_files import write_files
+from relay.tables.iceberg.files import plain_path
+from relay.tables.iceberg.internals import all_rows_match
+from relay.tables.iceberg.parallel import in_parallel, prefetch
 from relay.tables.schema import TABLE_COLUMNS, fitted
-from relay.tables.storage.checked_reads import forget_checks
-from relay.tables.storage.data_files import write_files
-from relay.tables.storage.files import plain_path
-from relay.tables.storage.parallel import in_parallel, prefetch
 
 __all__ = ["file_rows", "rewritten", "scanned", "without"]
 

@@ -24,10 +24,11 @@ from pyiceberg.partitioning import PartitionSpec
 from pyiceberg.table import Table
 from pyiceberg.transforms import DayTransform, MonthTransform
 
-from relay.protocol.ranges import Range
-from relay.tables.avro_files import avro_header
-from relay.tables.checked_scans import whole_avro
-from relay.tables.internals import HeaderManifestWriter
+from relay.model.ranges import Range
+from relay.tables.iceberg.avro_files import avro_header
+from relay.tables.iceberg.checked_scans import whole_avro
+from relay.tables.iceberg.file_cache import FileCache
+from relay.tables.iceberg.internals import HeaderManifestWriter
 from relay.tables.rows.summaries import (
     SUMMARY_COLUMNS,
     FileDoubts,
@@ -36,11 +37,10 @@ from relay.tables.rows.summaries import (
     source_columns,
     totals_of,
 )
-from relay.tables.storage.file_cache import FileCache
 
 __all__ = [
     "FILE_SUMMARIES",
-    "Calendar",
+    "WindowScheme",
     "doubt_edges_in",
     "doubts_in",
     "file_name",
@@ -65,7 +65,7 @@ _TOTALS_BYTES_MAX = 16 << 20
 _COMPRESSED = pa.ipc.IpcWriteOptions(compression="zstd", use_threads=False)
 
 
-class Calendar(NamedTuple):
+class WindowScheme(NamedTuple):
     """How a partitioning divides time. The files of a manifest lie in one window, so old manifests stay untouched.
 
     Attributes:
@@ -78,7 +78,7 @@ class Calendar(NamedTuple):
     transform: DayTransform[int] | MonthTransform[int] | None = None
 
     @classmethod
-    def of(cls, spec: PartitionSpec) -> Calendar:
+    def of(cls, spec: PartitionSpec) -> WindowScheme:
         for place, field in enumerate(spec.fields):
             if isinstance(field.transform, DayTransform):
                 return cls(place, _WINDOW_DAYS, field.transform)

@@ -21,12 +21,12 @@ from pyiceberg.table import DataScan, FileScanTask, ManifestGroupPlanner, Table
 from pyiceberg.table.metadata import TableMetadata
 from pyiceberg.table.snapshots import Snapshot
 
-from relay.tables.checked_scans import checked_entries, checked_manifests
-from relay.tables.internals import fields_of
+from relay.tables.iceberg.checked_scans import checked_entries, checked_manifests
+from relay.tables.iceberg.file_cache import FileCache
+from relay.tables.iceberg.files import is_local
+from relay.tables.iceberg.internals import fields_of
+from relay.tables.iceberg.parallel import in_parallel, prefetch
 from relay.tables.schema import fitted
-from relay.tables.storage.file_cache import FileCache
-from relay.tables.storage.files import is_local
-from relay.tables.storage.parallel import in_parallel, prefetch
 
 __all__ = [
     "files_in",

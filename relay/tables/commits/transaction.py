@@ -15,7 +15,7 @@ from relay.errors import RetryableError
 from relay.protocol.codes import ErrorCode
 from relay.tables.catalog import existing_table, storage_errors
 from relay.tables.commits.turns import give_way, take_turn
-from relay.tables.internals import LeanTransaction
+from relay.tables.iceberg.internals import LeanTransaction
 
 __all__ = ["LeanTransaction", "TableBusyError", "commit"]
 

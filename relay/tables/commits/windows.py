@@ -11,7 +11,7 @@ from pyiceberg.manifest import DataFile, ManifestContent, ManifestFile
 from pyiceberg.table import FileScanTask, Table
 
 from relay.tables.commits.file_changes import FULL_ENTRIES
-from relay.tables.commits.manifests import Calendar, live_count
+from relay.tables.commits.manifests import WindowScheme, live_count
 from relay.tables.commits.scan_cache import files_in, head_manifests, matching_manifests
 
 __all__ = ["Window", "each_file", "matching_windows", "still_listed", "windows_of"]
@@ -42,7 +42,7 @@ def windows_of(table: Table, closed_before_ns: int = 0) -> list[Window]:
         found[number].append(manifest)
     if None in found:
         return [Window(name, None, [one for manifests in found.values() for one in manifests], is_closed=False)]
-    calendar = Calendar.of(table.spec())
+    calendar = WindowScheme.of(table.spec())
     numbers = sorted((number for number in found if number is not None), reverse=True)
     return [Window(name, number, found[number], calendar.end_ns(number) <= closed_before_ns) for number in numbers]
 
@@ -66,7 +66,7 @@ def each_file(table: Table, manifests: Sequence[ManifestFile] | None = None) -> 
 
 def still_listed(table: Table, files: Collection[DataFile]) -> list[DataFile]:
     """Return those of some files that a table's head has. Only the manifests of their days are read."""
-    calendars = {spec_id: Calendar.of(spec) for spec_id, spec in table.specs().items()}
+    calendars = {spec_id: WindowScheme.of(spec) for spec_id, spec in table.specs().items()}
     units = {calendars[file.spec_id].unit_of(file) for file in files}
     manifests = []
     for manifest in head_manifests(table):
@@ -94,7 +94,7 @@ def _in_batches(manifests: Iterable[ManifestFile]) -> Iterator[list[ManifestFile
 
 def _numbered(table: Table) -> Iterator[tuple[int | None, ManifestFile]]:
     """Yield each manifest that lists files, with its window if it lies in one of the present partitioning."""
-    calendars = {spec_id: Calendar.of(spec) for spec_id, spec in table.specs().items()}
+    calendars = {spec_id: WindowScheme.of(spec) for spec_id, spec in table.specs().items()}
     present = calendars[table.metadata.default_spec_id]
     for manifest in head_manifests(table):
         if manifest.has_added_files() or manifest.has_existing_files():

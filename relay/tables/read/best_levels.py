@@ -11,13 +11,13 @@ from functools import partial
 
 import numpy as np
 
-from relay.protocol.books.confirmation import QUOTE_REACH_NS, StoredQuotes
-from relay.protocol.books.journal import CHECKPOINT_NS
-from relay.protocol.books.overlaps import overlapping
-from relay.protocol.books.stored import incomplete_of
-from relay.protocol.evidence import Run, joined
-from relay.protocol.range_array import RangeArray
-from relay.protocol.ranges import Range, intersect, union
+from relay.model.books.confirmation import QUOTE_REACH_NS, StoredQuotes
+from relay.model.books.journal import CHECKPOINT_NS
+from relay.model.books.overlaps import overlapping
+from relay.model.books.stored import incomplete_of
+from relay.model.evidence import Run, joined
+from relay.model.range_array import RangeArray
+from relay.model.ranges import Range, intersect, union
 from relay.tables.read.book_proofs import rebuilt_once
 from relay.tables.read.doubts import Doubts
 from relay.tables.read.series_snapshot import SeriesSnapshot

@@ -14,14 +14,14 @@ import numpy as np
 import numpy.typing as npt
 from cachetools import LRUCache
 
-from relay.protocol.books.doubts import is_fresh
-from relay.protocol.books.journal import CHECKPOINT_NS
-from relay.protocol.books.overlaps import repeated_numbers
-from relay.protocol.evidence import Run
-from relay.protocol.kinds.registry import BOOK
-from relay.protocol.range_array import RangeArray
-from relay.protocol.ranges import Range, intersect
-from relay.protocol.scaled import INT64_MAX
+from relay.model.books.doubts import is_fresh
+from relay.model.books.journal import CHECKPOINT_NS
+from relay.model.books.overlaps import repeated_numbers
+from relay.model.evidence import Run
+from relay.model.kinds.registry import BOOK
+from relay.model.range_array import RangeArray
+from relay.model.ranges import Range, intersect
+from relay.model.scaled import INT64_MAX
 from relay.tables.read.doubts import Doubts
 from relay.tables.read.missing import Evidence, proved_time
 from relay.tables.read.series_snapshot import SeriesSnapshot
@@ -86,7 +86,7 @@ def rebuilt_once(key: Hashable, rebuild: Callable[[], list[Range]]) -> list[Rang
 
 
 def _joined(runs: Runs) -> Runs:
-    """Return what :func:`~relay.protocol.evidence.joined` does, by time, without runs whose times fall."""
+    """Return what :func:`~relay.model.evidence.joined` does, by time, without runs whose times fall."""
     if not runs.size:
         return runs
     firsts, lasts, first_ns, last_ns, _ = runs

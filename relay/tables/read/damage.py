@@ -11,15 +11,15 @@ from pyiceberg.io import FileIO
 from pyiceberg.manifest import DataFile, FileFormat
 from pyiceberg.table import Table
 
-from relay.protocol.ranges import Range
-from relay.protocol.times import TIME_NS_MAX
+from relay.model.ranges import Range
+from relay.model.times import TIME_NS_MAX
 from relay.tables.commits.scan_cache import plan_files
 from relay.tables.commits.windows import still_listed
 from relay.tables.errors import DamagedFileError
 from relay.tables.filters import before_filter, since_filter, tickers_filter
-from relay.tables.storage.checked_reads import Protection, check_file
-from relay.tables.storage.files import is_local, plain_path
-from relay.tables.storage.parallel import read_each
+from relay.tables.iceberg.checked_reads import Protection, check_file
+from relay.tables.iceberg.files import is_local, plain_path
+from relay.tables.iceberg.parallel import read_each
 
 __all__ = [
     "FileVerdict",

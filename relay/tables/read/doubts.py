@@ -18,16 +18,16 @@ from cachetools import cached
 from pyiceberg.manifest import ManifestContent, ManifestFile
 from pyiceberg.table import Table
 
-from relay.protocol.books.doubts import MAYBE_OUTSIDE, OUTSIDE, WHOLE, WITHDRAWN, without_settled
-from relay.protocol.evidence import REACH_NS
-from relay.protocol.range_array import RangeArray
-from relay.protocol.ranges import Range, union
-from relay.protocol.scaled import INT64_MAX
+from relay.model.books.doubts import MAYBE_OUTSIDE, OUTSIDE, WHOLE, WITHDRAWN, without_settled
+from relay.model.evidence import REACH_NS
+from relay.model.range_array import RangeArray
+from relay.model.ranges import Range, union
+from relay.model.scaled import INT64_MAX
 from relay.tables.commits.manifests import doubt_edges_in, name_of_path
 from relay.tables.commits.scan_cache import head_manifests
+from relay.tables.iceberg.file_cache import FileCache
+from relay.tables.iceberg.parallel import in_parallel
 from relay.tables.read.series_index import IndexedFile, files_of, may_touch
-from relay.tables.storage.file_cache import FileCache
-from relay.tables.storage.parallel import in_parallel
 
 __all__ = ["Doubts", "doubts_near", "unchecked_files"]
 

@@ -18,11 +18,12 @@ import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.books.received import OFFSET_MAX_NS
-from relay.protocol.books.withdrawals import ReadPage
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
-from relay.protocol.ranges import Range, union
+from relay.model.books.received import OFFSET_MAX_NS
+from relay.model.books.withdrawals import ReadPage
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import BOOK, QUOTE, TICK
+from relay.model.periods import HOUR_NS, MINUTE_NS, SECOND_NS
+from relay.model.ranges import Range, union
 from relay.tables.read.rows_before import Times
 from relay.tables.read.shared_clocks import is_one_clock, price_matches
 from relay.tables.rows.receipts import RECEIPT_COLUMNS, has_receipt
@@ -33,10 +34,7 @@ EXCHANGE = "exchange"
 ESTIMATED = "estimated"
 UNKNOWN = -1
 """Stands for a time that cannot be estimated."""
-_SECOND_NS = 10**9
-_MINUTE_NS = 60 * _SECOND_NS
-_HOUR_NS = 60 * _MINUTE_NS
-_REACH_NS = 3 * OFFSET_MAX_NS + _MINUTE_NS
+_REACH_NS = 3 * OFFSET_MAX_NS + MINUTE_NS
 """No minute further from a time can change its conversion."""
 _BUSY_SECONDS = 30
 """With messages in so many seconds of three minutes, one of them was nearly as fast as any can be."""
@@ -90,15 +88,15 @@ class ExchangeClock:
         starts, delays, limits = self._minutes_near(times)
         at = starts.searchsorted(times, "right") - 1
         found = np.minimum(times + delays[at], limits[at])
-        return np.where(times < starts[at] + _MINUTE_NS, found, UNKNOWN)
+        return np.where(times < starts[at] + MINUTE_NS, found, UNKNOWN)
 
     def to_exchange(self, received: Times) -> Times:
         """Return the estimated exchange time for each time of receipt, or ``UNKNOWN``."""
         starts, delays, limits = self._minutes_near(received)
         at = np.minimum(starts + delays, limits).searchsorted(received, "right") - 1
         times = received - delays[at]
-        ends = starts[at] + _MINUTE_NS
-        is_followed = np.append(np.diff(starts) == _MINUTE_NS, False)
+        ends = starts[at] + MINUTE_NS
+        is_followed = np.append(np.diff(starts) == MINUTE_NS, False)
         return np.where(is_followed[at] | (times < ends), np.minimum(times, ends - 1), UNKNOWN)
 
     def times_of(self, rows: pa.Table | pa.RecordBatch, times: Times | None = None) -> Times:
@@ -113,12 +111,12 @@ class ExchangeClock:
 
         They begin with a minute before all times, so that every time has one that starts no later.
         """
-        minutes = times // _MINUTE_NS
+        minutes = times // MINUTE_NS
         # Most times share the minute of the one before, and to drop those costs less than to sort them.
-        minutes = np.unique(minutes[np.diff(minutes, prepend=-_NONE) != 0]) * _MINUTE_NS
-        hours = np.unique(np.concatenate([minutes - _REACH_NS, minutes + _REACH_NS]) // _HOUR_NS)
+        minutes = np.unique(minutes[np.diff(minutes, prepend=-_NONE) != 0]) * MINUTE_NS
+        hours = np.unique(np.concatenate([minutes - _REACH_NS, minutes + _REACH_NS]) // HOUR_NS)
         self._measure({hour + step for hour in hours.tolist() for step in (-1, 0, 1)})
-        starts = np.append(-_NONE, hours[:, None] * _HOUR_NS + np.arange(60) * _MINUTE_NS)
+        starts = np.append(-_NONE, hours[:, None] * HOUR_NS + np.arange(60) * MINUTE_NS)
         delays = np.concatenate([np.zeros(1, np.int64), *map(self._delays, hours.tolist())])
         has_delay = delays != _NONE
         starts = starts[has_delay]
@@ -135,9 +133,9 @@ class ExchangeClock:
             return self._delays_of(near, {None} if None in senders else senders)
         by_source = {source: self._delays_of(near, self._sharing(hour, source, senders)) for source in dict(quoted)}
         delays = np.stack([by_source[source] for source, _ in quoted])
-        middles = hour * _HOUR_NS + np.arange(60) * _MINUTE_NS + _MINUTE_NS // 2
+        middles = hour * HOUR_NS + np.arange(60) * MINUTE_NS + MINUTE_NS // 2
         distances = np.stack([np.abs(middles - middles.clip(span.start_ns, span.end_ns)) for _, span in quoted])
-        is_near = distances <= distances.min(axis=0) + _MINUTE_NS
+        is_near = distances <= distances.min(axis=0) + MINUTE_NS
         # Where two sources meet, the smaller delay dates the quotes of neither too early.
         smallest = np.where(is_near, delays, _NONE).min(axis=0)
         return np.where((is_near & (delays == _NONE)).any(axis=0), _NONE, smallest)
@@ -164,8 +162,8 @@ class ExchangeClock:
         quotes = next((rows for page in pages for name, rows in _by_source(page) if name == source), None)
         if quotes is None:
             return {}
-        start_ns = max(hour * _HOUR_NS, quotes["time_ns"][0].as_py() - OFFSET_MAX_NS)
-        end_ns = min((hour + 1) * _HOUR_NS, quotes["time_ns"][-1].as_py() + OFFSET_MAX_NS)
+        start_ns = max(hour * HOUR_NS, quotes["time_ns"][0].as_py() - OFFSET_MAX_NS)
+        end_ns = min((hour + 1) * HOUR_NS, quotes["time_ns"][-1].as_py() + OFFSET_MAX_NS)
         names = ("time_ns", "imported_from", "price", "taker_buy")
         found: dict[_Source, Times] = {}
         for page in _pages(self._trades, TICK, names, Range(start_ns, end_ns)):
@@ -187,7 +185,7 @@ class ExchangeClock:
                 seconds[minutes] = np.maximum(seconds[minutes], hour.delays[sender][1])
         # A backlog is read at once, so its delay falls by about a minute from each minute to the next.
         falls = np.append(-np.diff(smallest), 0)
-        is_backlog = (falls > _MINUTE_NS // 2) & (falls < 2 * _MINUTE_NS)
+        is_backlog = (falls > MINUTE_NS // 2) & (falls < 2 * MINUTE_NS)
         is_backlog |= np.roll(is_backlog, 1)
         smallest[is_backlog] = _NONE
         seconds[is_backlog] = 0
@@ -208,15 +206,15 @@ class ExchangeClock:
                     self._measured.update(enumerate(self._hours_of(first, count), first))
 
     def _hours_of(self, hour: int, count: int) -> list[_Hour]:
-        start_ns = hour * _HOUR_NS
-        within = Range(max(0, start_ns), max(0, start_ns + count * _HOUR_NS))
+        start_ns = hour * HOUR_NS
+        within = Range(max(0, start_ns), max(0, start_ns + count * HOUR_NS))
         hours = [_Hour() for _ in range(count)]
         for source, by_second in self._smallest_delays(within, start_ns, count).items():
             for one, by_minute in zip(hours, by_second.reshape(count, 60, 60), strict=True):
                 seconds = (by_minute != _NONE).sum(axis=1)
                 if seconds.any():
                     one.delays[source] = np.stack([by_minute.min(axis=1), seconds])
-        edges = start_ns + np.arange(1, count) * _HOUR_NS
+        edges = start_ns + np.arange(1, count) * HOUR_NS
         for source, times in self._undated_times(within):
             for one, inside in zip(hours, np.split(times, times.searchsorted(edges)), strict=True):
                 if len(inside):
@@ -232,7 +230,7 @@ class ExchangeClock:
                 times = rows["time_ns"].to_numpy()
                 delays = rows["received_ns"].to_numpy() - times
                 is_usable = has_receipt(rows) & (delays != 0) & (np.abs(delays) < OFFSET_MAX_NS - _QUIET_MARGIN_NS)
-                np.minimum.at(smallest[source], (times[is_usable] - start_ns) // _SECOND_NS, delays[is_usable])
+                np.minimum.at(smallest[source], (times[is_usable] - start_ns) // SECOND_NS, delays[is_usable])
         return smallest
 
     def _undated_times(self, within: Range) -> Iterator[tuple[_Source, Times]]:
@@ -261,7 +259,7 @@ def _updates(read: ReadPage, within: Range) -> Iterator[pa.Table]:
         last = [page[-1:]]
         is_new = (np.diff(rows["number"].to_numpy()) == 1) & (np.diff(rows["received_ns"].to_numpy()) != 0)
         # An hour's first row never counts, so that the estimate does not depend on which hours are read together.
-        is_new &= np.diff(rows["time_ns"].to_numpy() // _HOUR_NS) == 0
+        is_new &= np.diff(rows["time_ns"].to_numpy() // HOUR_NS) == 0
         updates = rows[1:].filter(is_new & pc.equal(rows["kind"], "DELTA").to_numpy()[1:])
         if len(updates):
             yield updates

@@ -6,14 +6,16 @@ from collections.abc import Callable, Sequence
 
 import pyarrow as pa
 
-from relay.protocol.evidence import Run, Span, spans_of
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import BOOK, KINDS, QUOTE, TICK
-from relay.protocol.ranges import Range
+from relay.model.evidence import Run, Span, spans_of
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import BOOK, KINDS, QUOTE, TICK
+from relay.model.ranges import Range
 from relay.protocol.recordings import BARS
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.commits.scan_cache import read_cached
 from relay.tables.filters import spans_of_filter, tickers_filter
+from relay.tables.iceberg.files import is_local
+from relay.tables.iceberg.parallel import in_parallel
 from relay.tables.port import FeedRange, StoredSeries
 from relay.tables.read.best_levels import incomplete_time
 from relay.tables.read.book_proofs import repeats_in
@@ -35,14 +37,12 @@ from relay.tables.schema import (
     SPANS_TABLE,
     SYMBOL_TABLE,
 )
-from relay.tables.storage.files import is_local
-from relay.tables.storage.parallel import in_parallel
 
 __all__ = ["FeedReads"]
 
 
 class FeedReads:
-    """The part of ``LakeTables`` that reads the series of feeds, and the evidence about them."""
+    """The part of ``LocalTableReader`` that reads the series of feeds, and the evidence about them."""
 
     def __init__(self, catalog: FollowedCatalog) -> None:
         self._catalog = catalog

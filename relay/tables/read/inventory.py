@@ -17,25 +17,27 @@ from pyiceberg.catalog import Catalog
 from pyiceberg.expressions import AlwaysTrue, And, BooleanExpression
 from pyiceberg.expressions.parser import parse
 
-from relay.protocol.evidence import REACH_NS, Run, SpanSource, spans_of_rows
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import BOOK, KINDS, QUOTE, STORED_KINDS
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.range_array import RangeArray
-from relay.protocol.ranges import Range, union
+from relay.model.evidence import REACH_NS, Run, SpanSource, spans_of_rows
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import BOOK, KINDS, QUOTE, STORED_KINDS
+from relay.model.periods import DAY_NS, SECOND_NS
+from relay.model.range_array import RangeArray
+from relay.model.ranges import Range, union
+from relay.model.sources import API, FEED
+from relay.model.times import TIME_NS_MAX
 from relay.protocol.recordings import BARS
-from relay.protocol.sources import API, FEED
-from relay.protocol.times import TIME_NS_MAX
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.commits.scan_cache import head_manifests, read_cached
 from relay.tables.filters import equal_filter, since_filter, tickers_filter
+from relay.tables.iceberg.files import is_local
+from relay.tables.iceberg.parallel import in_parallel
 from relay.tables.port import FeedRange, StoredSeries, StoredSource
 from relay.tables.read.best_levels import incomplete_time
 from relay.tables.read.book_proofs import RUN_COLUMNS, Runs, proved_book
 from relay.tables.read.doubts import Doubts
 from relay.tables.read.missing import Evidence, proved_time
 from relay.tables.read.series_snapshot import SeriesSnapshot
-from relay.tables.read.summary_reads import Question, summary_batches, summary_parts
+from relay.tables.read.summary_reads import SummaryQuery, summary_batches, summary_parts
 from relay.tables.rows.coverage import SERIES_FIELDS, SeriesCoverage, coverage_by_series
 from relay.tables.rows.source_rows import ONLY_FETCHED
 from relay.tables.rows.summaries import NO_RUN
@@ -47,17 +49,14 @@ from relay.tables.schema import (
     SPANS_TABLE,
     TABLE_COLUMNS,
 )
-from relay.tables.storage.files import is_local
-from relay.tables.storage.parallel import in_parallel
 
 __all__ = ["inventory", "proved_of"]
 
 _UNCHECKED_ROWS_MAX = 100_000
 """More rows of books are not rebuilt until maintenance has checked their files. The inventory calls their time
 unknown. Recordings go by their numbers and losses meanwhile, or an upgrade would fetch all stored books again."""
-_DAY_NS = 86_400 * NANOSECONDS
 _REFUTING = parse("cause IN ('SILENCE', 'SEQUENCE')")
-_LEAD_NS = _DAY_NS
+_LEAD_NS = DAY_NS
 """Rows from this long before ``since`` are read too, because the last of them proves the time up to the next."""
 _Columns = dict[str, np.ndarray]
 
@@ -156,7 +155,7 @@ def proved_of(catalog: Catalog | None, wanted: Sequence[FeedRange]) -> list[Rang
         tables = _Tables(
             catalog, own[0].ticker if len(tickers) == 1 else None, tickers.__contains__, with_sources=False
         )
-        since_ns = max(0, min(one.within.start_ns for one in own) // _DAY_NS * _DAY_NS)
+        since_ns = max(0, min(one.within.start_ns for one in own) // DAY_NS * DAY_NS)
         until_ns = max(one.within.end_ns for one in own) + REACH_NS
         checked_ns = min(one.within.start_ns for one in own)
         for proof in _proofs(tables, KINDS[name], Range(since_ns, until_ns), REACH_NS, checked_ns=checked_ns):
@@ -210,7 +209,7 @@ class _Tables:
             table = open_table(self.catalog, name)
             if table is None:
                 return {}
-            question = Question(self.ticker, self.wanted, since_ns, max(0, since_ns - lead_ns), until_ns)
+            question = SummaryQuery(self.ticker, self.wanted, since_ns, max(0, since_ns - lead_ns), until_ns)
             found: defaultdict[tuple[str, int], _Tally] = defaultdict(_Tally)
             read = summary_parts if self.with_sources else summary_batches
             for counted, earlier in read(table, question):
@@ -221,7 +220,7 @@ class _Tables:
                     if self.with_sources:
                         # Before 0.4.0, the rows of a kind without a feed did not say that they were fetched.
                         is_fetched = source == FEED and name in ONLY_FETCHED
-                        tally.add_source(API if is_fetched else source, totals, period * NANOSECONDS or 1)
+                        tally.add_source(API if is_fetched else source, totals, period * SECOND_NS or 1)
                 for ticker, period, _, totals in _by_series(earlier):
                     found[ticker, period].add_runs(totals)
         return found
@@ -246,7 +245,7 @@ def _bars(tables: _Tables, since_ns: int) -> Iterator[StoredSeries]:
     coverage = coverage_by_series(rows, Range(since_ns, 2**63 - 1))
     for (ticker, period), tally in tables.tallies(OHLC_TABLE, since_ns).items():
         found = coverage.get((ticker, period), SeriesCoverage())
-        period_ns = period * NANOSECONDS
+        period_ns = period * SECOND_NS
         span = Range(tally.first_ns, tally.last_ns + period_ns)
         provisional = tuple(union(fetch.span for fetch in found.provisional))
         built = tuple(union(Range(run.first_ns, run.last_ns + period_ns) for run in tally.run_list()))

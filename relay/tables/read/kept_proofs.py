@@ -12,10 +12,10 @@ from typing import NamedTuple
 from cachetools import LRUCache
 from pyiceberg.catalog import Catalog
 
-from relay.protocol.evidence import REACH_NS
-from relay.protocol.kinds.registry import BOOK
-from relay.protocol.range_array import RangeArray
-from relay.protocol.ranges import Range
+from relay.model.evidence import REACH_NS
+from relay.model.kinds.registry import BOOK
+from relay.model.range_array import RangeArray
+from relay.model.ranges import Range
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.commits.scan_cache import head_manifests
 from relay.tables.port import FeedRange

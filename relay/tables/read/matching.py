@@ -9,14 +9,14 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.books.withdrawals import is_update
-from relay.protocol.kinds.form import own_columns
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.matching import DISORDER_NS, TIME_STEP_NS, Key, by_time_and, matching_of
-from relay.protocol.kinds.registry import BOOK, TICK
-from relay.protocol.kinds.tick.matching import has_exchange_ids
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
+from relay.model.books.withdrawals import is_update
+from relay.model.kinds.form import own_columns
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.matching import DISORDER_NS, TIME_STEP_NS, MatchKey, by_time_and, matching_of
+from relay.model.kinds.registry import BOOK, TICK
+from relay.model.kinds.tick.matching import has_exchange_ids
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range
 
 if TYPE_CHECKING:
     from relay.tables.read.series_snapshot import SeriesSnapshot
@@ -235,7 +235,7 @@ def _contents(kind: Kind, rows: pa.Table) -> pa.Array:
     return pc.binary_join_element_wise(*texts, " ", null_handling="replace").combine_chunks()
 
 
-def _keys(key: Key, rows: pa.Table, places: Any) -> pa.Array | None:
+def _keys(key: MatchKey, rows: pa.Table, places: Any) -> pa.Array | None:
     found = key.of(rows if len(places) == len(rows) else rows.take(places))
     if found is None:
         return None
@@ -254,4 +254,4 @@ def _counted(texts: pa.Array) -> pa.Array:
 def _time_step_ns(trades: pa.Table) -> int:
     """Return the unit to which the trades' times are rounded: a second, a millisecond, a microsecond or none."""
     times_ns = trades["time_ns"].to_numpy()
-    return next(step_ns for step_ns in (NANOSECONDS, 1_000_000, 1_000, 1) if not (times_ns % step_ns).any())
+    return next(step_ns for step_ns in (SECOND_NS, 1_000_000, 1_000, 1) if not (times_ns % step_ns).any())

@@ -9,12 +9,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from relay.protocol.evidence import Run, Span, joined, runs_of
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.ranges import Range, subtract
+from relay.model.evidence import Run, Span, joined, runs_of
+from relay.model.kinds.kind import Kind
+from relay.model.ranges import Range, subtract
 
 if TYPE_CHECKING:
-    from relay.protocol.books.withdrawals import ReadPage
+    from relay.model.books.withdrawals import ReadPage
     from relay.tables.read.series_snapshot import SeriesSnapshot
 
 __all__ = ["Evidence", "evidence_in", "missing", "proved_time"]

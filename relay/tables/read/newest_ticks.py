@@ -9,24 +9,24 @@ from pyiceberg.expressions.parser import parse
 from pyiceberg.table import Table
 from pyiceberg.types import LongType
 
+from relay.model.periods import DAY_NS
 from relay.tables.catalog import storage_errors
-from relay.tables.commits.manifests import Calendar
+from relay.tables.commits.manifests import WindowScheme
 from relay.tables.commits.scan_cache import head_manifests, plan_files
 from relay.tables.filters import stored_time
 
 __all__ = ["newest_live_ns", "newest_ticks"]
 
-_DAY_NS = 86_400 * 10**9
 _LOGGED = parse("log_partition >= 0")
 
 
 def newest_live_ns(table: Table) -> int:
     """Return the time of the newest trade that came through the event log, from the files' statistics; 0 if none."""
     field = table.schema().find_field("time_ns").field_id
-    calendars = {spec_id: Calendar.of(spec) for spec_id, spec in table.specs().items()}
+    calendars = {spec_id: WindowScheme.of(spec) for spec_id, spec in table.specs().items()}
     newest_ns = 0
     with storage_errors("reading market.ticks"):
-        ends = {one: calendars[one.partition_spec_id].units_of(one).stop * _DAY_NS for one in head_manifests(table)}
+        ends = {one: calendars[one.partition_spec_id].units_of(one).stop * DAY_NS for one in head_manifests(table)}
         for manifest in sorted(ends, key=ends.__getitem__, reverse=True):
             if ends[manifest] <= newest_ns:
                 break

@@ -15,12 +15,12 @@ import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.books.journal import CHECKPOINT_NS
-from relay.protocol.books.samples import best_levels
-from relay.protocol.books.stored import HEAD_COLUMNS, ReadPage
-from relay.protocol.kinds.quote.value import QUOTE_NUMBERS
-from relay.protocol.kinds.storage import STORED_NUMBER
-from relay.protocol.ranges import Range
+from relay.model.books.journal import CHECKPOINT_NS
+from relay.model.books.samples import best_levels
+from relay.model.books.stored import HEAD_COLUMNS, ReadPage
+from relay.model.kinds.quote.value import QUOTE_NUMBERS
+from relay.model.kinds.storage import STORED_NUMBER
+from relay.model.ranges import Range
 from relay.tables.read.exchange_clock import ESTIMATED, EXCHANGE, OFFSET_MAX_NS, UNKNOWN, ExchangeClock
 from relay.tables.read.rows_before import Times
 from relay.tables.rows.receipts import DELAY_MAX_NS, has_receipt

@@ -8,8 +8,8 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
-from relay.protocol.ranges import Range
-from relay.tables.storage.row_groups import RowGroup
+from relay.model.ranges import Range
+from relay.tables.iceberg.row_groups import RowGroup
 
 __all__ = ["Times", "lone_groups", "page_before", "places_before", "times_until"]
 

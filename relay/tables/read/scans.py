@@ -12,8 +12,8 @@ from pyiceberg.manifest import FileFormat
 from pyiceberg.table import DataScan, FileScanTask
 
 from relay.tables.commits.scan_cache import plan_files
+from relay.tables.iceberg.parallel import read_each
 from relay.tables.schema import fitted
-from relay.tables.storage.parallel import read_each
 
 __all__ = ["read_scan"]
 

@@ -16,21 +16,21 @@ from pyiceberg.table import Table
 from pyiceberg.transforms import BucketTransform, DayTransform
 from pyiceberg.types import StringType
 
-from relay.protocol.ranges import Range
-from relay.protocol.scaled import INT64_MAX, INT64_MIN
-from relay.tables.checked_scans import checked_entries
-from relay.tables.commits.manifests import Calendar, live_count
+from relay.model.periods import DAY_NS
+from relay.model.ranges import Range
+from relay.model.scaled import INT64_MAX, INT64_MIN
+from relay.tables.commits.manifests import WindowScheme, live_count
 from relay.tables.commits.scan_cache import head_manifests
-from relay.tables.storage.file_cache import FileCache
-from relay.tables.storage.files import is_local
-from relay.tables.storage.parallel import in_parallel
+from relay.tables.iceberg.checked_scans import checked_entries
+from relay.tables.iceberg.file_cache import FileCache
+from relay.tables.iceberg.files import is_local
+from relay.tables.iceberg.parallel import in_parallel
 
 __all__ = ["IndexedFile", "days_of", "files_in_turn", "files_of", "indexed_files", "may_touch"]
 
 _FILES_MAX = 20_000
 """About 12 MiB."""
 _FILES_AT_ONCE = 4_000
-_DAY_NS = 86_400 * 10**9
 
 
 class IndexedFile(NamedTuple):
@@ -111,13 +111,13 @@ def may_touch(table: Table, manifest: ManifestFile, within: Range) -> bool:
 
 def days_of(table: Table, manifest: ManifestFile) -> Range:
     """Return the days of a manifest; all time if it is not partitioned by day."""
-    calendar = Calendar.of(
+    calendar = WindowScheme.of(
         next(spec for spec in table.metadata.partition_specs if spec.spec_id == manifest.partition_spec_id)
     )
     if not isinstance(calendar.transform, DayTransform):
         return Range(INT64_MIN, INT64_MAX + 1)
     days = calendar.units_of(manifest)
-    return Range(days.start * _DAY_NS, days.stop * _DAY_NS)
+    return Range(days.start * DAY_NS, days.stop * DAY_NS)
 
 
 @cached(

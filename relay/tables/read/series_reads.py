@@ -10,9 +10,9 @@ import pyarrow as pa
 from pyiceberg.expressions import BooleanExpression
 from pyiceberg.table import Table
 
-from relay.protocol import ranges
-from relay.protocol.intervals import IntervalSet
-from relay.protocol.ranges import Range
+from relay.model import ranges
+from relay.model.intervals import IntervalSet
+from relay.model.ranges import Range
 from relay.tables.commits.scan_cache import read_cached
 from relay.tables.filters import bars_of_filter, coverage_of_filter, union
 from relay.tables.port import SeriesRange

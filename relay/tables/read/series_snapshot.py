@@ -17,22 +17,22 @@ from pyiceberg.io.pyarrow import ArrowScan
 from pyiceberg.manifest import ManifestContent
 from pyiceberg.table import FileScanTask, Table
 
-from relay.protocol.evidence import REACH_NS, Run, joined, runs_of, unnumbered_in
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.storage import Storage
-from relay.protocol.ranges import Range, union
+from relay.model.evidence import REACH_NS, Run, joined, runs_of, unnumbered_in
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.storage import Storage
+from relay.model.ranges import Range, union
 from relay.tables.catalog import storage_errors
 from relay.tables.commits.scan_cache import manifests_of
+from relay.tables.iceberg.checked_reads import check_local_file
+from relay.tables.iceberg.files import is_local, plain_path
+from relay.tables.iceberg.parallel import REQUESTS_MAX, in_parallel, read_each
+from relay.tables.iceberg.row_groups import RowGroup, Width, row_groups
 from relay.tables.read.doubts import Doubts, doubts_near
 from relay.tables.read.rows_before import Times, lone_groups, page_before, places_before, times_until
 from relay.tables.read.series_index import IndexedFile, files_in_turn, indexed_files
-from relay.tables.read.summary_reads import Question, summary_batches
+from relay.tables.read.summary_reads import SummaryQuery, summary_batches
 from relay.tables.rows.summaries import NO_RUN
 from relay.tables.schema import fitted
-from relay.tables.storage.checked_reads import check_local_file
-from relay.tables.storage.files import is_local, plain_path
-from relay.tables.storage.parallel import REQUESTS_MAX, in_parallel, read_each
-from relay.tables.storage.row_groups import RowGroup, Width, row_groups
 from relay.tables.time_limits import check_time
 
 __all__ = ["SeriesSnapshot"]
@@ -203,7 +203,9 @@ class SeriesSnapshot:
 
         found: dict[str, list[Run]] = {}
         with storage_errors(self._what):
-            for totals, _ in summary_batches(self._table, Question(ticker, wanted, 0, within.start_ns, within.end_ns)):
+            for totals, _ in summary_batches(
+                self._table, SummaryQuery(ticker, wanted, 0, within.start_ns, within.end_ns)
+            ):
                 for name, *run in zip(*totals.select(["ticker", *Run._fields]).to_pydict().values(), strict=True):
                     if run[0] != NO_RUN:
                         found.setdefault(name, []).append(Run(*run))

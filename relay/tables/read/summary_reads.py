@@ -15,17 +15,17 @@ from pyiceberg.io.pyarrow import ArrowScan
 from pyiceberg.manifest import ManifestContent, ManifestFile
 from pyiceberg.table import FileScanTask, Table
 
-from relay.protocol.times import TIME_NS_MAX
+from relay.model.times import TIME_NS_MAX
 from relay.tables.commits.file_rewrites import file_rows
 from relay.tables.commits.manifests import file_name, live_count, summaries_in, totals_in
 from relay.tables.commits.scan_cache import head_manifests, matching_manifests, plan_files
 from relay.tables.filters import before_filter, since_filter, tickers_filter
+from relay.tables.iceberg.files import is_local
+from relay.tables.iceberg.parallel import REQUESTS_MAX, in_parallel, prefetch
 from relay.tables.rows.summaries import SUMMARY_COLUMNS, source_columns, summarize, totals_of
-from relay.tables.storage.files import is_local
-from relay.tables.storage.parallel import REQUESTS_MAX, in_parallel, prefetch
 from relay.tables.time_limits import check_time
 
-__all__ = ["Question", "holds_ticker", "read_summaries", "summary_batches", "summary_of", "summary_parts"]
+__all__ = ["SummaryQuery", "holds_ticker", "read_summaries", "summary_batches", "summary_of", "summary_parts"]
 
 T = TypeVar("T")
 _KEPT_BYTES_MAX = 64 << 20
@@ -40,7 +40,7 @@ They are encoded, because a table of a few rows takes many times their size.
 _KEPT_LOCK = threading.Lock()
 
 
-class Question(NamedTuple):
+class SummaryQuery(NamedTuple):
     """What is asked of a table.
 
     Attributes:
@@ -64,19 +64,19 @@ class _Found(NamedTuple):
     answered: set[str] | None = None
 
 
-def summary_of(table: Table, question: Question) -> tuple[pa.Table, pa.Table]:
+def summary_of(table: Table, question: SummaryQuery) -> tuple[pa.Table, pa.Table]:
     """Return the totals of the rows that count, and of earlier ones."""
     counted, earlier = zip(*summary_parts(table, question), strict=True)
     return pa.concat_tables(counted), pa.concat_tables(earlier)
 
 
-def summary_parts(table: Table, question: Question) -> Iterator[tuple[pa.Table, pa.Table]]:
+def summary_parts(table: Table, question: SummaryQuery) -> Iterator[tuple[pa.Table, pa.Table]]:
     """Yield the same for some tickers at a time, because to join runs takes several times their memory."""
     for part in _by_tickers(pa.concat_tables([SUMMARY_COLUMNS.empty_table(), *_summaries(table, question)])):
         yield _totals(part, question)
 
 
-def summary_batches(table: Table, question: Question) -> Iterator[tuple[pa.Table, pa.Table]]:
+def summary_batches(table: Table, question: SummaryQuery) -> Iterator[tuple[pa.Table, pa.Table]]:
     """Yield the same for some manifests at a time, which bounds the memory. A run may come in several pieces."""
     batch = []
     runs = 0
@@ -91,7 +91,7 @@ def summary_batches(table: Table, question: Question) -> Iterator[tuple[pa.Table
         yield _totals(pa.concat_tables(batch), question)
 
 
-def _totals(part: pa.Table, question: Question) -> tuple[pa.Table, pa.Table]:
+def _totals(part: pa.Table, question: SummaryQuery) -> tuple[pa.Table, pa.Table]:
     summary = question.wanted(part)
     times = summary["max_ns"].to_numpy()
     is_counted = times >= question.since_ns
@@ -110,7 +110,7 @@ def _by_tickers(summary: pa.Table) -> Iterator[pa.Table]:
         yield summary.filter(turn_of_rows == turn)
 
 
-def _summaries(table: Table, question: Question) -> Iterator[pa.Table]:
+def _summaries(table: Table, question: SummaryQuery) -> Iterator[pa.Table]:
     head = head_manifests(table)
     column = "time" if "time_ns" in table.schema().column_names else "start"
     matching = And(
@@ -203,7 +203,7 @@ def _is_divided(summary: pa.Table, time_ns: int) -> bool:
     return bool(((summary["min_ns"].to_numpy() < time_ns) & (summary["max_ns"].to_numpy() >= time_ns)).any())
 
 
-def _of_manifest(table: Table, manifest: ManifestFile, question: Question) -> _Found:
+def _of_manifest(table: Table, manifest: ManifestFile, question: SummaryQuery) -> _Found:
     since_ns = question.since_ns
     totals = totals_in(manifest, table.io)
     if totals is not None and not (since_ns and len(totals.filter(_reaches_across(since_ns)))):

@@ -12,11 +12,11 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.intervals import IntervalSet
-from relay.protocol.periods import NANOSECONDS, align_down_ns
-from relay.protocol.ranges import Range, intersect, subtract, union
-from relay.protocol.settling import default_settling
-from relay.protocol.tickers import BUILT_IN_EXCHANGES
+from relay.model.intervals import IntervalSet
+from relay.model.periods import SECOND_NS, align_down_ns
+from relay.model.ranges import Range, intersect, subtract, union
+from relay.model.settling import default_settling
+from relay.model.tickers import BUILT_IN_EXCHANGES
 from relay.tables.port import CoverageRow, PrematureRange
 from relay.tables.rows.range_columns import flat_ranges, joined_ranges, lies_in
 
@@ -126,7 +126,7 @@ def unproven_ranges(rows: pa.Table, starts_ns: Callable[[str, int, Range], Seque
             if first == end:
                 edges.append(piece)
                 continue
-            edges.append(Range(starts[end - 1] + period_seconds * NANOSECONDS, piece.end_ns))
+            edges.append(Range(starts[end - 1] + period_seconds * SECOND_NS, piece.end_ns))
             if ticker.rpartition(".")[2] not in BUILT_IN_EXCHANGES:
                 edges.append(Range(piece.start_ns, starts[first]))
         judged = IntervalSet(
@@ -161,7 +161,7 @@ def _is_unbracketed(row: dict[str, Any]) -> bool:
 
 
 def _buckets(spans: Sequence[Range], period_seconds: int) -> int:
-    return sum(span.end_ns - span.start_ns for span in spans) // (period_seconds * NANOSECONDS)
+    return sum(span.end_ns - span.start_ns for span in spans) // (period_seconds * SECOND_NS)
 
 
 def series_coverage(rows: pa.Table, period_seconds: int, within: Range) -> SeriesCoverage:
@@ -222,13 +222,13 @@ def _with_provisional(
     fetches = []
     for row in rows:
         spans = _ranges(row["provisional"])
-        is_full = row["rows"] * period_seconds * NANOSECONDS >= sum(span.end_ns - span.start_ns for span in spans)
-        settling_ns = (row["settling_seconds"] or 0) * NANOSECONDS
+        is_full = row["rows"] * period_seconds * SECOND_NS >= sum(span.end_ns - span.start_ns for span in spans)
+        settling_ns = (row["settling_seconds"] or 0) * SECOND_NS
         fetches += [
             ProvisionalFetch(
                 Range(first, last + 1),
                 row["fetched_at_ns"],
-                align_down_ns(last, period_seconds) + period_seconds * NANOSECONDS + settling_ns,
+                align_down_ns(last, period_seconds) + period_seconds * SECOND_NS + settling_ns,
                 is_full,
             )
             for span in intersect(within, spans)
@@ -244,7 +244,7 @@ def premature_ranges(rows: pa.Table, *, settling_seconds: int | None) -> list[Pr
 
     def settling_ns(ticker: str) -> int:
         default = default_settling(ticker.rpartition(".")[2]).bars_seconds
-        return (default if settling_seconds is None else settling_seconds) * NANOSECONDS
+        return (default if settling_seconds is None else settling_seconds) * SECOND_NS
 
     early: defaultdict[tuple[str, int], IntervalSet] = defaultdict(IntervalSet)
     settled: defaultdict[tuple[str, int], IntervalSet] = defaultdict(IntervalSet)

@@ -14,11 +14,11 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.kinds.registry import STORED_KINDS, TICK
-from relay.protocol.periods import align_up_ns, format_period
-from relay.protocol.ranges import Range, subtract
+from relay.model.kinds.registry import STORED_KINDS, TICK
+from relay.model.periods import align_up_ns, format_period
+from relay.model.ranges import Range, subtract
+from relay.model.sources import FEED, file_source
 from relay.protocol.recordings import BARS
-from relay.protocol.sources import FEED, file_source
 from relay.tables.rows.imported import MARKED_TABLES, without_simulated
 from relay.tables.rows.source_rows import source_conditions, source_rows
 from relay.tables.schema import COVERAGE_TABLE, SPANS_TABLE, TABLE_COLUMNS

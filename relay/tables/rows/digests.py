@@ -11,11 +11,11 @@ import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.kinds.form import own_columns
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.matching import TIME_STEP_NS, matching_of
-from relay.protocol.kinds.registry import GAP, TICK
-from relay.protocol.kinds.storage import STORED_NUMBER
+from relay.model.kinds.form import own_columns
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.matching import TIME_STEP_NS, matching_of
+from relay.model.kinds.registry import GAP, TICK
+from relay.model.kinds.storage import STORED_NUMBER
 
 __all__ = ["Digest", "bars_digest", "has_digest", "records_digest"]
 

@@ -8,8 +8,8 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.evidence import SpanSource
-from relay.protocol.ranges import Range, subtract
+from relay.model.evidence import SpanSource
+from relay.model.ranges import Range, subtract
 from relay.tables.rows.deleted import uncovered
 from relay.tables.rows.spans import spans_table
 

@@ -11,17 +11,16 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.evidence import SpanSource
-from relay.protocol.periods import NANOSECONDS
+from relay.model.evidence import SpanSource
+from relay.model.periods import DAY_SECONDS, SECOND_NS
 from relay.tables.rows.coverage import MERGED_JOB, has_open_provisional
 from relay.tables.rows.range_columns import flat_ranges, joined_ranges, lies_in
 from relay.tables.schema import COVERAGE_COLUMNS, SPANS_COLUMNS, fitted
 
 __all__ = ["merged_coverage", "merged_spans"]
 
-_DAY_SECONDS = 86_400
 _SERIES = ("ticker", "period_seconds")
-_LONG_SILENCE_NS = 6 * 3_600 * NANOSECONDS
+_LONG_SILENCE_NS = 6 * 3_600 * SECOND_NS
 
 
 def merged_coverage(rows: pa.Table, running: pa.Array) -> pa.Table:
@@ -50,11 +49,11 @@ def merged_coverage(rows: pa.Table, running: pa.Array) -> pa.Table:
 
 def _stretches(rows: pa.Table, column: str) -> pa.Table:
     flat = flat_ranges(rows, column, (*_SERIES, "source", "job_id", "fetched_at_ns", "settling_seconds"))
-    waited = np.clip((flat["fetched_at_ns"].to_numpy() - flat["end_ns"].to_numpy()) // NANOSECONDS, 0, 2**31 - 1)
+    waited = np.clip((flat["fetched_at_ns"].to_numpy() - flat["end_ns"].to_numpy()) // SECOND_NS, 0, 2**31 - 1)
     is_merged = pc.equal(flat["job_id"], MERGED_JOB).to_numpy()
     waited = np.where(is_merged, flat["settling_seconds"].fill_null(0).to_numpy(), waited)
     # Old history stays apart from what was fetched soon after its time, which a longer settling time puts in doubt.
-    flat = flat.append_column("waited", pa.array(waited)).append_column("is_late", pa.array(waited >= _DAY_SECONDS))
+    flat = flat.append_column("waited", pa.array(waited)).append_column("is_late", pa.array(waited >= DAY_SECONDS))
     return joined_ranges(flat, (*_SERIES, "source", "is_late"), least=("fetched_at_ns", "waited"))
 
 

@@ -8,8 +8,8 @@ from itertools import accumulate, islice, pairwise
 
 import pyarrow as pa
 
-from relay.protocol.range_array import RangeArray
-from relay.protocol.ranges import Range
+from relay.model.range_array import RangeArray
+from relay.model.ranges import Range
 from relay.tables.port import StoredSeries, StoredSource
 
 __all__ = ["inventory_table", "series_in"]

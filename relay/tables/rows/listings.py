@@ -17,7 +17,7 @@ from typing import Any
 
 import pyarrow as pa
 
-from relay.protocol.market_names import is_respelling, is_telling
+from relay.model.market_names import is_respelling, is_telling
 from relay.tables.schema import SYMBOL_COLUMNS
 
 __all__ = ["FACTS", "MergedListings", "merge_listings"]

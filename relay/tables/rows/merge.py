@@ -17,7 +17,7 @@ from collections.abc import Sequence
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.ranges import Range
+from relay.model.ranges import Range
 from relay.tables.schema import OHLC_KEY
 
 __all__ = [

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 import numpy as np
 import pyarrow as pa
 
-from relay.protocol.candles.comparison import Bar, ClosingTrade, TradeDetails
-from relay.protocol.candles.conventions import CandleConventions
-from relay.protocol.periods import NANOSECONDS, origin_seconds
+from relay.model.candles.comparison import Bar, ClosingTrade, TradeDetails
+from relay.model.candles.conventions import CandleConventions
+from relay.model.periods import SECOND_NS, origin_seconds
 from relay.tables.rows.trade_sums import TRADE_COLUMNS, joined_sums, run_starts, stored_bars, trade_sums
 
 __all__ = ["SUMMED_COLUMNS", "PeriodSums"]
@@ -22,8 +22,8 @@ class PeriodSums:
 
     def __init__(self, period_seconds: int, conventions: CandleConventions) -> None:
         self.conventions = conventions
-        self._period_ns = period_seconds * NANOSECONDS
-        self._origin_ns = origin_seconds(period_seconds) * NANOSECONDS
+        self._period_ns = period_seconds * SECOND_NS
+        self._origin_ns = origin_seconds(period_seconds) * SECOND_NS
         self._sums: list[pa.Table] = []
         self._sums_without_blocks: list[pa.Table] = []
         self._block_starts = set[int]()

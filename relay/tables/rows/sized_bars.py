@@ -16,10 +16,10 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
-from relay.protocol.kinds.storage import STORED_NUMBER, STORED_TIME
-from relay.protocol.ranges import Range
-from relay.protocol.tickers import parse_ticker
-from relay.protocol.venues import is_inverse_future
+from relay.model.kinds.storage import STORED_NUMBER, STORED_TIME
+from relay.model.ranges import Range
+from relay.model.tickers import parse_ticker
+from relay.model.venues import is_inverse_future
 from relay.tables.rows.decimal_columns import as_scaled
 from relay.tables.rows.trade_sums import joined_sums, stored_bars, trade_sums, trade_values
 

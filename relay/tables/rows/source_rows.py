@@ -10,8 +10,8 @@ import pyarrow.compute as pc
 from pyiceberg.expressions import AlwaysFalse, AlwaysTrue, And, BooleanExpression, Or
 from pyiceberg.expressions.parser import parse
 
-from relay.protocol import sources
-from relay.protocol.kinds.registry import KINDS
+from relay.model import sources
+from relay.model.kinds.registry import KINDS
 from relay.tables.filters import equal_filter
 from relay.tables.schema import TABLE_COLUMNS
 

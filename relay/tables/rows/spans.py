@@ -9,13 +9,13 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.evidence import Span, SpanSource
+from relay.model.evidence import Span, SpanSource
+from relay.model.periods import DAY_NS
 from relay.tables.schema import SPANS_COLUMNS
 
 __all__ = ["SPAN_KEY", "days_of", "latest_spans", "span_row", "spans_table"]
 
 SPAN_KEY = ("ticker", "kind", "origin", "end_ns")
-_DAY_NS = 86_400 * 10**9
 
 
 def span_row(
@@ -48,7 +48,7 @@ def spans_table(rows: Iterable[dict[str, Any]]) -> pa.Table:
 
 def days_of(spans: pa.Table) -> set[int]:
     """Return the partitions of spans, as days since the epoch."""
-    return {end_ns // _DAY_NS for end_ns in spans["end_ns"].to_pylist()}
+    return {end_ns // DAY_NS for end_ns in spans["end_ns"].to_pylist()}
 
 
 def latest_spans(spans: pa.Table) -> pa.Table:

@@ -13,12 +13,12 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyiceberg.manifest import DataFile
 
-from relay.protocol import sources
-from relay.protocol.books.validity import shows_loss
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import KINDS
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
+from relay.model import sources
+from relay.model.books.validity import shows_loss
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import KINDS
+from relay.model.periods import DAY_NS, SECOND_NS
+from relay.model.ranges import Range
 from relay.tables.schema import SERIES_TABLES
 
 __all__ = [
@@ -49,7 +49,6 @@ SUMMARY_COLUMNS = pa.schema(
 is a stretch of complete bars that were built from ticks, and ``market.coverage`` vouches for the others. ``loss_ns``
 is the latest time at which a book's row says that an update was lost, or 0.
 """
-_DAY_NS = 86_400 * NANOSECONDS
 _BOOK_COLUMNS = {"reason", "bid_prices"}
 _ORIGIN = ("log_partition", "imported_from", "fetched_from")
 _RUNS_MAX = 2_000
@@ -59,7 +58,7 @@ _RUNS_MAX = 2_000
 FileDoubts = dict[str, list[Range]]
 """By ticker, where a file's rows may leave time unknown although their numbers have no hole.
 
-Other keys hold what its kind notes besides; see :mod:`relay.protocol.books.doubts`.
+Other keys hold what its kind notes besides; see :mod:`relay.model.books.doubts`.
 """
 
 
@@ -115,7 +114,7 @@ def summarize(rows: pa.Table, size_bytes: int, *, cut_ns: int = 0) -> pa.Table:
         periods = rows["period_seconds"].to_numpy().astype(np.int64)
         times = rows["start"].cast(pa.int64()).to_numpy() * 1_000
         is_built = pc.invert(pc.or_(rows["is_fetched"].fill_null(True), rows["incomplete"])).to_numpy()
-        numbers = np.where(is_built, times // (np.maximum(periods, 1) * NANOSECONDS), NO_RUN)
+        numbers = np.where(is_built, times // (np.maximum(periods, 1) * SECOND_NS), NO_RUN)
     else:
         periods = np.zeros(len(rows), np.int64)
         times = rows["time_ns"].to_numpy()
@@ -124,7 +123,7 @@ def summarize(rows: pa.Table, size_bytes: int, *, cut_ns: int = 0) -> pa.Table:
     numbers = np.maximum(numbers, NO_RUN)
     ones = np.ones(len(rows), np.int64)
     columns = [periods, ones, ones, times, times, numbers, numbers, times, times, _losses(rows, times)]
-    found = _joined(_encoded(rows["ticker"]), _sources(rows), columns, 2 * (times // _DAY_NS) + (times >= cut_ns))
+    found = _joined(_encoded(rows["ticker"]), _sources(rows), columns, 2 * (times // DAY_NS) + (times >= cut_ns))
     sizes = np.diff(np.cumsum(found["rows"].to_numpy()) * size_bytes // len(rows), prepend=0)
     return found.set_column(SUMMARY_COLUMNS.get_field_index("size_bytes"), "size_bytes", pa.array(sizes))
 
@@ -141,7 +140,7 @@ def is_too_scattered(summary: pa.Table) -> bool:
     """Return whether a file's numbers have so many holes that its summary would burden every reader of the manifest."""
     if len(summary) <= _RUNS_MAX:
         return False
-    days = summary.select(["ticker", "period_seconds"]).append_column("day", pc.divide(summary["min_ns"], _DAY_NS))
+    days = summary.select(["ticker", "period_seconds"]).append_column("day", pc.divide(summary["min_ns"], DAY_NS))
     return len(summary) > _RUNS_MAX + len(days.group_by(days.column_names).aggregate([]))
 
 
@@ -157,7 +156,7 @@ def _encoded(texts: pa.ChunkedArray) -> pa.DictionaryArray:
 
 
 def _sources(rows: pa.Table) -> pa.DictionaryArray:
-    """Return each row's source, as :mod:`relay.protocol.sources` names it."""
+    """Return each row's source, as :mod:`relay.model.sources` names it."""
     names = [sources.FEED, sources.UNKNOWN]
     codes = np.zeros(len(rows), np.int32)
     # Before 0.4.0, a fetched row did not say whether an API or an archive had given it.

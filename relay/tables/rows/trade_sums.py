@@ -13,7 +13,7 @@ import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.scaled import STORED_DECIMALS
+from relay.model.scaled import STORED_DECIMALS
 
 __all__ = ["QUOTE_DECIMALS", "TRADE_COLUMNS", "joined_sums", "run_starts", "stored_bars", "trade_sums", "trade_values"]
 

@@ -30,13 +30,15 @@ from pyiceberg.manifest import DataFile
 from pyiceberg.table import FileScanTask, Table
 from pyiceberg.types import PrimitiveType
 
-from relay.protocol.periods import NANOSECONDS
+from relay.model.periods import DAY_NS, HOUR_US
 from relay.tables.catalog import existing_table, open_table, storage_errors
 from relay.tables.commits.file_changes import FileChange, FilesGoneError
 from relay.tables.commits.file_rewrites import scanned
 from relay.tables.commits.transaction import TableBusyError, commit
 from relay.tables.commits.windows import Window, each_file, still_listed, windows_of
 from relay.tables.errors import DamagedFileError
+from relay.tables.iceberg.data_files import shared_spec, write_files
+from relay.tables.iceberg.files import is_local
 from relay.tables.offsets import carried_offsets
 from relay.tables.read.damage import verdicts_of
 from relay.tables.schema import (
@@ -48,8 +50,6 @@ from relay.tables.schema import (
     SYMBOL_CHANGES_TABLE,
     TICK_BARS_TABLE,
 )
-from relay.tables.storage.data_files import shared_spec, write_files
-from relay.tables.storage.files import is_local
 from relay.tables.upkeep.settled import SettledWindows
 
 __all__ = [
@@ -66,8 +66,6 @@ __all__ = [
 
 _LOG = logging.getLogger(__name__)
 _LOG.addHandler(logging.NullHandler())
-_DAY_NS = 86_400 * NANOSECONDS
-_HOUR_US = 3_600 * 10**6
 _STEP = "compaction"
 _VALUES_A_ROW = 32
 """No table has more columns. So many numbers in a book's lists take about the memory of another table's row."""
@@ -226,9 +224,9 @@ def small_files(
         place = int(from_bytes(kind, lowest)) if lowest is not None and isinstance(kind, PrimitiveType) else 0
         partition = repr([file.partition[position] for position in range(len(file.partition))])
         is_running = False
-        if layout.is_by_day and (file.partition[0] + 1) * _DAY_NS > closed_before_ns:
-            is_running = (place // _HOUR_US + 1) * _HOUR_US * 1_000 > now_ns
-            partition += f" {place // _HOUR_US}"
+        if layout.is_by_day and (file.partition[0] + 1) * DAY_NS > closed_before_ns:
+            is_running = (place // HOUR_US + 1) * HOUR_US * 1_000 > now_ns
+            partition += f" {place // HOUR_US}"
         if is_running and not (is_eager or is_shared):
             continue
         files_min = None

@@ -13,10 +13,10 @@ from pyiceberg.manifest import ManifestFile
 from pyiceberg.table import Table
 from pyiceberg.table.snapshots import Snapshot
 
-from relay.tables.checked_scans import check_all_listed, checked_entries, checked_manifests
+from relay.tables.iceberg.checked_scans import check_all_listed, checked_entries, checked_manifests
+from relay.tables.iceberg.files import plain_path
+from relay.tables.iceberg.parallel import in_parallel
 from relay.tables.read.damage import has_come_back
-from relay.tables.storage.files import plain_path
-from relay.tables.storage.parallel import in_parallel
 
 __all__ = ["DeadFiles"]
 

@@ -21,27 +21,27 @@ from pyiceberg.manifest import DataFile
 from pyiceberg.table import Table
 from pyiceberg.types import LongType
 
-from relay.protocol.evidence import source_of
-from relay.protocol.kinds.matching import matching_of
-from relay.protocol.kinds.registry import KINDS, TICK
-from relay.protocol.kinds.storage import PROVENANCE
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, intersect, subtract, union
+from relay.model.evidence import source_of
+from relay.model.kinds.matching import matching_of
+from relay.model.kinds.registry import KINDS, TICK
+from relay.model.kinds.storage import PROVENANCE
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range, intersect, subtract, union
 from relay.protocol.recordings import BARS
 from relay.tables.catalog import storage_errors
 from relay.tables.commits.scan_cache import plan_files
 from relay.tables.commits.windows import Window, each_file, matching_windows, windows_of
 from relay.tables.filters import before_filter, equal_filter, numbers_filter, since_filter, tickers_filter
-from relay.tables.internals import all_rows_match
+from relay.tables.iceberg.internals import all_rows_match
 from relay.tables.read.series_snapshot import SeriesSnapshot
 from relay.tables.rows.deleted import DELETED_PREFIX, KIND_OF_TABLE, Deletion, deletions, series_name
 from relay.tables.rows.evidence_cuts import cut_coverage, cut_spans
 from relay.tables.rows.imported import MARKED_TABLES
 from relay.tables.rows.source_rows import source_filter, source_rows
 from relay.tables.schema import COVERAGE_TABLE, OHLC_TABLE, SERIES_TABLES, SPANS_TABLE, TABLE_COLUMNS, fitted
+from relay.tables.store.bulk import REPLACED_PREFIX
 from relay.tables.upkeep.rewrites import Removal, TableRewriter
 from relay.tables.verify.stored import withdraw_verdicts
-from relay.tables.write.bulk import REPLACED_PREFIX
 
 __all__ = ["DeletedRows", "TableDeleter"]
 
@@ -75,7 +75,7 @@ class TableDeleter(TableRewriter):
         for name in (OHLC_TABLE, *SERIES_TABLES):
             for ticker, period, count, first_ns, last_ns in self._tallies(name, deletion):
                 key = (ticker, KIND_OF_TABLE[name], period)
-                span = Range(first_ns, last_ns + (period * NANOSECONDS or 1))
+                span = Range(first_ns, last_ns + (period * SECOND_NS or 1))
                 before = found.get(key, DeletedRows(*key, 0, span))
                 span = Range(min(span.start_ns, before.span.start_ns), max(span.end_ns, before.span.end_ns))
                 found[key] = DeletedRows(*key, before.rows + count, span)
@@ -284,7 +284,7 @@ def _buckets(starts: pa.ChunkedArray, period_seconds: int) -> list[Range]:
     """Return the time of the bars with these starts."""
     if not len(starts):
         return []
-    period_ns = period_seconds * NANOSECONDS
+    period_ns = period_seconds * SECOND_NS
     starts_ns = np.sort(starts.cast(pa.int64()).to_numpy()) * 1_000
     runs = np.split(starts_ns, np.flatnonzero(np.diff(starts_ns) > period_ns) + 1)
     return [Range(int(run[0]), int(run[-1]) + period_ns) for run in runs]

@@ -11,12 +11,12 @@ from itertools import product
 from pyiceberg.table import FileScanTask, Table
 
 from relay.errors import RelayError
-from relay.protocol.books.doubts import OUTSIDE
-from relay.protocol.books.journal import CHECKPOINT_NS
-from relay.protocol.books.stored import incomplete_of
-from relay.protocol.evidence import Run
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.ranges import Range, intersect
+from relay.model.books.doubts import OUTSIDE
+from relay.model.books.journal import CHECKPOINT_NS
+from relay.model.books.stored import incomplete_of
+from relay.model.evidence import Run
+from relay.model.kinds.kind import Kind
+from relay.model.ranges import Range, intersect
 from relay.tables.commits.manifests import file_name
 from relay.tables.errors import DamagedFileError
 from relay.tables.read.missing import Evidence, missing

@@ -13,9 +13,9 @@ from pyiceberg.catalog import Catalog
 from pyiceberg.table import FileScanTask, Table
 
 from relay.tables.catalog import open_table, storage_errors
-from relay.tables.commits.manifests import Calendar
+from relay.tables.commits.manifests import WindowScheme
 from relay.tables.commits.windows import Window, windows_of
-from relay.tables.storage.data_files import has_compact_name
+from relay.tables.iceberg.data_files import has_compact_name
 from relay.tables.upkeep.compaction import Compacted, CompactionRules, SmallFile, due_groups, merge_groups, small_files
 from relay.tables.upkeep.settled import SettledWindows
 
@@ -41,7 +41,7 @@ def rewrite_old_days(
     done = Compacted()
     with storage_errors(f"rewriting old days of market.{name}"):
         table = open_table(catalog, name)
-        if table is None or Calendar.of(table.spec()).place is None:
+        if table is None or WindowScheme.of(table.spec()).place is None:
             return done
         chosen = []
         bytes_left = rules.old_bytes_max
@@ -64,7 +64,7 @@ def rewrite_old_days(
 def _finished_files(
     table: Table, window: Window, rules: CompactionRules, closed_before_ns: int
 ) -> Iterator[tuple[SmallFile, FileScanTask]]:
-    calendar = Calendar.of(table.spec())._replace(width=1)
+    calendar = WindowScheme.of(table.spec())._replace(width=1)
     for file, task in small_files(table, window, closed_before_ns=closed_before_ns):
         stored = task.file
         is_closed = calendar.end_ns(calendar.unit_of(stored)) <= closed_before_ns

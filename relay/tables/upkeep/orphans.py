@@ -25,12 +25,12 @@ from pyiceberg.manifest import ManifestFile
 from pyiceberg.table import Table
 
 from relay.tables.catalog import open_table, storage_errors
-from relay.tables.checked_scans import check_all_listed, checked_entries, checked_manifests
-from relay.tables.commits.manifests import Calendar
+from relay.tables.commits.manifests import WindowScheme
 from relay.tables.commits.windows import Window
+from relay.tables.iceberg.checked_scans import check_all_listed, checked_entries, checked_manifests
+from relay.tables.iceberg.files import is_local, list_folder, plain_path
+from relay.tables.iceberg.parallel import in_parallel
 from relay.tables.read.damage import has_come_back
-from relay.tables.storage.files import is_local, list_folder, plain_path
-from relay.tables.storage.parallel import in_parallel
 from relay.tables.upkeep.settled import SettledWindows
 
 __all__ = ["Orphan", "find_orphans", "remove_orphans"]
@@ -108,7 +108,7 @@ def _suspects(table: Table, older_than: datetime, settled: SettledWindows) -> li
     days = _by_window(table, list_folder(files, f"{folder}/data"))
     others = _files_among(list_folder(files, f"{folder}/metadata", is_recursive=True))
     others += _files_among(_expanded(table, files, days.pop(None, []), is_recursive=True))
-    calendars = {spec_id: Calendar.of(spec) for spec_id, spec in table.specs().items()}
+    calendars = {spec_id: WindowScheme.of(spec) for spec_id, spec in table.specs().items()}
     manifests = _all_manifests(table)
     numbered = [(calendars[one.partition_spec_id].window_of(one), one) for one in manifests]
     suspects = _without(others, _metadata_files(table, manifests))
@@ -131,7 +131,7 @@ def _suspects(table: Table, older_than: datetime, settled: SettledWindows) -> li
 
 def _by_window(table: Table, entries: Iterable[FileInfo]) -> dict[int | None, list[FileInfo]]:
     """Group the entries of the folder ``data``. Those that are not named after a day have no window."""
-    calendar = Calendar.of(table.spec())
+    calendar = WindowScheme.of(table.spec())
     found = defaultdict[int | None, list[FileInfo]](list)
     for entry in entries:
         number = None

@@ -13,9 +13,9 @@ from pyiceberg.table import Table
 from pyiceberg.table.snapshots import Snapshot
 
 from relay.tables.catalog import open_table, storage_errors
-from relay.tables.checked_scans import checked_manifests
 from relay.tables.commits.file_changes import FileChange
 from relay.tables.commits.transaction import commit
+from relay.tables.iceberg.checked_scans import checked_manifests
 from relay.tables.offsets import snapshots_with_offsets
 from relay.tables.upkeep.dead_files import DeadFiles
 from relay.tables.upkeep.expiry import expire_snapshots

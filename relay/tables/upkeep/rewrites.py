@@ -22,9 +22,9 @@ from relay.tables.commits.transaction import commit
 from relay.tables.commits.turns import take_turn
 from relay.tables.commits.windows import Window, matching_windows
 from relay.tables.schema import COVERAGE_TABLE, SERIES_TABLES, SPANS_TABLE
+from relay.tables.store.bulk import BULK_WRITE_PROPERTY
 from relay.tables.upkeep.dead_files import DeadFiles
 from relay.tables.upkeep.reclaim import reclaim
-from relay.tables.write.bulk import BULK_WRITE_PROPERTY
 
 __all__ = ["Removal", "TableRewriter"]
 

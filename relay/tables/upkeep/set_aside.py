@@ -22,31 +22,31 @@ from pyiceberg.manifest import DataFile, ManifestContent, ManifestFile
 from pyiceberg.table import Table
 
 from relay.errors import RetryableError, SettingsError
-from relay.protocol.books.validity import SET_ASIDE
-from relay.protocol.evidence import SpanSource
-from relay.protocol.kinds.matching import matching_of
-from relay.protocol.kinds.registry import BOOK, KINDS, TICK
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
+from relay.model.books.validity import SET_ASIDE
+from relay.model.evidence import SpanSource
+from relay.model.kinds.matching import matching_of
+from relay.model.kinds.registry import BOOK, KINDS, TICK
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range
+from relay.model.times import TIME_NS_MAX
 from relay.protocol.recordings import BARS
-from relay.protocol.times import TIME_NS_MAX
 from relay.protocol.v1.book_pb2 import BookUpdate
 from relay.tables.catalog import storage_errors
-from relay.tables.checked_scans import checked_entries
 from relay.tables.commits.manifests import file_name, summaries_in
 from relay.tables.commits.scan_cache import head_manifests
+from relay.tables.iceberg.checked_reads import unchecked
+from relay.tables.iceberg.checked_scans import checked_entries
+from relay.tables.iceberg.data_files import write_files
+from relay.tables.iceberg.files import is_local, plain_path, sync_path
 from relay.tables.read.damage import FileVerdict, set_aside_folder, verdict_of, verdicts_of
 from relay.tables.read.series_index import indexed_files
 from relay.tables.rows.deleted import KIND_OF_TABLE
 from relay.tables.rows.evidence_cuts import cut_coverage, cut_spans
 from relay.tables.rows.summaries import NO_RUN
 from relay.tables.schema import COVERAGE_TABLE, GAPS_TABLE, OHLC_TABLE, SERIES_TABLES, SPANS_TABLE, TABLE_COLUMNS
-from relay.tables.storage.checked_reads import unchecked
-from relay.tables.storage.data_files import write_files
-from relay.tables.storage.files import is_local, plain_path, sync_path
+from relay.tables.store.bulk import BULK_WRITE_PROPERTY
 from relay.tables.upkeep.rewrites import Removal, TableRewriter
 from relay.tables.verify.stored import withdraw_verdicts
-from relay.tables.write.bulk import BULK_WRITE_PROPERTY
 
 __all__ = ["DamagedFile", "DamagedFiles", "LostRows"]
 
@@ -263,7 +263,7 @@ def _series(table: Table, manifest: ManifestFile, file: DataFile) -> list[LostRo
 
 def _to_the_end(times: Range, period_seconds: int) -> Range:
     """Return the time of rows, which for bars reaches to the end of the last."""
-    return Range(times.start_ns, times.end_ns - 1 + period_seconds * NANOSECONDS) if period_seconds else times
+    return Range(times.start_ns, times.end_ns - 1 + period_seconds * SECOND_NS) if period_seconds else times
 
 
 def _keep(table: Table, file: DataFile) -> str:

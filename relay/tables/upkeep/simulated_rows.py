@@ -10,10 +10,10 @@ import pyarrow.compute as pc
 from pyiceberg.expressions import And, BooleanExpression
 from pyiceberg.expressions.parser import parse
 
-from relay.protocol.evidence import SpanSource
-from relay.protocol.intervals import IntervalSet
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
+from relay.model.evidence import SpanSource
+from relay.model.intervals import IntervalSet
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range
 from relay.tables.catalog import storage_errors
 from relay.tables.filters import tickers_filter
 from relay.tables.rows.deleted import uncovered
@@ -86,7 +86,7 @@ class SimulatedRows(TableRewriter):
         starts_us = bars["start"].cast(pa.int64()).to_pylist()
         for period, start_us in sorted(zip(bars["period_seconds"].to_pylist(), starts_us, strict=True)):
             start_ns = start_us * 1_000
-            times.setdefault(period, IntervalSet()).add_span(start_ns, start_ns + period * NANOSECONDS - 1)
+            times.setdefault(period, IntervalSet()).add_span(start_ns, start_ns + period * SECOND_NS - 1)
         return times
 
 

@@ -19,25 +19,25 @@ from pyiceberg.expressions.parser import parse
 from pyiceberg.manifest import DataFile, ManifestContent, ManifestFile
 from pyiceberg.table import FileScanTask, Table
 
-from relay.protocol.kinds.registry import KINDS
-from relay.protocol.periods import NANOSECONDS
+from relay.model.kinds.registry import KINDS
+from relay.model.periods import SECOND_NS
 from relay.tables.catalog import DamagedTableError, open_table, storage_errors
 from relay.tables.commits.file_changes import FULL_ENTRIES, FileChange, FilesGoneError
 from relay.tables.commits.file_rewrites import file_rows
-from relay.tables.commits.manifests import Calendar, file_name, live_count, named, summaries_in, totals_in
+from relay.tables.commits.manifests import WindowScheme, file_name, live_count, named, summaries_in, totals_in
 from relay.tables.commits.scan_cache import files_in, head_manifests
 from relay.tables.commits.transaction import commit
 from relay.tables.commits.windows import Window, windows_of
 from relay.tables.errors import DamagedFileError
+from relay.tables.iceberg.data_files import write_files
+from relay.tables.iceberg.parallel import prefetch
 from relay.tables.offsets import carried_offsets
 from relay.tables.read.doubts import unchecked_files
-from relay.tables.read.summary_reads import Question, read_summaries, summary_of
+from relay.tables.read.summary_reads import SummaryQuery, read_summaries, summary_of
 from relay.tables.rows.coverage import MERGED_JOB
 from relay.tables.rows.evidence_merges import merged_coverage, merged_spans
 from relay.tables.rows.summaries import NO_RUN, SUMMARY_COLUMNS, rebuilt_kind, source_columns
 from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, SPANS_TABLE
-from relay.tables.storage.data_files import write_files
-from relay.tables.storage.parallel import prefetch
 from relay.tables.upkeep.file_checks import checked_files
 from relay.tables.upkeep.settled import SettledWindows
 
@@ -45,9 +45,9 @@ __all__ = ["merge_coverage", "merge_spans", "tidy_manifests"]
 
 _LOG = logging.getLogger(__name__)
 _LOG.addHandler(logging.NullHandler())
-_JOB_NS = 6 * 3_600 * NANOSECONDS
+_JOB_NS = 6 * 3_600 * SECOND_NS
 """A job that has stored nothing for this long counts as ended. If it has not, it only fetches its range again."""
-_OPEN_SPANS_NS = 2 * 86_400 * NANOSECONDS
+_OPEN_SPANS_NS = 2 * 86_400 * SECOND_NS
 _SPANS_STEP = "spans"
 _MANIFESTS_STEP = "manifests"
 _WORTH_A_COMMIT = 100
@@ -140,7 +140,7 @@ def _runs_near(catalog: Catalog, spans: pa.Table) -> pa.Table:
                 if len(own) and (table := open_table(catalog, kind.storage.table)) is not None:
                     lead_ns = max(0, pc.min(own["end_ns"]).as_py() - _OPEN_SPANS_NS)
                     until_ns = pc.max(own["end_ns"]).as_py() + _OPEN_SPANS_NS
-                    totals, _ = summary_of(table, Question(None, lambda rows: rows, 0, lead_ns, until_ns))
+                    totals, _ = summary_of(table, SummaryQuery(None, lambda rows: rows, 0, lead_ns, until_ns))
             runs = totals.filter(pc.field("first") != NO_RUN)
             parts.append(runs.append_column("kind", pa.repeat(kind.name, len(runs))))
     return pa.concat_tables(parts)
@@ -208,7 +208,7 @@ class _Tidying:
         self._table = table
         self._closed_before_ns = closed_before_ns
         self._stopping = stopping
-        self._calendars = {spec_id: Calendar.of(spec) for spec_id, spec in table.specs().items()}
+        self._calendars = {spec_id: WindowScheme.of(spec) for spec_id, spec in table.specs().items()}
         self._rows_left = _CHECKED_ROWS_MAX
         self.replaced = 0
 
@@ -281,7 +281,7 @@ def _summaries_of(table: Table, tasks: Sequence[FileScanTask]) -> list[pa.Table]
 
 
 def _of_past_windows(
-    manifests: Sequence[ManifestFile], calendars: dict[int, Calendar], closed_before_ns: int
+    manifests: Sequence[ManifestFile], calendars: dict[int, WindowScheme], closed_before_ns: int
 ) -> list[list[ManifestFile]]:
     windows = defaultdict[tuple[int, int], list[ManifestFile]](list)
     for manifest in manifests:

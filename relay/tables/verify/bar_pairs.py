@@ -11,15 +11,14 @@ from typing import Any
 
 import pyarrow as pa
 
-from relay.protocol.candles.comparison import Bar, BarPair, TradeDetails, mismatches
-from relay.protocol.candles.conventions import conventions_of
-from relay.protocol.kinds.registry import TICK
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, union
+from relay.model.candles.comparison import Bar, BarPair, TradeDetails, mismatches
+from relay.model.candles.conventions import conventions_of
+from relay.model.kinds.registry import TICK
+from relay.model.periods import MINUTE_NS, SECOND_NS
+from relay.model.ranges import Range, union
 from relay.tables.rows.merge import BAR_NUMBERS
 from relay.tables.rows.period_sums import SUMMED_COLUMNS, PeriodSums
 from relay.tables.verify.reads import MarketReads, WitnessTables
-from relay.tables.verify.testimony import MINUTE_NS
 
 __all__ = ["disputed_pairs", "disputed_starts"]
 
@@ -49,7 +48,7 @@ def disputed_starts(
     tables: WitnessTables | None, ticker: str, period_seconds: int, pairs: Sequence[BarPair]
 ) -> set[int]:
     """Return the starts of those ascending pairs that disagree. Without tables, no trade explains a difference."""
-    period_ns = period_seconds * NANOSECONDS
+    period_ns = period_seconds * SECOND_NS
     conventions = conventions_of(ticker)
     suspects = {one.start_ns for one in mismatches(pairs, period_ns, conventions, TradeDetails())}
     wanted: list[Range] = []

@@ -13,12 +13,13 @@ from decimal import Decimal
 import numpy as np
 import pyarrow as pa
 
-from relay.protocol.kinds.quote.value import QUOTE_NUMBERS
-from relay.protocol.ranges import Range, intersect, union
-from relay.protocol.scaled import plain_text
+from relay.model.kinds.quote.value import QUOTE_NUMBERS
+from relay.model.periods import MINUTE_NS
+from relay.model.ranges import Range, intersect, union
+from relay.model.scaled import plain_text
 from relay.tables.read.rows_before import Times
 from relay.tables.rows.trade_sums import run_starts
-from relay.tables.verify.testimony import MINUTE_NS, Difference, Findings, Testimony, minute_of
+from relay.tables.verify.results import CheckResult, Difference, DifferenceCollector, minute_of
 from relay.tables.verify.votes import floats
 
 __all__ = ["UPDATES_MIN", "BestLevels", "first_of_steps"]
@@ -41,7 +42,7 @@ class BestLevels:
     def __init__(self, came_late: Callable[[int, Mapping[str, Decimal | None]], bool] = lambda *_: False) -> None:
         self._came_late = came_late
         self._updates = Counter[int]()
-        self._findings = Findings()
+        self._findings = DifferenceCollector()
         self._disputed: list[Range] = []
 
     def add(self, times: Times, book: pa.Table, quotes_at: Callable[[Times], pa.Table]) -> None:
@@ -84,7 +85,7 @@ class BestLevels:
             is_wrong = (lead == 0) & (floats(book, amount) != floats(quotes, amount))
             self._note(amount, _lasting(times, is_wrong, is_wrong), times, book, quotes)
 
-    def testimony(self, span: Range) -> Testimony:
+    def testimony(self, span: Range) -> CheckResult:
         """Return the result for the book. That for the quotes has the values the other way round."""
         # Each update is counted for both sides.
         minutes = (one for one, count in self._updates.items() if count >= 2 * UPDATES_MIN)

@@ -9,11 +9,11 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.books.stored import BookCursor, Stretch
-from relay.protocol.kinds.quote.value import QUOTE_NUMBERS
-from relay.protocol.kinds.registry import QUOTE
-from relay.protocol.kinds.storage import stored_numbers
-from relay.protocol.ranges import Range
+from relay.model.books.stored import BookCursor, Stretch
+from relay.model.kinds.quote.value import QUOTE_NUMBERS
+from relay.model.kinds.registry import QUOTE
+from relay.model.kinds.storage import stored_numbers
+from relay.model.ranges import Range
 from relay.tables.read.matching import places_in
 from relay.tables.verify.best_levels import first_of_steps
 

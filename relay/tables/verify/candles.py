@@ -12,18 +12,18 @@ from typing import NamedTuple
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.candles.cancelling import cancellation_of
-from relay.protocol.candles.comparison import Bar, BarPair, TradeDetails, mismatches
-from relay.protocol.periods import align_up_ns
-from relay.protocol.ranges import Range, intersect, subtract, union
-from relay.protocol.scaled import plain_text
+from relay.model.candles.cancelling import cancellation_of
+from relay.model.candles.comparison import Bar, BarPair, TradeDetails, mismatches
+from relay.model.periods import MINUTE_NS, align_up_ns
+from relay.model.ranges import Range, intersect, subtract, union
+from relay.model.scaled import plain_text
 from relay.tables.rows.merge import fetched_mask
 from relay.tables.rows.period_sums import PeriodSums
 from relay.tables.verify.reads import WitnessTables
-from relay.tables.verify.testimony import MINUTE_NS, Difference, MovedVolume, Testimony, common
+from relay.tables.verify.results import CheckResult, Difference, MovedVolume, common
 from relay.tables.verify.verdicts import CANDLES
 
-__all__ = ["NO_CANDLES", "StoredCandles", "by_start", "candles_testimony", "read_candles", "whole_minutes"]
+__all__ = ["NO_CANDLES", "StoredCandles", "by_start", "check_against_candles", "read_candles", "whole_minutes"]
 
 NO_CANDLES = "no settled candles of a minute are stored"
 
@@ -54,7 +54,9 @@ def read_candles(tables: WitnessTables, ticker: str, within: Range) -> StoredCan
     return StoredCandles(tables.read_bars(ticker, 60, within=within), covered)
 
 
-def candles_testimony(trades: PeriodSums, candles: StoredCandles, proved: Sequence[Range], span: Range) -> Testimony:
+def check_against_candles(
+    trades: PeriodSums, candles: StoredCandles, proved: Sequence[Range], span: Range
+) -> CheckResult:
     """Compare each whole minute that both sides know. Those outside the span only explain its first and last ones.
 
     Args:
@@ -70,7 +72,7 @@ def candles_testimony(trades: PeriodSums, candles: StoredCandles, proved: Sequen
     whole = union(filter(None, map(whole_minutes, both)))
     own = whole_minutes(span)
     if not (checked := intersect(own, whole)):
-        return Testimony(CANDLES, silence=_silence(candles.covered, proved))
+        return CheckResult(CANDLES, silence=_silence(candles.covered, proved))
     ours = trades.bars()
     details = trades.details()
     starts = (at for one in whole for at in range(one.start_ns, one.end_ns, MINUTE_NS))
@@ -80,7 +82,7 @@ def candles_testimony(trades: PeriodSums, candles: StoredCandles, proved: Sequen
     differences = tuple(Difference(at, name, plain_text(made), plain_text(stated)) for at, name, made, stated in found)
     cancellation = cancellation_of(pairs, found) or cancellation_of(_without_blocks(pairs, details), found)
     moved = MovedVolume(float(cancellation.share), cancellation.is_proved) if cancellation else None
-    return Testimony(CANDLES, tuple(checked), differences, moved=moved)
+    return CheckResult(CANDLES, tuple(checked), differences, moved=moved)
 
 
 def by_start(candles: pa.Table) -> dict[int, Bar]:

@@ -11,19 +11,19 @@ from dataclasses import dataclass
 import numpy as np
 import pyarrow as pa
 
-from relay.protocol.kinds.openinterest.value import SAMPLE_SECONDS
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, intersect
-from relay.protocol.scaled import plain_text
+from relay.model.kinds.openinterest.value import SAMPLE_SECONDS
+from relay.model.periods import MINUTE_NS, SECOND_NS
+from relay.model.ranges import Range, intersect
+from relay.model.scaled import plain_text
 from relay.tables.rows.trade_sums import run_starts
-from relay.tables.verify.testimony import MINUTE_NS, Difference, Findings, Testimony
+from relay.tables.verify.results import CheckResult, Difference, DifferenceCollector
 from relay.tables.verify.votes import floats
 
 __all__ = ["LIVE_COLUMNS", "LOOK_BACK_NS", "LiveValues"]
 
 LIVE_COLUMNS = ("time_ns", "funding_rate", "funding_interval_seconds", "open_interest")
 LOOK_BACK_NS = 60 * MINUTE_NS
-_SAMPLE_NS = SAMPLE_SECONDS * NANOSECONDS
+_SAMPLE_NS = SAMPLE_SECONDS * SECOND_NS
 _INTEREST_FACTOR = 1.2
 _RATE_FACTOR = 2
 _RATE_NOISE_PER_SECOND = 5e-5 / (8 * 3_600)
@@ -61,9 +61,9 @@ class LiveValues:
         self._rates = _extremes(rates)
         self._interests = _extremes(interests)
 
-    def of_funding(self, settlements: Iterable[pa.Table], span: Range) -> Testimony:
+    def of_funding(self, settlements: Iterable[pa.Table], span: Range) -> CheckResult:
         """Expect each settled rate near the rates that were announced in the hour before it."""
-        findings = Findings()
+        findings = DifferenceCollector()
         checked = []
         for row in (row for page in settlements for row in page.to_pylist()):
             time_ns = row["time_ns"]
@@ -80,9 +80,9 @@ class LiveValues:
         silence = "no settlement follows an hour of live rates"
         return findings.testimony("live", intersect(span, checked), silence, is_independent=True)
 
-    def of_open_interest(self, samples: Iterable[pa.Table], span: Range) -> Testimony:
+    def of_open_interest(self, samples: Iterable[pa.Table], span: Range) -> CheckResult:
         """Expect each sample near the live values around it."""
-        findings = Findings()
+        findings = DifferenceCollector()
         checked = []
         for row in (row for page in samples for row in page.to_pylist()):
             time_ns = row["time_ns"]

@@ -9,28 +9,28 @@ from typing import Any
 import numpy as np
 import pyarrow as pa
 
-from relay.protocol.evidence import LOCAL_NUMBERS, Run, joined, runs_of
-from relay.protocol.id_series import series_base
-from relay.protocol.intervals import IntervalSet
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
+from relay.model.evidence import LOCAL_NUMBERS, Run, joined, runs_of
+from relay.model.id_series import series_base
+from relay.model.intervals import IntervalSet
+from relay.model.periods import MINUTE_NS, SECOND_NS
+from relay.model.ranges import Range
 from relay.tables.rows.receipts import has_receipt
-from relay.tables.verify.testimony import MINUTE_NS, Difference, Findings, Testimony
+from relay.tables.verify.results import CheckResult, Difference, DifferenceCollector
 
-__all__ = ["TradeNumbers"]
+__all__ = ["TradeNumberCheck"]
 
-_SAME_FEED_NS = NANOSECONDS
+_SAME_FEED_NS = SECOND_NS
 """No feed ends and begins again in less."""
 
 
-class TradeNumbers:
+class TradeNumberCheck:
     """Takes the pages of one market's trades."""
 
     def __init__(self) -> None:
         self._runs: list[Run] = []
         self._received: dict[int, int] = {}
         """Of the ends of runs that a feed has brought."""
-        self._findings = Findings()
+        self._findings = DifferenceCollector()
 
     def add(self, trades: pa.Table) -> None:
         """Add a page."""
@@ -48,7 +48,7 @@ class TradeNumbers:
             if numbers[at] >= 0 and self._findings.admits(time_ns):
                 self._findings.add(Difference(time_ns, f"trade {numbers[at]}", "twice", "once"))
 
-    def testimony(self, span: Range, gaps: pa.Table, *, proved: Sequence[Range], now_ns: int) -> Testimony:
+    def testimony(self, span: Range, gaps: pa.Table, *, proved: Sequence[Range], now_ns: int) -> CheckResult:
         """Return the result, once. ``gaps`` are the market's, read after the trades."""
         reported = gaps.select(["from_ns", "to_ns", "first_number"]).to_pylist()
         known = IntervalSet((one.start_ns, one.end_ns - 1) for one in proved)

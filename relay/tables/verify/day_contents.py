@@ -12,17 +12,17 @@ import pyarrow.compute as pc
 from pyiceberg.catalog import Catalog
 from pyiceberg.table import Table
 
-from relay.protocol.kinds.registry import KINDS
-from relay.protocol.ranges import Range, intersect, subtract
-from relay.protocol.sources import FEED, UNKNOWN
-from relay.protocol.times import TIME_NS_MAX
+from relay.model.kinds.registry import KINDS
+from relay.model.periods import DAY_NS
+from relay.model.ranges import Range, intersect, subtract
+from relay.model.sources import FEED, UNKNOWN
+from relay.model.times import TIME_NS_MAX
 from relay.tables.catalog import open_table, storage_errors
 from relay.tables.commits.file_changes import last_removal
 from relay.tables.port import StoredSeries, StoredSource
 from relay.tables.read.series_index import indexed_files
-from relay.tables.read.summary_reads import Question, summary_of
+from relay.tables.read.summary_reads import SummaryQuery, summary_of
 from relay.tables.verify.plan import plausible_time
-from relay.tables.verify.testimony import DAY_NS
 from relay.tables.verify.verdicts import VerifiedDay
 
 __all__ = ["DayContents", "RowsVersion", "day_contents", "has_changed", "misdated_series", "rows_version"]
@@ -123,7 +123,7 @@ def _counts(table: Table, day: Range) -> tuple[Counter[str], Counter[str]]:
 
 def _totals(table: Table, within: Range, since_ns: int) -> pa.Table:
     """Return the totals from some time on, of the manifests that touch a range."""
-    counted, _ = summary_of(table, Question(None, lambda rows: rows, since_ns, within.start_ns, within.end_ns))
+    counted, _ = summary_of(table, SummaryQuery(None, lambda rows: rows, since_ns, within.start_ns, within.end_ns))
     return counted
 
 

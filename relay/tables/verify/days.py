@@ -14,13 +14,14 @@ import pyarrow as pa
 
 from relay.config.exchanges import SHARED_SEQUENCES
 from relay.errors import RelayError
-from relay.protocol.books.stored import stretches_of
-from relay.protocol.candles.comparison import Bar
-from relay.protocol.candles.conventions import conventions_of
-from relay.protocol.feed_limits import QUOTES_FROM_BOOKS
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import BOOK, DERIVATIVE, FUNDING, KINDS, OPEN_INTEREST, QUOTE, TICK
-from relay.protocol.ranges import Range, intersect, subtract, union
+from relay.model.books.stored import stretches_of
+from relay.model.candles.comparison import Bar
+from relay.model.candles.conventions import conventions_of
+from relay.model.feed_limits import QUOTES_FROM_BOOKS
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import BOOK, DERIVATIVE, FUNDING, KINDS, OPEN_INTEREST, QUOTE, TICK
+from relay.model.periods import MINUTE_NS
+from relay.model.ranges import Range, intersect, subtract, union
 from relay.tables.errors import file_named_by
 from relay.tables.read.exchange_clock import UNKNOWN
 from relay.tables.read.quote_joins import QuoteJoin, QuoteSources, quotes_before
@@ -29,16 +30,16 @@ from relay.tables.rows.period_sums import SUMMED_COLUMNS, PeriodSums
 from relay.tables.schema import SERIES_TABLES
 from relay.tables.verify.best_levels import UPDATES_MIN, BestLevels
 from relay.tables.verify.book_tops import SEQUENCED_COLUMNS, quotes_at_sequences, tops_of
-from relay.tables.verify.candles import candles_testimony, read_candles
+from relay.tables.verify.candles import check_against_candles, read_candles
 from relay.tables.verify.contracts import LIVE_COLUMNS, LOOK_BACK_NS, LiveValues
-from relay.tables.verify.counts import TradeNumbers
+from relay.tables.verify.counts import TradeNumberCheck
 from relay.tables.verify.late_quotes import LATE_NS_MAX, arrives_later
 from relay.tables.verify.plan import MarketDay
 from relay.tables.verify.reads import MarketReads, WitnessTables
-from relay.tables.verify.testimony import MINUTE_NS, Difference, Testimony, length_ns
+from relay.tables.verify.results import CheckResult, Difference, length_ns
 from relay.tables.verify.units import DayVolume, against_candles, against_day_volume
 from relay.tables.verify.verdicts import CANDLES, VerifiedDay
-from relay.tables.verify.votes import Ballot, vote_on_clock, vote_on_spread, vote_on_trades, voters_of
+from relay.tables.verify.votes import VoteCount, vote_on_clock, vote_on_spread, vote_on_trades, voters_of
 from relay.tables.verify.whole_books import WholeBooks
 
 __all__ = ["batches_of", "check_files", "verify_days", "verify_market"]
@@ -69,36 +70,36 @@ def verify_days(
         yield from verify_market(tables, day, files[day.ticker], (volumes or {}).get(day.ticker))
 
 
-def check_files(tables: WitnessTables, batch: Sequence[MarketDay]) -> dict[str, dict[str, Testimony]]:
+def check_files(tables: WitnessTables, batch: Sequence[MarketDay]) -> dict[str, dict[str, CheckResult]]:
     """Return the testimonies of a batch's files, by ticker and kind."""
-    files: dict[str, dict[str, Testimony]] = {day.ticker: {} for day in batch}
+    files: dict[str, dict[str, CheckResult]] = {day.ticker: {} for day in batch}
     for kind in KINDS.values():
         if tickers := [day.ticker for day in batch if kind.name in day.kinds - day.skipped]:
-            said = tables.files_testimonies(kind, tickers, within=batch[0].span)
+            said = tables.check_data_files(kind, tickers, within=batch[0].span)
             for ticker, one in zip(tickers, said, strict=True):
                 files[ticker][kind.name] = one
     return files
 
 
 def verify_market(
-    tables: WitnessTables, day: MarketDay, files: Mapping[str, Testimony], volume: DayVolume | None = None
+    tables: WitnessTables, day: MarketDay, files: Mapping[str, CheckResult], volume: DayVolume | None = None
 ) -> Iterator[VerifiedDay]:
     """Yield one market's verdicts, given its part of :func:`check_files`."""
-    hearing = _Hearing(tables, day, files, volume)
+    hearing = _DayCheck(tables, day, files, volume)
     for kind in (one for one in KINDS.values() if one.name in files):
         verified = hearing.verified(kind)
         if _has_failed_to_read(verified):
             # Maintenance may have replaced a file of the version that was read.
-            hearing = _Hearing(tables, day, files, volume)
+            hearing = _DayCheck(tables, day, files, volume)
             verified = hearing.verified(kind)
         yield verified
 
 
-class _Hearing:
+class _DayCheck:
     """One market's day. ``files`` has the testimony of each kind's files."""
 
     def __init__(
-        self, tables: WitnessTables, day: MarketDay, files: Mapping[str, Testimony], volume: DayVolume | None
+        self, tables: WitnessTables, day: MarketDay, files: Mapping[str, CheckResult], volume: DayVolume | None
     ) -> None:
         self._reads = MarketReads(tables, day.ticker)
         self._day = day
@@ -123,7 +124,7 @@ class _Hearing:
         times = []
         minutes = set[int]()
         digest = Digest(kind.name) if has_digest(kind) else None
-        clock = Ballot("clock", "time", is_independent=False)
+        clock = VoteCount("clock", "time", is_independent=False)
         on_page, own_witnesses = self._witnesses_of(kind, proved)
         for page in self._reads.pages(kind, self._span, _BOOK_HEADS if kind is BOOK else None):
             count += len(page)
@@ -150,7 +151,7 @@ class _Hearing:
         end_ns = self._span.end_ns if extent.end_ns > self._span.end_ns else proved[-1].end_ns
         return tuple(subtract(Range(start_ns, end_ns), proved))
 
-    def _clock(self, kind: Kind, ballot: Ballot) -> Testimony:
+    def _clock(self, kind: Kind, ballot: VoteCount) -> CheckResult:
         said = ballot.testimony(self._span, "both an exchange time and a time of receipt")
         if (misdated := self._day.misdated.get(kind.name)) is None:
             return said
@@ -158,19 +159,19 @@ class _Hearing:
 
     def _witnesses_of(
         self, kind: Kind, proved: Sequence[Range]
-    ) -> tuple[Callable[[pa.Table, pa.Table], None], Callable[[], list[Testimony]]]:
+    ) -> tuple[Callable[[pa.Table, pa.Table], None], Callable[[], list[CheckResult]]]:
         """Return what takes each page and its voters, and what then returns the testimonies of the kind's own."""
         if kind is TICK:
             trades = _Trades(self._day.ticker)
             return trades.add, partial(self._of_trades, trades, proved)
         if kind is QUOTE:
-            spread = Ballot("spread", "quote", is_independent=False)
+            spread = VoteCount("spread", "quote", is_independent=False)
             return lambda _, voters: vote_on_spread(voters, spread), partial(self._of_quotes, spread)
         if kind is BOOK:
             return lambda *_: None, lambda: self._of_book
         return lambda *_: None, partial(self._of_contract, kind)
 
-    def _of_trades(self, trades: _Trades, proved: Sequence[Range]) -> list[Testimony]:
+    def _of_trades(self, trades: _Trades, proved: Sequence[Range]) -> list[CheckResult]:
         gaps = self._reads.tables.read_gaps(self._day.ticker)
         said = [trades.numbers.testimony(self._span, gaps, proved=proved, now_ns=time.time_ns())]
         bars = trades.minutes.bars()
@@ -179,14 +180,14 @@ class _Hearing:
             said.append(against_day_volume(self._day.ticker, bars, self._volume, self._span))
         return [*said, *self._heard("quotes", partial(self._trades_by_quotes, trades.voters), QUOTE, BOOK)]
 
-    def _by_candles(self, minutes: PeriodSums, bars: Mapping[int, Bar], proved: Sequence[Range]) -> list[Testimony]:
+    def _by_candles(self, minutes: PeriodSums, bars: Mapping[int, Bar], proved: Sequence[Range]) -> list[CheckResult]:
         candles = read_candles(self._reads.tables, self._day.ticker, self._span)
-        said = candles_testimony(minutes, candles, proved, self._span)
+        said = check_against_candles(minutes, candles, proved, self._span)
         if said.differences or (candles.covered and minutes.conventions.aggregate_ns):
             said = self._with_neighboring_minutes(minutes, proved) or said
         return [replace(said, basis=candles.fingerprint()), against_candles(bars, candles.rows, proved)]
 
-    def _with_neighboring_minutes(self, minutes: PeriodSums, proved: Sequence[Range]) -> Testimony | None:
+    def _with_neighboring_minutes(self, minutes: PeriodSums, proved: Sequence[Range]) -> CheckResult | None:
         """Compare beyond both ends of the span, since volume also moves across midnight."""
         wider = Range(max(0, self._span.start_ns - _NEIGHBORS_NS), self._span.end_ns + _NEIGHBORS_NS)
         try:
@@ -200,22 +201,22 @@ class _Hearing:
             if file_named_by(error) is None:
                 raise
             return None
-        return candles_testimony(minutes, candles, proved, self._span)
+        return check_against_candles(minutes, candles, proved, self._span)
 
-    def _trades_by_quotes(self, voters: Sequence[pa.Table]) -> list[Testimony]:
-        sides = Ballot("sides", "side", is_independent=True)
-        prices = Ballot("prices", "price", is_independent=True)
+    def _trades_by_quotes(self, voters: Sequence[pa.Table]) -> list[CheckResult]:
+        sides = VoteCount("sides", "side", is_independent=True)
+        prices = VoteCount("prices", "price", is_independent=True)
         if self._stored & {QUOTE.name, BOOK.name}:
             for trades in voters:
                 vote_on_trades(trades, partial(_JOIN.apply, sources=self._sources), sides=sides, prices=prices)
         return [sides.testimony(self._span, "a side and a quote"), prices.testimony(self._span, "a quote")]
 
-    def _of_quotes(self, spread: Ballot) -> list[Testimony]:
-        by_book = self._of_book[0] if BOOK.name in self._stored else Testimony("", silence="the book is not stored")
+    def _of_quotes(self, spread: VoteCount) -> list[CheckResult]:
+        by_book = self._of_book[0] if BOOK.name in self._stored else CheckResult("", silence="the book is not stored")
         return [spread.testimony(self._span, "both sides"), _reversed(by_book, "book")]
 
     @cached_property
-    def _of_book(self) -> list[Testimony]:
+    def _of_book(self) -> list[CheckResult]:
         """The first is what the quotes say."""
         silence = ""
         if QUOTE.name not in self._stored:
@@ -226,7 +227,7 @@ class _Hearing:
             silence = damaged
         return self._heard("quotes", partial(self._play_book, silence), BOOK)
 
-    def _play_book(self, silence_of_quotes: str) -> list[Testimony]:
+    def _play_book(self, silence_of_quotes: str) -> list[CheckResult]:
         """Play the book once, for the quotes and for its whole books."""
         wholes = WholeBooks(self._span)
         stretches = wholes.watching(stretches_of(self._reads.reader(BOOK), self._span))
@@ -237,7 +238,7 @@ class _Hearing:
         for _ in stretches:
             pass
         by_quotes = (
-            Testimony("quotes", silence=silence_of_quotes) if silence_of_quotes else levels.testimony(self._span)
+            CheckResult("quotes", silence=silence_of_quotes) if silence_of_quotes else levels.testimony(self._span)
         )
         return [by_quotes, *wholes.testimonies()]
 
@@ -267,7 +268,7 @@ class _Hearing:
             hull = slice(int(left[0]), int(left[-1]) + 1)
             levels.add(times[hull], book[hull], lambda at: quotes_before(at + 1, self._sources))
 
-    def _of_contract(self, kind: Kind) -> list[Testimony]:
+    def _of_contract(self, kind: Kind) -> list[CheckResult]:
         if kind in (FUNDING, OPEN_INTEREST):
             return self._heard("live", lambda: [self._by_live_values(kind)], DERIVATIVE)
         if kind is not DERIVATIVE:
@@ -276,9 +277,9 @@ class _Hearing:
         [interest] = self._heard("live", lambda: [self._by_live_values(OPEN_INTEREST)], OPEN_INTEREST)
         return [_reversed(funding, "funding"), _reversed(interest, "interest")]
 
-    def _by_live_values(self, kind: Kind) -> Testimony:
+    def _by_live_values(self, kind: Kind) -> CheckResult:
         if not self._stored >= {kind.name, DERIVATIVE.name}:
-            return Testimony("live", silence=f"it needs both the kinds {DERIVATIVE.name} and {kind.name}")
+            return CheckResult("live", silence=f"it needs both the kinds {DERIVATIVE.name} and {kind.name}")
         compare = self._live.of_funding if kind is FUNDING else self._live.of_open_interest
         return compare(self._reads.pages(kind, self._span), self._span)
 
@@ -296,10 +297,10 @@ class _Hearing:
     def _sources(self) -> QuoteSources:
         return self._reads.quote_sources(self._quoted)
 
-    def _heard(self, witness: str, ask: Callable[[], list[Testimony]], *needed: Kind) -> list[Testimony]:
+    def _heard(self, witness: str, ask: Callable[[], list[CheckResult]], *needed: Kind) -> list[CheckResult]:
         """Ask a witness. A damaged file of a kind that it needs silences it, and is named in that kind's verdict."""
         for damaged in filter(None, map(self._damaged, needed)):
-            return [Testimony(witness, silence=damaged)]
+            return [CheckResult(witness, silence=damaged)]
         try:
             return ask()
         except RelayError as error:
@@ -314,7 +315,7 @@ class _Trades:
     """What is kept of the pages of trades."""
 
     def __init__(self, ticker: str) -> None:
-        self.numbers = TradeNumbers()
+        self.numbers = TradeNumberCheck()
         self.minutes = PeriodSums(60, conventions_of(ticker))
         self.voters: list[pa.Table] = []
 
@@ -330,14 +331,14 @@ def _stored_ns(proved: Sequence[Range], minutes: set[int]) -> int:
     return length_ns(proved) + len(minutes - touched) * MINUTE_NS
 
 
-def _unread(witness: str, error: RelayError, span: Range) -> Testimony:
+def _unread(witness: str, error: RelayError, span: Range) -> CheckResult:
     """Return the account of a witness whose file cannot be read. Any other error is raised again."""
     if (location := file_named_by(error)) is None:
         raise error
     if location.rpartition("/data/")[0].rpartition("/")[2] in SERIES_TABLES:
-        return Testimony(witness, silence=_unreadable(location))
+        return CheckResult(witness, silence=_unreadable(location))
     # Candles and evidence have no verdict of their own that would name it.
-    return Testimony(witness, differences=(Difference(span.start_ns, "file", location, "it is damaged or lost"),))
+    return CheckResult(witness, differences=(Difference(span.start_ns, "file", location, "it is damaged or lost"),))
 
 
 def _has_failed_to_read(day: VerifiedDay) -> bool:
@@ -350,7 +351,7 @@ def _unreadable(location: str) -> str:
     return f"the file {location} cannot be read"
 
 
-def _reversed(said: Testimony, witness: str) -> Testimony:
+def _reversed(said: CheckResult, witness: str) -> CheckResult:
     """Return what one side of a comparison says of the other, given what that says of it."""
     differences = tuple(replace(one, stored=one.witnessed, witnessed=one.stored) for one in said.differences)
     return replace(said, witness=witness, differences=differences)

@@ -11,26 +11,26 @@ import pyarrow.compute as pc
 from pyiceberg.manifest import ManifestContent
 from pyiceberg.table import Table
 
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.ranges import Range, intersect, subtract
+from relay.model.kinds.kind import Kind
+from relay.model.ranges import Range, intersect, subtract
 from relay.tables.catalog import TableSettings, open_table, storage_errors
 from relay.tables.commits.manifests import FILE_SUMMARIES, name_of_path, summaries_in
 from relay.tables.commits.scan_cache import head_manifests
+from relay.tables.iceberg.checked_reads import Protection
+from relay.tables.iceberg.row_groups import row_groups
 from relay.tables.read.catalog_file import FollowedCatalog
 from relay.tables.read.damage import FileVerdict, check_range
 from relay.tables.read.series_index import indexed_files, may_touch
 from relay.tables.schema import SERIES_TABLES
-from relay.tables.storage.checked_reads import Protection
-from relay.tables.storage.row_groups import row_groups
-from relay.tables.verify.testimony import Difference, Testimony
+from relay.tables.verify.results import CheckResult, Difference
 
-__all__ = ["files_testimonies", "may_have_rows"]
+__all__ = ["check_data_files", "may_have_rows"]
 
 
-def files_testimonies(table: Table | None, kind: Kind, tickers: Sequence[str], within: Range) -> list[Testimony]:
+def check_data_files(table: Table | None, kind: Kind, tickers: Sequence[str], within: Range) -> list[CheckResult]:
     """Return a testimony for each ticker. A file that several of them share is checked once."""
     if table is None:
-        return [Testimony("files", silence="no files", is_independent=False) for _ in tickers]
+        return [CheckResult("files", silence="no files", is_independent=False) for _ in tickers]
     verdicts = check_range(table, tickers, within)
     manifests = (one for one in head_manifests(table) if one.content == ManifestContent.DATA)
     parts = [summaries_in(one, table.io) for one in manifests if may_touch(table, one, within)]
@@ -77,13 +77,13 @@ def _counted(table: Table, kind: Kind, verdict: FileVerdict, summarized: int | N
     return verdict
 
 
-def _testimony(files: Sequence[tuple[FileVerdict, list[Range]]], within: Range) -> Testimony:
+def _testimony(files: Sequence[tuple[FileVerdict, list[Range]]], within: Range) -> CheckResult:
     """Take each file with the time of the ticker's rows in it."""
     holding = [(one, times) for one, times in files if times]
     unprotected = [span for one, times in holding if one.protection is Protection.NONE for span in times]
     has_checksums = any(one.protection is not Protection.NONE for one, _ in holding)
     damaged = [(one, times) for one, times in holding if one.problem]
-    return Testimony(
+    return CheckResult(
         "files",
         tuple(subtract(within, unprotected)) if has_checksums else (),
         tuple(Difference(times[0].start_ns, "file", one.location, one.problem) for one, times in damaged),

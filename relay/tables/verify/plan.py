@@ -9,14 +9,15 @@ from dataclasses import dataclass, field
 import numpy as np
 
 from relay.errors import PeerError
+from relay.model.kinds.registry import KINDS
+from relay.model.periods import DAY_NS
+from relay.model.ranges import Range, intersect, subtract, union
+from relay.model.sources import FEED
+from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.registry import KINDS
-from relay.protocol.ranges import Range, intersect, subtract, union
-from relay.protocol.sources import FEED
-from relay.protocol.times import format_ns
 from relay.tables.port import StoredSeries
 from relay.tables.verify.reads import MarketReads, WitnessTables
-from relay.tables.verify.testimony import DAY_NS, Difference
+from relay.tables.verify.results import Difference
 
 __all__ = ["MarketDay", "days_of", "plan_days", "plausible_time", "unmatched_error"]
 

@@ -11,9 +11,10 @@ from typing import NamedTuple
 import pyarrow.compute as pc
 
 from relay.errors import RelayError
-from relay.protocol.ranges import Range
+from relay.model.periods import DAY_NS
+from relay.model.ranges import Range
 from relay.tables.verify.reads import WitnessTables
-from relay.tables.verify.testimony import DAY_NS, MovedVolume, Testimony
+from relay.tables.verify.results import CheckResult, MovedVolume
 from relay.tables.verify.verdicts import CANDLES, VerifiedDay
 
 __all__ = ["Convention", "decided", "excused", "moved_volume", "noted", "stored_peers", "unreported"]
@@ -92,7 +93,7 @@ def excused(day: VerifiedDay) -> VerifiedDay:
         return day
     silence = f"{_percent(moved.share)} of the volume is in a neighboring candle, probably by the exchange's convention"
     kept = said.shortened(_LISTED_MAX)
-    return day.with_testimony(Testimony(CANDLES, silence=silence, basis=said.basis, moved=moved, excused=kept))
+    return day.with_testimony(CheckResult(CANDLES, silence=silence, basis=said.basis, moved=moved, excused=kept))
 
 
 def unreported(days: Sequence[VerifiedDay], peers: Sequence[VerifiedDay]) -> list[Convention]:

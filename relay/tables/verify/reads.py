@@ -8,18 +8,18 @@ from typing import TYPE_CHECKING, Protocol
 
 import pyarrow as pa
 
-from relay.protocol.books.withdrawals import ReadPage
-from relay.protocol.evidence import Run, runs_of, spans_of
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
-from relay.protocol.ranges import Range, intersect
+from relay.model.books.withdrawals import ReadPage
+from relay.model.evidence import Run, runs_of, spans_of
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import BOOK, QUOTE, TICK
+from relay.model.ranges import Range, intersect
 from relay.tables.port import StoredSeries
 from relay.tables.read.exchange_clock import ExchangeClock
 from relay.tables.read.missing import Evidence, proved_time
 from relay.tables.read.quote_joins import QuoteLookup, QuoteSources
 from relay.tables.read.rows_before import Times, page_before
 from relay.tables.rows.coverage import SeriesCoverage
-from relay.tables.verify.testimony import Testimony
+from relay.tables.verify.results import CheckResult
 
 if TYPE_CHECKING:
     from relay.tables.read.series_snapshot import SeriesSnapshot
@@ -30,11 +30,11 @@ PAGE_ROWS = 250_000
 
 
 class WitnessTables(Protocol):
-    """What ``LakeTables`` and the SDK's ``RemoteTables`` both offer."""
+    """What ``LocalTableReader`` and the SDK's ``RemoteTables`` both offer."""
 
     def inventory(self, pattern: str, *, kind: str = "", since_ns: int = 0) -> list[StoredSeries]: ...
 
-    def files_testimonies(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> list[Testimony]: ...
+    def check_data_files(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> list[CheckResult]: ...
 
     def read_verdicts(self, pattern: str, *, within: Range) -> pa.Table: ...
 

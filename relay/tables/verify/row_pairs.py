@@ -9,15 +9,15 @@ from typing import Any
 import numpy as np
 import pyarrow as pa
 
-from relay.protocol.kinds.form import own_columns
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.matching import TIME_STEP_NS
-from relay.protocol.kinds.registry import TICK
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
-from relay.protocol.scaled import plain_text
+from relay.model.kinds.form import own_columns
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.matching import TIME_STEP_NS
+from relay.model.kinds.registry import TICK
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range
+from relay.model.scaled import plain_text
 from relay.tables.read.matching import places_in
-from relay.tables.verify.testimony import Difference, Findings
+from relay.tables.verify.results import Difference, DifferenceCollector
 
 __all__ = ["note_rows", "rows_in", "whole_steps"]
 
@@ -35,12 +35,12 @@ def whole_steps(ranges: Iterable[Range]) -> list[Range]:
     return [Range(start * TIME_STEP_NS, end * TIME_STEP_NS) for start, end in steps if start < end]
 
 
-def note_rows(findings: Findings, kind: Kind, *, stored: pa.Table, witnessed: pa.Table) -> None:
+def note_rows(findings: DifferenceCollector, kind: Kind, *, stored: pa.Table, witnessed: pa.Table) -> None:
     """Note a difference for each second in which a side has a row, with the first of each side."""
     ours = _firsts(stored)
     theirs = _firsts(witnessed)
     for second in sorted(ours.keys() | theirs.keys()):
-        if findings.admits(second * NANOSECONDS):
+        if findings.admits(second * SECOND_NS):
             own = _row(stored, ours.get(second))
             other = _row(witnessed, theirs.get(second))
             texts = _text(kind, own, other), _text(kind, other, own)
@@ -48,7 +48,7 @@ def note_rows(findings: Findings, kind: Kind, *, stored: pa.Table, witnessed: pa
 
 
 def _firsts(rows: pa.Table) -> dict[int, int]:
-    seconds, places = np.unique(rows["time_ns"].to_numpy() // NANOSECONDS, return_index=True)
+    seconds, places = np.unique(rows["time_ns"].to_numpy() // SECOND_NS, return_index=True)
     return dict(zip(seconds.tolist(), places.tolist(), strict=True))
 
 

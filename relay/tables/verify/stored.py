@@ -16,7 +16,8 @@ from pyiceberg.io.pyarrow import ArrowScan
 from pyiceberg.manifest import DataFile
 from pyiceberg.table import FileScanTask, Table
 
-from relay.protocol.ranges import Range, intersect, subtract
+from relay.model.periods import DAY_NS
+from relay.model.ranges import Range, intersect, subtract
 from relay.tables.catalog import TableSettings, ensure_tables, existing_table, open_catalog, open_table, storage_errors
 from relay.tables.commits.file_changes import FileChange
 from relay.tables.commits.file_rewrites import file_rows
@@ -24,9 +25,8 @@ from relay.tables.commits.scan_cache import plan_files
 from relay.tables.commits.transaction import commit
 from relay.tables.errors import DamagedFileError
 from relay.tables.filters import equal_filter, overlap_filter, tickers_filter
+from relay.tables.iceberg.data_files import write_files
 from relay.tables.schema import VERDICTS_COLUMNS, VERDICTS_TABLE, fitted
-from relay.tables.storage.data_files import write_files
-from relay.tables.verify.testimony import DAY_NS
 from relay.tables.verify.verdicts import VerifiedDay
 
 __all__ = ["VerdictWriter", "read_verdicts", "withdraw_verdicts"]

@@ -12,14 +12,15 @@ from typing import Any
 
 import pyarrow as pa
 
-from relay.protocol.candles.comparison import Bar
-from relay.protocol.contracts import AmountUnit
-from relay.protocol.ranges import Range, union
-from relay.protocol.scaled import plain_text
-from relay.protocol.tickers import parse_ticker
+from relay.model.candles.comparison import Bar
+from relay.model.contracts import AmountUnit
+from relay.model.periods import DAY_NS, MINUTE_NS
+from relay.model.ranges import Range, union
+from relay.model.scaled import plain_text
+from relay.model.tickers import parse_ticker
 from relay.tables.rows.merge import fetched_mask
 from relay.tables.verify.candles import by_start, whole_minutes
-from relay.tables.verify.testimony import DAY_NS, MINUTE_NS, Difference, Testimony
+from relay.tables.verify.results import CheckResult, Difference
 
 __all__ = ["DayVolume", "against_candles", "against_day_volume"]
 
@@ -42,7 +43,7 @@ class DayVolume:
     candles: pa.Table
 
 
-def against_candles(ours: Mapping[int, Bar], candles: pa.Table, proved: Sequence[Range]) -> Testimony:
+def against_candles(ours: Mapping[int, Bar], candles: pa.Table, proved: Sequence[Range]) -> CheckResult:
     """Compare the volumes of the whole minutes that have both trades and a fetched candle."""
     theirs = by_start(candles.filter(fetched_mask(candles)))
     whole = (at for one in map(whole_minutes, proved) for at in range(one.start_ns, one.end_ns, MINUTE_NS))
@@ -57,10 +58,10 @@ def against_candles(ours: Mapping[int, Bar], candles: pa.Table, proved: Sequence
                     found[at, name] = Difference(at, name, *map(plain_text, pair))
     checked = tuple(union(Range(at, at + MINUTE_NS) for at in starts)) if groups else ()
     silence = "" if checked else f"fewer than {_MINUTES_AT_ONCE} whole minutes have trades and a fetched candle"
-    return Testimony("units", checked, tuple(found[key] for key in sorted(found)), silence)
+    return CheckResult("units", checked, tuple(found[key] for key in sorted(found)), silence)
 
 
-def against_day_volume(ticker: str, ours: Mapping[int, Bar], day: DayVolume, span: Range) -> Testimony:
+def against_day_volume(ticker: str, ours: Mapping[int, Bar], day: DayVolume, span: Range) -> CheckResult:
     """Value a day's candles with the contract size of the stored trades, and expect the exchange's 24 h volume.
 
     This finds a size that the candles do not show, and a unit in which both they and the trades are wrong.
@@ -68,14 +69,14 @@ def against_day_volume(ticker: str, ours: Mapping[int, Bar], day: DayVolume, spa
     traded = [(at, bar) for at, bar in ours.items() if bar["volume"] and bar["quote_volume"] and bar["close"]]
     candles = {at: bar for at, bar in by_start(day.candles).items() if at < day.end_ns and bar["close"]}
     if not traded or not candles or day.end_ns - min(candles) < _COVERED_MIN_NS or not (day.volume or day.quote_volume):
-        return Testimony("24h", silence="it needs trades, the exchange's 24 h volume, and candles of that time")
+        return CheckResult("24h", silence="it needs trades, the exchange's 24 h volume, and candles of that time")
     start_ns, bar = traded[-1]
     parsed = parse_ticker(ticker)
     is_inverse = parsed.settle_asset == parsed.base
     size = bar["quote_volume"] / bar["volume"] / (1 if is_inverse else (bar["high"] + bar["low"]) / 2)
     differences = tuple(_day_differences(start_ns, AmountUnit(size, is_inverse), candles, day))
     # It speaks of the unit of all rows, and of no single one.
-    return Testimony("24h", (span,), differences, is_independent=False, disputed=(span,) if differences else ())
+    return CheckResult("24h", (span,), differences, is_independent=False, disputed=(span,) if differences else ())
 
 
 def _day_differences(

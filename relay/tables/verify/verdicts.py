@@ -7,11 +7,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from typing import Any, Literal
 
-from relay.protocol.ranges import Range, intersect
-from relay.protocol.times import format_ns
-from relay.tables.verify.testimony import Difference, Testimony, length_ns
+from relay.model.ranges import Range, intersect
+from relay.model.times import format_ns
+from relay.tables.verify.results import CheckResult, Difference, length_ns
 
-__all__ = ["ARCHIVE", "CANDLES", "RAW", "VerifiedDay", "testimonies_of", "testimonies_text"]
+__all__ = ["ARCHIVE", "CANDLES", "RAW", "VerifiedDay", "results_from_json", "results_to_json"]
 
 ARCHIVE = "archive"
 CANDLES = "candles"
@@ -39,7 +39,7 @@ class VerifiedDay:
     span: Range
     rows: int | None
     digest: str | None
-    testimonies: tuple[Testimony, ...]
+    testimonies: tuple[CheckResult, ...]
     holes: tuple[Range, ...] = ()
     verified_at_ns: int = 0
 
@@ -100,15 +100,15 @@ class VerifiedDay:
         """The largest share of the span that any independent witness has checked, from 0 to 1."""
         return max((self.share_of(one) for one in self.testimonies if one.is_independent), default=0.0)
 
-    def share_of(self, testimony: Testimony) -> float:
+    def share_of(self, testimony: CheckResult) -> float:
         """Return the share of the time that a witness has checked."""
         return testimony.checked_ns / (self.span.end_ns - self.span.start_ns)
 
-    def testimony(self, witness: str) -> Testimony | None:
+    def testimony(self, witness: str) -> CheckResult | None:
         """Return a witness's account, if it was asked."""
         return next((one for one in self.testimonies if one.witness == witness), None)
 
-    def with_testimony(self, said: Testimony) -> VerifiedDay:
+    def with_testimony(self, said: CheckResult) -> VerifiedDay:
         """Return it with a witness's account in place of its earlier one."""
         by_witness = {one.witness: one for one in (*self.testimonies, said)}
         return replace(self, testimonies=tuple(by_witness.values()))
@@ -135,7 +135,7 @@ class VerifiedDay:
         """
         said = tuple(one.standing(changed) if one.witness in _RECALLED else one for one in self.testimonies)
         if not any(one.difference_count for one in said):
-            said = (Testimony("rows", silence="they have changed since they were verified"),)
+            said = (CheckResult("rows", silence="they have changed since they were verified"),)
         return replace(self, rows=None, digest=None, testimonies=said, holes=())
 
     def shortened(self, listed_max: int) -> VerifiedDay:
@@ -181,7 +181,7 @@ class VerifiedDay:
             "digest": self.digest,
             "holes": list(map(asdict, self.holes)),
             "verified_at_ns": self.verified_at_ns,
-            "witnesses": testimonies_text(self.shortened(_STORED_DIFFERENCES_MAX).testimonies),
+            "witnesses": results_to_json(self.shortened(_STORED_DIFFERENCES_MAX).testimonies),
         }
 
     @classmethod
@@ -189,15 +189,15 @@ class VerifiedDay:
         """Reverse :meth:`as_row`."""
         span = Range(row["start_ns"], row["end_ns"])
         holes = tuple(Range(**one) for one in row["holes"])
-        said = testimonies_of(row["witnesses"])
+        said = results_from_json(row["witnesses"])
         return cls(row["ticker"], row["kind"], span, row["rows"], row["digest"], said, holes, row["verified_at_ns"])
 
 
-def testimonies_text(testimonies: Iterable[Testimony]) -> str:
+def results_to_json(testimonies: Iterable[CheckResult]) -> str:
     """Return testimonies as JSON."""
     return json.dumps([one.as_dict() for one in testimonies], separators=(",", ":"))
 
 
-def testimonies_of(text: str) -> tuple[Testimony, ...]:
-    """Reverse :func:`testimonies_text`."""
-    return tuple(map(Testimony.of_dict, json.loads(text)))
+def results_from_json(text: str) -> tuple[CheckResult, ...]:
+    """Reverse :func:`results_to_json`."""
+    return tuple(map(CheckResult.of_dict, json.loads(text)))

@@ -15,16 +15,17 @@ import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.ranges import Range, intersect, union
-from relay.protocol.scaled import plain_text
-from relay.protocol.times import format_ns
+from relay.model.periods import MINUTE_NS
+from relay.model.ranges import Range, intersect, union
+from relay.model.scaled import plain_text
+from relay.model.times import format_ns
 from relay.tables.read.exchange_clock import is_undated
 from relay.tables.rows.decimal_columns import as_floats
 from relay.tables.rows.receipts import has_receipt
 from relay.tables.rows.trade_sums import run_starts
-from relay.tables.verify.testimony import MINUTE_NS, Difference, Testimony
+from relay.tables.verify.results import CheckResult, Difference
 
-__all__ = ["Ballot", "floats", "vote_on_clock", "vote_on_spread", "vote_on_trades", "voters_of"]
+__all__ = ["VoteCount", "floats", "vote_on_clock", "vote_on_spread", "vote_on_trades", "voters_of"]
 
 _Flags = npt.NDArray[np.bool_]
 _Describe = Callable[[dict[str, Any]], tuple[str, str]]
@@ -39,7 +40,7 @@ _DELAY_MAX_NS = 10 * MINUTE_NS
 """Longer than an ingestor's backlog, and shorter than the step between two time zones."""
 
 
-class Ballot:
+class VoteCount:
     """The votes on one question. Minutes are joined until they have enough votes, and then decided together."""
 
     def __init__(self, witness: str, what: str, *, is_independent: bool) -> None:
@@ -61,7 +62,7 @@ class Ballot:
                 example = Difference(row["time_ns"], self._what, *describe(row))
                 self._examples.setdefault(row["time_ns"] // MINUTE_NS, example)
 
-    def testimony(self, span: Range, lack: str) -> Testimony:
+    def testimony(self, span: Range, lack: str) -> CheckResult:
         """Return the result.
 
         Args:
@@ -83,7 +84,7 @@ class Ballot:
             group = []
         silence = "" if checked else f"too few rows have {lack}"
         ranges = tuple(intersect(span, union(checked)))
-        return Testimony(
+        return CheckResult(
             self._witness, ranges, tuple(differences), silence, self._is_independent, disputed=tuple(union(disputed))
         )
 
@@ -93,7 +94,9 @@ def voters_of(rows: pa.Table) -> pa.Table:
     return rows.take(run_starts(rows["time_ns"].to_numpy() // _VOTER_EVERY_NS))
 
 
-def vote_on_trades(trades: pa.Table, join: Callable[[pa.Table], pa.Table], *, sides: Ballot, prices: Ballot) -> None:
+def vote_on_trades(
+    trades: pa.Table, join: Callable[[pa.Table], pa.Table], *, sides: VoteCount, prices: VoteCount
+) -> None:
     """Compare trades with the quotes: a taker buys at the ask, and no price is far from both sides.
 
     Args:
@@ -113,7 +116,7 @@ def vote_on_trades(trades: pa.Table, join: Callable[[pa.Table], pa.Table], *, si
         _vote_on_sides(later.set_column(at, "time_ns", early["time_ns"]), sides)
 
 
-def _vote_on_sides(trades: pa.Table, ballot: Ballot) -> None:
+def _vote_on_sides(trades: pa.Table, ballot: VoteCount) -> None:
     price, bid, ask = (floats(trades, name) for name in ("price", "bid_price", "ask_price"))
     is_buy = trades["taker_buy"].fill_null(fill_value=False).to_numpy()
     is_at_a_side = (bid != ask) & ~np.isnan(bid + ask) & ((price == bid) | (price == ask))
@@ -121,13 +124,13 @@ def _vote_on_sides(trades: pa.Table, ballot: Ballot) -> None:
     ballot.add(trades, votes, is_buy != (price == ask), partial(_beside_quote, is_sided=True))
 
 
-def vote_on_spread(quotes: pa.Table, ballot: Ballot) -> None:
+def vote_on_spread(quotes: pa.Table, ballot: VoteCount) -> None:
     """Expect the bid below the ask."""
     bid, ask = (floats(quotes, name) for name in ("bid_price", "ask_price"))
     ballot.add(quotes, ~np.isnan(bid + ask), bid > ask, lambda row: (_quote_text(row), "a bid below the ask"))
 
 
-def vote_on_clock(rows: pa.Table, ballot: Ballot) -> None:
+def vote_on_clock(rows: pa.Table, ballot: VoteCount) -> None:
     """Expect the exchange's time near the time of receipt."""
     delays = np.abs(rows["received_ns"].to_numpy() - rows["time_ns"].to_numpy())
     ballot.add(rows, has_receipt(rows) & ~is_undated(rows), delays > _DELAY_MAX_NS, _both_times)

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from decimal import Decimal
 
-from relay.protocol.books.levels import known_counts
-from relay.protocol.books.stored import BookCursor, BookPage, Stretch
-from relay.protocol.ranges import Range, intersect
-from relay.protocol.scaled import plain_text
-from relay.tables.verify.testimony import Difference, Findings, Testimony
+from relay.model.books.levels import known_counts
+from relay.model.books.stored import BookCursor, BookPage, Stretch
+from relay.model.ranges import Range, intersect
+from relay.model.scaled import plain_text
+from relay.tables.verify.results import CheckResult, Difference, DifferenceCollector
 
 __all__ = ["WholeBooks"]
 
@@ -30,8 +30,8 @@ class WholeBooks:
         self._since_ns = 0
         self._pending: list[list[_Level]] | None = None
         self._checked: list[Range] = []
-        self._findings = Findings()
-        self._order = Findings()
+        self._findings = DifferenceCollector()
+        self._order = DifferenceCollector()
         self._has_sides = False
 
     def watching(self, stretches: Iterable[Stretch]) -> Iterator[Stretch]:
@@ -40,7 +40,7 @@ class WholeBooks:
             self._play(stretch)
             yield stretch
 
-    def testimonies(self) -> list[Testimony]:
+    def testimonies(self) -> list[CheckResult]:
         """Return what the whole books say of the updates, and of the sides."""
         checked = intersect(self._span, self._checked)
         sided = [self._span] if self._has_sides else []

@@ -9,7 +9,7 @@ import msgspec
 
 from spark_jobs.bars.engine.values import BarTrade, MadeBar
 
-__all__ = ["Accumulator", "TradeRun"]
+__all__ = ["Accumulator", "SummedTrades"]
 
 _Key = tuple[int, int, int]
 
@@ -113,7 +113,7 @@ class Accumulator(msgspec.Struct):
             self.quote_decimals = quote_decimals
 
 
-class TradeRun(NamedTuple):
+class SummedTrades(NamedTuple):
     """Trades of one second with consecutive ids and ascending times: their sums, and a way to get them one by one."""
 
     sums: Accumulator

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from relay.errors import StorageError
-from spark_jobs.bars.engine.accumulator import TradeRun
+from spark_jobs.bars.engine.accumulator import SummedTrades
 from spark_jobs.bars.engine.ticker_bars import TickerBars
 from spark_jobs.bars.engine.trade_numbers import decode_numbers, encode_numbers
 from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade, GapNotice, MadeBar, Recompute
@@ -88,7 +88,7 @@ class BarBuilder:
         self._moving.add(ticker)
         self._of(ticker).on_trade(trade, self._rules)
 
-    def on_run(self, ticker: str, run: TradeRun) -> None:
+    def on_run(self, ticker: str, run: SummedTrades) -> None:
         """Take several trades."""
         self._moving.add(ticker)
         self._of(ticker).on_run(run, self._rules)

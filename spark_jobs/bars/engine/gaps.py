@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
-from relay.protocol.gaps import GapIds
-from relay.protocol.intervals import IntervalSet
+from relay.model.gaps import GapIds
+from relay.model.intervals import IntervalSet
 from spark_jobs.bars.engine.values import GapNotice, GapStatus, IdGap
 
 __all__ = ["ENDLESS_NS", "GapTimeline", "OpenGap"]

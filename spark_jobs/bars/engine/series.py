@@ -7,12 +7,12 @@ from typing import NamedTuple
 
 import msgspec
 
-from relay.protocol.periods import NANOSECONDS, origin_seconds
+from relay.model.periods import SECOND_NS, origin_seconds
 from spark_jobs.bars.engine.accumulator import Accumulator
 from spark_jobs.bars.engine.gaps import ENDLESS_NS, GapTimeline
 from spark_jobs.bars.engine.values import MadeBar, Recompute
 
-__all__ = ["Series"]
+__all__ = ["BarSeries"]
 
 
 class _Published(NamedTuple):
@@ -37,7 +37,7 @@ _PACKED = msgspec.json.Encoder()
 _UNPACKED = msgspec.json.Decoder(_BarBucket)
 
 
-class Series(msgspec.Struct):
+class BarSeries(msgspec.Struct):
     """State of one (ticker, period).
 
     A bucket is open until its bar is final, then closed and kept for a while, so that a late trade makes a revision.
@@ -66,7 +66,7 @@ class Series(msgspec.Struct):
     @property
     def period_ns(self) -> int:
         """Length of a bucket."""
-        return self.period_seconds * NANOSECONDS
+        return self.period_seconds * SECOND_NS
 
     def start_of(self, time_ns: int) -> int:
         """Return the start of the bucket that holds a time."""
@@ -211,4 +211,4 @@ def _packed(bucket: _BarBucket) -> msgspec.Raw:
 @lru_cache(1_024)
 def _grid(period_seconds: int) -> tuple[int, int]:
     """Return a period's length and the origin of its grid, in ns."""
-    return period_seconds * NANOSECONDS, origin_seconds(period_seconds) * NANOSECONDS
+    return period_seconds * SECOND_NS, origin_seconds(period_seconds) * SECOND_NS

@@ -10,11 +10,11 @@ from collections.abc import Iterable
 
 import msgspec
 
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.rival_trades import RivalTrades
-from spark_jobs.bars.engine.accumulator import Accumulator, TradeRun
+from relay.model.overlapping_trades import OverlappingTrades
+from relay.model.periods import SECOND_NS
+from spark_jobs.bars.engine.accumulator import Accumulator, SummedTrades
 from spark_jobs.bars.engine.gaps import GapTimeline, OpenGap
-from spark_jobs.bars.engine.series import Series
+from spark_jobs.bars.engine.series import BarSeries
 from spark_jobs.bars.engine.trade_numbers import TradeNumbers
 from spark_jobs.bars.engine.values import (
     FILL_WAIT_NS,
@@ -31,7 +31,7 @@ from spark_jobs.lost_trades import HoleFinder
 
 __all__ = ["TickerBars"]
 
-_ANEW_NS = 600 * NANOSECONDS
+_ANEW_NS = 600 * SECOND_NS
 _OVERTAKEN_MAX = 60
 _HOLES_MAX = 64
 
@@ -42,7 +42,7 @@ class TickerBars(msgspec.Struct):
     ticker: str
     numbers: TradeNumbers = msgspec.field(default_factory=TradeNumbers)
     gaps: GapTimeline = msgspec.field(default_factory=GapTimeline)
-    series: dict[int, Series] = msgspec.field(default_factory=dict)
+    series: dict[int, BarSeries] = msgspec.field(default_factory=dict)
     reached_ns: int = 0
     newest_ns: int = 0
     trade_offset: int = -1
@@ -53,7 +53,7 @@ class TickerBars(msgspec.Struct):
     finder: HoleFinder = msgspec.field(default_factory=HoleFinder)
     overtaken: int = 0
     """Heartbeats in a row that have reported trades after the beginning of an interruption."""
-    rivals: RivalTrades = msgspec.field(default_factory=RivalTrades)
+    rivals: OverlappingTrades = msgspec.field(default_factory=OverlappingTrades)
 
     def want(self, periods: Iterable[int]) -> None:
         """Make these periods, and no others; a new one begins with the next heartbeat."""
@@ -61,7 +61,7 @@ class TickerBars(msgspec.Struct):
         for period in set(self.series) - wanted:
             del self.series[period]
         for period in wanted - set(self.series):
-            self.series[period] = Series(self.ticker, period)
+            self.series[period] = BarSeries(self.ticker, period)
 
     def on_trade(self, trade: BarTrade, rules: BarRules) -> None:
         """Take a trade; a repeat is dropped by its number."""
@@ -72,7 +72,7 @@ class TickerBars(msgspec.Struct):
             return
         self._add(Accumulator.of(trade), rules)
 
-    def on_run(self, run: TradeRun, rules: BarRules) -> None:
+    def on_run(self, run: SummedTrades, rules: BarRules) -> None:
         """Take several trades: at once if they follow the highest id, else one by one."""
         first_ns, first, _ = run.sums.first
         last_ns, last, self.trade_offset = run.sums.last

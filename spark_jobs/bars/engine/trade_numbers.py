@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from relay.protocol.intervals import IntervalSet
+from relay.model.intervals import IntervalSet
 
 __all__ = ["TradeNumbers", "decode_numbers", "encode_numbers"]
 

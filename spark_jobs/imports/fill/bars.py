@@ -9,8 +9,8 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range
 from relay.tables.read.matching import places_in
 from relay.tables.rows.merge import differing_bars
 from spark_jobs.imports.fill.task import FillTask, without
@@ -35,7 +35,7 @@ class BarFill:
 
     def tables(self) -> Iterator[pa.Table]:
         """Yield the rows to store."""
-        step_ns = _PAGE_BARS * self._period * NANOSECONDS
+        step_ns = _PAGE_BARS * self._period * SECOND_NS
         within = self._task.within
         for start_ns in range(within.start_ns, within.end_ns, step_ns):
             yield self._lacking(Range(start_ns, min(within.end_ns, start_ns + step_ns)))

@@ -7,21 +7,21 @@ from decimal import Decimal
 
 import pyarrow as pa
 
-from relay.protocol.books.stored import BookCursor, ReadPage, sampled, stretches_of
-from relay.protocol.kinds.registry import BOOK
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, subtract, union
-from relay.protocol.scaled import from_scaled
+from relay.model.books.stored import BookCursor, ReadPage, sampled, stretches_of
+from relay.model.kinds.registry import BOOK
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range, subtract, union
+from relay.model.scaled import from_scaled
 from relay.tables.read.series_snapshot import SeriesSnapshot
-from relay.tables.write.hole_fills import FreeNumbers, book_holes, filled_books
+from relay.tables.store.hole_fills import FreeNumbers, book_holes, filled_books
 from spark_jobs.imports.fill.task import FillTask, common
 
 __all__ = ["BookFill"]
 
 _PAGE_ROWS = 16_384
-_PART_NS = 900 * NANOSECONDS
+_PART_NS = 900 * SECOND_NS
 """The maximum length of a run, which is held in memory."""
-_SAMPLE_NS = 60 * NANOSECONDS
+_SAMPLE_NS = 60 * SECOND_NS
 _LEVELS_COMPARED = 10
 
 

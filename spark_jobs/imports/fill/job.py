@@ -17,20 +17,20 @@ import pyarrow as pa
 from relay.errors import RetryableError, SettingsError
 from relay.files.books import losses_in
 from relay.files.reader import DUPLICATES
-from relay.protocol.evidence import Span, SpanSource
-from relay.protocol.kinds.registry import BOOK, KINDS
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, intersect, subtract, union
-from relay.protocol.sources import file_source
+from relay.model.evidence import Span, SpanSource
+from relay.model.kinds.registry import BOOK, KINDS
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range, intersect, subtract, union
+from relay.model.sources import file_source
 from relay.tables import TableSettings
 from relay.tables.backup.mirror import mirror_tables
 from relay.tables.folder_source import FolderSource
 from relay.tables.port import FeedRange, SeriesRange, StoredSeries
-from relay.tables.reader import LakeTables, open_tables
+from relay.tables.reader import LocalTableReader, open_tables
 from relay.tables.rows.spans import span_row, spans_table
 from relay.tables.schema import OHLC_TABLE, SPANS_TABLE
 from relay.tables.settings import folder_tables
-from relay.tables.write.bulk import BulkWriter, DataFile, SeriesView
+from relay.tables.store.bulk import BulkWriter, DataFile, SeriesView
 from spark_jobs.imports.fill.bars import BarFill
 from spark_jobs.imports.fill.books import BookFill
 from spark_jobs.imports.fill.report import FillOutcome, FillReport
@@ -42,7 +42,7 @@ from spark_jobs.imports.request import ImportRequest, file_name
 __all__ = ["fill_from_backups", "fill_from_files"]
 
 _TRIES = 3
-_ARRIVING_NS = 300 * NANOSECONDS
+_ARRIVING_NS = 300 * SECOND_NS
 """A feed's rows of the newest time may be on their way to the tables, and a fill would double them."""
 _WATCHED_MAX = 100
 _WRITTEN_BYTES = 64 * 2**20
@@ -129,7 +129,7 @@ class _Filler:
         with closing(open_tables(source)) as lake:
             return [self._fill_series(lake, offered, name) for offered in lake.inventory(pattern, kind=kind)]
 
-    def _fill_series(self, source: LakeTables, offered: StoredSeries, name: str) -> FillReport:
+    def _fill_series(self, source: LocalTableReader, offered: StoredSeries, name: str) -> FillReport:
         if offered.kind == BOOK.name:
             # The inventory calls unchecked books unknown, and no maintenance checks a backup. A fill rebuilds them.
             [proved] = source.proved_of([FeedRange(offered.ticker, offered.kind, offered.span)])
@@ -145,7 +145,7 @@ class _Filler:
             f"the platform keeps writing the missing time of {offered.ticker} {offered.kind}; run the fill again later"
         )
 
-    def _task(self, source: LakeTables, offered: StoredSeries, name: str) -> FillTask:
+    def _task(self, source: LocalTableReader, offered: StoredSeries, name: str) -> FillTask:
         ticker = offered.ticker
         period = offered.period_seconds
         known = union([offered.span, *offered.covered])

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
-from relay.protocol.ranges import Range, describe
-from relay.protocol.times import format_ns
+from relay.model.ranges import Range, describe
+from relay.model.times import format_ns
 from relay.tables.rows.deleted import series_name
 
 __all__ = ["FillOutcome", "FillReport"]

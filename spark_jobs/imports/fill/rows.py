@@ -8,15 +8,15 @@ from typing import Any
 import numpy as np
 import pyarrow as pa
 
-from relay.protocol.id_series import SERIES_STEP, exchange_id, series_base, series_base_between
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.matching import DISORDER_NS, SAME_RECORD_NS
-from relay.protocol.kinds.registry import TICK
-from relay.protocol.kinds.tick.matching import has_exchange_ids, is_local
-from relay.protocol.ranges import Range, union
-from relay.protocol.times import format_ns
+from relay.model.id_series import SERIES_STEP, exchange_id, series_base, series_base_between
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.matching import DISORDER_NS, SAME_RECORD_NS
+from relay.model.kinds.registry import TICK
+from relay.model.kinds.tick.matching import has_exchange_ids, is_local
+from relay.model.ranges import Range, union
+from relay.model.times import format_ns
 from relay.tables.read.matching import Matches, match_rows, places_in
-from relay.tables.write.hole_fills import FreeNumbers
+from relay.tables.store.hole_fills import FreeNumbers
 from spark_jobs.imports.fill.task import FillTask, UnfitError
 
 __all__ = ["RowFill"]

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from relay.protocol.ranges import Range, subtract
+from relay.model.ranges import Range, subtract
 from relay.tables.port import StoredSeries
-from relay.tables.reader import LakeTables
-from relay.tables.write.bulk import SeriesView
+from relay.tables.reader import LocalTableReader
+from relay.tables.store.bulk import SeriesView
 from spark_jobs.imports.fill.report import FillReport
 
 __all__ = ["FillTask", "UnfitError", "common", "without"]
@@ -28,7 +28,7 @@ class FillTask:
         missing: the time that may be filled.
     """
 
-    source: LakeTables
+    source: LocalTableReader
     offered: StoredSeries
     view: SeriesView
     within: Range

@@ -9,6 +9,7 @@ from types import MappingProxyType
 
 import msgspec
 
+from relay.model.periods import SECOND_NS, origin_seconds
 from relay.patterns.values import (
     EXACT_DECIMALS,
     RATIO_DECIMALS,
@@ -19,10 +20,9 @@ from relay.patterns.values import (
     Operator,
     Source,
 )
-from relay.protocol.periods import NANOSECONDS, origin_seconds
+from spark_jobs.triggers.engine.event_times import EventTimes
 from spark_jobs.triggers.engine.listeners import Hits, SourceListener, SourceListeners
 from spark_jobs.triggers.engine.reorder import EventReorderBuffer
-from spark_jobs.triggers.engine.trail import Trail
 from spark_jobs.triggers.engine.values import BarEvent, EventKind, MatcherOutput, MatcherRules, MatchItem
 
 __all__ = ["BarEventSource", "BarState"]
@@ -69,7 +69,7 @@ class BarEventSource:
         self.state = state
         self.listeners = SourceListeners()
         key = (EventKind.BAR, *state.source)
-        self.trail = Trail(state.trail, key, times_max=rules.trail_max, counts=counts)
+        self.trail = EventTimes(state.trail, key, times_max=rules.trail_max, counts=counts)
         self._rules = rules
         self._counts = counts
         self._conditions: list[tuple[SourceListener, int, BarTest | BarSurge]] = []
@@ -82,8 +82,8 @@ class BarEventSource:
     def lose(self, from_ns: int, to_ns: int) -> None:
         """Record that trades between two times are missing, and with them the bars that they belong to."""
         period = self.state.source.period_seconds
-        period_ns = period * NANOSECONDS
-        origin_ns = origin_seconds(period) * NANOSECONDS
+        period_ns = period * SECOND_NS
+        origin_ns = origin_seconds(period) * SECOND_NS
         self.state.buffer.lose(*(at - (at - origin_ns) % period_ns + period_ns for at in (from_ns, to_ns)))
 
     @property

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from relay.protocol.intervals import IntervalSet
+from relay.model.intervals import IntervalSet
 from spark_jobs.bars.engine.gaps import GapTimeline
 from spark_jobs.bars.engine.values import FILL_WAIT_NS, BarTrade, GapNotice, GapStatus
 

@@ -8,12 +8,11 @@ from collections.abc import Iterable, Mapping
 from relay.patterns.values import CompiledPattern, NOfM, Repeat, Source
 from spark_jobs.triggers.engine.backlog import Backlog
 from spark_jobs.triggers.engine.bar_source import BarEventSource, BarState
-from spark_jobs.triggers.engine.run import RunState, TriggerRun
+from spark_jobs.triggers.engine.run import SavedTriggerRun, TriggerRun
 from spark_jobs.triggers.engine.state import MatcherState, compile_trigger, decode_state, encode_state
 from spark_jobs.triggers.engine.tick_source import TickEventSource, TickState
 from spark_jobs.triggers.engine.values import (
     BarEvent,
-    Ended,
     EndReason,
     Event,
     MatcherOutput,
@@ -21,6 +20,7 @@ from spark_jobs.triggers.engine.values import (
     SourceWatermark,
     TickEvent,
     TriggerDefinition,
+    TriggerEnd,
 )
 
 __all__ = ["Matcher"]
@@ -95,7 +95,7 @@ class Matcher:
         self.remove(trigger_id)
         sources = {source: self._source_of(source) for source in pattern.sources}
         start_ns = max(trigger.since_ns, *(source.frontier_ns for source in sources.values()))
-        self._start(pattern, RunState.new(trigger, pattern, start_ns))
+        self._start(pattern, SavedTriggerRun.new(trigger, pattern, start_ns))
         return True
 
     def remove(self, trigger_id: str) -> bool:
@@ -197,7 +197,7 @@ class Matcher:
         matcher._ended.update(state.ended)
         return matcher
 
-    def _start(self, pattern: CompiledPattern, state: RunState) -> None:
+    def _start(self, pattern: CompiledPattern, state: SavedTriggerRun) -> None:
         sources = {source: self._sources[source] for source in pattern.sources}
         run = TriggerRun(
             pattern,
@@ -240,7 +240,7 @@ class Matcher:
     def _retire(self, out: list[MatcherOutput]) -> None:
         """Remove the triggers that have ended, and remember their ids."""
         for outcome in out:
-            if isinstance(outcome, Ended):
+            if isinstance(outcome, TriggerEnd):
                 self.remove(outcome.trigger_id)
                 self._ended[outcome.trigger_id] = outcome.reason
         while len(self._ended) > self._rules.ended_max:

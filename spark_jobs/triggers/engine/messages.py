@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from relay.model.scaled import from_scaled, plain_text
 from relay.patterns.series import split_series
-from relay.protocol.scaled import from_scaled, plain_text
 from relay.protocol.v1 import trigger_pb2
 from spark_jobs.triggers.engine.values import EventKind, Matched, TriggerMatch
 

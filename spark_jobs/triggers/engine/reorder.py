@@ -8,7 +8,7 @@ from typing import Generic, TypeVar
 
 import msgspec
 
-from relay.protocol.intervals import IntervalSet
+from relay.model.intervals import IntervalSet
 from spark_jobs.bars.engine.trade_numbers import TradeNumbers
 from spark_jobs.triggers.engine.values import BarEvent, MatcherRules, TickEvent
 

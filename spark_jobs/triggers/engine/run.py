@@ -14,21 +14,21 @@ from spark_jobs.triggers.engine.backlog import Backlog
 from spark_jobs.triggers.engine.derived import NOfMState, RepeatState
 from spark_jobs.triggers.engine.partials import Complete, PartialMatches, PartialState
 from spark_jobs.triggers.engine.values import (
-    Ended,
     EndReason,
     EventKind,
     MatcherOutput,
     MatcherRules,
     MatchItem,
     TriggerDefinition,
+    TriggerEnd,
     TriggerMatch,
     match_id,
 )
 
-__all__ = ["RunState", "TriggerRun"]
+__all__ = ["SavedTriggerRun", "TriggerRun"]
 
 
-class RunState(msgspec.Struct, omit_defaults=True):
+class SavedTriggerRun(msgspec.Struct, omit_defaults=True):
     """The saved state of one trigger.
 
     Attributes:
@@ -52,7 +52,7 @@ class RunState(msgspec.Struct, omit_defaults=True):
     skipped_ns: int | None = None
 
     @classmethod
-    def new(cls, trigger: TriggerDefinition, pattern: CompiledPattern, start_ns: int) -> RunState:
+    def new(cls, trigger: TriggerDefinition, pattern: CompiledPattern, start_ns: int) -> SavedTriggerRun:
         """Return the state of a trigger that begins."""
         derived: list[NOfMState | RepeatState] = []
         fresh: dict[int, bool] = {}
@@ -92,7 +92,7 @@ class TriggerRun:
     def __init__(
         self,
         pattern: CompiledPattern,
-        state: RunState,
+        state: SavedTriggerRun,
         sources: Mapping[Source, SourceProgress],
         *,
         rules: MatcherRules,
@@ -249,7 +249,7 @@ class TriggerRun:
     def _end(self, reason: EndReason, out: list[MatcherOutput]) -> None:
         if not self.is_over:
             self.is_over = True
-            out.append(Ended(self.trigger_id, reason))
+            out.append(TriggerEnd(self.trigger_id, reason))
 
     def _watch(self) -> None:
         """Update whether events on which no signal holds are needed."""

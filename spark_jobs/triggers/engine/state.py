@@ -27,7 +27,7 @@ from relay.protocol.v1 import trigger_pb2
 from spark_jobs.bars.engine.trade_numbers import decode_numbers, encode_numbers
 from spark_jobs.triggers.engine.bar_source import BarState
 from spark_jobs.triggers.engine.derived import NOfMState, RepeatState
-from spark_jobs.triggers.engine.run import RunState
+from spark_jobs.triggers.engine.run import SavedTriggerRun
 from spark_jobs.triggers.engine.tick_source import TickState
 from spark_jobs.triggers.engine.values import EndReason, TriggerDefinition
 from spark_jobs.triggers.engine.windows import TickWindow
@@ -56,7 +56,7 @@ class MatcherState(msgspec.Struct, omit_defaults=True):
 
     ticks: list[TickState]
     bars: list[BarState]
-    runs: list[RunState]
+    runs: list[SavedTriggerRun]
     ended: list[tuple[str, EndReason]]
 
 
@@ -139,7 +139,7 @@ def _is_window(window: TickWindow) -> bool:
     return kept is None or 0 <= kept.head <= len(kept.times) == len(kept.prices) == len(kept.sums)
 
 
-def _is_run(run: RunState, pattern: CompiledPattern) -> bool:
+def _is_run(run: SavedTriggerRun, pattern: CompiledPattern) -> bool:
     derived = [condition for condition in pattern.conditions if isinstance(condition, NOfM | Repeat)]
     return (
         len(run.partials.places) == len(pattern.stages) + 1

@@ -7,14 +7,14 @@ from dataclasses import replace
 
 import msgspec
 
+from relay.model.overlapping_trades import OverlappingTrades
 from relay.patterns.series import SERIES, split_series
 from relay.patterns.values import EXACT_DECIMALS, Condition, Cross, Direction, Move, Reference, Silence, TickSurge
-from relay.protocol.rival_trades import RivalTrades
+from spark_jobs.triggers.engine.event_times import EventTimes
 from spark_jobs.triggers.engine.levels import CrossIndex, RatioSeries, series_of
 from spark_jobs.triggers.engine.listeners import Hits, SourceListener, SourceListeners
 from spark_jobs.triggers.engine.reorder import EventReorderBuffer
 from spark_jobs.triggers.engine.silences import SilenceTimers
-from spark_jobs.triggers.engine.trail import Trail
 from spark_jobs.triggers.engine.values import EventKind, MatcherOutput, MatcherRules, MatchItem, TickEvent
 from spark_jobs.triggers.engine.windows import Reach, TickWindow
 
@@ -45,7 +45,7 @@ class TickState(msgspec.Struct, omit_defaults=True):
     window: TickWindow = msgspec.field(default_factory=TickWindow)
     trail: list[int] = msgspec.field(default_factory=list)
     last_number: int = 0
-    rivals: RivalTrades = msgspec.field(default_factory=RivalTrades)
+    rivals: OverlappingTrades = msgspec.field(default_factory=OverlappingTrades)
 
 
 class TickEventSource:
@@ -58,7 +58,7 @@ class TickEventSource:
     def __init__(self, state: TickState, rules: MatcherRules, counts: Counter[str]) -> None:
         self.state = state
         self.listeners = SourceListeners()
-        self.trail = Trail(state.trail, (EventKind.TICK, state.ticker), times_max=rules.trail_max, counts=counts)
+        self.trail = EventTimes(state.trail, (EventKind.TICK, state.ticker), times_max=rules.trail_max, counts=counts)
         self._rules = rules
         self._counts = counts
         self._crosses = CrossIndex()

@@ -7,14 +7,12 @@ from collections.abc import Sequence
 from enum import IntEnum, StrEnum
 from typing import NamedTuple
 
-from relay.patterns.values import NS_PER_MS
-from relay.protocol.periods import NANOSECONDS
+from relay.model.periods import MILLISECOND_NS, SECOND_NS
 from relay.protocol.v1 import trigger_pb2
 
 __all__ = [
     "BarEvent",
     "EndReason",
-    "Ended",
     "Event",
     "EventKind",
     "MatchItem",
@@ -24,6 +22,7 @@ __all__ = [
     "SourceWatermark",
     "TickEvent",
     "TriggerDefinition",
+    "TriggerEnd",
     "TriggerMatch",
     "match_id",
 ]
@@ -74,7 +73,7 @@ class BarEvent(NamedTuple):
     @property
     def time_ns(self) -> int:
         """End of the bar."""
-        return self.start_ns + self.period_seconds * NANOSECONDS
+        return self.start_ns + self.period_seconds * SECOND_NS
 
 
 class SourceWatermark(NamedTuple):
@@ -158,14 +157,14 @@ class EndReason(StrEnum):
     EXPIRED = "expired"
 
 
-class Ended(NamedTuple):
+class TriggerEnd(NamedTuple):
     """A trigger is over and is matched no longer."""
 
     trigger_id: str
     reason: EndReason
 
 
-MatcherOutput = TriggerMatch | Ended
+MatcherOutput = TriggerMatch | TriggerEnd
 
 
 class TriggerDefinition(NamedTuple):
@@ -192,7 +191,7 @@ class TriggerDefinition(NamedTuple):
             request.trigger_id,
             request.pattern.SerializeToString(deterministic=True),
             since_ns,
-            request.cooldown_ms * NS_PER_MS,
+            request.cooldown_ms * MILLISECOND_NS,
             request.one_shot,
             request.expires_at,
         )
@@ -215,8 +214,8 @@ class MatcherRules(NamedTuple):
         ended_max: triggers that are remembered as over.
     """
 
-    lateness_ns: int = 2 * NANOSECONDS
-    hold_ns: int = 300 * NANOSECONDS
+    lateness_ns: int = 2 * SECOND_NS
+    hold_ns: int = 300 * SECOND_NS
     waiting_max: int = 200_000
     queue_max: int = 20_000
     buffered_max: int = 500_000

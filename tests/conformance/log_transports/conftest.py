@@ -8,7 +8,7 @@ import pytest
 
 @pytest.fixture(scope="package")
 def secure(tmp_path_factory):
-    from tests.support.log_transports import TransportServer, path_with_tunnel
+    from tests.support.servers.log_transports import TransportServer, path_with_tunnel
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PATH", path_with_tunnel())
@@ -20,7 +20,7 @@ def secure(tmp_path_factory):
 
 @pytest.fixture(scope="package")
 def plain(tmp_path_factory):
-    from tests.support.log_transports import TransportServer
+    from tests.support.servers.log_transports import TransportServer
 
     with closing(TransportServer(tmp_path_factory.mktemp("plain"), secure=False)) as server:
         yield server

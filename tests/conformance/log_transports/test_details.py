@@ -22,7 +22,7 @@ from relay_accel import ArgumentError  # noqa: E402
 from relay_accel.log.remote.protocol import Api  # noqa: E402
 from relay_accel.log.tunnel import Tunnel  # noqa: E402
 from relay_accel.wire.nanomq import Message, TcpType  # noqa: E402
-from tests.support.log_transports import ORIGIN, FrameClient, RefusalError, name  # noqa: E402
+from tests.support.servers.log_transports import ORIGIN, FrameClient, RefusalError, name  # noqa: E402
 
 pytestmark = pytest.mark.timeout(900)
 

@@ -15,7 +15,7 @@ from relay.logserver.transports.certificates import write_self_signed  # noqa: E
 from relay_accel import AccelError, AccessError  # noqa: E402
 from relay_accel.log import Publisher, Subscriber  # noqa: E402
 from relay_accel.wire.nanomq import TcpType  # noqa: E402
-from tests.support.log_transports import FrameClient, RefusalError  # noqa: E402
+from tests.support.servers.log_transports import FrameClient, RefusalError  # noqa: E402
 
 pytestmark = pytest.mark.timeout(900)
 every_transport = pytest.mark.parametrize("transport", ["tcp", "tls", "quic", "wss", "http", "pubsub"])

@@ -5,12 +5,12 @@ import time
 import pytest
 
 from ingestors.simulation.server import SimulatedExchange
-from relay.protocol.ranges import Range
-from relay.protocol.times import format_ns
+from relay.model.ranges import Range
+from relay.model.times import format_ns
 from relay.tables.port import FeedRange
 from relay_client import BookUnavailableError
 from tests.e2e.test_other_exchanges import fields, true_trades
-from tests.support.books import step_levels
+from tests.support.feeds.books import step_levels
 from tests.support.processes import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900)]

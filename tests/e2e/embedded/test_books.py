@@ -15,7 +15,7 @@ import zmq
 
 from examples import plain_book_client
 from relay.errors import RelayError
-from relay.protocol.times import format_ns
+from relay.model.times import format_ns
 from relay.protocol.v1.book_pb2 import BookUpdate as Message
 from relay_client import (
     AsyncClient,
@@ -29,7 +29,7 @@ from relay_client import (
     Tick,
     when,
 )
-from tests.support.books import levels_of, model_levels, played
+from tests.support.feeds.books import levels_of, model_levels, played
 from tests.support.platform import RELAY
 from tests.support.processes import Process, wait_until
 

@@ -11,7 +11,7 @@ from decimal import Decimal
 import pytest
 
 from ingestors.simulation.listings import MODEL_MARKETS
-from ingestors.simulation.market import ModelledMarket
+from ingestors.simulation.markets.market import ModelledMarket
 from tests.support.platform import MINUTE_NS
 from tests.support.processes import wait_until
 

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.e2e import test_embedded_log, test_kill_matrix, test_live, test_triggers
-from tests.support.kafka import flip_batches
+from tests.support.servers.kafka import flip_batches
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(900)]
 

@@ -6,8 +6,8 @@ import importlib.util
 
 import pytest
 
-from benchmarks import codecs_java
-from benchmarks.java_peer import SBE_TOOL, MissingPeerError
+from benchmarks.accelerator import codecs_java
+from benchmarks.accelerator.java_peer import SBE_TOOL, MissingPeerError
 
 pytestmark = pytest.mark.skipif(not importlib.util.find_spec("relay_accel"), reason="the accelerator is not built")
 CASES = [f"{message} {way}" for message in ("car", "refresh") for way in ("decode", "encode")]

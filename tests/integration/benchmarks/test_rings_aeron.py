@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks import rings, rings_aeron
-from benchmarks.java_peer import AERON, MissingPeerError
-from benchmarks.rings_work import Work
+from benchmarks.accelerator import rings, rings_aeron
+from benchmarks.accelerator.java_peer import AERON, MissingPeerError
+from benchmarks.accelerator.rings_work import Work
 from tests.support.processes import wait_until
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -26,8 +26,8 @@ COUNTS = {
 ENDLESS = """
 import sys
 from pathlib import Path
-from benchmarks import rings_aeron
-from benchmarks.rings_work import Work
+from benchmarks.accelerator import rings_aeron
+from benchmarks.accelerator.rings_work import Work
 classes, rings_aeron.SHARED_MEMORY = map(Path, sys.argv[1:])
 rings_aeron.AeronPair(classes).figures({Work("endless", "single", 64, 1 << 30): ("single", 1 << 30)}, 1)
 """

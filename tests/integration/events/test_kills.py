@@ -11,8 +11,8 @@ from relay_client import Client, ClientSettings, EventType, Priority, UserEvents
 from relay_client.events.outbox import Outbox
 from tests.support.accelerator import accelerator
 from tests.support.event_world import EventWorld
-from tests.support.manager_cluster import ManagerCluster
 from tests.support.processes import wait_until
+from tests.support.servers.manager_cluster import ManagerCluster
 
 VICTIMS = ("producer", "session", "manager", "gateway 0", "gateway 1")
 

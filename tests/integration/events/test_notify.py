@@ -8,10 +8,10 @@ from contextlib import closing, contextmanager
 import pytest
 from click.testing import CliRunner
 
+from relay.disk import usage as disk
 from relay.errors import RetryableError
-from relay.observability import disk
 from relay.supervisor.children import Child, get_json, is_ready
-from relay.supervisor.notify_part import notify_part
+from relay.supervisor.planning.notify_part import notify_part
 from relay.supervisor.settings import UpSettings
 from relay_client import Client, ClientSettings, EventType, Priority
 from relay_client.notify import conditions, service
@@ -20,7 +20,7 @@ from relay_client.notify.destinations import destinations_of
 from tests.support.event_world import EventWorld
 from tests.support.platform import RELAY
 from tests.support.processes import Process, free_port, wait_until
-from tests.support.webhook import webhook
+from tests.support.servers.webhook import webhook
 
 
 @pytest.fixture(scope="module")

@@ -9,20 +9,20 @@ from pathlib import Path
 
 import pytest
 
-from ingestors.engine.slots.job_state import JobResult
 from ingestors.simulation.candle_conventions import float_volume
 from ingestors.simulation.faults import FaultKind, HttpFault, RetryAfter
 from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.records import Visible
 from ingestors.simulation.replay import load_replayed
 from ingestors.simulation.server import SimulatedExchange
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
-from relay.protocol.scaled import from_scaled, plain_text
-from relay.protocol.times import parse_iso_ns
+from ingestors.slots.engine.job_state import JobResult
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range
+from relay.model.scaled import from_scaled, plain_text
+from relay.model.times import parse_iso_ns
 from relay.protocol.v1 import market_pb2, work_pb2
-from tests.support.ingestors import FINAL_AT_ONCE, Bench, batches, bench, covered, history_request, markets, rows
-from tests.support.simulated import APIS, GENEROUS
+from tests.support.exchanges.simulated import APIS, GENEROUS
+from tests.support.feeds.ingestors import FINAL_AT_ONCE, Bench, batches, bench, covered, history_request, markets, rows
 
 NOW_NS = parse_iso_ns("2024-03-05T12:00:30Z")
 
@@ -71,10 +71,10 @@ def _got(found: list[market_pb2.OHLCBatch]) -> list[tuple]:
 
 @pytest.mark.parametrize(("name", "api", "symbol", "shape"), APIS)
 def test_fetched_bars_equal_the_market_bar_for_bar(name: str, api: str, symbol: str, shape: str) -> None:
-    span = Range(NOW_NS - 690 * 60 * NANOSECONDS, NOW_NS)
+    span = Range(NOW_NS - 690 * 60 * SECOND_NS, NOW_NS)
     result, used, server = asyncio.run(_fetch(name, history_request(f"{symbol}.{name}", span), api=api))
     found = batches(used.log)
-    closed = Range(span.start_ns // (60 * NANOSECONDS) * 60 * NANOSECONDS + 60 * NANOSECONDS, NOW_NS - 30 * NANOSECONDS)
+    closed = Range(span.start_ns // (60 * SECOND_NS) * 60 * SECOND_NS + 60 * SECOND_NS, NOW_NS - 30 * SECOND_NS)
     assert result.success
     assert _got(found) == _expected(server, shape, symbol, closed)
     assert covered(found) == [closed]
@@ -94,7 +94,7 @@ def test_kraken_beyond_its_720_rows_is_built_from_trades_case_27_case_41() -> No
 
 
 def test_a_range_across_the_720_rows_joins_trades_and_candles_without_a_seam() -> None:
-    span = Range(NOW_NS - 800 * 60 * NANOSECONDS - 30 * NANOSECONDS, NOW_NS - 30 * NANOSECONDS)
+    span = Range(NOW_NS - 800 * 60 * SECOND_NS - 30 * SECOND_NS, NOW_NS - 30 * SECOND_NS)
     result, used, server = asyncio.run(_fetch("KRAKEN", history_request("BTC/USDT.KRAKEN", span)))
     found = batches(used.log)
     assert result.success
@@ -127,7 +127,7 @@ def test_a_range_that_begins_before_the_listing_is_partial_case_26(
     async def scene() -> tuple[JobResult, Bench, SimulatedExchange]:
         server = SimulatedExchange(clock=lambda: NOW_NS, limits=GENEROUS)
         listed_ns = server.markets(shape)[symbol].listing.listed_ns
-        span = Range(listed_ns - 3_600 * NANOSECONDS * 24 * 30, listed_ns + 7_200 * NANOSECONDS)
+        span = Range(listed_ns - 3_600 * SECOND_NS * 24 * 30, listed_ns + 7_200 * SECOND_NS)
         async with server:
             used = bench(name, base_urls=server.base_urls, coinbase_api=api, **FINAL_AT_ONCE)
             return await used.run(history_request(f"{symbol}.{name}", span)), used, server
@@ -139,7 +139,7 @@ def test_a_range_that_begins_before_the_listing_is_partial_case_26(
     assert found[-1].status == market_pb2.OHLCBatch.PARTIAL
     assert rows(found)
     (proven,) = covered(found)
-    assert listed_ns - 60 * NANOSECONDS < proven.start_ns <= rows(found)[0].timestamp
+    assert listed_ns - 60 * SECOND_NS < proven.start_ns <= rows(found)[0].timestamp
 
 
 FAULTS = [
@@ -195,7 +195,7 @@ def test_no_lie_of_an_endpoint_loses_a_bar_or_spoils_one_case_25_case_34(
 ) -> None:
     """Cases 25 and 34, the whole kind: each fault on each path, compared with the market itself."""
     end_ns = parse_iso_ns("2024-03-05T12:00:00Z" if "Trades" not in path else "2024-03-01T12:00:00Z")
-    span = Range(end_ns - 690 * 60 * NANOSECONDS, end_ns)
+    span = Range(end_ns - 690 * 60 * SECOND_NS, end_ns)
     request = history_request(f"{symbol}.{name}", span)
     lie = replace(fault, path=path, exchange=shape)
     result, used, server = asyncio.run(_fetch(name, request, api=api, faults=[lie]))
@@ -211,7 +211,7 @@ def test_a_lie_that_never_ends_is_not_stored_as_the_truth(
 ) -> None:
     # A hole that stays, whatever window is asked for, is what an outage looks like: nobody can tell them apart.
     end_ns = parse_iso_ns("2024-03-05T11:00:00Z" if "Trades" not in path else "2024-03-01T12:00:00Z")
-    span = Range(end_ns - 120 * 60 * NANOSECONDS, end_ns)
+    span = Range(end_ns - 120 * 60 * SECOND_NS, end_ns)
     request = history_request(f"{symbol}.{name}", span)
     lie = HttpFault(kind, path=path, exchange=shape)
     result, used, server = asyncio.run(_fetch(name, request, api=api, faults=[lie]))
@@ -232,7 +232,7 @@ def test_off_grid_rows_are_accepted_floored_and_flagged_case_16() -> None:
     starts = [row.timestamp for row in rows(batches(used.log))]
     assert result.success
     assert len(starts) == len(set(starts)) == 120
-    assert all(start % (60 * NANOSECONDS) == 0 for start in starts)
+    assert all(start % (60 * SECOND_NS) == 0 for start in starts)
     assert all(row.incomplete for row in rows(batches(used.log)))
     assert used.counters.get("history.off_grid") == 120
 
@@ -249,7 +249,7 @@ def test_an_endpoint_that_ignores_the_start_for_ever_ends_in_an_error_case_23() 
 
 
 def test_an_unknown_symbol_leaves_an_error_marker() -> None:
-    span = Range(NOW_NS - 3_600 * NANOSECONDS, NOW_NS)
+    span = Range(NOW_NS - 3_600 * SECOND_NS, NOW_NS)
     result, used, _ = asyncio.run(_fetch("BINANCE", history_request("NOPE/USDT.BINANCE", span)))
     (marker,) = batches(used.log)
     assert (result.success, marker.error_code) == (False, "UNKNOWN_SYMBOL")
@@ -268,7 +268,7 @@ def test_a_symbols_job_writes_every_market(name: str, api: str, symbol: str, sha
 
 def test_a_replayed_recording_comes_out_row_for_row(recorded_data: Path) -> None:
     recording = load_replayed(recorded_data / "binance" / "XRPETH-1m-2019-10-11_13.parquet", ticker="XRP/ETH.BINANCE")
-    span = Range(recording.end_ns - 24 * 3_600 * NANOSECONDS, recording.end_ns)
+    span = Range(recording.end_ns - 24 * 3_600 * SECOND_NS, recording.end_ns)
 
     async def scene() -> Bench:
         async with SimulatedExchange(recordings=[recording], limits=GENEROUS) as server:

@@ -33,10 +33,10 @@ from ingestors.simulation.server import SimulatedExchange
 from ingestors.simulation.socket_faults import SocketFault, SocketFaultKind
 from relay.cli.doctor import command
 from relay.errors import SettingsError
-from tests.support.ingestors import bench
-from tests.support.live import SECOND_NS, lift_budget
-from tests.support.simulated import GENEROUS
-from tests.support.stand_in import in_loop, stand_in
+from tests.support.exchanges.simulated import GENEROUS
+from tests.support.exchanges.stand_in import in_loop, stand_in
+from tests.support.feeds.ingestors import bench
+from tests.support.feeds.live import SECOND_NS, lift_budget
 from tests.support.tls import ISSUER, certificate, over_tls
 
 BUSY = {"binance": "BTC/USDT", "kraken": "BTC/USD", "coinbase": "BTC/USD"}

@@ -5,10 +5,11 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 from ingestors.clock import system_clock
-from ingestors.engine.budget import MINUTE_NS, BudgetLimits, HostBudget
-from ingestors.engine.connections.address import AddressBudget
-from ingestors.engine.connections.reconnect import Rank
+from ingestors.engine.budget import BudgetLimits, HostBudget
+from ingestors.feeds.engine.connections.address import AddressBudget
+from ingestors.feeds.engine.connections.reconnect import Rank
 from ingestors.neighbors import share_address
+from relay.model.periods import MINUTE_NS
 from tests.simulation.exchange import LIMITS
 from tests.support.processes import eventually
 

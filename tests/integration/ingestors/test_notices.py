@@ -6,10 +6,10 @@ import pytest
 
 from ingestors.simulation.faults import FaultKind, HttpFault
 from ingestors.simulation.server import SimulatedExchange
-from relay.protocol.ranges import Range
+from relay.model.ranges import Range
 from relay.protocol.v1.work_pb2 import DataRequest
-from tests.support.ingestors import bench, history_request
-from tests.support.simulated import GENEROUS
+from tests.support.exchanges.simulated import GENEROUS
+from tests.support.feeds.ingestors import bench, history_request
 
 DAY = Range(1_704_067_200 * 10**9, 1_704_153_600 * 10**9)
 PERPETUAL = "BTC/USDT:USDT.BINANCE"

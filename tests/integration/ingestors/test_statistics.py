@@ -10,17 +10,17 @@ from unittest.mock import patch
 import pytest
 
 from ingestors.engine.request_plan import Need, RequestPlan
-from ingestors.engine.slots.job_state import JobResult
 from ingestors.simulation.day_window import day_window
 from ingestors.simulation.faults import FaultKind, HttpFault
 from ingestors.simulation.server import SimulatedExchange
+from ingestors.slots.engine.job_state import JobResult
 from relay.eventlog import TICKER_STATS_TOPIC
+from relay.model.scaled import from_scaled
+from relay.model.times import parse_iso_ns
 from relay.protocol.envelope import decode_record
-from relay.protocol.scaled import from_scaled
-from relay.protocol.times import parse_iso_ns
 from relay.protocol.v1 import market_pb2, work_pb2
-from tests.support.ingestors import Bench, bench
-from tests.support.simulated import APIS, GENEROUS
+from tests.support.exchanges.simulated import APIS, GENEROUS
+from tests.support.feeds.ingestors import Bench, bench
 
 NOW_NS = parse_iso_ns("2024-03-05T12:00:30Z")
 

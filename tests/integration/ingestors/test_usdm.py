@@ -8,35 +8,35 @@ from types import SimpleNamespace
 
 import pytest
 
-from ingestors.captures import read_captures
+from ingestors.captures.reader import read_captures
 from ingestors.doctor.run import examine
-from ingestors.engine.feeds.messages.engine import MessageEngine
-from ingestors.engine.feeds.records import FeedRecords
-from ingestors.engine.feeds.values import BadTrade, Connected, Messages
 from ingestors.exchanges.binance.usdm.socket import UsdmBooks, UsdmLiquidations, UsdmMarks, UsdmQuotes, UsdmTrades
 from ingestors.exchanges.definition import SteadyState
 from ingestors.exchanges.derivatives import make_derivative
 from ingestors.exchanges.past import trade_fetch
-from ingestors.live.dependencies import FeedDependencies
-from ingestors.live.feeds.states import StateFeed
+from ingestors.feeds.dependencies import FeedDependencies
+from ingestors.feeds.engine.messages.engine import MessageEngine
+from ingestors.feeds.engine.records import FeedRecords
+from ingestors.feeds.engine.values import BadMessage, Connected, Messages
+from ingestors.feeds.kinds.states import StateFeed
 from ingestors.settings import IngestorSettings
 from ingestors.simulation.captures import load_captures
 from ingestors.simulation.faults import FaultKind, HttpFault
 from ingestors.simulation.server import SimulatedExchange
 from relay.files.captures import CaptureOptions
+from relay.model.kinds.registry import FUNDING
+from relay.model.ranges import Range
 from relay.observability import Counters
-from relay.protocol.kinds.registry import FUNDING
-from relay.protocol.ranges import Range
 from relay.protocol.stamps import Stamper
 from relay.protocol.v1.book_pb2 import BookUpdate
 from relay.protocol.v1.contract_pb2 import DerivativeTicker
 from relay.protocol.v1.work_pb2 import DataRequest
 from relay.tables.reader import open_tables
-from relay_client.history.tick_flows import read_measured
-from tests.integration.spark_jobs.test_past_trades import Lake
-from tests.support.ingestors import bench, history_request, markets
-from tests.support.live import listing
-from tests.support.simulated import GENEROUS
+from relay_client.stored.tick_flows import read_measured
+from tests.integration.spark_jobs.fetch.test_past_trades import Lake
+from tests.support.exchanges.simulated import GENEROUS
+from tests.support.feeds.ingestors import bench, history_request, markets
+from tests.support.feeds.live import listing
 
 TICKER, MS, SECOND_NS = "BTC/USDT:USDT.BINANCE", 1_750_000_000_000, 10**9
 BTC = listing(TICKER, "BTCUSDT")
@@ -75,7 +75,7 @@ def test_the_funding_time_is_the_coming_settlement_and_a_dated_contract_has_none
 @pytest.mark.parametrize("field", ["E", "p", "i", "r", "T"])
 @pytest.mark.parametrize("value", [None, -1, 10**30, "x", "1e999", [], 1.5])
 def test_a_broken_mark_price_is_reported_and_never_raised(field, value):
-    assert isinstance(read(UsdmMarks(), "markPrice@1s", MARK | {field: value})[0], BadTrade)
+    assert isinstance(read(UsdmMarks(), "markPrice@1s", MARK | {field: value})[0], BadMessage)
 
 
 def test_a_silent_channel_is_mute_until_it_sends_and_a_polled_value_expires():

@@ -12,26 +12,26 @@ from typing import Any
 from google.protobuf.message import Message
 
 from ingestors.clock import system_clock
-from ingestors.engine.slots.job_state import ExchangeSlots
-from ingestors.engine.slots.leases import SlotEngine
-from ingestors.log_writer import LOG_WAIT_NS
+from ingestors.fetch.log_writer import LOG_WAIT_NS
 from ingestors.simulation.faults import FaultKind, HttpFault, RetryAfter
 from ingestors.simulation.limits import Limits
 from ingestors.simulation.server import SimulatedExchange
-from ingestors.worker import Worker
+from ingestors.slots.engine.job_state import ExchangeSlots
+from ingestors.slots.engine.leases import SlotEngine
+from ingestors.slots.worker import Worker
 from relay.errors import RetryableError, SettingsError
 from relay.eventlog import LogPosition, platform_topics
 from relay.eventlog.memory import MemoryEventLog
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range
+from relay.model.times import parse_iso_ns
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import decode, encode
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
 from relay.protocol.registry import Channel
-from relay.protocol.times import parse_iso_ns
 from relay.protocol.v1 import market_pb2, work_pb2
 from relay.transport import SocketKind, new_context, open_async_socket
-from tests.support.ingestors import Bench, batches, bench, covered, rows
+from tests.support.feeds.ingestors import Bench, batches, bench, covered, rows
 from tests.support.manual_clock import ManualClock
 from tests.support.processes import eventually, free_port
 
@@ -378,7 +378,7 @@ def test_a_drained_worker_gives_its_job_back_and_returns() -> None:
         async with stage(faults=(slow,)) as on:
             await on.broker.say(request(await on.offer()))
             await until(lambda: on.used.counters.get("jobs.running") == 1)
-            on.worker.stop(within_ns=NANOSECONDS)
+            on.worker.stop(within_ns=SECOND_NS)
             on.clock.advance(1)
             (reject,) = await until(lambda: on.broker.of(work_pb2.WorkReject))
             assert reject.reason == work_pb2.WorkReject.SHUTTING_DOWN

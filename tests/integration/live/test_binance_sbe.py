@@ -11,9 +11,9 @@ from ingestors.exchanges.binance.stand_in.sbe import SIMULATED_KEY
 from relay.protocol.v1 import market_pb2
 from tests.integration.live.world import ExchangeThread, LivePath, Watcher, control, watching
 from tests.support.accelerator import accelerator
-from tests.support.kafka import RunningKafka
+from tests.support.exchanges.simulated import GENEROUS
 from tests.support.processes import wait_until
-from tests.support.simulated import GENEROUS
+from tests.support.servers.kafka import RunningKafka
 
 pytestmark = [pytest.mark.kafka, pytest.mark.timeout(300)]
 accelerator()

@@ -20,13 +20,13 @@ from ingestors.simulation.captures import load_captures
 from ingestors.simulation.replay import ReplayedMarket, load_replayed
 from ingestors.simulation.replay_clock import LiveReplay, ReplayPace
 from ingestors.simulation.socket_values import SessionLimits
-from relay.protocol.scaled import from_scaled
+from relay.model.scaled import from_scaled
 from relay.protocol.v1 import market_pb2
 from relay_client import Gap, Loss, Tick
 from tests.integration.live.world import ExchangeThread, LivePath, control, watching
-from tests.support.kafka import RunningKafka
+from tests.support.exchanges.simulated import GENEROUS
 from tests.support.processes import wait_until
-from tests.support.simulated import GENEROUS
+from tests.support.servers.kafka import RunningKafka
 
 pytestmark = pytest.mark.kafka
 

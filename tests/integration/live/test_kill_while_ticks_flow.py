@@ -12,8 +12,8 @@ import pytest
 
 from relay.protocol.v1 import market_pb2
 from tests.integration.live.world import LivePath, Watcher, control, simulated_path, watching
-from tests.support.kafka import RunningKafka
 from tests.support.processes import wait_until
+from tests.support.servers.kafka import RunningKafka
 
 pytestmark = [pytest.mark.kafka, pytest.mark.timeout(600)]
 

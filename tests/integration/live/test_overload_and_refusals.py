@@ -17,8 +17,8 @@ from relay.supervisor.status_page import describe_part
 from relay_client import CaughtUp, Gap, Lagging, StateChanged
 from tests.integration.live.test_kill_while_ticks_flow import SYMBOLS, TICKERS, drive, newest_id, received, sent
 from tests.integration.live.world import LivePath, Watcher, control, simulated_path, watching
-from tests.support.kafka import RunningKafka
 from tests.support.processes import wait_until
+from tests.support.servers.kafka import RunningKafka
 
 pytestmark = [pytest.mark.kafka, pytest.mark.timeout(900)]
 LAGGING_MS = 300

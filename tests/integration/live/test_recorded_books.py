@@ -7,8 +7,8 @@ import pytest
 from ingestors.simulation.captures import load_captures
 from ingestors.simulation.replay_clock import LiveReplay, ReplayPace
 from tests.integration.live.world import ExchangeThread, LivePath, control
-from tests.support.books import check_played_books, expected_books
-from tests.support.simulated import GENEROUS
+from tests.support.exchanges.simulated import GENEROUS
+from tests.support.feeds.books import check_played_books, expected_books
 
 pytestmark = pytest.mark.kafka
 

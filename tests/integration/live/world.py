@@ -21,17 +21,17 @@ import pyarrow as pa
 from ingestors.simulation.server import SimulatedExchange
 from relay.eventlog import TICK_TOPIC, platform_topics
 from relay.eventlog.kafka import KafkaEventLog
+from relay.model.tickers import parse_ticker
 from relay.protocol.envelope import decode_record, encode_record
-from relay.protocol.tickers import parse_ticker
 from relay.protocol.v1 import market_pb2
 from relay.tables import TableSettings
 from relay.tables.offsets import SourceOffsets
 from relay_client import Client, ClientSettings, Gap, Loss, Tick
-from spark_jobs.history.decode import decode_records
-from tests.support.empty_tables import copied_tables
+from spark_jobs.fetch.bars.decode import decode_records
 from tests.support.forked import ForkedRelay
-from tests.support.kafka import RunningKafka
 from tests.support.processes import free_port, wait_until
+from tests.support.servers.kafka import RunningKafka
+from tests.support.stored.empty_tables import copied_tables
 
 __all__ = ["PARTS", "ExchangeThread", "LivePath", "Watcher", "control", "simulated_path", "watching"]
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from relay.protocol.v1 import request_pb2
-from tests.support.gateway import Gateway
+from tests.support.servers.gateway import Gateway
 
 
 @pytest.fixture

@@ -6,13 +6,13 @@ from contextlib import closing
 import pytest
 
 from relay.observability import Counters
-from relay.observability.awaited_day import read_awaited_day
+from relay.observability.next_verification import read_next_verification
 from relay.observability.verdict_note import VerdictNote, write_note
 from relay_client.notify.verdict_watch import VerdictWatch
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.verify.daily import DailyVerification
-from tests.support.lake import lake_in
 from tests.support.processes import wait_until
+from tests.support.stored.lake import lake_in
 
 NOW_S = int(time.time())
 
@@ -60,10 +60,10 @@ def test_a_stop_of_the_jobs_is_no_failure(daily, tmp_path):
     daily.poll(NOW_S)
     daily.close()
     daily._waiter.join()
-    assert read_awaited_day(tmp_path / "checkpoints").failure == ""
+    assert read_next_verification(tmp_path / "checkpoints").failure == ""
 
 
 @pytest.mark.usefixtures("daily")
 def test_no_day_is_awaited_once_verification_is_switched_off(tmp_path):
     DailyVerification(settings_in(tmp_path, maintenance_verify_days=0), Counters(), now_s=NOW_S)
-    assert read_awaited_day(tmp_path / "checkpoints") is None
+    assert read_next_verification(tmp_path / "checkpoints") is None

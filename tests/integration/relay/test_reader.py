@@ -10,8 +10,8 @@ import pytest
 import zmq
 
 from relay.errors import RetryableError, StorageError
+from relay.model.ranges import Range
 from relay.protocol.envelope import encode
-from relay.protocol.ranges import Range
 from relay.protocol.v1.read_pb2 import ReadMore, ReadPart, ReadRequest
 from relay.reader import scans
 from relay.tables.catalog import DamagedTableError, storage_errors
@@ -22,9 +22,9 @@ from relay.tables.reader import open_tables
 from relay.tables.writer import open_writable_tables
 from relay_client.common import reader_link
 from tests.support.client_world import ready_world
-from tests.support.lake import DAY_NS, FIRST_DAY_NS, add_ticks, bars, lake_in
 from tests.support.processes import free_port
-from tests.support.reader import remote_tables, running_reader
+from tests.support.servers.reader import remote_tables, running_reader
+from tests.support.stored.lake import DAY_NS, FIRST_DAY_NS, add_ticks, bars, lake_in
 
 BTC, DAY, EVER = "BTC/USDT.BINANCE", Range(FIRST_DAY_NS, FIRST_DAY_NS + DAY_NS), Range(0, 2**62)
 

@@ -11,7 +11,7 @@ from click.testing import CliRunner, Result
 from relay.cli.stat import command
 from relay.observability.counters import Counters
 from relay.observability.status_server import StatusServer
-from relay.supervisor import data_folder
+from relay.supervisor.folder import data_folder
 
 
 @pytest.fixture

@@ -18,9 +18,9 @@ from pathlib import Path
 import pytest
 
 from tests.support.accelerator import accelerator
-from tests.support.manager_cluster import RaftProxy
 from tests.support.processes import free_port, wait_until
 from tests.support.seeds import new_seeds
+from tests.support.servers.manager_cluster import RaftProxy
 
 accel = accelerator()
 raft = import_module("relay_accel.raft")

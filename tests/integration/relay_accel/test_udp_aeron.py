@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.java_peer import AERON, OPENED, MissingPeerError, compile_java
+from benchmarks.accelerator.java_peer import AERON, OPENED, MissingPeerError, compile_java
 from tests.support.accelerator import accelerator
 from tests.support.lossy_path import LOOPBACK, LossyPath
 from tests.support.processes import free_port, wait_until

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.client_world import GatewayWorld, ready_world
-from tests.support.live_world import LiveWorld
+from tests.support.feeds.live_world import LiveWorld
 
 
 @pytest.fixture

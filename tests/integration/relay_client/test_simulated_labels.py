@@ -6,7 +6,7 @@ from relay.tables.rows.imported import ImportMark
 from relay.tables.upkeep.simulated_rows import SimulatedRows
 from tests.integration.relay_client.test_commands import relay
 from tests.support.client_world import ready_world
-from tests.support.research import SPAN, made_up_market, store
+from tests.support.stored.research import SPAN, made_up_market, store
 
 REAL, INVENTED = "XRP/ETH.BINANCE", "BTC/USDT.BINANCE"
 

@@ -8,13 +8,13 @@ import pyarrow.parquet as pq
 import pytest
 
 from relay.errors import RetryableError, SettingsError
-from relay.protocol.kinds.registry import TICK
-from relay.protocol.ranges import Range
-from relay.tables.write.bulk import BulkWriter
+from relay.model.kinds.registry import TICK
+from relay.model.ranges import Range
+from relay.tables.store.bulk import BulkWriter
 from relay_client.sql.views import Views
 from tests.support.client_world import ready_world
-from tests.support.reader import running_reader
-from tests.support.research import made_up_market
+from tests.support.servers.reader import running_reader
+from tests.support.stored.research import made_up_market
 
 MARKET = made_up_market("BTC/USDT.BINANCE", 0, count=30)
 TRADES = MARKET.stored_trades

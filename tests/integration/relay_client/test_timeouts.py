@@ -13,9 +13,9 @@ from relay.tables.time_limits import time_left_s
 from relay.tables.writer import open_writable_tables
 from relay_client import AsyncClient
 from tests.support.client_world import ready_world
-from tests.support.lake import DAY_NS, FIRST_DAY_NS, add_ticks
 from tests.support.processes import wait_until
-from tests.support.reader import running_reader
+from tests.support.servers.reader import running_reader
+from tests.support.stored.lake import DAY_NS, FIRST_DAY_NS, add_ticks
 
 BTC = "BTC/USDT.BINANCE"
 SPAN = {"start": FIRST_DAY_NS, "end": FIRST_DAY_NS + DAY_NS, "unit": "ns"}

@@ -18,8 +18,8 @@ import pytest
 
 from relay.errors import PeerError, RelayError, RetryableError, SettingsError
 from relay.manager.engine.commands import SendReply
-from relay.manager.engine.repair import RepairCollector, read_replay
-from relay.manager.engine.triggers import TriggerRegistry, TriggerRules
+from relay.manager.feeds.engine.repair import RepairCollector, read_replay
+from relay.manager.triggers.engine import TriggerRegistry, TriggerRules
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1 import market_pb2, request_pb2, trigger_pb2
 from relay_client import AsyncClient, Client, PatternError, Trigger, TriggerEvent, TriggerLoss, when

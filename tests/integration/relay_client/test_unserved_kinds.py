@@ -6,7 +6,7 @@ import pyarrow as pa
 import pytest
 
 from relay.errors import PeerError
-from relay.protocol.ranges import Range
+from relay.model.ranges import Range
 from relay.protocol.v1 import market_pb2, request_pb2
 from relay.protocol.v1.recording_pb2 import RecordingState
 from relay.tables.offsets import SourceOffsets

@@ -12,10 +12,10 @@ from pathlib import Path
 import pyarrow.parquet as pq
 
 from relay_client import Tick
-from relay_client.cli.watch_view import TickerStats, WatchView
+from relay_client.cli.watch.view import TickerStats, WatchView
 from tests.support.client_world import BTC, GatewayWorld
 from tests.support.commands import run_command
-from tests.support.live_world import BTC_TICK, tick
+from tests.support.feeds.live_world import BTC_TICK, tick
 from tests.support.processes import Process, wait_until
 
 

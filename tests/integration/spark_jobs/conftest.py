@@ -20,17 +20,17 @@ from relay.config import load_settings
 from relay.eventlog import HISTORY_TOPIC, SYMBOL_TOPIC, platform_topics
 from relay.eventlog.kafka import KafkaEventLog
 from relay.observability import Counters
-from relay.tables.reader import LakeTables, open_tables
+from relay.tables.reader import LocalTableReader, open_tables
 from relay.transport import new_context
 from spark_jobs.run import keep_running, supervised
 from spark_jobs.runtime.notifier import ManagerNotifier
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.stream_job import JobContext
 from tests.support import processes
-from tests.support.empty_tables import copied_tables
-from tests.support.kafka import RunningKafka
 from tests.support.processes import Process, free_port
-from tests.support.spark import job_settings, session_on
+from tests.support.servers.kafka import RunningKafka
+from tests.support.servers.spark import job_settings, session_on
+from tests.support.stored.empty_tables import copied_tables
 
 wait_until = partial(processes.wait_until, every_s=0.4)
 """Conditions here scan tables; polled faster, they would take a core from the job."""
@@ -105,7 +105,7 @@ class HistoryProcess:
             assert self.process.returncode is None, self.process.tail()
             return {}
 
-    def lake(self) -> LakeTables:
+    def lake(self) -> LocalTableReader:
         return open_tables(self.settings.tables())
 
     def close(self) -> None:

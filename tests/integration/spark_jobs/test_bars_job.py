@@ -19,12 +19,12 @@ from confluent_kafka.admin import AdminClient, NewPartitions
 from relay.eventlog import TICK_TOPIC, partition_of
 from relay.eventlog.access import read_range
 from relay.eventlog.kafka import KafkaEventLog
+from relay.model.ranges import Range
 from relay.protocol.envelope import decode, decode_record, encode_record
-from relay.protocol.ranges import Range
 from relay.protocol.registry import Channel
 from relay.protocol.v1 import market_pb2
 from tests.integration.spark_jobs.conftest import wait_until
-from tests.support.kafka import RunningKafka
+from tests.support.servers.kafka import RunningKafka
 
 pytestmark = [pytest.mark.spark, pytest.mark.kafka, pytest.mark.timeout(600)]
 

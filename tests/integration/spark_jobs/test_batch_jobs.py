@@ -19,8 +19,8 @@ from click.testing import CliRunner
 
 from relay.errors import RetryableError, SettingsError, StorageError
 from relay.eventlog import HISTORY_TOPIC, TICK_TOPIC
-from relay.protocol.periods import align_down_ns
-from relay.protocol.ranges import Range
+from relay.model.periods import align_down_ns
+from relay.model.ranges import Range
 from relay.protocol.v1 import market_pb2
 from relay.tables.reader import open_tables
 from spark_jobs.bars.messages import message_of_bar
@@ -29,13 +29,13 @@ from spark_jobs.batch.command import BatchOptions, run_batch_job
 from spark_jobs.cli import command
 from spark_jobs.run import STREAMING_JOBS
 from spark_jobs.runtime.checkpoints import lock_checkpoints
-from tests.support.batches import BASE_NS, BTC, MINUTE_NS, batch, record
-from tests.support.fills import published_markets, store_markets
-from tests.support.research import START_NS, expected_bars, made_up_market, mid, quote_of, store
-from tests.support.sharded_feeds import FeedLog
-from tests.support.spark import session_on
-from tests.support.stored_files import flip, stored_paths
-from tests.support.stream_jobs import DrivenJob
+from tests.support.feeds.fills import published_markets, store_markets
+from tests.support.feeds.sharded_feeds import FeedLog
+from tests.support.servers.spark import session_on
+from tests.support.stored.batches import BASE_NS, BTC, MINUTE_NS, batch, record
+from tests.support.stored.research import START_NS, expected_bars, made_up_market, mid, quote_of, store
+from tests.support.stored.stored_files import flip, stored_paths
+from tests.support.stored.stream_jobs import DrivenJob
 
 pytestmark = [pytest.mark.spark, pytest.mark.timeout(600)]
 S = 10**9

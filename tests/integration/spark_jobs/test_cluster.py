@@ -17,10 +17,10 @@ from relay_client.pattern_builder import when
 from tests.integration.spark_jobs import test_bars_job as recorded
 from tests.integration.spark_jobs import test_jobs_kill_matrix as matrix
 from tests.integration.spark_jobs.conftest import HistoryProcess
-from tests.support.kafka import RunningKafka
-from tests.support.lake import contents
 from tests.support.processes import wait_until
-from tests.support.spark_cluster import SparkCluster
+from tests.support.servers.kafka import RunningKafka
+from tests.support.servers.spark_cluster import SparkCluster
+from tests.support.stored.lake import contents
 
 pytestmark = [pytest.mark.spark, pytest.mark.kafka, pytest.mark.timeout(2_000)]
 

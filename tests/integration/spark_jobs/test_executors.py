@@ -17,11 +17,11 @@ from spark_jobs.bars.engine.values import BarTrade, GapNotice
 from spark_jobs.run import STREAMING_JOBS
 from spark_jobs.runtime.executors import LocalExecutor, SparkBatch
 from spark_jobs.runtime.records import NO_RECORDS
-from tests.support.lake import contents
+from tests.support.feeds.sharded_feeds import FeedLog, check_bars, check_triggers
 from tests.support.seeds import seeds
-from tests.support.sharded_feeds import FeedLog, check_bars, check_triggers
-from tests.support.stream_jobs import DrivenJob
-from tests.unit.spark_jobs.test_sharding import PAIRS
+from tests.support.stored.lake import contents
+from tests.support.stored.stream_jobs import DrivenJob
+from tests.unit.spark_jobs.runtime.test_sharding import PAIRS
 
 pytestmark = [pytest.mark.spark, pytest.mark.timeout(600)]
 SEEDS = seeds(5, new=10)
@@ -89,7 +89,7 @@ def test_executors_write_one_file_for_each_partition_and_quarantine_bad_records(
 
 @pytest.mark.parametrize("cores", [0, 1])
 def test_a_slow_sink_commits_a_backlog_in_parts(spark, tmp_path, monkeypatch, cores):
-    monkeypatch.setattr("spark_jobs.runtime.pace.Pace.measure", Mock())
+    monkeypatch.setattr("spark_jobs.runtime.pace.BatchSizer.measure", Mock())
     archive = Archive(tmp_path, spark[0])
     runner = archive.driven.runner
     archive.feed()

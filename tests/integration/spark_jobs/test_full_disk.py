@@ -5,14 +5,14 @@ from contextlib import closing
 
 import pytest
 
+from relay.disk.room import keep_reserve
 from relay.observability import Counters
-from relay.observability.room import keep_reserve
 from relay.tables.offsets import SourceOffsets
-from spark_jobs.maintenance.runner import MaintenanceRunner, MaintenanceWork
 from spark_jobs.runtime.settings import JobSettings
-from tests.integration.spark_jobs.test_deletion import Server, between, traded
+from spark_jobs.upkeep.runner import MaintenanceRunner, MaintenanceWork
+from tests.integration.spark_jobs.upkeep.test_deletion import Server, between, traded
 from tests.support.disks import memory_disk
-from tests.support.lake import add_ticks, ticks
+from tests.support.stored.lake import add_ticks, ticks
 
 EARLIER_LOG = SourceOffsets("ticks", "earlier cluster", "topic")
 

@@ -27,13 +27,13 @@ import pytest
 import zmq
 
 from relay.eventlog import TICK_TOPIC
+from relay.model.ranges import Range
 from relay.protocol.envelope import decode_record, encode_record
-from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2
 from relay.tables.schema import OHLC_TABLE, TICK_BARS_TABLE
 from tests.integration.spark_jobs.conftest import HistoryProcess, wait_until
-from tests.support.kafka import RunningKafka
-from tests.support.lake import contents
+from tests.support.servers.kafka import RunningKafka
+from tests.support.stored.lake import contents
 
 pytestmark = [pytest.mark.spark, pytest.mark.kafka, pytest.mark.timeout(600)]
 

@@ -15,8 +15,8 @@ from relay.eventlog.kafka import KafkaEventLog
 from relay.observability import Counters
 from spark_jobs.runtime.causes import loss_warnings
 from spark_jobs.runtime.topic_reader import TopicReader
-from tests.support.kafka import RunningKafka, flip_batches
 from tests.support.processes import wait_until
+from tests.support.servers.kafka import RunningKafka, flip_batches
 
 pytestmark = pytest.mark.kafka
 

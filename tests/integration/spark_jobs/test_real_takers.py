@@ -7,10 +7,10 @@ from decimal import Decimal
 
 import pytest
 
-from relay.protocol.tickers import parse_ticker
+from relay.model.tickers import parse_ticker
 from relay.tables import TableSettings
 from spark_jobs.imports.job import ImportRequest, run_import
-from tests.support.real_takers import check_against_the_market, joined_by_the_job
+from tests.support.stored.real_takers import check_against_the_market, joined_by_the_job
 
 OTHERS = (
     "books/binance-spot-btcusdt-2024.gz",

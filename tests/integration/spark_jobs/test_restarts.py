@@ -7,16 +7,16 @@ import pytest
 
 from relay.errors import RetryableError
 from relay.eventlog import HISTORY_TOPIC, PAST_TOPIC, SYMBOL_TOPIC
-from relay.protocol.kinds.registry import KINDS
+from relay.model.kinds.registry import KINDS
 from relay.protocol.v1 import book_pb2, contract_pb2, market_pb2
 from relay.tables.catalog import open_catalog
-from relay.tables.writer import IcebergTables
+from relay.tables.writer import TableWriter
 from spark_jobs.run import STREAMING_JOBS
 from spark_jobs.runtime.table_sink import TableSink
 from spark_jobs.sink import job as sink_job
-from tests.support.batches import BASE_NS, FETCHED_NS, batch, record
-from tests.support.sharded_feeds import FeedLog
-from tests.support.stream_jobs import DrivenJob
+from tests.support.feeds.sharded_feeds import FeedLog
+from tests.support.stored.batches import BASE_NS, FETCHED_NS, batch, record
+from tests.support.stored.stream_jobs import DrivenJob
 
 TICKER = "BTC/USDT:USDT.BINANCE"
 QUOTE_TOPIC = KINDS["quote"].log_topic
@@ -92,9 +92,9 @@ def test_a_crash_between_two_tables_repeats_only_its_micro_batch(sink, monkeypat
     sink.driven.turn()
     sink.quotes(2)
     sink.liquidation()
-    commit = IcebergTables.commit_series
+    commit = TableWriter.commit_series
     calls = count()
-    monkeypatch.setattr(IcebergTables, "commit_series", dying)
+    monkeypatch.setattr(TableWriter, "commit_series", dying)
     with pytest.raises(RetryableError, match="killed"):
         sink.driven.turn()
     assert sink.unread() == 3

@@ -4,15 +4,15 @@ import pyarrow as pa
 import pytest
 
 from relay.errors import SettingsError
-from relay.protocol.evidence import Span, SpanSource, source_of
-from relay.protocol.kinds.kind import time_number
-from relay.protocol.kinds.matching import SAME_RECORD_NS
-from relay.protocol.kinds.registry import FUNDING
-from relay.protocol.ranges import Range
+from relay.model.evidence import Span, SpanSource, source_of
+from relay.model.kinds.kind import time_number
+from relay.model.kinds.matching import SAME_RECORD_NS
+from relay.model.kinds.registry import FUNDING
+from relay.model.ranges import Range
 from relay.tables.rows.spans import span_row, spans_table
-from tests.integration.spark_jobs.test_deletion import between, lake, traded
-from tests.integration.spark_jobs.test_import import BTC, EVERYTHING, bar_file, span
-from tests.support.lake import FIRST_DAY_NS, ticks
+from tests.integration.spark_jobs.imports.test_import import BTC, EVERYTHING, bar_file, span
+from tests.integration.spark_jobs.upkeep.test_deletion import between, lake, traded
+from tests.support.stored.lake import FIRST_DAY_NS, ticks
 
 __all__ = ["lake"]
 

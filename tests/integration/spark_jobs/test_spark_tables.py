@@ -10,27 +10,27 @@ import pyarrow as pa
 import pytest
 
 from benchmarks.trades import invented
+from relay.model.ranges import Range
 from relay.observability import Counters
-from relay.protocol.ranges import Range
-from relay.supervisor.moved_tables import adopt_moved_tables
+from relay.supervisor.folder.moved_tables import adopt_moved_tables
 from relay.tables.errors import DamagedFileError
+from relay.tables.iceberg import data_files
+from relay.tables.iceberg.checked_reads import Protection
 from relay.tables.offsets import SourceOffsets
 from relay.tables.reader import open_tables
 from relay.tables.schema import OHLC_COLUMNS, OHLC_TABLE, TABLE_COLUMNS
-from relay.tables.storage import data_files
-from relay.tables.storage.checked_reads import Protection
-from relay.tables.write.bulk import BulkWriter
+from relay.tables.store.bulk import BulkWriter
 from relay.tables.writer import open_writable_tables
-from spark_jobs.history.contradictions import ContradictionLog
-from spark_jobs.history.writers import SparkBarsWriter
-from tests.support.batches import BASE_NS, BTC, MINUTE_NS, batch, record
-from tests.support.lake import bars, contents, lake_in
-from tests.support.postgres import running_postgres
-from tests.support.research import made_up_book
-from tests.support.spark import session_on
-from tests.support.spark_lake import SparkLake
-from tests.support.stored_files import compact_all, flip, stored_paths
-from tests.support.stream_jobs import history_batch
+from spark_jobs.fetch.bars.contradictions import ContradictionLog
+from spark_jobs.fetch.bars.writers import SparkBarsWriter
+from tests.support.servers.postgres import running_postgres
+from tests.support.servers.spark import session_on
+from tests.support.stored.batches import BASE_NS, BTC, MINUTE_NS, batch, record
+from tests.support.stored.lake import bars, contents, lake_in
+from tests.support.stored.research import made_up_book
+from tests.support.stored.spark_lake import SparkLake
+from tests.support.stored.stored_files import compact_all, flip, stored_paths
+from tests.support.stored.stream_jobs import history_batch
 
 pytestmark = [pytest.mark.spark, pytest.mark.timeout(600)]
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from benchmarks.java_peer import AERON
-from tests.support.java_reference import JavaReference
+from benchmarks.accelerator.java_peer import AERON
+from tests.support.encodings.java_reference import JavaReference
 
 __all__ = ["AeronReference"]
 

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from benchmarks.java_peer import SBE_TOOL
+from benchmarks.accelerator.java_peer import SBE_TOOL
 from relay_accel import sbe
-from tests.support.java_reference import JavaReference
+from tests.support.encodings.java_reference import JavaReference
 
 __all__ = ["SbeReference", "commands", "flat"]
 

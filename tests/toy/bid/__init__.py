@@ -2,7 +2,7 @@
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
-from relay.protocol.kinds.kind import Kind
+from relay.model.kinds.kind import Kind
 from relay.protocol.v1 import common_pb2
 
 _FIELDS = {"ticker": "STRING", "timestamp": "UINT64", "received_at": "UINT64", "number": "SINT64", "bid": "STRING"}

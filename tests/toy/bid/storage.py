@@ -1,7 +1,7 @@
 """``market.bids``."""
 
-from relay.protocol.kinds.storage import STORED_NUMBER, required, series
-from relay.protocol.scaled import parse_number, plain_text
+from relay.model.kinds.storage import STORED_NUMBER, required, series
+from relay.model.scaled import parse_number, plain_text
 
 STORAGE = series(
     "bids",

@@ -1,10 +1,10 @@
 """A whole exchange in one folder. It has trades, from which its bars are built, and the toy kind of bids."""
 
 from ingestors.engine.budget import BudgetLimits
-from ingestors.engine.feeds.ordering import Latest
 from ingestors.exchanges.definition import ConsecutiveIds, ExchangeDefinition, LiveSide, RestSide
 from ingestors.exchanges.http import Dialect
-from relay.protocol.settling import SettlingTimes
+from ingestors.feeds.engine.ordering import Latest
+from relay.model.settling import SettlingTimes
 from tests.toy.exchange.past import open_past_bids
 from tests.toy.exchange.rest import ToyAdapter, ToyFiller
 from tests.toy.exchange.settings import ToySettings

@@ -1,7 +1,7 @@
 """Past bids: the price of the first trade at or after each minute."""
 
 from ingestors.exchanges.past.grid import GridPages
-from relay.protocol.kinds.kind import time_number
+from relay.model.kinds.kind import time_number
 from tests.toy.bid import Bid
 
 

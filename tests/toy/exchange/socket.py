@@ -2,9 +2,9 @@
 
 import msgspec
 
-from ingestors.engine.feeds.values import BadTrade, LiveLimits, LiveTrade, Messages, Subscribed, Trades
 from ingestors.exchanges.trade_parsing import UNREADABLE, scaled
-from relay.protocol.scaled import from_scaled, plain_text
+from ingestors.feeds.engine.values import BadMessage, LiveLimits, LiveTrade, Messages, Subscribed, Trades
+from relay.model.scaled import from_scaled, plain_text
 from tests.toy.bid import Bid
 
 _MESSAGE = msgspec.json.Decoder(tuple[str, list[tuple[int, int, str, str, bool]]])
@@ -33,7 +33,7 @@ class ToyProtocol:
             market, rows = _MESSAGE.decode(data)
             trades = [live_trade(row, received_ns) for row in rows]
         except (*UNREADABLE, ValueError) as error:
-            return [BadTrade("", str(error))]
+            return [BadMessage("", str(error))]
         return [Trades(f"{market}.TOY", trades) if trades else Subscribed(f"{market}.TOY")]
 
     def on_timer(self, now_ns):

@@ -28,7 +28,7 @@ from relay_client import ClientSettings
 from relay_client.web.settings import WebSettings
 from spark_jobs.runtime.catalog import spark_catalog_properties
 from spark_jobs.runtime.settings import JobSettings
-from tests.support.stand_in import in_loop, refusing, stand_in
+from tests.support.exchanges.stand_in import in_loop, refusing, stand_in
 
 ROOT = Path(__file__).resolve().parents[3]
 SECRETS = ("CATALOG_PASSWORD", "CATALOG_READER_PASSWORD", "S3_ACCESS_KEY", "S3_SECRET_KEY", "S3_READER_SECRET_KEY")

@@ -8,10 +8,10 @@ from ingestors.cli import _with_public_data
 from ingestors.settings import IngestorSettings
 from relay.config import load_settings
 from relay.protocol.v1 import work_pb2
-from relay.supervisor.data_source import claim_source
+from relay.supervisor.folder.data_source import claim_source
 from relay.supervisor.settings import UpSettings
-from tests.support.ingestors import bench, history_request, minutes
-from tests.support.stand_in import in_loop
+from tests.support.exchanges.stand_in import in_loop
+from tests.support.feeds.ingestors import bench, history_request, minutes
 
 ALL = {"data.binance.vision", "data-api.binance.vision", "data-stream.binance.vision"}
 

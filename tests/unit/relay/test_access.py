@@ -20,7 +20,7 @@ from relay.cli.keys import command
 from relay.cli.main import _exit_code
 from relay.errors import SettingsError, StorageError
 from relay.protocol.topics import is_uuid_text
-from relay.supervisor.keys import open_keys
+from relay.supervisor.planning.keys import open_keys
 from relay.supervisor.settings import UpSettings
 from relay_client import ClientSettings
 from relay_client.common.errors import error_for

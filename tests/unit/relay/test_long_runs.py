@@ -6,9 +6,9 @@ import pytest
 
 from relay.access.audit import AuditLog
 from relay.config import load_settings
+from relay.disk.budget import Budget
+from relay.disk.usage import DiskState, disk_state, folder_sizes, note_free_space, write_budget
 from relay.errors import StorageError
-from relay.observability.budget import Budget
-from relay.observability.disk import DiskState, disk_state, folder_sizes, note_free_space, write_budget
 from relay.supervisor.children import Child
 from relay.supervisor.part import Part
 from spark_jobs.runtime.settings import JobSettings

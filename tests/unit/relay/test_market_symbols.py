@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.support.accelerator import accelerator
-from tests.support.market_messages import body_of
+from tests.support.encodings.market_messages import body_of
 
 accelerator()
 from relay.protocol.market_sbe import SymbolDefinition, encode_definition, read_definition  # noqa: E402

@@ -74,7 +74,7 @@ def test_a_forged_length_shows_64_characters_at_most(folder):
 def running(folder: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """A platform whose only part is this process."""
     part = {"name": "gateway", "pid": os.getpid(), "ready_url": ""}
-    monkeypatch.setattr("relay.supervisor.data_folder.read_state", lambda _: {"parts": [part]})
+    monkeypatch.setattr("relay.supervisor.folder.data_folder.read_state", lambda _: {"parts": [part]})
     monkeypatch.setenv("RELAY_UP_SHARED_MEMORY", folder)
     monkeypatch.delenv("COLUMNS", raising=False)
 

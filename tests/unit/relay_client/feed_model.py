@@ -9,7 +9,7 @@ from relay_client import Loss, Tick
 from relay_client.engine.feeds.loss_tracker import FeedCounters
 from relay_client.engine.feeds.rules import FeedRules, RepairQuestion
 from relay_client.engine.feeds.tick_feed import TickFeed
-from tests.support.live_world import BTC_TICK, ReplayLog, tick
+from tests.support.feeds.live_world import BTC_TICK, ReplayLog, tick
 
 __all__ = ["FeedModel"]
 

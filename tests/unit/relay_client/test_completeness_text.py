@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from relay.protocol.ranges import Range
+from relay.model.ranges import Range
 from relay_client.values.completeness import Completeness
 
 HOUR_NS = 3_600 * 10**9

@@ -7,8 +7,8 @@ import pyarrow as pa
 import pytest
 
 from relay.errors import SettingsError
-from relay.protocol.contracts import AmountUnit
-from relay.protocol.kinds.registry import QUOTE
+from relay.model.contracts import AmountUnit
+from relay.model.kinds.registry import QUOTE
 from relay_client import Quote
 from relay_client.ccxt.patch import Attachment
 from relay_client.export.layouts import freqtrade_rows

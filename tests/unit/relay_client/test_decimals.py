@@ -6,7 +6,7 @@ from decimal import Context, Decimal
 import pyarrow as pa
 import pytest
 
-from relay.protocol.scaled import decimals_needed
+from relay.model.scaled import decimals_needed
 from relay.tables.rows.decimal_columns import as_floats, as_scaled
 
 EXACT = Context(prec=60)

@@ -6,7 +6,7 @@ import typing
 import pytest
 
 from relay_client import AsyncClient, AsyncTriggers, Client, Triggers
-from relay_client.history.checks import AsyncBarChecks, BarChecks
+from relay_client.checks.api import AsyncBarChecks, BarChecks
 
 
 def parameters(function):

@@ -7,11 +7,11 @@ from pathlib import Path
 import pyarrow as pa
 import pytest
 
-from relay.protocol.kinds.registry import QUOTE, STORED_KINDS, TICK
+from relay.model.kinds.registry import QUOTE, STORED_KINDS, TICK
 from relay.tables.rows.digests import bars_digest, has_digest, records_digest
 from relay.tables.schema import OHLC_COLUMNS
-from relay_client.history.exchange_times import QUOTE_COLUMNS
-from relay_client.history.quoted_ticks import checked_join
+from relay_client.stored.quotes.exchange_times import QUOTE_COLUMNS
+from relay_client.stored.quotes.quoted_ticks import checked_join
 
 MANUAL = Path(__file__).parents[3] / "docs" / "verify.md"
 KINDS = [name for name, kind in STORED_KINDS.items() if has_digest(kind) and not name.startswith("late")]

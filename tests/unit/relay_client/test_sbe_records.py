@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
-from relay.protocol.tickers import parse_ticker
+from relay.model.tickers import parse_ticker
 from relay.protocol.topics import MarketTopic
 from relay.protocol.v1 import market_pb2
 from relay.transport.broadcast import record_of
 from relay_client.connection.buffer import BufferPolicy, ItemBuffer
-from relay_client.connection.dispatcher import LiveFeed, LiveFeeds
+from relay_client.connection.dispatcher import DispatchTarget, LiveFeeds
 from tests.support.accelerator import accelerator
-from tests.support.market_messages import body_of
+from tests.support.encodings.market_messages import body_of
 
 accelerator()
 from relay.protocol.market_symbols import SbeMarketEncoder  # noqa: E402
@@ -44,7 +44,7 @@ class World:
         self.counts: Counter[str] = Counter()
         self.group = Group()
         self.feeds = LiveFeeds(lambda _: Future(), self.count)
-        feed = LiveFeed(self.group, ItemBuffer(10, BufferPolicy.RAISE))
+        feed = DispatchTarget(self.group, ItemBuffer(10, BufferPolicy.RAISE))
         for kind in ("tick", "market"):
             self.feeds.add(feed, MarketTopic(parse_ticker(TICKER), kind), None, 0)
         self.encoder = SbeMarketEncoder(7)

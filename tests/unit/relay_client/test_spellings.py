@@ -7,8 +7,8 @@ import pytest
 
 from relay.errors import SettingsError
 from relay_client import ClientSettings
-from relay_client.history.flows import history_query
 from relay_client.live.options import topics_of
+from relay_client.stored.flows import history_query
 
 BTC = "BTC/USDT.BINANCE"
 CONTEXT = SimpleNamespace(session=SimpleNamespace(check_usable=lambda: None), settings=ClientSettings())

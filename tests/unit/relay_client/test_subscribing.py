@@ -13,7 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.errors import RetryableError, SettingsError
-from relay.protocol.intervals import IntervalSet
+from relay.model.intervals import IntervalSet
 from relay.protocol.v1 import market_pb2
 from relay_client import ClientSettings, FeedState, Gap, Loss, Overrun, Repaired, Subscription, Tick
 from relay_client.connection.buffer import BufferPolicy, ItemBuffer
@@ -23,7 +23,7 @@ from relay_client.live.event_queue import EventQueue
 from relay_client.live.options import new_plan
 from relay_client.values.tick import Origin, bar_of
 from tests.support.client_world import BTC
-from tests.support.live_world import tick
+from tests.support.feeds.live_world import tick
 
 SECOND_NS = 1_000_000_000
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.protocol.kinds.registry import QUOTE
+from relay.model.kinds.registry import QUOTE
 from relay.protocol.v1 import market_pb2
 from relay_client import Quote, Tick
 

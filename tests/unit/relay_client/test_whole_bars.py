@@ -6,7 +6,7 @@ from decimal import Decimal
 
 import pytest
 
-from relay.protocol.ranges import Range
+from relay.model.ranges import Range
 from relay_client.common.times import from_ns
 from relay_client.engine.feeds.bar_join import BarJoin
 from relay_client.engine.feeds.bar_seed import BarSeed, start_ns_of

@@ -14,7 +14,7 @@ from relay.protocol.v1 import common_pb2, market_pb2
 from spark_jobs.bars.decode import record_events
 from spark_jobs.bars.engine.values import BarTrade
 from spark_jobs.runtime.records import RawRecord
-from tests.support.sink import decode_ticks
+from tests.support.stored.sink import decode_ticks
 
 BTC = "BTC/USDT.BINANCE"
 T0 = 1_700_000_000_123_456_789

@@ -13,7 +13,7 @@ from spark_jobs.bars.engine.values import BarHeartbeat, BarRules, BarTrade, Made
 from spark_jobs.runtime.causes import is_damage, root_cause
 from spark_jobs.sink.lost_trades import SinkHoles, id_runs
 from spark_jobs.triggers.evaluator import TriggerEvaluator
-from tests.support.logged_feed import STEP_NS, LoggedFeed, S, random_trades
+from tests.support.feeds.logged_feed import STEP_NS, LoggedFeed, S, random_trades
 from tests.unit.spark_jobs.triggers.worlds import BASE, BTC, IDS
 
 STEPS = 80

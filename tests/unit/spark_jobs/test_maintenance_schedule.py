@@ -7,11 +7,11 @@ from click.testing import CliRunner
 from pydantic import ValidationError
 
 from relay.errors import SettingsError
-from relay.tables.maintenance import MAINTAINED_TABLES, checked_names
+from relay.tables.upkeep.maintenance import MAINTAINED_TABLES, checked_names
 from spark_jobs.cli import command
-from spark_jobs.maintenance.runner import MaintenanceWork
-from spark_jobs.maintenance.service import WorkSchedule
+from spark_jobs.maintenance_service import WorkSchedule
 from spark_jobs.runtime.settings import JobSettings
+from spark_jobs.upkeep.runner import MaintenanceWork
 
 
 def test_the_first_turn_does_everything_and_later_ones_what_is_due() -> None:

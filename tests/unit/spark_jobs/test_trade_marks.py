@@ -5,17 +5,17 @@ from dataclasses import replace
 
 import pytest
 
-from ingestors.engine.feeds.records import FeedRecords
-from ingestors.engine.history.past_trades import TradeWalk, columns_of
 from ingestors.exchanges.bybit.socket import BybitTrades
 from ingestors.exchanges.deribit.socket import DeribitTrades
 from ingestors.exchanges.hyperliquid.socket import HyperliquidTrades
-from relay.protocol.ranges import Range
+from ingestors.feeds.engine.records import FeedRecords
+from ingestors.fetch.engine.past_trades import TradeWalk, columns_of
+from relay.model.ranges import Range
 from relay.protocol.v1.market_pb2 import Tick
-from spark_jobs.past.trades import trade_rows
+from spark_jobs.fetch.rows.trades import trade_rows
 from spark_jobs.runtime.records import RawRecord
 from spark_jobs.ticks.decode import TickRows
-from tests.support.live import listing
+from tests.support.feeds.live import listing
 
 MS = 1_750_000_000_000
 TICKER = "A/B.X"

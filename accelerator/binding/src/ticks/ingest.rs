@@ -11,12 +11,12 @@ use crate::books::PriceLevels;
 
 type LogRecord = (Vec<u8>, (i64, i64), (i64, i64), i64);
 type Pair = (i64, i64);
-/// `Terms` of `ingestors/live/lanes.py`.
+/// `Terms` of `ingestors/feeds/lanes.py`.
 type Terms = (bool, u64, i64, bool);
-/// `QuoteStart` of `ingestors/engine/feeds/messages.py`.
+/// `QuoteStart` of `ingestors/feeds/engine/messages.py`.
 type QuoteNumbers = (i64, Option<i64>, Option<i64>, i64, Option<Pair>);
 type QuoteRun = (Vec<Framed>, u64, Vec<u8>, i64, i64, Option<Pair>, Vec<Vec<u8>>);
-/// `RunState` of `relay/protocol/books/journal.py`.
+/// `RunState` of `relay/model/books/journal.py`.
 type BookNumbers = (usize, i64, i64, i64, i64, i64, i64, i64, Pair);
 
 /// Trades with consecutive ids need no lease and no proof, and may come on any connection.

@@ -1,4 +1,4 @@
-//! The lane of a book's deltas. It continues a run of `relay/protocol/books/journal.py`.
+//! The lane of a book's deltas. It continues a run of `relay/model/books/journal.py`.
 //!
 //! After a delta that calls for more than its own row, such as a checkpoint, it declines until it is opened again.
 
@@ -14,7 +14,7 @@ use crate::exchanges::Update;
 use crate::wire::put_text;
 
 const TOPIC: (&[u8], u8) = (b"|book", BOOK_TYPE);
-/// How far the exchange's clock may be ahead, as in `ingestors/live/book_driver.py`.
+/// How far the exchange's clock may be ahead, as in `ingestors/feeds/book_driver.py`.
 const AHEAD_NS_MAX: i64 = 600_000_000_000;
 
 /// Levels that Python reads while a lane changes them.

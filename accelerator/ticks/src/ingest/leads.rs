@@ -1,4 +1,4 @@
-//! Follows `TimestampCheck` of `relay/protocol/books/validity.py` for as long as no timestamp is suspect.
+//! Follows `TimestampCheck` of `relay/model/books/validity.py` for as long as no timestamp is suspect.
 
 /// Timestamps may be out of order by this much.
 pub(super) const STEP_NS: i64 = 1_000_000_000;

@@ -3,7 +3,7 @@
 use crate::wire::put_stamp;
 
 const ENVELOPE_VERSION: u8 = 1;
-/// As in `ingestors/live/lanes.py`: the read counts for a lane whichever connection that follows.
+/// As in `ingestors/feeds/lanes.py`: the read counts for a lane whichever connection that follows.
 const ANY_CONNECTION: u64 = u64::MAX;
 
 /// What holds for all messages of one socket read.

@@ -1,4 +1,4 @@
-//! The lane of a ticker's trades. It continues the ids of `ingestors/engine/feeds/trades.py`.
+//! The lane of a ticker's trades. It continues the ids of `ingestors/feeds/engine/trades.py`.
 
 use super::BySymbol;
 use super::log_batch::{MESSAGES_MAX, RECORDS_MAX, frame};

@@ -6,12 +6,12 @@ from collections.abc import Iterable
 from functools import partial
 from typing import overload
 
-from relay.protocol.times import TimeUnit
+from relay.model.times import TimeUnit
 from relay_client.common.arguments import items
 from relay_client.common.flow import run, run_async
 from relay_client.common.times import PeriodLike, SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
-from relay_client.history.flows import (
+from relay_client.stored.flows import (
     OnProgress,
     histories,
     history_query,
@@ -19,8 +19,8 @@ from relay_client.history.flows import (
     submit,
     wait_for_requests,
 )
-from relay_client.history.outcome import Outcome, Request, id_of
-from relay_client.history.result import Histories, History
+from relay_client.stored.outcome import Outcome, Request, id_of
+from relay_client.stored.result import Histories, History
 
 __all__ = ["AsyncBarCalls", "BarCalls"]
 

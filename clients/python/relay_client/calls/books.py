@@ -10,17 +10,22 @@ from functools import partial
 from typing import cast, overload
 
 from relay.errors import PeerError, SettingsError
-from relay.protocol.contracts import AmountUnit
-from relay.protocol.kinds.quote.value import Quote
-from relay.protocol.kinds.registry import QUOTE
-from relay.protocol.ranges import Range
-from relay.protocol.times import TimeUnit
+from relay.model.contracts import AmountUnit
+from relay.model.kinds.quote.value import Quote
+from relay.model.kinds.registry import QUOTE
+from relay.model.ranges import Range
+from relay.model.times import TimeUnit
 from relay_client.common.arguments import checked_ticker, seconds
 from relay_client.common.flow import run, run_async
 from relay_client.common.times import SpanLike, TimeLike, parse_range, parse_time_ns
 from relay_client.connection.context import ClientContext
-from relay_client.history.book_flows import checked_depth
-from relay_client.history.book_samples import (
+from relay_client.live.async_subscription import AsyncSubscription
+from relay_client.live.options import Plan, TopicsLike, books_plan
+from relay_client.live.subscription import Subscription
+from relay_client.stored.books.fetching import BookFetch, fetched_book, fetched_book_updates
+from relay_client.stored.books.flows import checked_depth
+from relay_client.stored.books.results import BookSamples, BookUpdates, QuoteSamples
+from relay_client.stored.books.samples import (
     Amounts,
     BookBatches,
     SampleClock,
@@ -30,18 +35,13 @@ from relay_client.history.book_samples import (
     read_book_samples,
     sample_times,
 )
-from relay_client.history.fetched_books import BookFetch, fetched_book, fetched_book_updates
-from relay_client.history.lives import with_life
-from relay_client.history.quote_clocks import QuoteClock, clocked_records
-from relay_client.history.quote_samples import read_quote_samples
-from relay_client.history.requests import OnProgress
-from relay_client.history.stored_books import BookSamples, BookUpdates, QuoteSamples
-from relay_client.history.stored_records import StoredRecords
-from relay_client.history.tick_flows import read_records
-from relay_client.history.units import read_unit
-from relay_client.live.async_subscription import AsyncSubscription
-from relay_client.live.options import Plan, TopicsLike, books_plan
-from relay_client.live.subscription import Subscription
+from relay_client.stored.lives import with_life
+from relay_client.stored.quotes.clocks import QuoteClock, clocked_records
+from relay_client.stored.quotes.samples import read_quote_samples
+from relay_client.stored.requests import OnProgress
+from relay_client.stored.stored_records import StoredRecords
+from relay_client.stored.tick_flows import read_records
+from relay_client.stored.units import read_unit
 from relay_client.ticker_lists import ByTicker, expand_topics
 from relay_client.values.book import Book, BookUnavailableError
 from relay_client.values.feed_events import BookUnavailable

@@ -4,21 +4,21 @@ from __future__ import annotations
 
 from functools import partial
 
-from relay.protocol.kinds.candles.value import PriceCandle
-from relay.protocol.kinds.derivative.value import DerivativeTicker
-from relay.protocol.kinds.funding.value import Funding
-from relay.protocol.kinds.liquidation.value import Liquidation
-from relay.protocol.kinds.openinterest.value import OpenInterest
-from relay.protocol.kinds.registry import DERIVATIVE, FUNDING, INDEX, LIQUIDATION, MARK, OPEN_INTEREST
-from relay.protocol.times import TimeUnit
+from relay.model.kinds.candles.value import PriceCandle
+from relay.model.kinds.derivative.value import DerivativeTicker
+from relay.model.kinds.funding.value import Funding
+from relay.model.kinds.liquidation.value import Liquidation
+from relay.model.kinds.openinterest.value import OpenInterest
+from relay.model.kinds.registry import DERIVATIVE, FUNDING, INDEX, LIQUIDATION, MARK, OPEN_INTEREST
+from relay.model.times import TimeUnit
 from relay_client.common.flow import run, run_async
 from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
-from relay_client.history.fetching import span_of
-from relay_client.history.lives import records_in_life, with_life
-from relay_client.history.price_candles import read_price_candles
-from relay_client.history.stored_records import StoredRecords
-from relay_client.history.tick_flows import read_records
+from relay_client.stored.fetching import span_of
+from relay_client.stored.lives import records_in_life, with_life
+from relay_client.stored.price_candles import read_price_candles
+from relay_client.stored.stored_records import StoredRecords
+from relay_client.stored.tick_flows import read_records
 
 __all__ = ["AsyncContractCalls", "ContractCalls"]
 

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import Any
 
-from relay.protocol.kinds.registry import TICK
-from relay.protocol.ranges import Range
-from relay.protocol.times import TimeUnit
+from relay.model.kinds.registry import TICK
+from relay.model.ranges import Range
+from relay.model.times import TimeUnit
 from relay_client.common.arguments import checked_kind, flag
 from relay_client.common.flow import Flow, run, run_async
 from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
-from relay_client.history.fetching import RecordFetch, TickFetch, fetch_cost, fetch_rows, span_of
-from relay_client.history.requests import OnProgress
+from relay_client.stored.fetching import RecordFetch, TickFetch, fetch_cost, fetch_rows, span_of
+from relay_client.stored.requests import OnProgress
 from relay_client.ticker_lists import takes_lists
 
 __all__ = ["AsyncFetchCalls", "FetchCalls"]

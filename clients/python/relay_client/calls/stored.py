@@ -7,25 +7,25 @@ from functools import partial
 from typing import Any, Literal, cast, overload
 
 from relay.errors import SettingsError
-from relay.protocol.times import TimeUnit
+from relay.model.times import TimeUnit
 from relay.protocol.topics import MarketTopic
 from relay_client.common.flow import run, run_async
 from relay_client.common.times import SpanLike, TimeLike
 from relay_client.connection.context import ClientContext
-from relay_client.history.fetching import fetched_ticks, span_of
-from relay_client.history.lives import batches_in_life, completeness_in_life, records_in_life, with_life
-from relay_client.history.quote_clocks import QuoteClock, clocked_batches, clocked_records
-from relay_client.history.quoted_ticks import Markouts, checked_join, quoted_batches, quoted_ticks
-from relay_client.history.replay_reads import ReplayClock, ReplayReads
-from relay_client.history.requests import OnProgress
-from relay_client.history.sized_bars import TradeBars, read_trade_bars
-from relay_client.history.stored_batches import StoredBatches, read_batches
-from relay_client.history.stored_records import StoredRecords
-from relay_client.history.stored_ticks import StoredTicks
-from relay_client.history.tick_flows import read_completeness, read_filled_gaps
 from relay_client.live.async_tick_player import AsyncTickPlayer
 from relay_client.live.options import NumberKind, TopicsLike
 from relay_client.live.tick_player import TickPlayer, open_player, stored_topic, stored_topics
+from relay_client.stored.fetching import fetched_ticks, span_of
+from relay_client.stored.lives import batches_in_life, completeness_in_life, records_in_life, with_life
+from relay_client.stored.quotes.clocks import QuoteClock, clocked_batches, clocked_records
+from relay_client.stored.quotes.quoted_ticks import Markouts, checked_join, quoted_batches, quoted_ticks
+from relay_client.stored.replay.reads import ReplayClock, ReplayReads
+from relay_client.stored.requests import OnProgress
+from relay_client.stored.sized_bars import TradeBars, read_trade_bars
+from relay_client.stored.stored_batches import StoredBatches, read_batches
+from relay_client.stored.stored_records import StoredRecords
+from relay_client.stored.stored_ticks import StoredTicks
+from relay_client.stored.tick_flows import read_completeness, read_filled_gaps
 from relay_client.ticker_lists import ByTicker, expand_topics
 from relay_client.values.completeness import Completeness, KnownGap
 

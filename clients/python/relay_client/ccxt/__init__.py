@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TypeVar
 
 from relay_client.ccxt.patch import Attachment
-from relay_client.ccxt.source import Source
+from relay_client.ccxt.source import RelaySource
 from relay_client.client import Client
 from relay_client.common.arguments import flag
 
@@ -28,7 +28,7 @@ def attach(exchange: E, *, client: Client | None = None, simulated: bool = False
         ccxt.NetworkError: the relay does not answer.
         ccxt.NotSupported: its prices are simulated, it does not serve the exchange, or the object is in sandbox mode.
     """
-    source = Source(client or Client(), accepts_simulated=flag("simulated", simulated))
+    source = RelaySource(client or Client(), accepts_simulated=flag("simulated", simulated))
     attachment = Attachment(exchange, source.answer, is_simulated=simulated)
     attachment.check()
     attachment.install()

@@ -11,8 +11,8 @@ from decimal import Decimal
 from typing import Any
 
 from relay.errors import RelayError, RetryableError
-from relay.protocol.kinds.derivative.value import DerivativeTicker
-from relay.protocol.kinds.quote.value import Quote
+from relay.model.kinds.derivative.value import DerivativeTicker
+from relay.model.kinds.quote.value import Quote
 from relay_client.ccxt.rows import book_row, candle_row, derivative_row, quote_row, trade_row
 from relay_client.ccxt.running import RunningCandles
 from relay_client.client import Client
@@ -31,14 +31,14 @@ from relay_client.values.feed_events import (
 )
 from relay_client.values.tick import Tick
 
-__all__ = ["KEPT_ROWS", "Feed", "Feeds"]
+__all__ = ["KEPT_ROWS", "Feeds", "WatchedTopic"]
 
 KEPT_ROWS = 10_000
 _IDLE_S = 600
 _CURRENT = (FeedState.UP, FeedState.HALTED)
 
 
-class Feed:
+class WatchedTopic:
     """One topic. Its attributes are guarded by the condition of :class:`Feeds`.
 
     Attributes:
@@ -111,9 +111,9 @@ class Feeds:
         self._client = client
         self._numbers = itertools.count(1)
         self._opening = threading.Lock()
-        self._feeds: dict[str, Feed] = {}
+        self._feeds: dict[str, WatchedTopic] = {}
 
-    def get(self, topic: str, *, timeout_s: float) -> Feed:
+    def get(self, topic: str, *, timeout_s: float) -> WatchedTopic:
         """Return the feed of a topic, or of ``TICKER|book:DEPTH``."""
         with self._opening:
             now_s = time.monotonic()
@@ -124,17 +124,17 @@ class Feeds:
             self._feeds[topic].used_s = now_s
             return self._feeds[topic]
 
-    def _open(self, topic: str, timeout_s: float) -> Feed:
+    def _open(self, topic: str, timeout_s: float) -> WatchedTopic:
         ticker, _, depth = topic.partition("|book:")
         if depth:
             subscription = self._client.books(ticker, depth=int(depth), timeout=timeout_s)
         else:
             subscription = self._client.subscribe(topic, timeout=timeout_s)
-        feed = Feed(topic, subscription)
+        feed = WatchedTopic(topic, subscription)
         threading.Thread(target=self._read, args=(feed,), name="relay-ccxt-feed", daemon=True).start()
         return feed
 
-    def _read(self, feed: Feed) -> None:
+    def _read(self, feed: WatchedTopic) -> None:
         try:
             for item in feed.subscription.items():
                 with self.changed:
@@ -144,7 +144,7 @@ class Feeds:
         except RelayError as error:
             feed.error = error
 
-    def _take(self, feed: Feed, item: Any) -> None:
+    def _take(self, feed: WatchedTopic, item: Any) -> None:
         if isinstance(item, Loss | Overrun | Gap | StateChanged) or (
             isinstance(item, Tick) and (item.backfill or item.repaired)
         ):
@@ -177,7 +177,7 @@ class Feeds:
             feed.doubt = item.reason or "the book is unavailable"
             feed.news.clear()
 
-    def _take_state(self, feed: Feed, item: Any) -> None:
+    def _take_state(self, feed: WatchedTopic, item: Any) -> None:
         if isinstance(item, Quote):
             feed.news.append((next(self._numbers), quote_row(item)))
         elif isinstance(item, DerivativeTicker):

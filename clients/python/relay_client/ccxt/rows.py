@@ -5,10 +5,11 @@ from __future__ import annotations
 from decimal import Decimal
 from typing import Any
 
-from relay.protocol.kinds.candles.value import PriceCandle
-from relay.protocol.kinds.derivative.value import DerivativeTicker
-from relay.protocol.kinds.quote.value import Quote
-from relay.protocol.scaled import plain_text
+from relay.model.kinds.candles.value import PriceCandle
+from relay.model.kinds.derivative.value import DerivativeTicker
+from relay.model.kinds.quote.value import Quote
+from relay.model.periods import MILLISECOND_NS
+from relay.model.scaled import plain_text
 from relay_client.values.bar import Bar
 from relay_client.values.book import Book
 from relay_client.values.statistics import TickerStatistics
@@ -16,7 +17,6 @@ from relay_client.values.symbols import Symbol
 from relay_client.values.tick import Tick
 
 __all__ = [
-    "MS",
     "book_row",
     "candle_row",
     "derivative_row",
@@ -26,8 +26,6 @@ __all__ = [
     "statistics_row",
     "trade_row",
 ]
-
-MS = 1_000_000
 
 
 def candle_row(bar: Bar) -> list[Any]:
@@ -39,13 +37,13 @@ def candle_row(bar: Bar) -> list[Any]:
 def trade_row(tick: Tick) -> list[Any]:
     """Return time, id, side, price and amount. The numbers stay text, from which ccxt computes an exact cost."""
     side = {True: "buy", False: "sell", None: None}[tick.taker_buy]
-    return [tick.time_ns // MS, tick.trade_id, side, tick.price_text, tick.amount_text]
+    return [tick.time_ns // MILLISECOND_NS, tick.trade_id, side, tick.price_text, tick.amount_text]
 
 
 def book_row(book: Book) -> dict[str, Any]:
     """Return an order book without its symbol."""
     sides = {name: [[float(one.price), float(one.amount)] for one in getattr(book, name)] for name in ("bids", "asks")}
-    return sides | {"timestamp": book.time_ns // MS, "nonce": book.sequence}
+    return sides | {"timestamp": book.time_ns // MILLISECOND_NS, "nonce": book.sequence}
 
 
 def market_row(market: Symbol) -> dict[str, Any]:
@@ -79,7 +77,7 @@ def market_row(market: Symbol) -> dict[str, Any]:
 
 def price_candle_row(candle: PriceCandle) -> list[Any]:
     """Return start, open, high, low and close."""
-    return [candle.time_ns // MS, *map(float, (candle.open, candle.high, candle.low, candle.close))]
+    return [candle.time_ns // MILLISECOND_NS, *map(float, (candle.open, candle.high, candle.low, candle.close))]
 
 
 def quote_row(quote: Quote) -> dict[str, Any]:
@@ -90,7 +88,7 @@ def quote_row(quote: Quote) -> dict[str, Any]:
         "ask": quote.ask_price,
         "askVolume": quote.ask_amount,
     }
-    return _texts(numbers) | {"timestamp": quote.time_ns // MS}
+    return _texts(numbers) | {"timestamp": quote.time_ns // MILLISECOND_NS}
 
 
 def statistics_row(day: TickerStatistics) -> dict[str, Any]:
@@ -105,8 +103,8 @@ def derivative_row(state: DerivativeTicker) -> dict[str, Any]:
     """Return a contract's state, with numbers as text."""
     numbers = {name: getattr(state, name) for name in ("mark_price", "index_price", "funding_rate", "open_interest")}
     return _texts(numbers) | {
-        "timestamp": state.time_ns // MS,
-        "funding_time": state.funding_time_ns and state.funding_time_ns // MS,
+        "timestamp": state.time_ns // MILLISECOND_NS,
+        "funding_time": state.funding_time_ns and state.funding_time_ns // MILLISECOND_NS,
         "interval": state.funding_interval_seconds,
     }
 

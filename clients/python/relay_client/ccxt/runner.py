@@ -19,7 +19,7 @@ from pathlib import Path
 
 from relay.errors import SettingsError
 from relay_client.ccxt import patch, startup
-from relay_client.ccxt.source import Source
+from relay_client.ccxt.source import RelaySource
 
 __all__ = ["Calls", "run_program"]
 
@@ -33,7 +33,7 @@ class _Server(socketserver.ThreadingTCPServer):
     daemon_threads = True
     request_queue_size = 1_024
 
-    def __init__(self, source: Source) -> None:
+    def __init__(self, source: RelaySource) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
         self.source = source
         self.token = secrets.token_hex()
@@ -59,7 +59,7 @@ class _Handler(socketserver.StreamRequestHandler):
                 self.wfile.write(json.dumps(answer).encode() + b"\n")
 
 
-def run_program(command: Sequence[str], source: Source, *, is_simulated: bool) -> tuple[int, Calls]:
+def run_program(command: Sequence[str], source: RelaySource, *, is_simulated: bool) -> tuple[int, Calls]:
     """Run it to its end, and return its exit code and its calls."""
     with tempfile.TemporaryDirectory(prefix="relay-run-") as folder, _Server(source) as server, ExitStack() as stack:
         shutil.copy(startup.__file__, Path(folder, "sitecustomize.py"))

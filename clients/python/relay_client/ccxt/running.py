@@ -5,8 +5,7 @@ from __future__ import annotations
 from decimal import Decimal
 from typing import Any
 
-from relay.protocol.periods import align_down_ns
-from relay_client.ccxt.rows import MS
+from relay.model.periods import MILLISECOND_NS, align_down_ns
 
 __all__ = ["RunningCandles"]
 
@@ -38,4 +37,4 @@ class RunningCandles:
     def get(self, period_seconds: int, start_ns: int) -> list[Any] | None:
         """Return the candle that begins at a time, if it is known. Its period is followed from now on."""
         candle = self._candles.setdefault(period_seconds, None)
-        return [start_ns // MS, *map(float, candle[1:])] if candle and candle[0] == start_ns else None
+        return [start_ns // MILLISECOND_NS, *map(float, candle[1:])] if candle and candle[0] == start_ns else None

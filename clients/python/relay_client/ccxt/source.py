@@ -11,16 +11,16 @@ from itertools import takewhile
 from typing import Any
 
 from relay.errors import AccessError, PeerError, RelayError, RetryableError, SettingsError
+from relay.model.lives import OUTSIDE_LIFE
+from relay.model.periods import DAY_NS, MILLISECOND_NS, MINUTE_NS, SECOND_NS, align_down_ns, align_up_ns
+from relay.model.times import TIME_NS_MIN
 from relay.protocol.codes import ErrorCode
-from relay.protocol.lives import OUTSIDE_LIFE
-from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
-from relay.protocol.times import TIME_NS_MIN
-from relay_client.ccxt.feeds import KEPT_ROWS, Feed, Feeds
-from relay_client.ccxt.rows import MS, candle_row, market_row, price_candle_row, statistics_row, trade_row
+from relay_client.ccxt.feeds import KEPT_ROWS, Feeds, WatchedTopic
+from relay_client.ccxt.rows import candle_row, market_row, price_candle_row, statistics_row, trade_row
 from relay_client.client import Client
 from relay_client.common.patience import impatient
 
-__all__ = ["Source"]
+__all__ = ["RelaySource"]
 
 _ERRORS = {
     ErrorCode.UNKNOWN_SYMBOL: "BadSymbol",
@@ -38,17 +38,15 @@ _FETCH_S = 120
 _START_S = 30
 _TURN_S = 1.0
 _POLL_S = 0.1
-_MINUTE_NS = 60 * NANOSECONDS
-_DAY_NS = 86_400 * NANOSECONDS
 _STATE_S = 3
 """Some exchanges send a first quote only when it changes. After this time the exchange is asked instead."""
-_CANDLE_SETTLES_NS = 2 * _MINUTE_NS
-_STATISTICS_AGE_NS = 5 * _MINUTE_NS
+_CANDLE_SETTLES_NS = 2 * MINUTE_NS
+_STATISTICS_AGE_NS = 5 * MINUTE_NS
 _MARKETS_MAX = 100_000
 _POLLS_BEFORE_FEED = 3
 
 
-class Source:
+class RelaySource:
     """Any number of threads may ask at once."""
 
     def __init__(self, client: Client, *, accepts_simulated: bool) -> None:
@@ -69,7 +67,7 @@ class Source:
         try:
             now_ns = self.check(exchange, timeout_s=timeout_s)
             if call == "check":
-                return {"result": now_ns // MS}
+                return {"result": now_ns // MILLISECOND_NS}
             if call == "markets":
                 return {
                     "result": list(
@@ -132,9 +130,9 @@ class Source:
     ) -> list[Any]:
         """With ``skips_pauses``, ``limit`` counts candles, not periods, so the newest ones may reach further back."""
         running_ns = align_down_ns(now_ns, period)
-        period_ns = period * NANOSECONDS
-        last_ns = running_ns if until is None else min(running_ns, align_down_ns(until * MS, period))
-        start_ns = max(TIME_NS_MIN, last_ns - (limit - 1) * period_ns if since is None else since * MS)
+        period_ns = period * SECOND_NS
+        last_ns = running_ns if until is None else min(running_ns, align_down_ns(until * MILLISECOND_NS, period))
+        start_ns = max(TIME_NS_MIN, last_ns - (limit - 1) * period_ns if since is None else since * MILLISECOND_NS)
         if start_ns > last_ns:
             return []
         is_recent = last_ns == running_ns and start_ns + limit * period_ns > running_ns
@@ -152,7 +150,7 @@ class Source:
             running=is_running,
             timeout=_FETCH_S,
         )
-        reach_ns = round(bars[-1].start.timestamp()) * NANOSECONDS if len(bars) >= limit else running_ns
+        reach_ns = round(bars[-1].start.timestamp()) * SECOND_NS if len(bars) >= limit else running_ns
         has_hole = any(span.start_ns < reach_ns for span in bars.missing)
         if _is_failure(bars.warning) and (has_hole or "provisional" in bars.warning):
             raise RetryableError(f"candles of {ticker} are missing: {bars.warning}")
@@ -166,8 +164,8 @@ class Source:
 
     def _candles_before(self, now_ns: int, ticker: str, period: int, end_ns: int, count: int) -> list[Any]:
         """Return the candles of as many periods before a time."""
-        since = (end_ns - count * period * NANOSECONDS) // MS
-        return self._candles(now_ns, ticker, period, since, end_ns // MS - 1, count)
+        since = (end_ns - count * period * SECOND_NS) // MILLISECOND_NS
+        return self._candles(now_ns, ticker, period, since, end_ns // MILLISECOND_NS - 1, count)
 
     def _live_candle(self, ticker: str, period: int, start_ns: int) -> list[Any] | None:
         """A program that keeps asking gets its running candles from the live trades, where they prove them."""
@@ -184,7 +182,7 @@ class Source:
         self, now_ns: int, ticker: str, since: int | None, until: int | None, limit: int, first_id: int | None = None
     ) -> list[Any]:
         """``first_id`` is that of a trade in the millisecond ``since``; those before it are left out."""
-        end_ns = now_ns if until is None else min(now_ns, (until + 1) * MS)
+        end_ns = now_ns if until is None else min(now_ns, (until + 1) * MILLISECOND_NS)
         if since is None:
             return (
                 self._newest_trades(ticker, limit)
@@ -192,13 +190,13 @@ class Source:
                 else self._before(ticker, end_ns, limit)[0][-limit:]
             )
         rows: list[Any] = []
-        start_ns = max(TIME_NS_MIN, since * MS)
-        step_ns = _MINUTE_NS
-        end_ns = min(end_ns, start_ns + _DAY_NS)
+        start_ns = max(TIME_NS_MIN, since * MILLISECOND_NS)
+        step_ns = MINUTE_NS
+        end_ns = min(end_ns, start_ns + DAY_NS)
         if first_id is not None and start_ns < end_ns:
-            same_time = self._stored_trades(ticker, start_ns, start_ns + MS, None)
+            same_time = self._stored_trades(ticker, start_ns, start_ns + MILLISECOND_NS, None)
             rows = [row for row in same_time if int(row[1]) >= first_id][:limit]
-            start_ns += MS
+            start_ns += MILLISECOND_NS
         while len(rows) < limit and start_ns < end_ns:
             # Whole minutes, so that the next page finds its start stored.
             stop_ns = min(align_down_ns(start_ns + step_ns, 60), end_ns)
@@ -214,25 +212,25 @@ class Source:
         with self._feeds.changed:
             known_ns = feed.whole_from_ns
             losses = feed.losses
-            count = sum(row[0] * MS >= known_ns for row in feed.trades.values()) if known_ns else 0
+            count = sum(row[0] * MILLISECOND_NS >= known_ns for row in feed.trades.values()) if known_ns else 0
         now_ns = self._client.probe().server_time_ns
-        if known_ns is None or (count < limit and known_ns > now_ns - _DAY_NS):
+        if known_ns is None or (count < limit and known_ns > now_ns - DAY_NS):
             rows, known_ns = self._before(ticker, known_ns or now_ns, limit - count)
             with self._feeds.changed:
                 feed.whole_from_ns = known_ns if feed.losses == losses else None
                 feed.keep(rows)
         with self._feeds.changed:
             feed.is_current(0)
-            return [row for row in feed.newest() if row[0] >= known_ns // MS][-limit:]
+            return [row for row in feed.newest() if row[0] >= known_ns // MILLISECOND_NS][-limit:]
 
     def _before(self, ticker: str, end_ns: int, limit: int) -> tuple[list[Any], int]:
         """Return at least ``limit`` trades before a time, or those of a day, and the time from which they are."""
         rows: list[Any] = []
         start_ns = end_ns
-        step_ns = _MINUTE_NS
-        while len(rows) < limit and start_ns > end_ns - _DAY_NS:
+        step_ns = MINUTE_NS
+        while len(rows) < limit and start_ns > end_ns - DAY_NS:
             # Whole minutes, so that several programs ask for the same ranges.
-            first_ns = align_down_ns(max(start_ns - step_ns, end_ns - _DAY_NS), 60)
+            first_ns = align_down_ns(max(start_ns - step_ns, end_ns - DAY_NS), 60)
             rows[:0] = self._stored_trades(ticker, first_ns, start_ns, None)
             start_ns = first_ns
             step_ns = _next_step(end_ns - first_ns, len(rows), limit)
@@ -248,12 +246,12 @@ class Source:
 
     def _funding(self, now_ns: int, ticker: str, since: int | None, until: int | None, limit: int) -> list[Any]:
         """From before a listing, the first rates are looked for in ever longer ranges."""
-        end_ns = now_ns if until is None else min(now_ns, (until + 1) * MS)
-        length_ns = (limit + 1) * _DAY_NS // 3
-        start_ns = max(TIME_NS_MIN, end_ns - length_ns if since is None else since * MS)
+        end_ns = now_ns if until is None else min(now_ns, (until + 1) * MILLISECOND_NS)
+        length_ns = (limit + 1) * DAY_NS // 3
+        start_ns = max(TIME_NS_MIN, end_ns - length_ns if since is None else since * MILLISECOND_NS)
         if since is None:
             newest = self._rates(ticker, start_ns, end_ns)
-            if 0 < len(newest) < limit and newest[0][0] * MS < start_ns + _DAY_NS:
+            if 0 < len(newest) < limit and newest[0][0] * MILLISECOND_NS < start_ns + DAY_NS:
                 # The market is older than the range, so it has paused within it.
                 newest[:0] = self._rates(ticker, max(TIME_NS_MIN, start_ns - length_ns), start_ns)
             return newest[-limit:]
@@ -272,7 +270,7 @@ class Source:
         # The time before the first settlement, and a pause between two, are reported as NO_DATA.
         if found.missing and _is_failure(found.warning, ErrorCode.NO_DATA):
             raise RetryableError(f"funding rates of {ticker} are missing: {found.warning}")
-        return [[one.time_ns // MS, float(one.rate)] for one in found]
+        return [[one.time_ns // MILLISECOND_NS, float(one.rate)] for one in found]
 
     def _price_candles(
         self,
@@ -286,12 +284,12 @@ class Source:
         *,
         needs_newest: bool,
     ) -> list[Any]:
-        period_ns = period * NANOSECONDS
+        period_ns = period * SECOND_NS
         settled_ns = align_down_ns(now_ns - _CANDLE_SETTLES_NS, period)
-        end_ns = align_down_ns(now_ns if until is None else min(now_ns, until * MS), period) + period_ns
+        end_ns = align_down_ns(now_ns if until is None else min(now_ns, until * MILLISECOND_NS), period) + period_ns
         if not needs_newest:
             end_ns = min(end_ns, settled_ns)
-        start_ns = end_ns - limit * period_ns if since is None else align_up_ns(since * MS, period)
+        start_ns = end_ns - limit * period_ns if since is None else align_up_ns(since * MILLISECOND_NS, period)
         start_ns = max(align_up_ns(TIME_NS_MIN, period), start_ns)
         read = self._client.mark_candles if kind == "mark" else self._client.index_candles
         rows: list[Any] = []
@@ -310,8 +308,8 @@ class Source:
 
     def _listed_after(self, now_ns: int, ticker: str, period: int, start_ns: int, end_ns: int) -> int:
         """Return the start of a market's first bar in a range, or the range's end."""
-        first = self._candles(now_ns, ticker, period, start_ns // MS, end_ns // MS, 1)
-        return int(first[0][0]) * MS if first else end_ns
+        first = self._candles(now_ns, ticker, period, start_ns // MILLISECOND_NS, end_ns // MILLISECOND_NS, 1)
+        return int(first[0][0]) * MILLISECOND_NS if first else end_ns
 
     def _statistics(self, now_ns: int, of: str) -> dict[str, Any]:
         """Return ccxt's fields of each market's last 24 hours, by symbol."""
@@ -335,7 +333,7 @@ class Source:
             day["percentage"] = None if day["open"] else day["percentage"]
         # The first fetch of the trades takes seconds, so the time and the quote are read after it.
         now_ns = self._client.probe().server_time_ns
-        return {**day, **self._quote(now_ns, ticker), "timestamp": now_ns // MS}
+        return {**day, **self._quote(now_ns, ticker), "timestamp": now_ns // MILLISECOND_NS}
 
     def _quote(self, _: int, ticker: str) -> Any:
         return self._newest(f"{ticker}|quote", self._state_s)
@@ -376,7 +374,7 @@ class Source:
             rows = self._candles(now_ns, ticker, int(period), min(starts), None, len(starts))
         return {"cursor": reached, "rows": rows}
 
-    def _current(self, topic: str, patience_s: float = _START_S) -> Feed:
+    def _current(self, topic: str, patience_s: float = _START_S) -> WatchedTopic:
         feed = self._feeds.get(topic, timeout_s=_START_S)
         with self._feeds.changed:
             while not feed.is_current(patience_s):

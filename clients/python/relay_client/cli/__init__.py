@@ -16,7 +16,7 @@ from relay_client.cli.symbols import command as symbols
 from relay_client.cli.ticks import command as ticks
 from relay_client.cli.triggers import command as triggers
 from relay_client.cli.verify import command as verify
-from relay_client.cli.watch import command as watch
+from relay_client.cli.watch.command import command as watch
 
 __all__ = [
     "book",

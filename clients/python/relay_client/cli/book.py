@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from relay.protocol.books.levels import LEVELS_MAX
-from relay.protocol.contracts import is_contract
-from relay.protocol.scaled import plain_text
-from relay.protocol.times import format_ns
+from relay.model.books.levels import LEVELS_MAX
+from relay.model.contracts import is_contract
+from relay.model.scaled import plain_text
+from relay.model.times import format_ns
 from relay_client.cli.options import connection_options, json_option, note_simulation, open_client
 from relay_client.values.book import Book
 from relay_client.values.feed_events import BookUnavailable

@@ -11,8 +11,8 @@ from decimal import Decimal
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
-from relay.protocol.scaled import plain_text
-from relay_client.history.rollup import are_traded
+from relay.model.scaled import plain_text
+from relay_client.stored.rollup import are_traded
 
 if TYPE_CHECKING:
     import pyarrow as pa

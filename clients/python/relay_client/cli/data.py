@@ -11,12 +11,11 @@ import click
 
 from relay.cli.suggestions import SuggestingGroup
 from relay.errors import RelayError
+from relay.model.periods import DAY_NS, format_period
+from relay.model.ranges import Range
+from relay.model.times import format_ns
 from relay.plugins import entry_points_of
-from relay.protocol.periods import format_period
-from relay.protocol.ranges import Range
-from relay.protocol.times import format_ns
 from relay.tables.port import StoredSeries, holes_of
-from relay.tables.verify.testimony import DAY_NS
 from relay_client.cli.data_fetch import command as fetch
 from relay_client.cli.options import connection_options, json_option, open_client
 from relay_client.cli.output import ranges_json
@@ -24,9 +23,9 @@ from relay_client.client import Client
 from relay_client.common.arguments import checked_pattern
 from relay_client.common.flow import run
 from relay_client.common.times import from_ns
-from relay_client.history.inventory import read_series
-from relay_client.history.lives import series_in_life
-from relay_client.history.verdicts import read_verdict_words
+from relay_client.stored.inventory import read_series
+from relay_client.stored.lives import series_in_life
+from relay_client.stored.verdicts import read_verdict_words
 
 __all__ = ["command", "percent"]
 

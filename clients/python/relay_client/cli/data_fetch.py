@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from relay.protocol.ranges import describe
+from relay.model.ranges import describe
 from relay_client.cli.options import check_range, connection_options, json_option, note_simulation, open_client
 from relay_client.cli.output import ranges_json
 from relay_client.common.times import parse_range

@@ -13,23 +13,23 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from relay.errors import PeerError, SettingsError
+from relay.model.kinds.registry import QUOTE, kind_name, kind_word
+from relay.model.ranges import Range, describe, intersect
+from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.registry import QUOTE, kind_name, kind_word
-from relay.protocol.ranges import Range, describe, intersect
-from relay.protocol.times import format_ns
 from relay.protocol.topics import MarketTopic
 from relay_client.cli.options import check_range, connection_options, note_simulation, open_client
 from relay_client.client import Client
 from relay_client.common.flow import run
 from relay_client.common.times import parse_time_ns
-from relay_client.history.book_flows import read_update_pages
 from relay_client.live.tick_player import stored_topic
+from relay_client.stored.books.flows import read_update_pages
 from relay_client.values.symbols import Symbol
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
-    from relay_client.history.stored_batches import StoredBatches
+    from relay_client.stored.stored_batches import StoredBatches
 
 __all__ = ["command"]
 
@@ -111,7 +111,7 @@ def command(
         read = partial(client.batches, timeout=timeout, clock="stored", after_end=after_end)
         found = {topic: _source(client, read, topic, span, timeout) for topic in topics}
         sources = {topic: source for topic, source in found.items() if source is not None}
-        added = _for_backtests(read, sources) if form == "freqtrade" else {}
+        added = _with_funding_and_marks(read, sources) if form == "freqtrade" else {}
         sources |= added
         topics = list(dict.fromkeys([*topics, *added]))
         counts = dict.fromkeys(topics, 0)
@@ -205,7 +205,7 @@ def _source(
     return replace(found, missing=tuple(intersect(judged, found.missing)))
 
 
-def _for_backtests(read: _Read, sources: _Sources) -> _Sources:
+def _with_funding_and_marks(read: _Read, sources: _Sources) -> _Sources:
     """Return the funding rates and mark candles for the time of each perpetual's bars."""
     from relay_client.export.freqtrade_futures import companions
 
@@ -220,7 +220,7 @@ def _for_backtests(read: _Read, sources: _Sources) -> _Sources:
 def _write(
     client: Client, sources: _Sources, form: str, output: Path, counts: dict[MarketTopic, int], timeout: int | None
 ) -> None:
-    from relay.protocol.venues import venue_of
+    from relay.model.venues import venue_of
     from relay_client.common.files import write_batches
     from relay_client.export.freqtrade_futures import FUTURES_KINDS, futures_rows
     from relay_client.export.layouts import freqtrade_path, freqtrade_rows, with_kind, with_unit
@@ -272,7 +272,7 @@ def _counting_clocks(
     topic: MarketTopic, batches: Iterator[pa.RecordBatch], clocks: Counter[str | None]
 ) -> Iterator[pa.RecordBatch]:
     """Yield quotes with the columns of their clock last, and count them by it. Other kinds pass unchanged."""
-    from relay_client.history.exchange_times import CLOCK_COLUMNS
+    from relay_client.stored.quotes.exchange_times import CLOCK_COLUMNS
 
     if topic.kind != QUOTE.name:
         yield from batches

@@ -12,12 +12,12 @@ from typing import Any
 import click
 
 from relay.errors import PeerError, SettingsError, StorageError
+from relay.model.kinds.registry import kind_name, kind_word
+from relay.model.ranges import Range, describe, subtract
+from relay.model.scaled import plain_text
+from relay.model.tickers import Ticker, parse_ticker
+from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.registry import kind_name, kind_word
-from relay.protocol.ranges import Range, describe, subtract
-from relay.protocol.scaled import plain_text
-from relay.protocol.tickers import Ticker, parse_ticker
-from relay.protocol.times import format_ns
 from relay.protocol.v1.market_pb2 import Market
 from relay_client.cli.options import note_simulation
 from relay_client.client import Client
@@ -28,8 +28,8 @@ from relay_client.common.times import parse_range, parse_time_ns
 from relay_client.export.events import Events, Instrument
 from relay_client.export.hftbacktest import write_arrays
 from relay_client.export.nautilus import instrument_id, write_catalog
-from relay_client.history.book_flows import open_book_rows
 from relay_client.market_flows import has_simulated_rows
+from relay_client.stored.books.flows import open_book_rows
 
 __all__ = ["BacktestExport"]
 

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from relay.protocol.lives import OUTSIDE_LIFE
-from relay.protocol.ranges import Range
-from relay.protocol.times import format_ns
+from relay.model.lives import OUTSIDE_LIFE
+from relay.model.ranges import Range
+from relay.model.times import format_ns
 from relay_client.cli.options import check_range, connection_options, json_option, open_client, range_options
 
 if TYPE_CHECKING:
-    from relay_client.history.result import Histories, History
+    from relay_client.stored.result import Histories, History
 
 __all__ = ["command"]
 

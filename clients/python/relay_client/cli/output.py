@@ -10,13 +10,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TextIO
 
 from relay.errors import SettingsError
-from relay.protocol.ranges import Range
-from relay.protocol.scaled import plain_text
-from relay.protocol.times import format_ns
-from relay_client.history.result import BAR_COLUMNS
+from relay.model.ranges import Range
+from relay.model.scaled import plain_text
+from relay.model.times import format_ns
+from relay_client.stored.result import BAR_COLUMNS
 
 if TYPE_CHECKING:
-    from relay_client.history.result import Histories, History
+    from relay_client.stored.result import Histories, History
 
 __all__ = ["check_format", "ranges_json", "write_file", "write_json"]
 

@@ -12,9 +12,9 @@ from typing import Any
 import click
 
 from relay.errors import PeerError, RelayError, RetryableError, StorageError
-from relay.protocol.feed_limits import RecordedFeeds, limit_warnings
-from relay.protocol.kinds.registry import kind_word
-from relay.protocol.periods import format_period
+from relay.model.feed_limits import RecordedFeeds, limit_warnings
+from relay.model.kinds.registry import kind_word
+from relay.model.periods import format_period
 from relay_client.cli.data import percent
 from relay_client.cli.options import connection_options, json_option, note_simulation, open_client
 from relay_client.cli.record_estimate import estimate_lines

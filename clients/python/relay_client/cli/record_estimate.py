@@ -9,23 +9,22 @@ from pathlib import Path
 
 from rich.filesize import decimal
 
+from relay.disk.usage import DiskState, disk_state
 from relay.errors import RelayError
-from relay.observability.disk import DiskState, disk_state
+from relay.model.contracts import is_contract
+from relay.model.kinds.registry import TICK
+from relay.model.periods import DAY_SECONDS, SECOND_NS, align_down_ns
+from relay.model.ranges import Range
 from relay.observability.hosts import is_loopback
-from relay.protocol.contracts import is_contract
-from relay.protocol.kinds.registry import TICK
-from relay.protocol.periods import NANOSECONDS, align_down_ns
-from relay.protocol.ranges import Range
 from relay.protocol.recordings import BARS
 from relay.tables.port import StoredSeries
 from relay_client.client import Client
-from relay_client.engine.disk_estimate import Estimate, Series, estimates
+from relay_client.engine.disk_estimate import Estimate, EstimatedSeries, estimates
 from relay_client.values.recording import Recording
 
 __all__ = ["estimate_lines"]
 
-_DAY_S = 86_400
-_RECENT_NS = 7 * _DAY_S * NANOSECONDS
+_RECENT_NS = 7 * DAY_SECONDS * SECOND_NS
 _WAIT_S = 5
 """For each piece of evidence. Without it the estimate is unknown, and the command goes on."""
 _DAYS_SHOWN_MAX = 3_650
@@ -42,7 +41,7 @@ def estimate_lines(client: Client, entries: Sequence[Recording], before: Sequenc
         return
     now_s = time.time()
     failures: list[str] = []
-    found = _estimates(client, entries, wanted, int(now_s) * NANOSECONDS, failures)
+    found = _estimates(client, entries, wanted, int(now_s) * SECOND_NS, failures)
     yield from _growth_lines(wanted, found)
     if failures:
         yield f"  the estimate lacks {' and '.join(failures)}; try again with --dry-run"
@@ -64,20 +63,20 @@ def estimate_lines(client: Client, entries: Sequence[Recording], before: Sequenc
         yield f"budget: {decimal(disk.budget.limit_bytes)}; {_lasting(left_bytes, daily_bytes, is_whole)}"
 
 
-def _series_of(entries: Iterable[Recording]) -> set[Series]:
+def _series_of(entries: Iterable[Recording]) -> set[EstimatedSeries]:
     found = set()
     for entry in entries:
-        found |= {Series(ticker, kind) for ticker in entry.tickers for kind in entry.kinds}
-        found |= {Series(ticker, BARS, period) for ticker in entry.tickers for period in entry.periods}
+        found |= {EstimatedSeries(ticker, kind) for ticker in entry.tickers for kind in entry.kinds}
+        found |= {EstimatedSeries(ticker, BARS, period) for ticker in entry.tickers for period in entry.periods}
     return found
 
 
 def _estimates(
-    client: Client, entries: Sequence[Recording], wanted: Collection[Series], now_ns: int, failures: list[str]
-) -> dict[Series, Estimate]:
+    client: Client, entries: Sequence[Recording], wanted: Collection[EstimatedSeries], now_ns: int, failures: list[str]
+) -> dict[EstimatedSeries, Estimate]:
     # From a midnight, the inventory is answered without reading a row.
-    within = Range(align_down_ns(now_ns - _RECENT_NS, _DAY_S), now_ns)
-    since = time.strftime("%Y-%m-%d", time.gmtime(within.start_ns // NANOSECONDS))
+    within = Range(align_down_ns(now_ns - _RECENT_NS, DAY_SECONDS), now_ns)
+    since = time.strftime("%Y-%m-%d", time.gmtime(within.start_ns // SECOND_NS))
     name = entries[0].name if len(entries) == 1 else "*"
     stored: list[StoredSeries] = []
     try:
@@ -101,13 +100,13 @@ def _trades_per_day(client: Client, tickers: Collection[str], failures: list[str
     return counts
 
 
-def _growth_lines(wanted: Collection[Series], found: Mapping[Series, Estimate]) -> Iterator[str]:
+def _growth_lines(wanted: Collection[EstimatedSeries], found: Mapping[EstimatedSeries, Estimate]) -> Iterator[str]:
     if not found:
         total = "unknown"
     else:
         total = f"{'about' if len(found) == len(wanted) else 'at least'} {decimal(_sum(found, wanted))} a day"
     yield f"growth of the tables: {total}"
-    groups: dict[tuple[str, str], list[Series]] = {}
+    groups: dict[tuple[str, str], list[EstimatedSeries]] = {}
     for one in wanted:
         groups.setdefault((one.kind, found[one].basis if one in found else ""), []).append(one)
     for (kind, basis), members in sorted(groups.items()):
@@ -119,13 +118,13 @@ def _growth_lines(wanted: Collection[Series], found: Mapping[Series, Estimate]) 
             yield f"  {what}: unknown until ten minutes are stored; docs/sizing.md has typical figures"
 
 
-def _sum(found: Mapping[Series, Estimate], series: Iterable[Series]) -> int:
+def _sum(found: Mapping[EstimatedSeries, Estimate], series: Iterable[EstimatedSeries]) -> int:
     return sum(found[one].bytes_per_day for one in series if one in found)
 
 
-def _past_bytes(entries: Iterable[Recording], found: Mapping[Series, Estimate], now_s: float) -> int:
+def _past_bytes(entries: Iterable[Recording], found: Mapping[EstimatedSeries, Estimate], now_s: float) -> int:
     return sum(
-        round(_sum(found, _series_of([entry])) * (now_s - entry.since.timestamp()) / _DAY_S)
+        round(_sum(found, _series_of([entry])) * (now_s - entry.since.timestamp()) / DAY_SECONDS)
         for entry in entries
         if entry.since is not None
     )

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from relay.errors import RelayError, RetryableError
-from relay.protocol.periods import NANOSECONDS, format_period
-from relay.protocol.times import format_ns
+from relay.model.periods import SECOND_NS, format_period
+from relay.model.times import format_ns
 from relay_client.cli.options import connection_options, open_client
 
 if TYPE_CHECKING:
@@ -62,7 +62,7 @@ def _repair(client: Client, one: PrematureRange, timeout: int | None) -> tuple[i
         return 0, False, f"not settled until {format_ns(one.settles_ns)}"
     changed = 0
     warnings = []
-    step_ns = _BARS_MAX * one.period_seconds * NANOSECONDS
+    step_ns = _BARS_MAX * one.period_seconds * SECOND_NS
     for start_ns in range(one.span.start_ns, one.span.end_ns, step_ns):
         end_ns = min(start_ns + step_ns, one.span.end_ns)
         try:

@@ -12,18 +12,17 @@ from typing import Any
 import click
 
 from relay.errors import PeerError, SettingsError
-from relay.protocol.periods import format_period
-from relay.protocol.ranges import Range
-from relay.protocol.times import format_ns, parse_iso_ns
+from relay.model.periods import DAY_NS, format_period
+from relay.model.ranges import Range
+from relay.model.times import format_ns, parse_iso_ns
+from relay_client.checks.api import Disagreement
 from relay_client.cli.options import connection_options, json_option, open_client
-from relay_client.history.checks import Disagreement
 from relay_client.market_flows import noting_unknown
 from relay_client.values.completeness import Completeness
 
 __all__ = ["command"]
 
 EXIT_LOST = 5
-_DAY_NS = 86_400_000_000_000
 _SHOWN_MAX = 20
 
 
@@ -88,14 +87,14 @@ def _show(
 
 
 def _day(day: str | None, *, now_ns: int) -> Range:
-    start_ns = now_ns // _DAY_NS * _DAY_NS
+    start_ns = now_ns // DAY_NS * DAY_NS
     if day is not None:
         if len(day) != len("2026-01-31"):
             raise SettingsError(f"expected a day such as 2026-01-31, got {day!r}")
         start_ns = parse_iso_ns(day)
         if start_ns > now_ns:
             raise SettingsError(f"expected a day that has begun, at most {format_ns(now_ns)[:10]}, got {day}")
-    return Range(start_ns, start_ns + _DAY_NS)
+    return Range(start_ns, start_ns + DAY_NS)
 
 
 def _write(path: Path, page: str) -> None:

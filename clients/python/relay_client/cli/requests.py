@@ -7,10 +7,10 @@ from typing import Any
 
 import click
 
-from relay.protocol.times import format_ns
+from relay.model.times import format_ns
 from relay_client.cli.options import check_range, connection_options, json_option, open_client, range_options
 from relay_client.cli.output import ranges_json
-from relay_client.history.outcome import Outcome, Request
+from relay_client.stored.outcome import Outcome, Request
 
 __all__ = ["request_status", "submit"]
 

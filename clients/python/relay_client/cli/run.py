@@ -41,11 +41,11 @@ def command(program: tuple[str, ...], timeout: int | None, *, simulated: bool, *
     Exit codes: the program's own; before it starts, 2 wrong arguments or simulated prices, 4 no relay.
     """
     from relay_client.ccxt.runner import run_program
-    from relay_client.ccxt.source import Source
+    from relay_client.ccxt.source import RelaySource
 
     _check_not_isolated(program)
     with open_client(**options) as client:
-        source = Source(client, accepts_simulated=simulated)
+        source = RelaySource(client, accepts_simulated=simulated)
         source.check(timeout_s=timeout or _WAIT_S)
         code, calls = run_program(program, source, is_simulated=simulated)
     if not calls.get("served"):

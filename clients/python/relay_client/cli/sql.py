@@ -13,7 +13,7 @@ from relay.errors import SettingsError
 from relay.observability.progress import progress_bar
 from relay_client.cli.options import connection_options, json_option, note_simulation, open_client
 from relay_client.common.flow import run
-from relay_client.history.inventory import read_series
+from relay_client.stored.inventory import read_series
 
 if TYPE_CHECKING:
     import pyarrow as pa

@@ -8,8 +8,8 @@ from typing import Any
 
 import click
 
-from relay.protocol.scaled import plain_text
-from relay.protocol.times import format_ns
+from relay.model.scaled import plain_text
+from relay.model.times import format_ns
 from relay_client.cli.options import connection_options, json_option, note_simulation, open_client
 from relay_client.values.statistics import ROW_COLUMNS, ExchangeStatistics, TickerStatistics
 

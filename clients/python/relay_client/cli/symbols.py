@@ -9,8 +9,8 @@ from typing import Any
 import click
 
 from relay.errors import PeerError
+from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
-from relay.protocol.times import format_ns
 from relay_client.cli.options import connection_options, json_option, open_client
 from relay_client.values.symbols import Symbol, SymbolState
 

@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING
 from rich import box
 from rich.table import Table
 
-from relay.protocol.periods import format_period
-from relay.protocol.scaled import plain_text
+from relay.model.periods import format_period
+from relay.model.scaled import plain_text
 from relay_client.values.bar import Bar
 
 if TYPE_CHECKING:
-    from relay_client.history.result import History
+    from relay_client.stored.result import History
 
 __all__ = ["bars_table"]
 

@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from relay.errors import SettingsError
+from relay.model.ranges import describe
 from relay.observability.progress import progress_bar
-from relay.protocol.ranges import describe
 from relay_client.cli.options import check_range, connection_options, json_option, note_simulation, open_client
 from relay_client.common.times import parse_range
 
 if TYPE_CHECKING:
     from relay_client.client import Client
-    from relay_client.history.outcome import Progress
+    from relay_client.stored.outcome import Progress
     from relay_client.values.completeness import Completeness
 
 __all__ = ["command"]

@@ -9,9 +9,9 @@ import click
 from google.protobuf.json_format import MessageToDict
 
 from relay.errors import PeerError
+from relay.model.times import format_ns
 from relay.patterns.text import pattern_text
 from relay.protocol.codes import ErrorCode
-from relay.protocol.times import format_ns
 from relay_client.cli.options import connection_options, json_option, open_client
 from relay_client.triggers.flows import Trigger
 

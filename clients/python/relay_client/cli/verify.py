@@ -13,11 +13,11 @@ import click
 
 from relay.access.redaction import printable
 from relay.errors import SettingsError
-from relay.protocol.ranges import describe
+from relay.model.ranges import describe
 from relay.tables.verify.headlines import percent_text
+from relay_client.checks.api import verified_span
 from relay_client.cli.options import connection_options, json_option, open_client
 from relay_client.cli.verify_summary import exchange_lines, market_lines, report_text, share_text
-from relay_client.history.checks import verified_span
 
 if TYPE_CHECKING:
     from relay_client.values.verification import VerifiedDay

@@ -9,9 +9,9 @@ from collections.abc import Iterator, Sequence
 from decimal import Decimal, InvalidOperation
 
 from relay import __version__
-from relay.protocol.times import format_ns
+from relay.model.times import format_ns
 from relay.tables.verify.headlines import headline, percent_text
-from relay.tables.verify.testimony import Difference, Testimony, minute_of
+from relay.tables.verify.results import CheckResult, Difference, minute_of
 from relay.tables.verify.verdicts import VerifiedDay
 
 __all__ = ["exchange_lines", "market_lines", "report_text", "share_text"]
@@ -56,7 +56,7 @@ def report_text(days: Sequence[VerifiedDay], *, is_simulated: bool) -> str:
     return "\n".join([*lines, ""])
 
 
-def share_text(day: VerifiedDay, said: Testimony) -> str:
+def share_text(day: VerifiedDay, said: CheckResult) -> str:
     """Return a witness's share of the stored time."""
     return f"checked {percent_text(said.checked_ns, day.stored_ns)} of the stored time"
 

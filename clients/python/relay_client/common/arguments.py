@@ -14,11 +14,11 @@ from numbers import Real
 from typing import Any, SupportsIndex
 
 from relay.errors import PeerError, SettingsError
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import KINDS, LATE_KINDS, TICK, kind_name, series_kind
+from relay.model.periods import PERIOD_SECONDS_MAX, parse_period
+from relay.model.tickers import check_ticker_pattern, typed_ticker, upper_case
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import KINDS, LATE_KINDS, TICK, kind_name, series_kind
-from relay.protocol.periods import PERIOD_SECONDS_MAX, parse_period
-from relay.protocol.tickers import check_ticker_pattern, typed_ticker, upper_case
 
 __all__ = [
     "TIMEOUT_SECONDS_MAX",

@@ -9,7 +9,7 @@ from decimal import Decimal
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.scaled import plain_text
+from relay.model.scaled import plain_text
 
 __all__ = ["as_text", "csv_header", "csv_lines"]
 

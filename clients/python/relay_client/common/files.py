@@ -15,7 +15,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from relay.errors import StorageError
-from relay.protocol.row_bytes import bounded_parts
+from relay.model.row_bytes import bounded_parts
 from relay_client.common.csv_text import csv_header, csv_lines
 
 __all__ = ["STANDARD_OUTPUT", "batch_writer", "encoded", "whole_file", "write_batches", "write_table"]

@@ -10,9 +10,9 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 from relay.errors import RelayError, SettingsError
+from relay.model.kinds.kind import Kind
 from relay.observability.hosts import is_loopback
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.kind import Kind
 from relay.protocol.v1 import request_pb2
 from relay.tables import TableSettings
 from relay.tables.time_limits import check_time, uncounted
@@ -20,10 +20,10 @@ from relay_client.common.settings import ClientSettings
 
 if TYPE_CHECKING:
     from relay.tables.read.series_snapshot import SeriesSnapshot
-    from relay.tables.reader import LakeTables
+    from relay.tables.reader import LocalTableReader
     from relay_client.common.remote_tables import RemoteTables
 
-    Tables = LakeTables | RemoteTables
+    Tables = LocalTableReader | RemoteTables
 
 __all__ = ["Lake", "load_readers", "reader_endpoints", "table_settings"]
 

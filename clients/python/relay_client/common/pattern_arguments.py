@@ -9,9 +9,9 @@ from decimal import Decimal
 from typing import Any, SupportsIndex
 
 from relay.errors import PeerError
+from relay.model.periods import parse_period
+from relay.model.scaled import plain_text
 from relay.patterns.compile import PatternError
-from relay.protocol.periods import parse_period
-from relay.protocol.scaled import plain_text
 
 __all__ = ["checked_count", "checked_text", "milliseconds", "number_text", "period_seconds", "shown"]
 

@@ -11,7 +11,7 @@ from textwrap import shorten
 from typing import TYPE_CHECKING
 
 from relay.access.redaction import printable
-from relay.protocol.scaled import plain_text
+from relay.model.scaled import plain_text
 
 if TYPE_CHECKING:
     import pyarrow as pa

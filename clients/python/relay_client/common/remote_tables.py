@@ -8,18 +8,18 @@ from typing import Any
 import pyarrow as pa
 
 from relay.errors import PeerError
+from relay.model.evidence import Run
+from relay.model.kinds.kind import Kind
+from relay.model.ranges import Range, from_wire, subtract
 from relay.protocol.codes import ErrorCode
-from relay.protocol.evidence import Run
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.ranges import Range, from_wire, subtract
 from relay.protocol.v1.market_pb2 import Market
 from relay.protocol.v1.read_pb2 import ReadPart, ReadRequest
 from relay.tables.port import CoverageRow, PrematureRange, StoredSeries, TableReader
 from relay.tables.rows.coverage import ProvisionalFetch, SeriesCoverage, coverage_row
 from relay.tables.rows.inventories import series_in
 from relay.tables.schema import OHLC_KEY, TICKS_COLUMNS, VERDICTS_COLUMNS, fitted
-from relay.tables.verify.testimony import Testimony
-from relay.tables.verify.verdicts import testimonies_of
+from relay.tables.verify.results import CheckResult
+from relay.tables.verify.verdicts import results_from_json
 from relay_client.common.reader_link import ReaderLink
 from relay_client.common.settings import ClientSettings
 
@@ -27,7 +27,7 @@ __all__ = ["RemoteTables"]
 
 
 class RemoteTables(TableReader):
-    """A :class:`~relay.tables.port.TableReader` with the SDK's other reads of ``LakeTables``. One thread at a time."""
+    """The reads of ``LocalTableReader``, made through a reader process. One thread at a time."""
 
     catalog_changes = 0
 
@@ -154,12 +154,12 @@ class RemoteTables(TableReader):
         rows, _ = self._read("INVENTORY", within=since, text=pattern, data_kind=kind)
         return series_in(rows)
 
-    def files_testimonies(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> list[Testimony]:
+    def check_data_files(self, kind: Kind, tickers: Sequence[str], *, within: Range) -> list[CheckResult]:
         if (rows := self._read_if_served("FILES", within, data_kind=kind.name, tickers=tickers)) is None:
-            return [Testimony("files", silence="the reader is too old; upgrade it", is_independent=False)] * len(
+            return [CheckResult("files", silence="the reader is too old; upgrade it", is_independent=False)] * len(
                 tickers
             )
-        return [said for text in rows["witnesses"].to_pylist() for said in testimonies_of(text)]
+        return [said for text in rows["witnesses"].to_pylist() for said in results_from_json(text)]
 
     def read_verdicts(self, pattern: str, *, within: Range, verdict: str = "", names: Sequence[str] = ()) -> pa.Table:
         rows = self._read_if_served("VERDICTS", within, text=pattern, verdict=verdict, columns=names)

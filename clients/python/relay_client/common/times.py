@@ -5,9 +5,9 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 
 from relay.errors import PeerError, SettingsError
+from relay.model.time_arguments import SpanLike, TimeLike, parse_span_ns, parse_time_ns
+from relay.model.times import TimeUnit, check_time_ns, format_ns
 from relay.protocol.codes import ErrorCode
-from relay.protocol.time_arguments import SpanLike, TimeLike, parse_span_ns, parse_time_ns
-from relay.protocol.times import TimeUnit, check_time_ns, format_ns
 
 __all__ = ["PeriodLike", "SpanLike", "TimeLike", "from_ns", "parse_range", "parse_span_ns", "parse_time_ns"]
 

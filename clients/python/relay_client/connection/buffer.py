@@ -10,9 +10,9 @@ from enum import StrEnum
 from typing import Any
 
 from relay.errors import RelayError, RetryableError
+from relay.model.kinds.book.value import BookUpdate
+from relay.model.kinds.kind import Record
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.book.value import BookUpdate
-from relay.protocol.kinds.kind import Record
 from relay_client.values.bar import Bar
 from relay_client.values.book import Book
 from relay_client.values.feed_events import BookUnavailable, CallbackFailed, Overrun

@@ -20,11 +20,11 @@ from relay_client.common.arguments import check_choice, seconds, text, whole
 from relay_client.common.flow import Flow, call, result_of
 from relay_client.common.lake import Lake, load_readers
 from relay_client.common.settings import ClientSettings, Encoding, Idle, Transport
-from relay_client.connection.session import Pending, Session
+from relay_client.connection.session import GatewaySession, Pending
 from relay_client.values.relay_info import RelayInfo
 
 if TYPE_CHECKING:
-    from relay.protocol.ranges import Range
+    from relay.model.ranges import Range
     from relay.protocol.v1.market_pb2 import Market
     from relay_client.common.lake import Tables
 
@@ -38,7 +38,7 @@ class ClientContext:
 
     def __init__(self, settings: ClientSettings) -> None:
         self.settings = settings
-        self.session = Session(settings)
+        self.session = GatewaySession(settings)
         self.lake = Lake(settings)
         self.event_sessions: weakref.WeakSet[Any] = weakref.WeakSet()
         self.differing: dict[str, tuple[float, dict[str, list[Range]], str]] = {}
@@ -109,7 +109,7 @@ class Deadline:
         return int(time.monotonic() - self._began)
 
 
-def answer_of(pending: Pending[Any], session: Session) -> Flow[Any]:
+def answer_of(pending: Pending[Any], session: GatewaySession) -> Flow[Any]:
     """Wait for one answer, and drop the request if the caller stops waiting."""
     try:
         return (yield from result_of(pending.future))

@@ -11,7 +11,7 @@ from relay.errors import RelayError
 from relay.protocol.envelope import SBE_VERSION_FRAME, VERSION_FRAME
 from relay.protocol.topics import MarketTopic, StatisticsTopic, TriggerTopic, is_broadcast_topic, is_whole_in_sbe
 from relay_client.connection.lanes import open_lanes
-from relay_client.connection.repair_requests import Ask, Feed, RepairRequests
+from relay_client.connection.repair_requests import Ask, RepairRequester, RepairRequests
 from relay_client.connection.topic_types import NONSENSE, PARSERS, type_of
 from relay_client.engine.feeds.feed_group import FeedGroup
 from relay_client.engine.feeds.rules import RepairQuestion
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from relay_accel import Batch
     from relay_client.connection.sbe_decoder import SbeReader
 
-__all__ = ["LiveFeed", "LiveFeeds", "Topic"]
+__all__ = ["DispatchTarget", "LiveFeeds", "Topic"]
 
 _TICK_NS = 20_000_000
 _IDLE_TICK_NS = 500_000_000
@@ -56,7 +56,7 @@ class Group(Protocol):
     def on_timer(self, now_ns: int) -> None:
         """Do what is due."""
 
-    def questions(self, now_ns: int) -> Iterable[tuple[Feed, RepairQuestion]]:
+    def questions(self, now_ns: int) -> Iterable[tuple[RepairRequester, RepairQuestion]]:
         """Return the replays to ask for now."""
 
 
@@ -74,7 +74,7 @@ class Sink(Protocol):
 
 
 @dataclass(slots=True, eq=False)
-class LiveFeed:
+class DispatchTarget:
     """One subscription as the client's thread sees it.
 
     Attributes:
@@ -108,7 +108,7 @@ class _Route:
 
     type_id: int
     parse: Callable[[bytes], Any]
-    handlers: list[tuple[LiveFeed, Callable[[Any, int], None]]]
+    handlers: list[tuple[DispatchTarget, Callable[[Any, int], None]]]
     head: bytes
     """Version and type id, as they are in a record."""
     is_sbe: bool
@@ -130,7 +130,7 @@ class LiveFeeds:
         self._repairs = RepairRequests(ask, count, self._on_answered)
         self._count = count
         self._sbe: SbeReader | None = None
-        self._feeds: list[LiveFeed] = []
+        self._feeds: list[DispatchTarget] = []
         self._routes: dict[bytes, _Route] = {}
         self._tick_due_ns = _NEVER_NS
         self._doubles: set[bytes] | None = None
@@ -147,14 +147,14 @@ class LiveFeeds:
         """Return when the next timer call is due."""
         return self._tick_due_ns
 
-    def add(self, feed: LiveFeed, topic: Topic, start_ns: int | None, now_ns: int) -> list[bytes]:
+    def add(self, feed: DispatchTarget, topic: Topic, start_ns: int | None, now_ns: int) -> list[bytes]:
         """Begin a topic of a subscription; return the wire topics that the client must subscribe now."""
         if feed not in self._feeds:
             self._feeds.append(feed)
         self._tick_due_ns = min(self._tick_due_ns, now_ns + _TICK_NS)
         return [name for name in feed.group.add(topic, start_ns=start_ns, now_ns=now_ns) if self._route(name, feed)]
 
-    def remove(self, feed: LiveFeed, topics: Sequence[Topic]) -> list[bytes]:
+    def remove(self, feed: DispatchTarget, topics: Sequence[Topic]) -> list[bytes]:
         """End topics of a subscription; return the wire topics that nobody of this client needs any more."""
         gone = [name for topic in topics for name in feed.group.remove(topic) if self._unroute(name, feed)]
         if not feed.group.handlers and feed in self._feeds:
@@ -337,7 +337,7 @@ class LiveFeeds:
         self._doubles = doubles
         return kept
 
-    def _route(self, name: bytes, feed: LiveFeed) -> bool:
+    def _route(self, name: bytes, feed: DispatchTarget) -> bool:
         is_new = name not in self._routes
         if is_new:
             type_id = type_of(name)
@@ -351,7 +351,7 @@ class LiveFeeds:
             feed.end(error)
         return is_new
 
-    def _unroute(self, name: bytes, feed: LiveFeed) -> bool:
+    def _unroute(self, name: bytes, feed: DispatchTarget) -> bool:
         route = self._routes[name]
         route.handlers[:] = [handler for handler in route.handlers if handler[0] is not feed]
         self._update_lane(name)

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from enum import Enum
 from typing import TYPE_CHECKING
 
+from relay.model.periods import MILLISECOND_NS
 from relay.observability.shared_counters import SHARED_MEMORY_OFF
 from relay.transport import BroadcastReader, Poller, Socket
 from relay.transport.source import RecordSource, SourceState
@@ -19,11 +20,10 @@ from relay_client.engine.control.commands import OpenBroadcast
 if TYPE_CHECKING:
     from relay_client.connection.sbe_decoder import SbeReader
 
-__all__ = ["Received", "Receiver"]
+__all__ = ["BroadcastRead", "Receiver"]
 
 _LOG = logging.getLogger(__name__)
 
-_MS = 1_000_000
 _OPENING_POLL_MS = 5
 _SOCKETS_NS = 1_000_000
 """How often a spinning thread checks its sockets."""
@@ -32,7 +32,7 @@ _LEFT_MAX = 1_000
 """The most turns spent draining the broadcast, so that a busy relay cannot delay closing."""
 
 
-class Received(Enum):
+class BroadcastRead(Enum):
     """The result of reading the broadcast once."""
 
     FINE = "fine"
@@ -90,7 +90,7 @@ class Receiver:
             relay_host=offered.host_id or host_of(settings.requests_at),
             interface=settings.udp_interface,
         )
-        self._opening_until_ns = time.monotonic_ns() + JOIN_SECONDS * 1000 * _MS
+        self._opening_until_ns = time.monotonic_ns() + JOIN_SECONDS * 1000 * MILLISECOND_NS
         self._live.use_sbe(None)
         self._live.expect_doubles(on=True)
         return reader.port
@@ -138,7 +138,7 @@ class Receiver:
             self.poller.remove(reader.descriptor)
         if self._is_reading and is_draining:
             for _ in range(_LEFT_MAX):
-                if self.receive() is not Received.FINE or not self._received_count:
+                if self.receive() is not BroadcastRead.FINE or not self._received_count:
                     break
         self._live.expect_doubles(on=False)
         reader.close()
@@ -149,7 +149,7 @@ class Receiver:
     def wait(self, wait_ns: int, used: tuple[Socket, ...] | None = None) -> set[Socket | int]:
         """Wait for input or the timeout, and return the sockets that have input."""
         # Rounded up: a wait cut to whole milliseconds would spin until the due time.
-        wait_ms = max(0, -(-wait_ns // _MS))
+        wait_ms = max(0, -(-wait_ns // MILLISECOND_NS))
         reader = self._reader
         if reader is None or not self._is_reading:
             return self.poller.wait(min(wait_ms, _OPENING_POLL_MS) if self.is_opening else wait_ms, used)
@@ -162,33 +162,33 @@ class Receiver:
         self._sockets_due_ns = now_ns + _SOCKETS_NS
         return self.poller.wait(0)
 
-    def receive(self) -> Received:
+    def receive(self) -> BroadcastRead:
         """Pass on what the broadcast holds, up to a bound."""
         reader = self._reader
         now_ns = time.monotonic_ns()
         if reader is not None and self._opening_until_ns is not None:
             return self._await_stream(reader, is_overdue=now_ns >= self._opening_until_ns)
         if reader is None or not self._is_reading:
-            return Received.FINE
+            return BroadcastRead.FINE
         records = reader.take_batch()
         self._received_count = len(records)
         if records:
             self._live.take_records(records, now_ns)
             self._live.flush()
         if reader.is_corrupt:
-            return Received.CORRUPT
+            return BroadcastRead.CORRUPT
         if now_ns >= self._poll_due_ns:
             self._poll_due_ns = now_ns + _POLL_NS
             if not records and reader.state() is SourceState.GONE:
-                return Received.GONE
-        return Received.LAPPED if reader.is_lapped else Received.FINE
+                return BroadcastRead.GONE
+        return BroadcastRead.LAPPED if reader.is_lapped else BroadcastRead.FINE
 
-    def _await_stream(self, reader: RecordSource, *, is_overdue: bool) -> Received:
+    def _await_stream(self, reader: RecordSource, *, is_overdue: bool) -> BroadcastRead:
         if reader.state() is SourceState.LIVE:
             reader.take_batch()  # TCP has delivered these
             self._opening_until_ns = None
-            return Received.OPENED
+            return BroadcastRead.OPENED
         if is_overdue:
             self.close()
-            return Received.SILENT
-        return Received.FINE
+            return BroadcastRead.SILENT
+        return BroadcastRead.FINE

@@ -17,7 +17,7 @@ from relay.protocol.v1 import request_pb2
 from relay_client.connection.topic_types import NONSENSE, PARSERS, type_of
 from relay_client.engine.feeds.rules import RepairQuestion
 
-__all__ = ["Ask", "Feed", "RepairRequests"]
+__all__ = ["Ask", "RepairRequester", "RepairRequests"]
 
 _IN_FLIGHT_MAX = 16
 _FULL_BUFFER_PAUSE_NS = 50_000_000
@@ -27,7 +27,7 @@ _TIMEOUT_MAX_NS = 60_000_000_000
 Ask = Callable[[Message], Future[Message]]
 
 
-class Feed(Protocol):
+class RepairRequester(Protocol):
     """What asks for replays."""
 
     def on_records(self, question: RepairQuestion, messages: Sequence[Any], next_from: int, now_ns: int) -> None:
@@ -51,7 +51,7 @@ class RepairRequests:
         """Grows with the requests in flight: they queue at the manager, and giving one up wastes its scan."""
         return min(_TIMEOUT_MAX_NS, _TIMEOUT_NS + (self._in_flight - 1) * _EACH_NS)
 
-    def ask(self, questions: Iterable[tuple[Feed, RepairQuestion]], *, room: int, now_ns: int) -> None:
+    def ask(self, questions: Iterable[tuple[RepairRequester, RepairQuestion]], *, room: int, now_ns: int) -> None:
         """Send requests while their answers fit into half of the room in the subscription's buffer.
 
         The log answers faster than a reader takes ticks, so a large repair would push live ticks out of the buffer.
@@ -72,7 +72,7 @@ class RepairRequests:
             self._count("replays.asked")
             self._ask(question.to_wire()).add_done_callback(partial(self._take, feed, question))
 
-    def _take(self, feed: Feed, question: RepairQuestion, answer: Future[Message]) -> None:
+    def _take(self, feed: RepairRequester, question: RepairQuestion, answer: Future[Message]) -> None:
         self._in_flight -= 1
         self._awaited -= question.size
         now_ns = time.monotonic_ns()

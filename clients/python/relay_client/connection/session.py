@@ -18,6 +18,7 @@ from google.protobuf.message import Message
 
 from relay.access.owners import new_id
 from relay.errors import RelayError, RetryableError
+from relay.model.periods import MILLISECOND_NS
 from relay.observability import new_counters
 from relay.protocol.codes import ErrorCode
 from relay.protocol.envelope import encode
@@ -38,8 +39,8 @@ from relay.transport import (
 from relay.transport.handshake import RefusalCheck
 from relay_client.common.patience import IS_IMPATIENT
 from relay_client.common.settings import ClientSettings
-from relay_client.connection.dispatcher import LiveFeed, LiveFeeds, Topic
-from relay_client.connection.receiver import Received, Receiver
+from relay_client.connection.dispatcher import DispatchTarget, LiveFeeds, Topic
+from relay_client.connection.receiver import BroadcastRead, Receiver
 from relay_client.connection.sockets import open_sockets
 from relay_client.engine.control.commands import (
     CloseBroadcast,
@@ -59,13 +60,12 @@ from relay_client.engine.control.commands import (
 )
 from relay_client.engine.control.session import CORRELATION_BYTES, SessionEngine
 
-__all__ = ["Pending", "Session"]
+__all__ = ["GatewaySession", "Pending"]
 
 T = TypeVar("T")
 _BURST = 256
 _IDLE_NS = 1_000_000_000
 _JOIN_S = 10.0
-_MS = 1_000_000
 SessionTask = Callable[[int], Iterable[Command]]
 
 
@@ -77,7 +77,7 @@ class Pending(Generic[T]):
     future: Future[T]
 
 
-class Session:
+class GatewaySession:
     """Sockets, thread and engine of one client; every method may be called from any thread."""
 
     def __init__(self, settings: ClientSettings) -> None:
@@ -89,9 +89,9 @@ class Session:
         self._settings = settings
         self._pid = os.getpid()
         times = SessionTimes(
-            reply_ns=settings.reply_timeout_ms * _MS,
-            heartbeat_ns=settings.heartbeat_timeout_ms * _MS,
-            status_ns=settings.status_query_ms * _MS,
+            reply_ns=settings.reply_timeout_ms * MILLISECOND_NS,
+            heartbeat_ns=settings.heartbeat_timeout_ms * MILLISECOND_NS,
+            status_ns=settings.status_query_ms * MILLISECOND_NS,
             window=32 if key else 0,
         )
         self._engine = SessionEngine(
@@ -107,7 +107,7 @@ class Session:
         self._receiver = Receiver(settings, self._live, self.counters.add)
         self._keys = itertools.count(1)
         self._futures: dict[int, Future[Any]] = {}
-        self._followed: set[LiveFeed] = set()
+        self._followed: set[DispatchTarget] = set()
         self._tasks: deque[SessionTask] = deque()
         self._lock = threading.Lock()
         self._closed = False
@@ -158,7 +158,7 @@ class Session:
         """Await the next update of the symbols."""
         return self._post(lambda key, now, end: self._engine.next_update(key, deadline_ns=end, now_ns=now), timeout_s)
 
-    def follow(self, feed: LiveFeed, topics: Iterable[Topic], *, start_ns: int | None = None) -> None:
+    def follow(self, feed: DispatchTarget, topics: Iterable[Topic], *, start_ns: int | None = None) -> None:
         """Add topics to a subscription; their items go into its buffer."""
 
         def task(now_ns: int) -> Iterable[Command]:
@@ -172,14 +172,14 @@ class Session:
             self._tasks.append(task)
         self._waker.wake()
 
-    def unfollow(self, feed: LiveFeed, topics: Iterable[Topic]) -> None:
+    def unfollow(self, feed: DispatchTarget, topics: Iterable[Topic]) -> None:
         """Remove topics from a subscription. Safe to repeat, and on a closed client."""
         gone = list(topics)
         if not self._closed and self._pid == os.getpid():
             self._tasks.append(lambda _: self._engine.release(self._live.remove(feed, gone)))
             self._waker.wake()
 
-    def leave(self, feed: LiveFeed) -> None:
+    def leave(self, feed: DispatchTarget) -> None:
         """Forget a subscription that has ended."""
         if self._pid != os.getpid():
             return
@@ -222,7 +222,7 @@ class Session:
     def _post(self, task: Callable[[int, int, int], Iterable[Command]], timeout_s: float) -> Pending[Any]:
         self.check_usable()
         pending: Pending[Any] = Pending(next(self._keys), Future())
-        deadline_ns = time.monotonic_ns() + int(timeout_s * 1_000) * _MS
+        deadline_ns = time.monotonic_ns() + int(timeout_s * 1_000) * MILLISECOND_NS
         with self._lock:
             self.check_usable()
             self._futures[pending.key] = pending.future
@@ -303,18 +303,20 @@ class Session:
 
     def _receive_broadcast(self) -> None:
         received = self._receiver.receive()
-        if received is Received.FINE:
+        if received is BroadcastRead.FINE:
             return
         now_ns = time.monotonic_ns()
-        if received is Received.OPENED:
+        if received is BroadcastRead.OPENED:
             self._execute(self._engine.on_broadcast_opened(now_ns))
-        elif received is Received.SILENT:
+        elif received is BroadcastRead.SILENT:
             self._execute(self._engine.on_broadcast_refused(received.value))
-        elif received is Received.LAPPED:
+        elif received is BroadcastRead.LAPPED:
             self._live.on_lapped()
             self._execute(self._engine.on_broadcast_lapped(now_ns))
         else:
-            self._execute(self._engine.on_broadcast_lost(received.value, now_ns, is_gone=received is Received.GONE))
+            self._execute(
+                self._engine.on_broadcast_lost(received.value, now_ns, is_gone=received is BroadcastRead.GONE)
+            )
 
     def _receive_all(self) -> None:
         """Receive a burst of published messages. Those of live feeds take a fast path."""

@@ -7,7 +7,7 @@ from typing import Any
 
 from google.protobuf.message import DecodeError
 
-from relay.protocol.kinds.registry import KINDS
+from relay.model.kinds.registry import KINDS
 from relay.protocol.registry import Channel, MessageType, channel_types
 from relay.protocol.topics import feed_type_id
 

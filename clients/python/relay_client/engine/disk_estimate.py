@@ -7,15 +7,15 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
-from relay.protocol.kinds.registry import TICK
-from relay.protocol.ranges import Range, intersect
+from relay.model.kinds.registry import TICK
+from relay.model.periods import DAY_SECONDS
+from relay.model.ranges import Range, intersect
 
 if TYPE_CHECKING:
     from relay.tables.port import StoredSeries
 
-__all__ = ["Basis", "Estimate", "Series", "estimates"]
+__all__ = ["Basis", "Estimate", "EstimatedSeries", "estimates"]
 
-_DAY_S = 86_400
 _MEASURED_NS_MIN = 600 * 10**9
 """A shorter time says more about the files' overhead than about the market."""
 _TRADE_BYTES = 17
@@ -23,7 +23,7 @@ _BAR_BYTES = 24
 """Of real data in the tables; docs/sizing.md has the figures."""
 
 
-class Series(NamedTuple):
+class EstimatedSeries(NamedTuple):
     """One ticker's data kind, or one period of its bars."""
 
     ticker: str
@@ -48,19 +48,19 @@ class Estimate:
 
 
 def estimates(
-    wanted: Iterable[Series], stored: Iterable[StoredSeries], within: Range, trades_per_day: Mapping[str, int]
-) -> dict[Series, Estimate]:
+    wanted: Iterable[EstimatedSeries], stored: Iterable[StoredSeries], within: Range, trades_per_day: Mapping[str, int]
+) -> dict[EstimatedSeries, Estimate]:
     """Return the estimate of each series that has one. Markets differ a thousandfold, so none stands in for another.
 
     Args:
         stored: the inventory of the time ``within``.
         trades_per_day: by ticker.
     """
-    known = {Series(one.ticker, one.kind, one.period_seconds): one for one in stored}
+    known = {EstimatedSeries(one.ticker, one.kind, one.period_seconds): one for one in stored}
     found = {}
     for series in wanted:
         if series.period_seconds:
-            found[series] = Estimate(_BAR_BYTES * _DAY_S // series.period_seconds, Basis.PERIOD)
+            found[series] = Estimate(_BAR_BYTES * DAY_SECONDS // series.period_seconds, Basis.PERIOD)
         elif series in known and (measured := _measured(known[series], within)) is not None:
             found[series] = Estimate(measured, Basis.STORED)
         elif series.kind == TICK.name and series.ticker in trades_per_day:
@@ -73,4 +73,4 @@ def _measured(stored: StoredSeries, within: Range) -> int | None:
     covered_ns = sum(part.end_ns - part.start_ns for part in intersect(within, stored.covered))
     if covered_ns < _MEASURED_NS_MIN:
         return None
-    return stored.size_bytes * _DAY_S * 10**9 // covered_ns
+    return stored.size_bytes * DAY_SECONDS * 10**9 // covered_ns

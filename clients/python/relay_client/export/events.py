@@ -13,13 +13,13 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.books.stored import ReadPage
-from relay.protocol.books.updates import level_table, update_pages
-from relay.protocol.contracts import AmountUnit
-from relay.protocol.kinds.quote.value import QUOTE_NUMBERS
-from relay.protocol.kinds.storage import STORED_NUMBER
-from relay.protocol.ranges import Range
-from relay.protocol.tickers import Ticker
+from relay.model.books.stored import ReadPage
+from relay.model.books.updates import level_table, update_pages
+from relay.model.contracts import AmountUnit
+from relay.model.kinds.quote.value import QUOTE_NUMBERS
+from relay.model.kinds.storage import STORED_NUMBER
+from relay.model.ranges import Range
+from relay.model.tickers import Ticker
 from relay.tables.read.exchange_clock import OFFSET_MAX_NS, is_undated
 from relay.tables.rows.receipts import has_receipt
 from relay_client.common.files import write_batches

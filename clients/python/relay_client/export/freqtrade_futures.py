@@ -5,9 +5,9 @@ from __future__ import annotations
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.kinds.registry import FUNDING, MARK
-from relay.protocol.periods import align_down_ns
-from relay.protocol.ranges import Range
+from relay.model.kinds.registry import FUNDING, MARK
+from relay.model.periods import HOUR_SECONDS, align_down_ns
+from relay.model.ranges import Range
 from relay.protocol.topics import MarketTopic
 from relay.tables.rows.decimal_columns import as_floats
 from relay_client.client import Client
@@ -15,7 +15,6 @@ from relay_client.client import Client
 __all__ = ["FUTURES_KINDS", "companions", "futures_rows"]
 
 FUTURES_KINDS = (FUNDING.name, MARK.name)
-_HOUR_S = 3_600
 _PART_NS = 90 * 86_400 * 10**9
 """Hourly candles are made of stored minutes, of which this much time is read at once."""
 _PRICES = ("open", "high", "low", "close")
@@ -26,19 +25,19 @@ def companions(topic: MarketTopic, span: Range) -> dict[MarketTopic, Range]:
     is_perpetual = topic.ticker.settle and "-" not in str(topic.ticker).rpartition(":")[2]
     if topic.kind != "ohlc" or not is_perpetual:
         return {}
-    hours = Range(align_down_ns(span.start_ns, _HOUR_S), span.end_ns)
+    hours = Range(align_down_ns(span.start_ns, HOUR_SECONDS), span.end_ns)
     return {MarketTopic(topic.ticker, kind): hours for kind in FUTURES_KINDS}
 
 
 def futures_rows(client: Client, topic: MarketTopic, span: Range, timeout: int | None) -> pa.Table:
     """Return stored rows in the columns of candles, in which every release of freqtrade reads both kinds."""
     parts = []
-    for start_ns in range(align_down_ns(span.start_ns, _HOUR_S), span.end_ns, _PART_NS):
+    for start_ns in range(align_down_ns(span.start_ns, HOUR_SECONDS), span.end_ns, _PART_NS):
         end_ns = min(span.end_ns, start_ns + _PART_NS)
         ticker = str(topic.ticker)
         if topic.kind == MARK.name:
             marks = client.mark_candles(
-                ticker, period=_HOUR_S, start=start_ns, end=end_ns, unit="ns", fetch=False, timeout=timeout
+                ticker, period=HOUR_SECONDS, start=start_ns, end=end_ns, unit="ns", fetch=False, timeout=timeout
             ).to_arrow()
             parts.append(_candles(marks, {name: name for name in _PRICES}))
         else:

@@ -10,8 +10,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
-from relay.protocol.contracts import BASE_UNIT, AmountUnit
-from relay.protocol.kinds.registry import KINDS, LATE_KINDS, kind_word
+from relay.model.contracts import BASE_UNIT, AmountUnit
+from relay.model.kinds.registry import KINDS, LATE_KINDS, kind_word
 from relay.protocol.topics import MarketTopic
 from relay.tables.rows.decimal_columns import as_floats
 

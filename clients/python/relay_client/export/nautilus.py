@@ -15,10 +15,10 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from relay.errors import SettingsError
-from relay.files.nautilus import missing_metadata
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
-from relay.protocol.scaled import decimals_needed, plain_text
+from relay.files.formats.nautilus import missing_metadata
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range
+from relay.model.scaled import decimals_needed, plain_text
 from relay_client.common.files import write_batches
 from relay_client.export.events import Events, Instrument
 
@@ -87,7 +87,7 @@ def _precision(step: Decimal) -> int:
 
 
 def _file_name(first_ns: int, last_ns: int) -> str:
-    times = (divmod(one, NANOSECONDS) for one in (first_ns, last_ns))
+    times = (divmod(one, SECOND_NS) for one in (first_ns, last_ns))
     texts = (f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H-%M-%S}-{rest:09}Z" for seconds, rest in times)
     return "_".join(texts) + ".parquet"
 
@@ -115,7 +115,7 @@ def _definition(instrument: Instrument, precisions: dict[str, int]) -> tuple[str
         cells |= {"settlement_currency": ticker.settle_asset, "is_inverse": instrument.unit.is_inverse, "lot_size": "1"}
     if expiry := _expiry(instrument):
         sort = "crypto_future"
-        usual_ns = int(datetime.strptime(f"{expiry} 08Z", "%y%m%d %H%z").timestamp()) * NANOSECONDS
+        usual_ns = int(datetime.strptime(f"{expiry} 08Z", "%y%m%d %H%z").timestamp()) * SECOND_NS
         cells["underlying"] = cells.pop("base_currency")
         cells["activation_ns"] = pa.scalar(0, pa.uint64())
         cells["expiration_ns"] = pa.scalar(instrument.expires_at_ns or usual_ns, pa.uint64())

@@ -10,9 +10,9 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from relay.protocol.kinds.storage import STORED_NUMBER
-from relay.protocol.scaled import INT64_MAX, from_scaled
-from relay.protocol.venues import AGGREGATE_MARK, has_aggregate_ids
+from relay.model.kinds.storage import STORED_NUMBER
+from relay.model.scaled import INT64_MAX, from_scaled
+from relay.model.venues import AGGREGATE_MARK, has_aggregate_ids
 
 __all__ = ["counting_copies", "tardis_batches"]
 

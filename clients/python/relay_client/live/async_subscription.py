@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Generic, Self
 from relay.errors import PeerError, RelayError
 from relay_client.common.arguments import batch_kind
 from relay_client.connection.buffer import ItemBuffer
-from relay_client.connection.session import Session
+from relay_client.connection.session import GatewaySession
 from relay_client.live.callbacks import call_back_async
 from relay_client.live.cancellation import Items, Startup
 from relay_client.live.core import Item, SubscriptionCore
@@ -37,7 +37,7 @@ class AsyncSubscription(Generic[Item]):
 
     def __init__(
         self,
-        session: Session,
+        session: GatewaySession,
         plan: Plan,
         check: Callable[[Plan, float | None], Awaitable[Mapping[str, PeerError] | None]],
         *,

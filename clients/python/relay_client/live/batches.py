@@ -12,14 +12,14 @@ import numpy as np
 import pyarrow as pa
 
 from relay.errors import RelayError, SettingsError
-from relay.protocol.kinds.kind import Kind, Record
-from relay.protocol.kinds.registry import QUOTE, TICK
-from relay.protocol.kinds.storage import PROVENANCE, stored_numbers
-from relay.protocol.message_columns import columns_of_runs
-from relay.protocol.scaled import INT64_MAX, STORED_DECIMALS, from_scaled
+from relay.model.kinds.kind import Kind, Record
+from relay.model.kinds.registry import QUOTE, TICK
+from relay.model.kinds.storage import PROVENANCE, stored_numbers
+from relay.model.message_columns import columns_of_runs
+from relay.model.scaled import INT64_MAX, STORED_DECIMALS, from_scaled
 from relay.protocol.tick_batch import ROW, TAKER_BUY, TickRow
 from relay.protocol.v1 import market_pb2
-from relay_client.history.exchange_times import with_own_times
+from relay_client.stored.quotes.exchange_times import with_own_times
 from relay_client.values.tick import Origin, Tick
 from relay_client.values.tick_runs import LiveRun, PackedRows, QuoteRun, RepairedRun, TickRun
 

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any
 from typing_extensions import TypeVar
 
 from relay.errors import PeerError, SettingsError
-from relay.protocol.kinds.kind import Record
+from relay.model.kinds.kind import Record
 from relay.protocol.topics import MarketTopic
 from relay_client.connection.buffer import ItemBuffer
-from relay_client.connection.dispatcher import LiveFeed
-from relay_client.connection.session import Session
+from relay_client.connection.dispatcher import DispatchTarget
+from relay_client.connection.session import GatewaySession
 from relay_client.engine.feeds.feed_group import FeedGroup
 from relay_client.engine.feeds.loss_tracker import FeedCounters
 from relay_client.live.event_queue import EventQueue
@@ -49,14 +49,14 @@ class SubscriptionCore:
         context: for the history of bars. Without it they pass as they come.
     """
 
-    def __init__(self, session: Session, plan: Plan, context: ClientContext | None = None) -> None:
+    def __init__(self, session: GatewaySession, plan: Plan, context: ClientContext | None = None) -> None:
         self._session = session
         self.plan = plan
         self._topics = {str(topic): topic for topic in plan.topics}
         self.buffer = ItemBuffer(plan.buffer_max, plan.policy, is_conflating=plan.is_conflating)
         self._group = FeedGroup(plan.rules, is_scaled=plan.is_scaled, is_strict=plan.is_strict, shape=plan.shape)
         self._bars = WholeBars(context, self.buffer, items_max=plan.buffer_max) if context else None
-        self._feed = LiveFeed(self._group, self._bars or self.buffer)
+        self._feed = DispatchTarget(self._group, self._bars or self.buffer)
         self.event_queue = EventQueue()
         self._is_open = False
         self.unknown: dict[str, PeerError] = {}

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from relay.errors import SettingsError
+from relay.model.kinds.registry import KINDS
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.registry import KINDS
 from relay.protocol.topics import MarketTopic, StatisticsTopic
 from relay_client.values.bar import Bar
 from relay_client.values.book import Book

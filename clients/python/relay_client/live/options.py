@@ -8,12 +8,12 @@ from dataclasses import dataclass, replace
 from typing import Literal
 
 from relay.errors import PeerError, SettingsError
+from relay.model.kinds.feeds import feed_fault
+from relay.model.kinds.registry import kind_name
+from relay.model.periods import BARS_MAX, MILLISECOND_NS, SECOND_NS, align_down_ns, check_bar_count, parse_period
+from relay.model.tickers import check_exchange
+from relay.model.times import TIME_NS_MIN
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.feeds import feed_fault
-from relay.protocol.kinds.registry import kind_name
-from relay.protocol.periods import BARS_MAX, NANOSECONDS, align_down_ns, check_bar_count, parse_period
-from relay.protocol.tickers import check_exchange
-from relay.protocol.times import TIME_NS_MIN
 from relay.protocol.topics import MarketTopic, StatisticsTopic, parse_market_topic, split_feed
 from relay_client.common.arguments import check_choice, flag, items, upper_case, whole
 from relay_client.common.arguments import text as checked_text
@@ -41,7 +41,6 @@ __all__ = [
 BUFFER_MAX = 100_000
 _BUFFER_LIMIT = 100_000_000
 _TOPICS_MAX = 100_000
-_MS = 1_000_000
 
 TopicsLike = str | Iterable[str]
 LiveTopic = MarketTopic | StatisticsTopic
@@ -75,7 +74,7 @@ class Plan:
         """Return the start of the past bars to deliver first, or None."""
         if not self.warmup:
             return self.start_ns
-        return max(TIME_NS_MIN, align_down_ns(now_ns, period_seconds) - self.warmup * period_seconds * NANOSECONDS)
+        return max(TIME_NS_MIN, align_down_ns(now_ns, period_seconds) - self.warmup * period_seconds * SECOND_NS)
 
     @property
     def tickers(self) -> list[str]:
@@ -125,9 +124,9 @@ def new_plan(
     if conflate and (start is not None or order == "strict"):
         raise SettingsError("expected conflate without start and strict order: it keeps only the newest of each topic")
     rules = FeedRules(
-        repair_ns=settings.repair_timeout_ms * _MS,
-        order_wait_ns=settings.order_wait_ms * _MS,
-        silence_ns=settings.feed_silence_ms * _MS,
+        repair_ns=settings.repair_timeout_ms * MILLISECOND_NS,
+        order_wait_ns=settings.order_wait_ms * MILLISECOND_NS,
+        silence_ns=settings.feed_silence_ms * MILLISECOND_NS,
         # Of conflated feeds nobody wants what is past.
         is_repairing=repair and not conflate and settings.repair_timeout_ms > 0,
     )

@@ -10,13 +10,13 @@ from operator import itemgetter, length_hint
 from typing import TYPE_CHECKING, Any
 
 from relay.errors import PeerError
-from relay.protocol.kinds.kind import Kind, Record
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, describe
+from relay.model.kinds.kind import Kind, Record
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range, describe
 from relay.protocol.topics import market_topic
 from relay_client.engine.feeds.loss_tracker import FeedCounters
-from relay_client.history.replay_reads import StoredTrack, Track
 from relay_client.market_flows import warn_unknown
+from relay_client.stored.replay.reads import StoredTrack, Track
 from relay_client.values.bar import Bar
 from relay_client.values.book import Book
 from relay_client.values.feed_events import BookUnavailable, FeedEvent, FeedState, Gap, StateChanged
@@ -25,7 +25,7 @@ from relay_client.values.tick import Tick
 if TYPE_CHECKING:
     import pyarrow as pa
 
-    from relay_client.live.tracks import Window
+    from relay_client.live.tracks import MergedSlices
 
 __all__ = ["Item", "Playback", "Source", "counters_of"]
 
@@ -43,7 +43,7 @@ class Playback:
 
     def __init__(self, sources: Sequence[Source], unknown: Mapping[str, PeerError], *, is_scaled: bool = False) -> None:
         from relay_client.live.stored_pages import pages_of_track
-        from relay_client.live.tracks import Merge, Window, pages_of_items
+        from relay_client.live.tracks import Merge, MergedSlices, pages_of_items
 
         if unknown and not sources:
             raise next(iter(unknown.values()))
@@ -63,7 +63,7 @@ class Playback:
         ]
         self._times: list[int] = []
         self._merge: Merge | None = Merge(readers)
-        self._window = Window()
+        self._window = MergedSlices()
         self._played = 0
         self._entries: list[Any] = []
         self._left: Iterator[Any] = iter(())
@@ -160,7 +160,7 @@ class Playback:
     def _taken(self) -> int:
         return len(self._entries) - length_hint(self._left) if self._entries else 0
 
-    def _show(self, window: Window) -> None:
+    def _show(self, window: MergedSlices) -> None:
         self._entries.clear()
         self._times = []
         self._window = window
@@ -186,7 +186,7 @@ def counters_of(playback: Playback | None) -> dict[str, int]:
     return dict.fromkeys(names, 0) | dict.fromkeys(("received", "history"), playback.played() if playback else 0)
 
 
-def _data_in(window: Window) -> int:
+def _data_in(window: MergedSlices) -> int:
     return sum(end - start for page, start, end in window.parts if not page.is_events)
 
 
@@ -213,7 +213,7 @@ def _known_ns(item: Item | FeedEvent) -> int:
     if isinstance(item, Tick | Record | Book):
         return item.time_ns
     if isinstance(item, Bar):
-        return (int(item.start.timestamp()) + item.period_seconds) * NANOSECONDS
+        return (int(item.start.timestamp()) + item.period_seconds) * SECOND_NS
     if isinstance(item, Gap):
         # After the bar that closes at that moment.
         return item.from_ns + bool(item.period_seconds)

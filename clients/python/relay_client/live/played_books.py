@@ -8,8 +8,8 @@ from functools import partial
 import numpy as np
 import pyarrow as pa
 
-from relay.protocol.books.confirmation import StoredQuotes
-from relay.protocol.books.stored import BookCursor, BookPage, Stretch
+from relay.model.books.confirmation import StoredQuotes
+from relay.model.books.stored import BookCursor, BookPage, Stretch
 from relay_client.values.book import Book
 
 __all__ = ["PlayedBooks"]

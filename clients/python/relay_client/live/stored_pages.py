@@ -9,23 +9,23 @@ from typing import Any
 import numpy as np
 import pyarrow as pa
 
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import QUOTE, TICK
-from relay.protocol.kinds.storage import PROVENANCE
-from relay.protocol.ranges import Range
-from relay.protocol.scaled import INT64_MAX
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import QUOTE, TICK
+from relay.model.kinds.storage import PROVENANCE
+from relay.model.ranges import Range
+from relay.model.scaled import INT64_MAX
 from relay.tables.rows.receipts import RECEIPT_COLUMNS
-from relay_client.history.arrivals import ArrivalBuffer
-from relay_client.history.book_flows import UpdatePages
-from relay_client.history.dated_rows import IS_ESTIMATED
-from relay_client.history.exchange_times import with_exchange_times
-from relay_client.history.lives import settlements_outside
-from relay_client.history.replay_reads import StoredTrack
-from relay_client.history.stored_records import records_of
-from relay_client.history.tick_page import TickPage
 from relay_client.live.batches import DECIMAL_COLUMNS, SCALED_COLUMNS, Batcher
 from relay_client.live.played_books import PlayedBooks
-from relay_client.live.tracks import Page, Part, Window
+from relay_client.live.tracks import MergedSlices, Page, PageSlice
+from relay_client.stored.books.flows import UpdatePages
+from relay_client.stored.lives import settlements_outside
+from relay_client.stored.quotes.dated_rows import IS_ESTIMATED
+from relay_client.stored.quotes.exchange_times import with_exchange_times
+from relay_client.stored.replay.arrivals import ArrivalBuffer
+from relay_client.stored.replay.reads import StoredTrack
+from relay_client.stored.stored_records import records_of
+from relay_client.stored.tick_page import TickPage
 from relay_client.values.tick import Origin
 
 __all__ = ["batch_of", "pages_of_track"]
@@ -113,7 +113,7 @@ def _dated_records(kind: Kind, rows: pa.Table, unit: str, start: int, end: int) 
         yield record
 
 
-def batch_of(window: Window, kind: Kind, *, is_scaled: bool) -> pa.RecordBatch | None:
+def batch_of(window: MergedSlices, kind: Kind, *, is_scaled: bool) -> pa.RecordBatch | None:
     """Return a window's items of one kind in the columns that a subscription gives them; None if it has none."""
     if any(page.kind is None and not page.is_events for page, _, _ in window.parts):
         batcher = Batcher(kind, is_scaled=is_scaled)
@@ -126,7 +126,7 @@ def batch_of(window: Window, kind: Kind, *, is_scaled: bool) -> pa.RecordBatch |
             return batcher.flush()
     parts = [part for part in window.parts if part.page.kind is kind]
     if len(parts) < len(window.parts):
-        window = Window.of(parts)
+        window = MergedSlices.of(parts)
     if not parts:
         return None
     rows = pa.concat_batches([_rows(part) for part in parts])
@@ -143,7 +143,7 @@ def batch_of(window: Window, kind: Kind, *, is_scaled: bool) -> pa.RecordBatch |
     return pa.RecordBatch.from_arrays([made[n] if n in made else rows[n] for n in schema.names], schema=schema)
 
 
-def _rows(part: Part) -> pa.RecordBatch:
+def _rows(part: PageSlice) -> pa.RecordBatch:
     page, start, end = part
     [rows] = page.rows.slice(start, end - start).to_batches()  # type: ignore[union-attr]
     if page.ticks is not None and page.ticks.is_scaled:

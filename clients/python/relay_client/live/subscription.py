@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Generic, Self
 from relay.errors import PeerError, SettingsError
 from relay_client.common.arguments import batch_kind, flag
 from relay_client.common.arguments import callback as check_callback
-from relay_client.connection.session import Session
+from relay_client.connection.session import GatewaySession
 from relay_client.live.callbacks import call_back, pass_on
 from relay_client.live.core import FeedItem, Item, SubscriptionCore
 from relay_client.live.options import Plan, TopicsLike, plan_of
@@ -40,7 +40,7 @@ class Subscription(Generic[Item]):
 
     def __init__(
         self,
-        session: Session,
+        session: GatewaySession,
         plan: Plan,
         check: Callable[[Plan, float | None], Mapping[str, PeerError] | None],
         unknown: Mapping[str, PeerError] | None = None,

@@ -12,8 +12,8 @@ from types import TracebackType
 from typing import TYPE_CHECKING
 
 from relay.errors import PeerError, RelayError, SettingsError
-from relay.protocol.kinds.registry import GAP, KINDS, LATE_KINDS, kind_name
-from relay.protocol.periods import NANOSECONDS
+from relay.model.kinds.registry import GAP, KINDS, LATE_KINDS, kind_name
+from relay.model.periods import SECOND_NS
 from relay.protocol.topics import MarketTopic, StatisticsTopic, feed_name
 from relay_client.common.arguments import batch_kind, flag, seconds
 from relay_client.common.arguments import callback as check_callback
@@ -117,7 +117,7 @@ class Pace:
 
     def span_ns(self, wall_s: float) -> float | None:
         """Return the market time that is played in this many seconds; None at full speed."""
-        return None if self._speed is None else wall_s * self._speed * NANOSECONDS
+        return None if self._speed is None else wall_s * self._speed * SECOND_NS
 
     def wait_for_s(self, times: tuple[int, int] | None, now_ns: int) -> float:
         """Return the same for a batch, of which the first and the last time are given."""
@@ -127,7 +127,7 @@ class Pace:
             self._began = now_ns, times[0]
         item_ns = times[1]
         began_ns, first_ns = self._began
-        return max(0, began_ns + int((item_ns - first_ns) / self._speed) - now_ns) / NANOSECONDS
+        return max(0, began_ns + int((item_ns - first_ns) / self._speed) - now_ns) / SECOND_NS
 
 
 class TickPlayer:

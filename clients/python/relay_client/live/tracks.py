@@ -14,11 +14,11 @@ from typing import Any, NamedTuple
 import numpy as np
 import pyarrow as pa
 
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.scaled import INT64_MAX
-from relay_client.history.tick_page import TickPage, merged_ticks
+from relay.model.kinds.kind import Kind
+from relay.model.scaled import INT64_MAX
+from relay_client.stored.tick_page import TickPage, merged_ticks
 
-__all__ = ["Merge", "Page", "Part", "Window", "pages_of_items"]
+__all__ = ["Merge", "MergedSlices", "Page", "PageSlice", "pages_of_items"]
 
 _WINDOW_ROWS = 65_536
 _FIRST_WINDOW_ROWS = 4_096
@@ -43,7 +43,7 @@ class Page:
     is_events: bool = False
 
 
-class Part(NamedTuple):
+class PageSlice(NamedTuple):
     """A stretch of a page."""
 
     page: Page
@@ -52,14 +52,14 @@ class Part(NamedTuple):
 
 
 @dataclass(slots=True)
-class Window:
+class MergedSlices:
     """Parts of several pages. In ``order``, their rows are numbered as if the parts were concatenated."""
 
-    parts: Sequence[Part] = ()
+    parts: Sequence[PageSlice] = ()
     order: np.ndarray = field(default_factory=lambda: np.empty(0, np.int64))
 
     @classmethod
-    def of(cls, parts: Sequence[Part]) -> Window:
+    def of(cls, parts: Sequence[PageSlice]) -> MergedSlices:
         """Order by time. Equal times keep the order of the parts."""
         if not (parts := [part for part in parts if part.start < part.end]):
             return cls()
@@ -107,15 +107,15 @@ class Window:
         )
         return sum(int(page.times[start:end].searchsorted(last_ns, "right")) for page, start, end in self.parts)
 
-    def split(self, count: int) -> tuple[Window, Window]:
+    def split(self, count: int) -> tuple[MergedSlices, MergedSlices]:
         """Return the first items, and the rest."""
         if not 0 < count < len(self):
-            return (self, Window()) if count else (Window(), self)
+            return (self, MergedSlices()) if count else (MergedSlices(), self)
         taken = list(
             zip(self.parts, np.bincount(self.turns()[:count], minlength=len(self.parts)).tolist(), strict=True)
         )
-        head = Window.of([part._replace(end=part.start + rows) for part, rows in taken])
-        return head, Window.of([part._replace(start=part.start + rows) for part, rows in taken])
+        head = MergedSlices.of([part._replace(end=part.start + rows) for part, rows in taken])
+        return head, MergedSlices.of([part._replace(start=part.start + rows) for part, rows in taken])
 
 
 class _Track:
@@ -151,23 +151,25 @@ class Merge:
         self._tracks = [_Track(read, is_slow=is_slow) for read, is_slow in readers]
         self._rows = _FIRST_WINDOW_ROWS
 
-    def next(self) -> Window:
+    def next(self) -> MergedSlices:
         """Return the next window, which is empty at the end."""
         for track in self._tracks:
             track.read_ahead()
         self._tracks = [track for track in self._tracks if track.fill()]
         if not self._tracks:
-            return Window()
+            return MergedSlices()
         share = max(256, self._rows // len(self._tracks))
         self._rows = _WINDOW_ROWS
         last_ns = min(
             int(one.page.times[one.at + share]) if one.at + share < len(one.page.times) else one.page.end_ns - 1
             for one in self._tracks
         )
-        parts = [Part(one.page, one.at, int(one.page.times.searchsorted(last_ns, "right"))) for one in self._tracks]
+        parts = [
+            PageSlice(one.page, one.at, int(one.page.times.searchsorted(last_ns, "right"))) for one in self._tracks
+        ]
         for track, part in zip(self._tracks, parts, strict=True):
             track.at = part.end
-        return Window.of(parts)
+        return MergedSlices.of(parts)
 
 
 def pages_of_items(timed: Iterable[tuple[int, Any]], *, is_events: bool) -> Callable[[int], Page]:

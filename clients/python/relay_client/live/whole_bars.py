@@ -12,17 +12,17 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from relay.errors import AccessError, RelayError
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range, describe, intersect
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, describe, intersect
 from relay.protocol.topics import MarketTopic
 from relay_client.common.flow import run
 from relay_client.connection.buffer import ItemBuffer
 from relay_client.engine.feeds.bar_join import BarJoin
 from relay_client.engine.feeds.bar_seed import BarSeed, start_ns_of
 from relay_client.engine.stored.plan import HistoryQuery
-from relay_client.history.flows import known_history
-from relay_client.history.running import running_bar
+from relay_client.stored.flows import known_history
+from relay_client.stored.running import running_bar
 from relay_client.values.bar import Bar
 from relay_client.values.feed_events import Gap, HistoryJoined
 
@@ -220,7 +220,7 @@ class WholeBars:
 
 
 def _known_ns(item: Bar | Gap) -> int:
-    return start_ns_of(item) + item.period_seconds * NANOSECONDS if isinstance(item, Bar) else item.from_ns + 1
+    return start_ns_of(item) + item.period_seconds * SECOND_NS if isinstance(item, Bar) else item.from_ns + 1
 
 
 def _start(work: Callable[[], None]) -> None:

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
+from relay.model.periods import SECOND_NS
 from relay.protocol.alarms import Alarm
 from relay_client.notify.notices import Notice
 
 __all__ = ["Conditions"]
 
-_SECOND_NS = 10**9
-_PATIENCE_NS = 60 * _SECOND_NS
+_PATIENCE_NS = 60 * SECOND_NS
 """Longer than the restart of a part."""
-_RELAY_CALM_NS = 20 * _SECOND_NS
-_DISK_CALM_NS = 180 * _SECOND_NS
-_REMINDER_NS = 86_400 * _SECOND_NS
+_RELAY_CALM_NS = 20 * SECOND_NS
+_DISK_CALM_NS = 180 * SECOND_NS
+_REMINDER_NS = 86_400 * SECOND_NS
 
 
 class Conditions:
@@ -35,7 +35,7 @@ class Conditions:
             self._away_ns = None
             if (back_ns := self._relay.rest(now_ns)) is None:
                 return None
-            seconds = (back_ns - self._down_ns) // _SECOND_NS
+            seconds = (back_ns - self._down_ns) // SECOND_NS
             body = f"{self._address} answers again after {seconds:,} s. `relay record list` shows what was missed."
             return Notice.of_text("The relay is back", body)
         self._relay.disturb()
@@ -44,7 +44,7 @@ class Conditions:
         if now_ns - self._away_ns < _PATIENCE_NS or not self._relay.sound(now_ns):
             return None
         self._down_ns = self._away_ns
-        seconds = (now_ns - self._away_ns) // _SECOND_NS
+        seconds = (now_ns - self._away_ns) // SECOND_NS
         body = f"{self._address}: {trouble}, for {seconds:,} s. No alert arrives until it is back."
         return Notice.of_text("The relay is down", body, is_problem=True)
 

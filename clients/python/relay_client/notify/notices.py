@@ -7,10 +7,10 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
-from relay.protocol.kinds.registry import kind_word
+from relay.model.kinds.registry import kind_word
 from relay_client.events.values import EventType, UserEvent
 
-__all__ = ["Digest", "Notice", "is_repeat", "notice_of"]
+__all__ = ["Notice", "PendingNotices", "is_repeat", "notice_of"]
 
 _TITLE_MAX = 100
 _BODY_MAX = 1_000
@@ -42,7 +42,7 @@ class Notice:
 
 
 @dataclass(slots=True)
-class Digest:
+class PendingNotices:
     """The notices that wait for one destination, in bounded memory."""
 
     count: int = 0

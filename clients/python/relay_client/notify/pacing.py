@@ -6,23 +6,23 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field
 
+from relay.model.periods import SECOND_NS
 from relay.protocol.backoff import backoff_ns
-from relay_client.notify.notices import Digest, Notice
+from relay_client.notify.notices import Notice, PendingNotices
 
 __all__ = ["Pacer"]
 
-_SECOND_NS = 10**9
 _BURST = 5
-_EVERY_NS = 30 * _SECOND_NS
-_RETRY_NS = 2 * _SECOND_NS
-_RETRY_MAX_NS = 300 * _SECOND_NS
+_EVERY_NS = 30 * SECOND_NS
+_RETRY_NS = 2 * SECOND_NS
+_RETRY_MAX_NS = 300 * SECOND_NS
 _UNACKNOWLEDGED_MAX = 10_000
 
 
 @dataclass(slots=True)
 class _Destination:
-    waiting: Digest = field(default_factory=Digest)
-    later: Digest | None = None
+    waiting: PendingNotices = field(default_factory=PendingNotices)
+    later: PendingNotices | None = None
     """While a message is on its way, what was added since. ``waiting`` has that too, in case the message fails."""
     sent: int = 0
     failures: int = 0
@@ -68,13 +68,13 @@ class Pacer:
         for index, one in enumerate(self._destinations):
             allowed_ns = max(one.retry_ns, one.rested_ns - (_BURST - 1) * _EVERY_NS)
             if one.waiting.count and one.later is None and (index in last_for or now_ns >= allowed_ns):
-                one.later = Digest()
+                one.later = PendingNotices()
                 yield index, one.waiting.message()
 
     def on_sent(self, index: int, now_ns: int) -> None:
         """A destination has taken its message."""
         rested_ns = max(now_ns, self._destinations[index].rested_ns) + _EVERY_NS
-        later = self._destinations[index].later or Digest()
+        later = self._destinations[index].later or PendingNotices()
         self._destinations[index] = _Destination(waiting=later, sent=self._added - later.count, rested_ns=rested_ns)
         # With no room left, one working destination is enough, or a dead one would silence all.
         pick = min if self.has_room else max

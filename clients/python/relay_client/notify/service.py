@@ -14,9 +14,9 @@ from typing import NamedTuple
 
 import structlog
 
+from relay.disk.usage import disk_state
 from relay.errors import RelayError, RetryableError
 from relay.observability import Counters
-from relay.observability.disk import disk_state
 from relay.observability.replaced_log import CHECKPOINTS, replacement_warning
 from relay_client.client import Client
 from relay_client.events.stream import EventStream

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
 
-from relay.observability.awaited_day import AwaitedDay
+from relay.model.periods import HOUR_SECONDS
+from relay.observability.next_verification import NextVerification
 from relay.observability.verdict_note import VerdictNote
 from relay_client.notify.notices import Notice
 
 __all__ = ["VerdictNews"]
 
-_HOUR_S = 3_600
 _OVERDUE_HOURS = 12
 """Several times what the largest day takes."""
-_FORGET_S = 12 * _HOUR_S
+_FORGET_S = 12 * HOUR_SECONDS
 """A run that is tried again empties the note, and then writes the same lines."""
 _DATE_LENGTH = len("2026-01-31")
 _UNVERIFIED = "unverified "
@@ -38,9 +38,9 @@ class VerdictNews:
         """The keys that are still remembered."""
         return self._seen_s.keys()
 
-    def look(self, note: VerdictNote, awaited: AwaitedDay | None, disk: str, now_s: float) -> dict[str, Notice]:
+    def look(self, note: VerdictNote, awaited: NextVerification | None, disk: str, now_s: float) -> dict[str, Notice]:
         """Return the notices that are news, by their keys."""
-        if abs(now_s - self._looked_s) > _HOUR_S:
+        if abs(now_s - self._looked_s) > HOUR_SECONDS:
             # The machine was suspended or its clock was set, so the jobs have not had that time.
             self._watching_since_s = now_s
         self._looked_s = now_s
@@ -64,12 +64,12 @@ class VerdictNews:
         if self._is_daily and note.summary:
             yield note.summary[:_DATE_LENGTH], Notice.of_text("The relay's day", f"{note.summary}; {disk}.")
 
-    def _of_awaited(self, day: AwaitedDay, now_s: float) -> dict[str, Notice]:
+    def _of_awaited(self, day: NextVerification, now_s: float) -> dict[str, Notice]:
         if now_s < day.due_s:
             return self._end_alarm()
         if day.failure:
             body = f"The daily verification {day.failure}. It is tried again each hour; see the log of the jobs."
-        elif now_s - max(day.due_s, self._watching_since_s) >= _OVERDUE_HOURS * _HOUR_S:
+        elif now_s - max(day.due_s, self._watching_since_s) >= _OVERDUE_HOURS * HOUR_SECONDS:
             body = (
                 f"The daily verification is {_OVERDUE_HOURS} hours overdue: the jobs are down, or it hangs or is short "
                 "of CPU. See `relay status`."

@@ -9,7 +9,7 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from relay.observability.awaited_day import read_awaited_day
+from relay.observability.next_verification import read_next_verification
 from relay.observability.replaced_log import CHECKPOINTS
 from relay.observability.verdict_note import read_note
 from relay_client.notify.notices import Notice
@@ -32,7 +32,7 @@ class VerdictWatch:
     def look(self, disk: str) -> Iterator[tuple[Notice, Callable[[], None]]]:
         """Yield each new notice, with what to call once it is sent."""
         note = read_note(self._checkpoints)
-        awaited = read_awaited_day(self._checkpoints)
+        awaited = read_next_verification(self._checkpoints)
         for key, notice in self._news.look(note, awaited, disk, time.time()).items():
             yield notice, partial(self._on_sent, key)
 

@@ -10,10 +10,10 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from relay.errors import AccessError, PeerError, SettingsError
+from relay.model.kinds.registry import KINDS
+from relay.model.periods import SECOND_NS, align_down_ns, align_up_ns, format_period
+from relay.model.ranges import Range
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.registry import KINDS
-from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, format_period
-from relay.protocol.ranges import Range
 from relay.protocol.recordings import BARS, STARTING_NS, checked_recording
 from relay.protocol.v1 import recording_pb2
 from relay.protocol.v1.recording_pb2 import RecordingReply, RecordingRequest
@@ -35,12 +35,12 @@ __all__ = ["Names", "Periods", "add", "completeness", "find", "preview", "remove
 Names = str | Iterable[str]
 Periods = str | int | Iterable[str | int]
 _MARKETS_MAX = 10_000
-_RECENT_NS = 86_400 * NANOSECONDS
+_RECENT_NS = 86_400 * SECOND_NS
 _STARTING_NS = STARTING_NS + 1_000
 """The manager counts from the nanosecond that ``added_at`` lacks."""
-_STORING_NS = 30 * NANOSECONDS
+_STORING_NS = 30 * SECOND_NS
 """The newest records are still on their way into the tables."""
-_FETCHING_NS = 1_800 * NANOSECONDS
+_FETCHING_NS = 1_800 * SECOND_NS
 """New bars are fetched every 15 minutes, and count as covered only after the exchange's settling time."""
 
 
@@ -172,7 +172,7 @@ def _midnight_ns(time_ns: int) -> int:
 
 
 def _share(tickers: Sequence[str], stored: Iterable[StoredSeries], start_ns: int, end_ns: int) -> float | None:
-    from relay.protocol.range_array import RangeArray
+    from relay.model.range_array import RangeArray
 
     if end_ns <= start_ns or not tickers:
         return None

@@ -6,12 +6,12 @@ from collections.abc import Sequence
 
 import pyarrow as pa
 
-from relay.protocol.kinds.storage import STORED_TIME
+from relay.model.kinds.storage import STORED_TIME
 from relay.tables.port import holes_of
 from relay_client.common.flow import run
-from relay_client.history.lives import series_in_life
 from relay_client.sql.bounds import Bounds
 from relay_client.sql.streams import Scope, stored_series
+from relay_client.stored.lives import series_in_life
 
 __all__ = ["MISSING_COLUMNS", "missing_rows"]
 

@@ -11,8 +11,8 @@ from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from relay.errors import SettingsError
-from relay.protocol.ranges import Range
-from relay.protocol.scaled import INT64_MAX
+from relay.model.ranges import Range
+from relay.model.scaled import INT64_MAX
 from relay.tables.time_limits import time_limit
 from relay_client.common.arguments import callback, checked_pattern, flag, items, seconds, text
 from relay_client.common.extras import extra

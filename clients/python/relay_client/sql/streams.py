@@ -10,26 +10,26 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 import pyarrow as pa
 
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import FUNDING
-from relay.protocol.kinds.storage import STORED_TIME
-from relay.protocol.ranges import Range, intersect
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import FUNDING
+from relay.model.kinds.storage import STORED_TIME
+from relay.model.ranges import Range, intersect
+from relay.model.times import TIME_NS_MAX, TIME_NS_MIN, format_ns
 from relay.protocol.recordings import BARS
-from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN, format_ns
 from relay.tables.port import StoredSeries
 from relay.tables.read.exchange_clock import ExchangeClock
 from relay.tables.read.quote_joins import ProvedTime
 from relay.tables.time_limits import under_this_limit
 from relay_client.common.flow import run
-from relay_client.history.exchange_times import CLOCK_COLUMNS, exchange_clock, known_times, with_exchange_times
-from relay_client.history.inventory import read_series
-from relay_client.history.lasting_proofs import Proof
-from relay_client.history.lives import batches_in_life, may_have_ended, read_unsettled
-from relay_client.history.record_pages import PAGE_ROWS, DistinctPages, RecordPages
-from relay_client.history.stored_batches import read_batches
-from relay_client.history.tick_flows import read_count
 from relay_client.live.tick_player import stored_topic
 from relay_client.sql.bounds import Bounds
+from relay_client.stored.inventory import read_series
+from relay_client.stored.lasting_proofs import Proof
+from relay_client.stored.lives import batches_in_life, may_have_ended, read_unsettled
+from relay_client.stored.quotes.exchange_times import CLOCK_COLUMNS, exchange_clock, known_times, with_exchange_times
+from relay_client.stored.record_pages import PAGE_ROWS, DistinctPages, RecordPages
+from relay_client.stored.stored_batches import read_batches
+from relay_client.stored.tick_flows import read_count
 
 if TYPE_CHECKING:
     from relay_client.connection.context import ClientContext

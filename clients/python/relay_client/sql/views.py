@@ -10,18 +10,18 @@ from typing import Any
 
 import pyarrow as pa
 
-from relay.protocol.kinds.registry import BOOK, FUNDING, QUOTE, STORED_KINDS
-from relay.protocol.ranges import Range, intersect
+from relay.model.kinds.registry import BOOK, FUNDING, QUOTE, STORED_KINDS
+from relay.model.ranges import Range, intersect
+from relay.model.scaled import INT64_MAX
 from relay.protocol.recordings import BARS
-from relay.protocol.scaled import INT64_MAX
 from relay.tables.schema import OHLC_COLUMNS
 from relay_client.common.extras import extra
 from relay_client.common.flow import run
-from relay_client.history.result import BAR_COLUMNS
 from relay_client.sql.bounds import Bounds, analyze
 from relay_client.sql.holes import MISSING_COLUMNS, missing_rows
 from relay_client.sql.script import quoted
 from relay_client.sql.streams import COMPUTED_COLUMNS, RowStream, Scope, stored_series, unsettled_time
+from relay_client.stored.result import BAR_COLUMNS
 
 __all__ = ["TABLES", "WIDE_TYPE", "Views", "narrow_type"]
 

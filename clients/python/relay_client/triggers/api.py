@@ -23,7 +23,7 @@ from datetime import timedelta
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
-from relay.protocol.times import TimeUnit
+from relay.model.times import TimeUnit
 from relay_client.common.acting import ACTING_USER
 from relay_client.common.arguments import flag
 from relay_client.common.flow import run, run_async

@@ -14,11 +14,11 @@ from google.protobuf.message import Message
 
 from relay.access.owners import owned_id
 from relay.errors import AccessError, PeerError, RelayError, RetryableError, SettingsError
+from relay.model.kinds.feeds import feed_fault
+from relay.model.times import TimeUnit
 from relay.patterns.compile import PatternError, check_registration
 from relay.patterns.series import series_fault
 from relay.protocol.codes import ErrorCode
-from relay.protocol.kinds.feeds import feed_fault
-from relay.protocol.times import TimeUnit
 from relay.protocol.topics import TriggerTopic, is_uuid_text, split_feed
 from relay.protocol.v1 import trigger_pb2
 from relay_client.common.acting import ACTING_MARK
@@ -26,8 +26,8 @@ from relay_client.common.arguments import flag, items, seconds, text, whole
 from relay_client.common.flow import Flow, result_of
 from relay_client.common.times import TimeLike, from_ns, parse_time_ns
 from relay_client.connection.buffer import BufferPolicy, ItemBuffer
-from relay_client.connection.dispatcher import LiveFeed
-from relay_client.connection.session import Session
+from relay_client.connection.dispatcher import DispatchTarget
+from relay_client.connection.session import GatewaySession
 from relay_client.engine.control.answers import error_for
 from relay_client.engine.feeds.trigger_feed import TriggerGroup
 from relay_client.market_flows import check_tickers
@@ -130,12 +130,12 @@ class TriggerStream:
         start_ns: int | None = None,
         buffer_max: int = BUFFER_MAX,
     ) -> None:
-        self._session: Session = context.session
+        self._session: GatewaySession = context.session
         self._topics = [TriggerTopic(trigger_id) for trigger_id in trigger_ids]
         self.buffer = ItemBuffer(buffer_max, BufferPolicy.DROP_OLDEST)
         before = {t: stream for t in trigger_ids if (stream := context.trigger_streams.pop(t, None)) is not None}
         group = TriggerGroup(began_ns=time.time_ns(), heirs={t: stream.rest for t, stream in before.items()})
-        self._feed = LiveFeed(group, self.buffer)
+        self._feed = DispatchTarget(group, self.buffer)
         self._session.follow(self._feed, self._topics, start_ns=start_ns)
         for stream in before.values():
             # Its buffer stays open: the client's thread may add a firing before it gets to the handover.

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from decimal import Decimal
 
-from relay.protocol.periods import format_period
+from relay.model.periods import format_period
 
 __all__ = ["Bar"]
 

@@ -9,16 +9,16 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Literal, overload
 
 from relay.errors import PeerError, SettingsError
-from relay.protocol.books.cost import Cost, OrderSize, order_cost
-from relay.protocol.books.levels import UNBOUNDED, Bounds, PriceLevels, is_within, known_counts, narrowed
+from relay.model.books.cost import Cost, OrderSize, order_cost
+from relay.model.books.levels import UNBOUNDED, Bounds, PriceLevels, is_within, known_counts, narrowed
+from relay.model.contracts import AmountUnit, parse_unit
+from relay.model.kinds.book.value import Level
+from relay.model.kinds.quote.value import mid_price
+from relay.model.ranges import Range
+from relay.model.research_arguments import checked_size
+from relay.model.scaled import from_scaled, plain_text
+from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
-from relay.protocol.contracts import AmountUnit, parse_unit
-from relay.protocol.kinds.book.value import Level
-from relay.protocol.kinds.quote.value import mid_price
-from relay.protocol.ranges import Range
-from relay.protocol.research_arguments import checked_size
-from relay.protocol.scaled import from_scaled, plain_text
-from relay.protocol.times import format_ns
 from relay_client.common.frames import Tabular
 from relay_client.common.preview import Preview
 
@@ -229,7 +229,7 @@ class Book(Tabular):
         """Return the columns ``side`` (bid or ask), ``level`` (from 0), ``price`` and ``amount``."""
         import pyarrow as pa
 
-        from relay.protocol.kinds.storage import STORED_NUMBER
+        from relay.model.kinds.storage import STORED_NUMBER
 
         bids, asks = self._known_counts()
         levels = [*self.bids, *self.asks]
@@ -259,7 +259,7 @@ class Book(Tabular):
         """The best levels of both sides, next to each other."""
         import pyarrow as pa
 
-        from relay.protocol.kinds.storage import STORED_NUMBER
+        from relay.model.kinds.storage import STORED_NUMBER
 
         count = min(_SHOWN_LEVELS, max(self._known_counts()))
         columns = {}

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from relay.protocol.gaps import GapIds
-from relay.protocol.ranges import Range
-from relay.protocol.times import format_ns
+from relay.model.gaps import GapIds
+from relay.model.ranges import Range
+from relay.model.times import format_ns
 
 __all__ = ["Completeness", "KnownGap", "MissingIds"]
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
-from relay.protocol.id_series import series_base
-from relay.protocol.times import format_ns
+from relay.model.id_series import series_base
+from relay.model.times import format_ns
 from relay.protocol.v1 import market_pb2
 
 __all__ = [

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Literal
 
-from relay.protocol.periods import format_period
+from relay.model.periods import format_period
 from relay.protocol.recordings import FROM_SETTINGS
 from relay.protocol.v1 import recording_pb2
 from relay.protocol.v1.recording_pb2 import RecordingState

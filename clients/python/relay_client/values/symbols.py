@@ -10,7 +10,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING
 
 from relay.errors import RelayError
-from relay.protocol.contracts import AmountUnit
+from relay.model.contracts import AmountUnit
 from relay.protocol.v1 import market_pb2
 from relay_client.common.frames import Tabular
 

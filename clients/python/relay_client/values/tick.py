@@ -6,7 +6,7 @@ from datetime import datetime
 from decimal import Decimal
 from enum import StrEnum
 
-from relay.protocol.scaled import from_scaled, plain_text
+from relay.model.scaled import from_scaled, plain_text
 from relay.protocol.v1 import market_pb2
 from relay_client.common.times import from_ns
 from relay_client.values.bar import Bar

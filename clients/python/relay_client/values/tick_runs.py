@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from relay.protocol.kinds.registry import QUOTE
+from relay.model.kinds.registry import QUOTE
 from relay.protocol.tick_batch import ROW, TickRow, tick_of_row
 from relay.protocol.v1 import market_pb2
 from relay_client.values.tick import Origin, Tick

@@ -22,20 +22,20 @@ from relay.access.folder import KeysFolder
 from relay.errors import RelayError
 from relay.observability.footprint import release_freed_memory
 from relay_client.async_client import AsyncClient
-from relay_client.web.data_routes import data_routes
 from relay_client.web.guard import Guard
 from relay_client.web.hub import Hub
 from relay_client.web.logins import Logins
-from relay_client.web.market_routes import market_routes
 from relay_client.web.problems import ApiError, Problem, api_error
 from relay_client.web.ranges import Ranges
 from relay_client.web.rights import CALLER
-from relay_client.web.session_routes import PasswordCheck, session_routes
+from relay_client.web.routes.data_routes import data_routes
+from relay_client.web.routes.market_routes import market_routes
+from relay_client.web.routes.session_routes import PasswordCheck, session_routes
+from relay_client.web.routes.stream_routes import stream_routes
+from relay_client.web.routes.system_routes import SystemMonitor, system_routes
+from relay_client.web.routes.trigger_routes import trigger_routes
+from relay_client.web.routes.user_routes import user_routes
 from relay_client.web.settings import WebSettings
-from relay_client.web.stream_routes import stream_routes
-from relay_client.web.system_routes import SystemMonitor, system_routes
-from relay_client.web.trigger_routes import trigger_routes
-from relay_client.web.user_routes import user_routes
 
 __all__ = ["create_app"]
 

@@ -14,13 +14,13 @@ from urllib.parse import quote
 
 from fastapi.responses import StreamingResponse
 
-from relay.protocol.contracts import AmountUnit, parse_unit
-from relay.protocol.kinds.book.value import BookUpdate
-from relay.protocol.kinds.kind import Record
-from relay.protocol.kinds.quote.value import Quote
-from relay.protocol.ranges import Range, describe
-from relay.protocol.scaled import plain_text
-from relay.protocol.times import format_ns
+from relay.model.contracts import AmountUnit, parse_unit
+from relay.model.kinds.book.value import BookUpdate
+from relay.model.kinds.kind import Record
+from relay.model.kinds.quote.value import Quote
+from relay.model.ranges import Range, describe
+from relay.model.scaled import plain_text
+from relay.model.times import format_ns
 from relay_client.values.book import Book
 from relay_client.values.tick import Tick
 
@@ -124,7 +124,7 @@ def pages_response(
 
 
 def _json(pages: Iterable[pa.Table], head: str) -> Iterator[str]:
-    from relay.protocol.row_bytes import bounded_parts
+    from relay.model.row_bytes import bounded_parts
 
     yield head[:-1] + ', "rows": ['
     for index, part in enumerate(bounded_parts(pages, rows_max=_TEXT_BATCH_ROWS, bytes_max=_TEXT_BATCH_BYTES)):
@@ -158,7 +158,7 @@ def _with_iso_times(rows: pa.Table) -> pa.Table:
 
 
 def _arrow(pages: Iterator[pa.Table]) -> Iterator[memoryview]:
-    from relay.protocol.row_bytes import bounded_parts
+    from relay.model.row_bytes import bounded_parts
 
     first = next(pages)
     yield memoryview(first.schema.serialize())

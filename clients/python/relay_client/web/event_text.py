@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from relay.errors import RelayError
-from relay.protocol.times import format_ns
+from relay.model.times import format_ns
 from relay_client.common.arguments import checked_ticker
 from relay_client.common.times import parse_time_ns
 from relay_client.events.values import EventType, UserEvent

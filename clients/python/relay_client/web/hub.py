@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from pydantic.alias_generators import to_snake
 
 from relay.errors import RelayError, RetryableError
-from relay.protocol.kinds.kind import Record
+from relay.model.kinds.kind import Record
 from relay_client.async_client import AsyncClient
 from relay_client.web.encoding import plain
 from relay_client.web.outbox import Update

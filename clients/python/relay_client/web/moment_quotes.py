@@ -7,9 +7,9 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from relay.protocol.kinds.registry import QUOTE
-from relay.protocol.ranges import Range
-from relay.protocol.times import TIME_NS_MAX
+from relay.model.kinds.registry import QUOTE
+from relay.model.ranges import Range
+from relay.model.times import TIME_NS_MAX
 from relay_client.common.flow import Flow, call
 from relay_client.connection.context import ClientContext
 from relay_client.web.moments import Neighbors, Recent, read_recent
@@ -56,7 +56,7 @@ class QuoteReader:
         return self._context.read(lambda tables: read_recent(tables, QUOTE, ticker, at_ns, 1), timeout_s=None)
 
     def _clock(self, ticker: str) -> Flow[ExchangeClock]:
-        from relay_client.history.exchange_times import exchange_clock
+        from relay_client.stored.quotes.exchange_times import exchange_clock
 
         reply = yield from self._context.located(timeout_s=None)
         if ticker not in self._clocks:

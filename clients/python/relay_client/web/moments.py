@@ -6,10 +6,10 @@ import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.ranges import Range, union
-from relay.protocol.times import TIME_NS_MAX
-from relay_client.history.tick_flows import read_measured
+from relay.model.kinds.kind import Kind
+from relay.model.ranges import Range, union
+from relay.model.times import TIME_NS_MAX
+from relay_client.stored.tick_flows import read_measured
 
 if TYPE_CHECKING:
     from relay_client.common.lake import Tables

@@ -6,7 +6,7 @@ import json
 from collections import Counter
 from typing import NamedTuple
 
-__all__ = ["Outbox", "Update"]
+__all__ = ["SendQueue", "Update"]
 
 
 class Update(NamedTuple):
@@ -17,7 +17,7 @@ class Update(NamedTuple):
     text: str
 
 
-class Outbox:
+class SendQueue:
     """A bounded queue. When it overflows, only the newest message of each topic and kind is kept."""
 
     def __init__(self, size: int = 5_000) -> None:

@@ -9,14 +9,14 @@ from typing import Any
 
 from pydantic import BaseModel, ConfigDict, Field
 
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
-from relay.protocol.ranges import Range
+from relay.model.kinds.kind import Kind
+from relay.model.periods import SECOND_NS, align_down_ns, align_up_ns
+from relay.model.ranges import Range
 from relay_client.async_client import AsyncClient
 from relay_client.common.arguments import checked_kind, checked_period, checked_ticker
 from relay_client.common.flow import run_async
 from relay_client.common.times import from_ns, parse_range, parse_time_ns
-from relay_client.history.tick_flows import read_count
+from relay_client.stored.tick_flows import read_count
 from relay_client.web.encoding import Format
 from relay_client.web.problems import ApiError, parameter
 
@@ -130,7 +130,7 @@ class KindSpan(SpanQuery):
         span = self.span()
         with parameter("kind"):
             kind = checked_kind(self.kind)
-        self.check_size((span["end"] - span["start"]) // NANOSECONDS, _ROW_TIMES_MAX * kind.row_seconds, "seconds")
+        self.check_size((span["end"] - span["start"]) // SECOND_NS, _ROW_TIMES_MAX * kind.row_seconds, "seconds")
         return kind, span
 
 
@@ -151,7 +151,7 @@ class BarSpan(SpanQuery):
         with parameter("period"):
             period = checked_period(self.period)
         span = self.span(None if self.last is None else align_down_ns(time.time_ns(), period))
-        count = (align_up_ns(span["end"], period) - align_up_ns(span["start"], period)) // (period * NANOSECONDS)
+        count = (align_up_ns(span["end"], period) - align_up_ns(span["start"], period)) // (period * SECOND_NS)
         if not count:
             raise ApiError(400, "INVALID_RANGE", "no bar starts in the range; widen it", self._range_field)
         self.check_size(count, rows_max, "bars")

@@ -9,8 +9,8 @@ from decimal import Decimal
 from types import UnionType
 from typing import Any, get_args, get_origin, get_type_hints
 
-from relay.protocol.kinds.quote.value import QUOTE_NUMBERS
-from relay.protocol.ranges import Range
+from relay.model.kinds.quote.value import QUOTE_NUMBERS
+from relay.model.ranges import Range
 from relay_client.engine.feeds.trigger_feed import TriggerEvent
 from relay_client.values.bar import Bar
 from relay_client.values.statistics import ExchangeStatistics

@@ -9,8 +9,8 @@ from pydantic import Field, IPvAnyAddress, model_validator
 from pydantic_settings import SettingsConfigDict
 
 from relay.config.parts import PartSettings
+from relay.model.tickers import BUILT_IN_EXCHANGES
 from relay.observability.hosts import is_loopback
-from relay.protocol.tickers import BUILT_IN_EXCHANGES
 
 __all__ = ["WebSettings"]
 

@@ -8,11 +8,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from textwrap import indent
 
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import BOOK, TICK
-from relay.protocol.periods import NANOSECONDS, align_up_ns, format_period, origin_seconds
-from relay.protocol.ranges import Range, subtract
-from relay.protocol.times import format_ns
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import BOOK, TICK
+from relay.model.periods import SECOND_NS, align_up_ns, format_period, origin_seconds
+from relay.model.ranges import Range, subtract
+from relay.model.times import format_ns
 
 __all__ = ["Snippets", "bar_snippets", "book_snippets", "record_snippets"]
 
@@ -144,7 +144,7 @@ def _made_bars(ticker: str, period: int, part: int, ranges: Sequence[Range]) -> 
         rows = f"FROM ticks\n{_where(ticker, column, hull)}"
     for hole in subtract(hull, ranges):
         rows += f"\n  AND NOT ({column} >= '{format_ns(hole.start_ns)}' AND {column} < '{format_ns(hole.end_ns)}')"
-    origin = format_ns(origin_seconds(period) * NANOSECONDS)
+    origin = format_ns(origin_seconds(period) * SECOND_NS)
     start = f"time_bucket(INTERVAL {period} SECOND, {column}, TIMESTAMPTZ '{origin}')"
     columns = ",\n  ".join([start, *values, "true"])
     return f"SELECT\n  {columns}\n{rows}\nGROUP BY 1"

@@ -6,18 +6,18 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import BOOK, FUNDING, QUOTE
-from relay.protocol.ranges import Range, subtract, union
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import BOOK, FUNDING, QUOTE
+from relay.model.ranges import Range, subtract, union
 from relay_client.common.flow import Flow, call
 from relay_client.connection.context import ClientContext
-from relay_client.history.book_flows import open_book_rows, open_quotes, read_incomplete
-from relay_client.history.lasting_proofs import Proof
-from relay_client.history.lives import read_unsettled, settlements_outside
-from relay_client.history.outcome import RequestStatus
-from relay_client.history.record_pages import DistinctPages
-from relay_client.history.units import read_unit
 from relay_client.market_flows import check_readable, has_simulated_rows
+from relay_client.stored.books.flows import open_book_rows, open_quotes, read_incomplete
+from relay_client.stored.lasting_proofs import Proof
+from relay_client.stored.lives import read_unsettled, settlements_outside
+from relay_client.stored.outcome import RequestStatus
+from relay_client.stored.record_pages import DistinctPages
+from relay_client.stored.units import read_unit
 from relay_client.values.completeness import Completeness
 from relay_client.web.encoding import unit_summary
 from relay_client.web.spool import Spool
@@ -44,7 +44,7 @@ def spool_records(
     context: ClientContext, kind: Kind, report: Completeness, span: Range, *, after_end: bool = False
 ) -> Flow[StoredRows]:
     """Read what ``records`` does, given the range's report."""
-    from relay_client.history.exchange_times import QUOTE_COLUMNS, exchange_clock, with_exchange_times
+    from relay_client.stored.quotes.exchange_times import QUOTE_COLUMNS, exchange_clock, with_exchange_times
 
     ticker = report.ticker
     reply = yield from context.located(timeout_s=None)
@@ -77,7 +77,7 @@ def spool_records(
 
 def spool_updates(context: ClientContext, ticker: str, span: Range) -> Flow[StoredRows]:
     """Read what ``book_updates`` does, with one row for each update."""
-    from relay.protocol.books.updates import update_pages
+    from relay.model.books.updates import update_pages
 
     ticker, read = yield from open_book_rows(context, ticker, span, None)
     proved: list[Range] = []
@@ -97,7 +97,7 @@ def spool_updates(context: ClientContext, ticker: str, span: Range) -> Flow[Stor
 
 def spool_samples(context: ClientContext, ticker: str, span: Range, *, every_ns: int, depth: int) -> Flow[StoredRows]:
     """Read what ``book_samples`` does."""
-    from relay.protocol.books.samples import grid_of, sample_table, sample_tables
+    from relay.model.books.samples import grid_of, sample_table, sample_tables
 
     ticker, read = yield from open_book_rows(context, ticker, span, None)
     quotes = yield from open_quotes(context, ticker, None)

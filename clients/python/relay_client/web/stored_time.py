@@ -9,9 +9,9 @@ from datetime import date, timedelta
 from itertools import accumulate, groupby, pairwise
 from typing import Literal
 
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, intersect
-from relay.protocol.times import format_ns
+from relay.model.periods import HOUR_NS, MICROSECOND_NS, MILLISECOND_NS, SECOND_NS
+from relay.model.ranges import Range, intersect
+from relay.model.times import format_ns
 from relay.tables.port import StoredSeries
 from relay_client.common.times import from_ns, parse_time_ns
 from relay_client.values.recording import RecordingHole
@@ -25,9 +25,6 @@ ALL = "all"
 _PRESENT = ("stored", "provisional")
 _HOLES: tuple[State, ...] = ("lost", "missing", "waiting", "fetching")
 _WORST_FIRST = (*_HOLES, "stored", "absent")
-_MICROSECOND_NS = 1_000
-_MILLISECOND_NS = 1_000_000
-_HOUR_NS = 3_600 * NANOSECONDS
 _SLICES = 24
 
 
@@ -70,7 +67,7 @@ class _Layer:
 
 def day_ns(day: date) -> int:
     """Return the start of a UTC day."""
-    return (day - date(1970, 1, 1)).days * 86_400 * NANOSECONDS
+    return (day - date(1970, 1, 1)).days * 86_400 * SECOND_NS
 
 
 def fitting(found: Sequence[StoredSeries], today: date) -> str:
@@ -93,7 +90,7 @@ def columns_of(within: str, found: Sequence[StoredSeries], today: date) -> dict[
     """
     if within.count("-") == 2:
         first_ns = day_ns(date.fromisoformat(within))
-        edges = pairwise(range(first_ns, first_ns + 25 * _HOUR_NS, _HOUR_NS))
+        edges = pairwise(range(first_ns, first_ns + 25 * HOUR_NS, HOUR_NS))
         return {f"{within}T{hour:02}": Range(*own) for hour, own in enumerate(edges)}
     if within == ALL:
         years = [day.year for day in _outer_days(found) or [today]]
@@ -163,17 +160,17 @@ def _cell(spans: Sequence[StateRange], column: Range, now_ns: int) -> Cell:
     worst = next((state for state in _HOLES if state in slices), None)
     parts = tuple((state, len(list(run))) for state, run in groupby(slices))
     firsts = accumulate((count for _, count in parts[:-1]), initial=0)
-    times = tuple(format_ns(times_ns[at]) for at in firsts) if length_ns <= _HOUR_NS else ()
+    times = tuple(format_ns(times_ns[at]) for at in firsts) if length_ns <= HOUR_NS else ()
     return Cell(stored_ns / max(1, min(length_ns, now_ns - column.start_ns)), worst, parts, times)
 
 
 def _inside_ns(span: Range) -> int:
     """A missing range can begin with the instant of the last row before it."""
-    return span.start_ns + min(_MILLISECOND_NS, (span.end_ns - span.start_ns) // 2)
+    return span.start_ns + min(MILLISECOND_NS, (span.end_ns - span.start_ns) // 2)
 
 
 def _continues(last: StateRange, span: StateRange) -> bool:
-    if span.within.end_ns - span.within.start_ns < _MICROSECOND_NS:
+    if span.within.end_ns - span.within.start_ns < MICROSECOND_NS:
         # Nothing proves the instant of an outer row, and a recording's holes are rounded to microseconds.
         is_rounding = span.state == "missing" and last.hole is not None
         if is_rounding or span.state == "absent":

@@ -13,11 +13,11 @@ from urllib.parse import urlsplit
 import httpx
 from pydantic import BaseModel
 
+from relay.disk.usage import DiskState, disk_state
 from relay.errors import SettingsError
-from relay.observability.disk import DiskState, disk_state
+from relay.model.kinds.registry import KINDS
 from relay.observability.memory import tree_memory_bytes, usable_memory_bytes
-from relay.protocol.kinds.registry import KINDS
-from relay.supervisor.data_folder import read_state
+from relay.supervisor.folder.data_folder import read_state
 from relay.supervisor.part import part_title
 
 __all__ = ["SystemReport", "add_memory", "read_memory", "read_system", "summarize"]

@@ -21,7 +21,7 @@ from ingestors.simulation.market_feed import MarketFeed, SocketSession
 from ingestors.simulation.records import MarketSource
 from ingestors.simulation.socket_values import CloseSession, SessionLimits
 from ingestors.simulation.stand_in import CapturedTrade, StandIn
-from relay.protocol.contracts import is_contract
+from relay.model.contracts import is_contract
 
 __all__ = ["STAND_INS"]
 

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 
 from ingestors.simulation.answers import RefusedCall, RestRequest, RestResponse, json_answer
 from ingestors.simulation.grids import FixedGrid, Grid, MonthGrid
-from relay.protocol.periods import WEEK_ORIGIN_SECONDS, WEEK_SECONDS, parse_period
+from relay.model.periods import MICROSECOND_NS, MILLISECOND_NS, WEEK_ORIGIN_SECONDS, WEEK_SECONDS, parse_period
 
 __all__ = [
-    "Bounds",
+    "RequestedRange",
     "bounds_of",
     "check_known",
     "failure",
@@ -22,8 +22,6 @@ __all__ = [
     "unit_ns_of",
 ]
 
-_MILLISECOND_NS = 10**6
-_MICROSECOND_NS = 10**3
 _MICROSECONDS_FROM = 10**14
 _FIXED_INTERVALS = ("1s", "1m", "3m", "5m", "15m", "30m", "1h", "2h", "4h", "6h", "8h", "12h", "1d", "3d", "1w")
 _LIMIT = 500
@@ -33,7 +31,7 @@ _MISSING = "Mandatory parameter '{}' was not sent, was empty/null, or malformed.
 
 
 @dataclass(frozen=True, slots=True)
-class Bounds:
+class RequestedRange:
     """Range of a call, nanoseconds, both inclusive; None where not given."""
 
     start_ns: int | None
@@ -94,12 +92,12 @@ def _zone_seconds(call: RestRequest) -> int:
     raise refused(-1130, "Data sent for parameter 'timeZone' is not valid.")
 
 
-def bounds_of(call: RestRequest) -> Bounds:
+def bounds_of(call: RestRequest) -> RequestedRange:
     """Return startTime and endTime, milliseconds or microseconds by size; none when the start is to be ignored."""
     start = _instant(call, "startTime")
     end = _instant(call, "endTime")
-    bounds = Bounds(None if start is None else start[0], None if end is None else end[1])
-    return Bounds(None, None) if call.ignores_start else bounds
+    bounds = RequestedRange(None if start is None else start[0], None if end is None else end[1])
+    return RequestedRange(None, None) if call.ignores_start else bounds
 
 
 def _instant(call: RestRequest, name: str) -> tuple[int, int] | None:
@@ -107,7 +105,7 @@ def _instant(call: RestRequest, name: str) -> tuple[int, int] | None:
     value = integer_of(call, name)
     if value is None:
         return None
-    unit_ns = _MICROSECOND_NS if value >= _MICROSECONDS_FROM else _MILLISECOND_NS
+    unit_ns = MICROSECOND_NS if value >= _MICROSECONDS_FROM else MILLISECOND_NS
     return value * unit_ns, (value + 1) * unit_ns - 1
 
 
@@ -135,4 +133,4 @@ def unit_ns_of(call: RestRequest) -> int:
     unit = call.headers.get("x-mbx-time-unit", "MILLISECOND").upper()
     if unit not in ("MILLISECOND", "MICROSECOND"):
         raise refused(-1194, "Invalid value for time unit; expected either MICROSECOND or MILLISECOND.")
-    return _MICROSECOND_NS if unit == "MICROSECOND" else _MILLISECOND_NS
+    return MICROSECOND_NS if unit == "MICROSECOND" else MILLISECOND_NS

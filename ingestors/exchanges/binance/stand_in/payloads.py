@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from ingestors.simulation.day_window import DAY_NS, DAY_PLACES, PERCENT_PLACES, DayWindow
+from ingestors.simulation.day_window import DAY_PLACES, PERCENT_PLACES, DayWindow
 from ingestors.simulation.number_text import fixed_text, ratio_units
 from ingestors.simulation.records import Candle, SimulatedListing, SimulatedTrade
+from relay.model.periods import DAY_NS
 
 __all__ = [
     "AGGREGATE_OFFSET",

@@ -36,10 +36,10 @@ from ingestors.simulation.day_window import day_window
 from ingestors.simulation.grids import Grid
 from ingestors.simulation.limits import Limits
 from ingestors.simulation.records import BookStep, Candle, MarketSource, SimulatedListing, SimulatedTrade
+from relay.model.periods import MILLISECOND_NS
 
 __all__ = ["BinanceRest"]
 
-_MILLISECOND_NS = 10**6
 _WEIGHTS = {
     "/api/v3/ping": 1,
     "/api/v3/time": 1,
@@ -94,7 +94,7 @@ class BinanceRest:
             self._window.spend(self._weight(call), wall_ns=call.wall_ns)
         banned = self._window.banned_seconds(wall_ns=call.wall_ns)
         if banned:
-            until_ms = call.wall_ns // _MILLISECOND_NS + banned * 1_000
+            until_ms = call.wall_ns // MILLISECOND_NS + banned * 1_000
             text = f"Way too much request weight used; IP banned until {until_ms}. "
             return _limited(418, banned, text + "Please use WebSocket Streams for live updates to avoid bans.")
         seconds = self._window.refused_seconds(wall_ns=call.wall_ns)

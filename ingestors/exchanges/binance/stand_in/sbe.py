@@ -15,13 +15,13 @@ from ingestors.exchanges.binance.stand_in.socket import BinanceSession
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.records import SimulatedTrade
 from ingestors.simulation.socket_values import Binary, Moment
+from relay.model.periods import MICROSECOND_NS
 
 __all__ = ["KEY_HEADER", "SIMULATED_KEY", "BinanceSbeSession", "trades_event"]
 
 KEY_HEADER = "X-MBX-APIKEY"
 SIMULATED_KEY = "simulated-key"
 """The one key that is accepted."""
-_MICROSECOND_NS = 1_000
 _TEMPLATE = 10_000
 _SCHEMA = 1
 _VERSION = 0
@@ -38,8 +38,8 @@ class BinanceSbeSession(BinanceSession):
         """Return an event for the trades of each instant: one order that met several others."""
         if not self.has_stream(f"{feed.name.lower()}@trade"):
             return []
-        event_us = moment.now_ns // _MICROSECOND_NS
-        instants = groupby(trades, key=lambda trade: trade.time_ns // _MICROSECOND_NS)
+        event_us = moment.now_ns // MICROSECOND_NS
+        instants = groupby(trades, key=lambda trade: trade.time_ns // MICROSECOND_NS)
         return [trades_event(feed, list(part), event_us=event_us, time_us=time_us) for time_us, part in instants]
 
 

@@ -15,12 +15,11 @@ from ingestors.simulation.market_feed import MarketFeed, SocketSession
 from ingestors.simulation.records import BookStep, SimulatedTrade
 from ingestors.simulation.socket_values import CloseSession, Moment, Ping, SessionLimits, ToSend
 from ingestors.simulation.trade_texts import number_writer
+from relay.model.periods import MILLISECOND_NS, SECOND_NS
 
 __all__ = ["BinanceSession"]
 
 _KINDS = ("trade", "aggTrade")
-_SECOND_NS = 10**9
-_MILLISECOND_NS = 10**6
 _METHODS = "SUBSCRIBE, UNSUBSCRIBE, LIST_SUBSCRIPTIONS, SET_PROPERTY, GET_PROPERTY"
 _POLICY = 1008
 _GOING_AWAY = 1001
@@ -48,7 +47,7 @@ class BinanceSession(SocketSession):
         limits: SessionLimits,
         streams: Sequence[str] = (),
         is_wrapped: bool = False,
-        unit_ns: int = _MILLISECOND_NS,
+        unit_ns: int = MILLISECOND_NS,
     ) -> None:
         self._feeds = feeds
         self._limits = limits
@@ -88,15 +87,15 @@ class BinanceSession(SocketSession):
         """Return the next ping, or close a connection that is too old or does not answer."""
         limits = self._limits
         wall_ns = moment.wall_ns
-        if wall_ns - self._opened_ns >= limits.life_ms * _MILLISECOND_NS:
+        if wall_ns - self._opened_ns >= limits.life_ms * MILLISECOND_NS:
             return [CloseSession(_GOING_AWAY, "24 hours are over")]
         waits = self._waits_since_ns
-        if waits is not None and wall_ns - waits >= limits.pong_within_ms * _MILLISECOND_NS:
+        if waits is not None and wall_ns - waits >= limits.pong_within_ms * MILLISECOND_NS:
             return [CloseSession(_POLICY, "Pong timeout")]
-        if wall_ns - self._pinged_ns < limits.ping_ms * _MILLISECOND_NS:
+        if wall_ns - self._pinged_ns < limits.ping_ms * MILLISECOND_NS:
             return []
         self._pinged_ns = wall_ns
-        self._ping = str(wall_ns // _MILLISECOND_NS).encode()
+        self._ping = str(wall_ns // MILLISECOND_NS).encode()
         if waits is None:
             self._waits_since_ns = wall_ns
         return [Ping(self._ping)]
@@ -167,7 +166,7 @@ class BinanceSession(SocketSession):
     def _too_many(self, moment: Moment) -> list[ToSend]:
         arrivals = self._arrivals
         arrivals.append(moment.wall_ns)
-        while arrivals[0] <= moment.wall_ns - _SECOND_NS:
+        while arrivals[0] <= moment.wall_ns - SECOND_NS:
             arrivals.popleft()
         return (
             [CloseSession(_POLICY, "Too many requests")]

@@ -37,11 +37,10 @@ from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.number_text import fixed_text
 from ingestors.simulation.records import BookStep, SimulatedTrade
 from ingestors.simulation.socket_values import Moment, SessionLimits, ToSend
+from relay.model.periods import MILLISECOND_NS, SECOND_NS
 
 __all__ = ["UsdmRest", "UsdmSession"]
 
-_MILLISECOND_NS = 10**6
-_SECOND_NS = 10**9
 _WEIGHTS = {"klines": 5, "aggTrades": 20, "depth": 20, "24hr": 40}
 _PUBLIC = ("depth@100ms", "depth@0ms", "bookTicker")
 _LIQUIDATED_EVERY = 10
@@ -84,12 +83,12 @@ class UsdmRest(BinanceRest):
 
     def _depth_answer(self, book: BookStep) -> bytes:
         """Return the snapshot, which has a time, unlike spot's."""
-        return b'%s,"T":%d}' % (super()._depth_answer(book)[:-1], book.time_ns // _MILLISECOND_NS)
+        return b'%s,"T":%d}' % (super()._depth_answer(book)[:-1], book.time_ns // MILLISECOND_NS)
 
     def _best_row(self, symbol: str, call: RestRequest) -> dict[str, object]:
         book = self._market(symbol, call).book
         changed_ns = book.state(book.position_at(call.now_ns)).time_ns
-        return super()._best_row(symbol, call) | {"time": changed_ns // _MILLISECOND_NS}
+        return super()._best_row(symbol, call) | {"time": changed_ns // MILLISECOND_NS}
 
     def _exchange_info(self, call: RestRequest) -> RestResponse:
         listings = [source.listing for source in self._markets.values() if source.listing.listed_ns <= call.now_ns]
@@ -109,7 +108,7 @@ class UsdmRest(BinanceRest):
         check_known(call, "symbol")
         name = symbol_of(call)
         amount = open_interest(self._market(name, call), call.now_ns)
-        return json_answer({"symbol": name, "openInterest": amount, "time": call.now_ns // _MILLISECOND_NS})
+        return json_answer({"symbol": name, "openInterest": amount, "time": call.now_ns // MILLISECOND_NS})
 
     def _funding_info(self, call: RestRequest) -> RestResponse:
         hours = {name: funding_hours(source, call.now_ns) for name, source in self._markets.items()}
@@ -119,7 +118,7 @@ class UsdmRest(BinanceRest):
         check_known(call, "symbol", "startTime", "endTime", "limit")
         source = self._market(symbol_of(call), call)
         bounds = bounds_of(call)
-        span = (bounds.start_ns or 0) // _MILLISECOND_NS, (bounds.end_ns or call.now_ns) // _MILLISECOND_NS
+        span = (bounds.start_ns or 0) // MILLISECOND_NS, (bounds.end_ns or call.now_ns) // MILLISECOND_NS
         found = islice(settlements(source, span, now_ns=call.now_ns), min(integer_of(call, "limit") or 100, 1_000))
         return json_answer([{"symbol": symbol_of(call), "fundingTime": at, "fundingRate": rate} for at, rate in found])
 
@@ -128,13 +127,13 @@ class UsdmRest(BinanceRest):
         source = self._market(call.parameters.get(key, ""), call)
         grid = grid_of(call)
         edge_ns = grid.floor_ns(call.now_ns)
-        period_ms = (grid.step_ns(edge_ns, 1) - edge_ns) // _MILLISECOND_NS
+        period_ms = (grid.step_ns(edge_ns, 1) - edge_ns) // MILLISECOND_NS
         if period_ms < 60_000:
             raise refused(-1120, "Invalid interval.")
         length_ms = min(integer_of(call, "limit") or 500, 1_500) * period_ms
         start_ms, end_ms = _span_ms(call)
         if "startTime" in call.parameters:
-            start_ms = max(start_ms, source.listing.listed_ns // _MILLISECOND_NS)
+            start_ms = max(start_ms, source.listing.listed_ns // MILLISECOND_NS)
             end_ms = min(end_ms, start_ms + length_ms - 1)
         else:
             start_ms = end_ms - length_ms + 1
@@ -145,7 +144,7 @@ class UsdmRest(BinanceRest):
 
     def _interest_samples(self, call: RestRequest) -> RestResponse:
         check_known(call, "symbol", "period", "startTime", "endTime", "limit")
-        if _span_ms(call)[0] < call.now_ns // _MILLISECOND_NS - 30 * 86_400_000:
+        if _span_ms(call)[0] < call.now_ns // MILLISECOND_NS - 30 * 86_400_000:
             raise refused(-1130, "parameter 'startTime' is invalid.")
         samples = interest_samples(self._market(symbol_of(call), call), _span_ms(call), now_ns=call.now_ns)
         rows = [{"sumOpenInterest": amount, "sumOpenInterestValue": "1000", "timestamp": at} for at, amount in samples]
@@ -153,7 +152,7 @@ class UsdmRest(BinanceRest):
 
 
 def _span_ms(call: RestRequest) -> tuple[int, int]:
-    return integer_of(call, "startTime") or 0, integer_of(call, "endTime") or call.now_ns // _MILLISECOND_NS
+    return integer_of(call, "startTime") or 0, integer_of(call, "endTime") or call.now_ns // MILLISECOND_NS
 
 
 class UsdmSession(BinanceSession):
@@ -172,13 +171,13 @@ class UsdmSession(BinanceSession):
     def turned(self, moment: Moment) -> Sequence[ToSend]:
         """Add the mark prices of a new second."""
         texts = list(super().turned(moment))
-        if (second := moment.wall_ns // _SECOND_NS) != self._marked_second:
+        if (second := moment.wall_ns // SECOND_NS) != self._marked_second:
             self._marked_second = second
             for name, feed in self._feeds.items():
                 if f"{name}@markPrice@1s" in self._streams and (price := mark_price(feed.source, moment.now_ns)):
                     next_ns = next_funding_ns(feed.source, moment.now_ns)
-                    event = {"e": "markPriceUpdate", "E": moment.now_ns // _MILLISECOND_NS, "s": feed.name, "p": price}
-                    event |= {"i": price, "r": funding_rate(feed.source, next_ns), "T": next_ns // _MILLISECOND_NS}
+                    event = {"e": "markPriceUpdate", "E": moment.now_ns // MILLISECOND_NS, "s": feed.name, "p": price}
+                    event |= {"i": price, "r": funding_rate(feed.source, next_ns), "T": next_ns // MILLISECOND_NS}
                     texts.append(msgspec.json.encode({"stream": f"{name}@markPrice@1s", "data": event}))
         return texts
 
@@ -194,9 +193,9 @@ class UsdmSession(BinanceSession):
                         "S": "BUY" if trade.taker_buy else "SELL",
                         "ap": fixed_text(trade.price_units, listing.price_decimals, PLACES),
                         "z": fixed_text(trade.size_units, listing.size_decimals, PLACES),
-                        "T": trade.time_ns // _MILLISECOND_NS,
+                        "T": trade.time_ns // MILLISECOND_NS,
                     }
-                    event = {"e": "forceOrder", "E": moment.now_ns // _MILLISECOND_NS, "o": order}
+                    event = {"e": "forceOrder", "E": moment.now_ns // MILLISECOND_NS, "o": order}
                     texts.append(msgspec.json.encode({"stream": stream, "data": event}))
         return texts
 
@@ -205,10 +204,10 @@ class UsdmSession(BinanceSession):
         texts = []
         for kind in _PUBLIC:
             name = f"{stream.name.lower()}@{kind}"
-            if name in self._streams and (event := book_event(kind, stream, step, unit_ns=_MILLISECOND_NS)):
+            if name in self._streams and (event := book_event(kind, stream, step, unit_ns=MILLISECOND_NS)):
                 own = f'"pu":{step.previous}' if kind.startswith("depth") else '"e":"bookTicker"'
                 texts.append(
-                    f'{{"stream":"{name}","data":{event[:-1]},{own},"T":{step.time_ns // _MILLISECOND_NS}}}}}'.encode()
+                    f'{{"stream":"{name}","data":{event[:-1]},{own},"T":{step.time_ns // MILLISECOND_NS}}}}}'.encode()
                 )
         return texts
 

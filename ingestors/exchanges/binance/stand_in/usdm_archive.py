@@ -10,10 +10,10 @@ from functools import lru_cache
 from ingestors.simulation.answers import RestRequest, RestResponse
 from ingestors.simulation.archive_files import ABSENT, ended_day, ended_month, file_answer, trades_of, zipped
 from ingestors.simulation.contract_state import funding_hours, interest_samples, price_candles, settlements
-from ingestors.simulation.plain_rest import MS_NS
 from ingestors.simulation.records import MarketSource
-from relay.protocol.ranges import Range
-from relay.protocol.times import parse_iso_ns
+from relay.model.periods import MILLISECOND_NS
+from relay.model.ranges import Range
+from relay.model.times import parse_iso_ns
 
 __all__ = ["archive_answer"]
 
@@ -39,7 +39,7 @@ def archive_answer(market: MarketSource | None, call: RestRequest) -> RestRespon
 
 @lru_cache(maxsize=2)
 def _content(market: MarketSource, what: str, symbol: str, span: Range) -> bytes:
-    span_ms = span.start_ns // MS_NS, span.end_ns // MS_NS - 1
+    span_ms = span.start_ns // MILLISECOND_NS, span.end_ns // MILLISECOND_NS - 1
     if what == "aggTrades":
         lines = _trades(market, span)
     elif what == "metrics":
@@ -47,7 +47,7 @@ def _content(market: MarketSource, what: str, symbol: str, span: Range) -> bytes
     elif what == "fundingRate":
         lines = ["calc_time,funding_interval_hours,last_funding_rate"]
         for time_ms, rate in settlements(market, span_ms, now_ns=span.end_ns):
-            lines.append(f"{time_ms},{funding_hours(market, time_ms * MS_NS - 1)},{rate}")
+            lines.append(f"{time_ms},{funding_hours(market, time_ms * MILLISECOND_NS - 1)},{rate}")
     else:
         lines = [_CANDLE_HEADER]
         for start_ms, *prices in price_candles(market, span_ms, now_ns=span.end_ns, is_index=what.startswith("index")):
@@ -67,7 +67,7 @@ def _trades(market: MarketSource, span: Range) -> list[str]:
 
 def _metrics(market: MarketSource, symbol: str, span: Range) -> list[str]:
     """Return a day's CSV lines, which end with midnight's state. Newer files label each state five minutes early."""
-    span_ms = span.start_ns // MS_NS + 1, span.end_ns // MS_NS
+    span_ms = span.start_ns // MILLISECOND_NS + 1, span.end_ns // MILLISECOND_NS
     early_ms = _SAMPLE_MS if span.start_ns >= _RELABELLED_NS else 0
     lines = [f"create_time,symbol,sum_open_interest,sum_open_interest_value,{_RATIOS},sum_taker_long_short_vol_ratio"]
     for time_ms, amount in interest_samples(market, span_ms, now_ns=span.end_ns):

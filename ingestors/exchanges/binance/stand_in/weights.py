@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from ingestors.simulation.limits import Limits
+from relay.model.periods import MINUTE_SECONDS, SECOND_NS
 
 __all__ = ["WeightWindow"]
-
-_SECOND_NS = 10**9
-_MINUTE_SECONDS = 60
 
 
 class WeightWindow:
@@ -22,7 +20,7 @@ class WeightWindow:
 
     def spend(self, weight: int, *, wall_ns: int) -> None:
         """Count a call."""
-        minute = wall_ns // (_MINUTE_SECONDS * _SECOND_NS)
+        minute = wall_ns // (MINUTE_SECONDS * SECOND_NS)
         if minute != self._minute:
             self._minute = minute
             self.used = 0
@@ -31,14 +29,14 @@ class WeightWindow:
         if self.used > self._limits.binance_weight_per_minute:
             self._refusals += 1
             if self._refusals > self._limits.binance_refusals_max and not self.banned_seconds(wall_ns=wall_ns):
-                self._banned_until_ns = wall_ns + self._limits.binance_ban_seconds * _SECOND_NS
+                self._banned_until_ns = wall_ns + self._limits.binance_ban_seconds * SECOND_NS
 
     def banned_seconds(self, *, wall_ns: int) -> int:
         """Return how long the ban still lasts, rounded up; 0 without one."""
-        return max(-((wall_ns - self._banned_until_ns) // _SECOND_NS), 0)
+        return max(-((wall_ns - self._banned_until_ns) // SECOND_NS), 0)
 
     def refused_seconds(self, *, wall_ns: int) -> int:
         """Return seconds until the minute is over when the weight is exceeded, else 0."""
         if self.used <= self._limits.binance_weight_per_minute:
             return 0
-        return _MINUTE_SECONDS - wall_ns // _SECOND_NS % _MINUTE_SECONDS
+        return MINUTE_SECONDS - wall_ns // SECOND_NS % MINUTE_SECONDS

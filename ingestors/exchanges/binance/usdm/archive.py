@@ -6,22 +6,22 @@ from collections.abc import Sequence
 from functools import partial
 from urllib.parse import quote
 
-from ingestors.engine.history.funding import INTERVAL_MAX_NS
 from ingestors.exchanges.archives import ArchiveFile
 from ingestors.exchanges.binance.archive import monthly_bars
 from ingestors.exchanges.binance.settings import ARCHIVE, VISION, BinanceSettings
 from ingestors.exchanges.definition import AdapterContext
 from ingestors.exchanges.past.files.downloads import Downloads
-from ingestors.exchanges.past.files.source import DAY_NS, HOUR_NS, NEIGHBORS_NS, FileSource, days_of, months_of
+from ingestors.exchanges.past.files.source import NEIGHBORS_NS, FileSource, days_of, months_of
 from ingestors.exchanges.past.port import PastSource, PastTask
 from ingestors.exchanges.settings import ExchangeConfig
+from ingestors.fetch.engine.funding import INTERVAL_MAX_NS
 from relay.config.public_data import switch_advice
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import FUNDING, INDEX, OPEN_INTEREST, TICK
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
-from relay.protocol.sources import archive_source
-from relay.protocol.times import parse_iso_ns
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import FUNDING, INDEX, OPEN_INTEREST, TICK
+from relay.model.periods import DAY_NS, HOUR_NS, SECOND_NS
+from relay.model.ranges import Range
+from relay.model.sources import archive_source
+from relay.model.times import parse_iso_ns
 
 __all__ = ["open_bars", "open_files", "trades_advice"]
 
@@ -45,7 +45,7 @@ def open_files(kind: Kind, context: AdapterContext[BinanceSettings]) -> list[Pas
         return [daily("trades", reader, files=files, reach_ns=NEIGHBORS_NS, is_newest_first=False, api_ns=DAY_NS)]
     if kind is OPEN_INTEREST:
         # The sample of midnight is in the file of the day before.
-        reach_ns = 0, kind.row_seconds * NANOSECONDS
+        reach_ns = 0, kind.row_seconds * SECOND_NS
         files = partial(_daily, root, "metrics")
         reader = "rows:OpenInterestFiles"
         return [daily("samples", reader, files=files, reach_ns=reach_ns, api_ns=29 * DAY_NS, worth_ns=_ALWAYS_NS)]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from functools import partial
 
-from ingestors.engine.feeds.ordering import Distinct, Rising
 from ingestors.engine.values import BARS
 from ingestors.exchanges.binance.best_prices import open_best_prices
 from ingestors.exchanges.binance.errors import DEFAULT_LIMITS, DIALECT
@@ -30,6 +29,7 @@ from ingestors.exchanges.definition import (
 )
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.settings import ExchangeConfig
+from ingestors.feeds.engine.ordering import DistinctEvents, Rising
 
 __all__ = ["USDM"]
 
@@ -76,7 +76,7 @@ USDM = ExchangeDefinition(
         "book": _open_books,
         "quote": _open_quotes,
         "derivative": _open_derivatives,
-        "liquidation": lambda _context, _host: LiveSide(_URL, UsdmLiquidations, Distinct, "json forceOrder"),
+        "liquidation": lambda _context, _host: LiveSide(_URL, UsdmLiquidations, DistinctEvents, "json forceOrder"),
     },
     past=PAST,
     unlisted_past={BARS: lambda context, _rest: open_bars(context)},

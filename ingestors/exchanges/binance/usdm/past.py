@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
-from ingestors.engine.history.funding import Settlement
 from ingestors.engine.values import Listing
 from ingestors.exchanges.binance.usdm.archive import open_files
 from ingestors.exchanges.definition import AdapterContext, OpenSources, RestSide
@@ -15,13 +14,14 @@ from ingestors.exchanges.past.contract_rows import open_interest, price_candle, 
 from ingestors.exchanges.past.funding import FundingPages
 from ingestors.exchanges.past.grid import GridPages
 from ingestors.exchanges.past.port import PastSource
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import FUNDING, INDEX, MARK, OPEN_INTEREST, TICK
-from relay.protocol.ranges import Range
+from ingestors.fetch.engine.funding import Settlement
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import FUNDING, INDEX, MARK, OPEN_INTEREST, TICK
+from relay.model.periods import MILLISECOND_NS
+from relay.model.ranges import Range
 
 __all__ = ["PAST"]
 
-_MILLISECOND_NS = 10**6
 _PAGE_ROWS = 1_000
 _SAMPLE_ROWS = 500
 _SAMPLES_KEPT_SECONDS = 30 * 86_400 - 3_600
@@ -30,7 +30,7 @@ _SAMPLES_KEPT_SECONDS = 30 * 86_400 - 3_600
 
 async def _rows(rest: RestSide, path: str, query: dict[str, str | int], within: Range, *, weight: int) -> list[Any]:
     assert rest.host is not None  # noqa: S101 - this segment opens one
-    bounds = {"startTime": within.start_ns // _MILLISECOND_NS, "endTime": (within.end_ns - 1) // _MILLISECOND_NS}
+    bounds = {"startTime": within.start_ns // MILLISECOND_NS, "endTime": (within.end_ns - 1) // MILLISECOND_NS}
     return as_list((await rest.host.get(path, query | bounds, weight=weight)).json, path)
 
 
@@ -43,7 +43,7 @@ async def _funding(rest: RestSide, listing: Listing, within: Range) -> Sequence[
     ]
     return [
         Settlement(
-            whole(row.get("fundingTime")) * _MILLISECOND_NS,
+            whole(row.get("fundingTime")) * MILLISECOND_NS,
             number(row.get("fundingRate")),
             is_special=row.get("rateType") == "Special",
         )

@@ -8,7 +8,6 @@ from dataclasses import replace
 from typing import Any
 
 from ingestors.clock import Clock
-from ingestors.engine.feeds.values import LiveTrade, TradeMark
 from ingestors.engine.outcomes import ExchangeError
 from ingestors.engine.values import Listing, ListingStatus
 from ingestors.exchanges.binance.books import snapshots_from
@@ -21,10 +20,11 @@ from ingestors.exchanges.market_list import LeftOutError, Listings, make_ticker,
 from ingestors.exchanges.numbers import as_list, as_object, stated_time_ns, whole
 from ingestors.exchanges.trade_paging import IdPage, page_by_id, read_rows
 from ingestors.exchanges.trade_parsing import ticks_ns
+from ingestors.feeds.engine.values import LiveTrade, TradeMark
 from relay.errors import PeerError
+from relay.model.periods import HOUR_SECONDS, MILLISECOND_NS, SECOND_NS
+from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.times import format_ns
 from relay.protocol.v1.contract_pb2 import DerivativeTicker
 
 __all__ = ["SEGMENT", "UsdmAdapter", "UsdmFiller", "UsdmPolls", "book_sync"]
@@ -32,10 +32,8 @@ __all__ = ["SEGMENT", "UsdmAdapter", "UsdmFiller", "UsdmPolls", "book_sync"]
 SEGMENT = "usdm"
 _ENDPOINTS = Endpoints("/fapi/v1", klines_weight=5, trades_weight=20, statistics_weight=40)
 _PAGE_ROWS_MAX = 1_000
-_MILLISECOND_NS = 10**6
-_HOUR_SECONDS = 3_600
-_TRADES_KEPT_NS = 48 * _HOUR_SECONDS * NANOSECONDS
-_INTERVALS_FRESH_NS = 60 * NANOSECONDS
+_TRADES_KEPT_NS = 48 * HOUR_SECONDS * SECOND_NS
+_INTERVALS_FRESH_NS = 60 * SECOND_NS
 _DEPTH_WEIGHTS = {100: 5, 500: 10, 1_000: 20}
 _STATUSES = {
     "TRADING": ListingStatus.ACTIVE,
@@ -72,7 +70,7 @@ class UsdmAdapter(BinanceAdapter):
             listing,
             ticker=ticker,
             status=_STATUSES.get(str(entry.get("status")), ListingStatus.HALTED),
-            expires_ns=whole(entry["deliveryDate"]) * _MILLISECOND_NS if date else None,
+            expires_ns=whole(entry["deliveryDate"]) * MILLISECOND_NS if date else None,
             segment=SEGMENT,
             listed_ns=stated_time_ns(entry.get("onboardDate")),
             delisted_ns=None if date else stated_time_ns(entry.get("deliveryDate")),
@@ -112,7 +110,7 @@ class UsdmFiller:
         if time_ns < now_ns - _TRADES_KEPT_NS:
             text = f"Binance USD-M's API serves the trades of the last 48 hours, got {format_ns(time_ns)}"
             raise PeerError(f"{text}. {self._advice}" if self._advice else text, code=ErrorCode.NOT_IMPLEMENTED)
-        rows = await self._rows(listing, startTime=time_ns // _MILLISECOND_NS, limit=1)
+        rows = await self._rows(listing, startTime=time_ns // MILLISECOND_NS, limit=1)
         return min(((whole(row["a"]), ticks_ns(whole(row["T"]))) for row in rows), default=None)
 
     async def _rows(self, listing: Listing, **params: int) -> list[Any]:
@@ -140,7 +138,7 @@ class UsdmPolls:
             received_ns=0,
             open_interest=str(as_object(answer.json, "open interest")["openInterest"]),
             # Only the markets with adjusted terms are listed.
-            funding_interval_seconds=0 if hours is None else hours.get(symbol, 8) * _HOUR_SECONDS,
+            funding_interval_seconds=0 if hours is None else hours.get(symbol, 8) * HOUR_SECONDS,
         )
 
     async def _intervals(self) -> Mapping[str, int] | None:

@@ -8,18 +8,18 @@ from typing import Any, ClassVar, Generic, Literal, TypeVar
 
 import msgspec
 
-from ingestors.engine.feeds.values import BookChange, FeedEvent, LiveLimits, Messages
 from ingestors.engine.values import Listing
 from ingestors.exchanges.binance.books import OtherStream
 from ingestors.exchanges.binance.socket import LIMITS, BinanceProtocol
 from ingestors.exchanges.derivatives import make_derivative, make_liquidation
 from ingestors.exchanges.quotes import make_quote
 from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, Scale, SequenceNumber, ticks_ns
-from relay.protocol.periods import NANOSECONDS
+from ingestors.feeds.engine.values import BookChange, FeedEvent, LiveLimits, Messages
+from relay.model.periods import SECOND_NS
 
 __all__ = ["UsdmBooks", "UsdmFastBooks", "UsdmLiquidations", "UsdmMarks", "UsdmQuotes", "UsdmTrades"]
 
-_LIMITS = replace(LIMITS, silence_ns=200 * NANOSECONDS, polls_per_minute=10)
+_LIMITS = replace(LIMITS, silence_ns=200 * SECOND_NS, polls_per_minute=10)
 """The exchange pings every three minutes, and a poll weighs 20."""
 T = TypeVar("T")
 

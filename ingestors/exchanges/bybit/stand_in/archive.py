@@ -9,7 +9,7 @@ from functools import lru_cache
 from ingestors.exchanges.bybit.stand_in.texts import book_message, trade_id
 from ingestors.simulation.archive_files import book_steps, trades_of, zipped
 from ingestors.simulation.records import MarketSource
-from relay.protocol.ranges import Range
+from relay.model.ranges import Range
 
 __all__ = ["books_file", "trades_file"]
 

@@ -12,9 +12,10 @@ from ingestors.simulation.answers import Handler, RestRequest, RestResponse, jso
 from ingestors.simulation.archive_files import ABSENT, ended_day, file_answer
 from ingestors.simulation.books.stream import best_texts
 from ingestors.simulation.contract_state import interest_samples, price_candles, settlements
-from ingestors.simulation.plain_rest import MS_NS, CandleTexts, PlainRest, is_inverse, steps_of
+from ingestors.simulation.plain_rest import CandleTexts, PlainRest, is_inverse, steps_of
 from ingestors.simulation.records import MarketSource, SimulatedListing
 from ingestors.simulation.trade_texts import sequence_of
+from relay.model.periods import MILLISECOND_NS
 
 __all__ = ["BybitRest"]
 
@@ -56,7 +57,7 @@ class BybitRest(PlainRest):
         if call.wall_ns >= self._banned_until_ns:
             if super().admit(call) is None:
                 return None
-            self._banned_until_ns = call.wall_ns + 600_000 * MS_NS
+            self._banned_until_ns = call.wall_ns + 600_000 * MILLISECOND_NS
         return RestResponse(403, b"access too frequent", content_type="text/plain")
 
     def failure(self, status: int, *, code: int | str | None = None, message: str | None = None) -> RestResponse:
@@ -93,7 +94,7 @@ class BybitRest(PlainRest):
         query = call.parameters
         source = self._asked(call)
         seconds = 86_400 if query.get("interval") == "D" else 60 * int(query.get("interval", 1))
-        span = int(query.get("start", 0)), int(query.get("end", call.now_ns // MS_NS)) + 1
+        span = int(query.get("start", 0)), int(query.get("end", call.now_ns // MILLISECOND_NS)) + 1
         limit = min(int(query.get("limit", 200)), 1_000)
         rows = self._candles(source, call, seconds, span, limit, newest="end" in query or "start" not in query)
         return _answer(call, [[str(row.start_ms), *row[1:6], _turnover(source, row)] for row in reversed(rows)])
@@ -171,4 +172,4 @@ def _turnover(source: MarketSource, row: CandleTexts) -> str:
 
 def _answer(call: RestRequest, rows: object) -> RestResponse:
     result = {"category": call.parameters.get("category", ""), "list": rows}
-    return json_answer({"retCode": 0, "retMsg": "OK", "result": result, "time": call.now_ns // MS_NS})
+    return json_answer({"retCode": 0, "retMsg": "OK", "result": result, "time": call.now_ns // MILLISECOND_NS})

@@ -11,10 +11,11 @@ import msgspec
 from ingestors.exchanges.bybit.stand_in.texts import book_message, trade_id
 from ingestors.simulation.channel_session import ChannelSession, asked_object
 from ingestors.simulation.market_feed import MarketFeed
-from ingestors.simulation.plain_rest import MS_NS, StateTexts, TradeTexts
+from ingestors.simulation.plain_rest import StateTexts, TradeTexts
 from ingestors.simulation.records import BookStep
 from ingestors.simulation.socket_values import Moment, SessionLimits, ToSend
 from ingestors.simulation.trade_texts import sequence_of
+from relay.model.periods import MILLISECOND_NS
 
 __all__ = ["BybitSession"]
 
@@ -79,7 +80,7 @@ class BybitSession(ChannelSession):
             | {"i": trade_id(own, one.number), "BT": one.is_block, "seq": sequence_of(one.number)}
             for one in trades
         ]
-        head = {"topic": f"publicTrade.{symbol}", "type": "snapshot", "ts": moment.now_ns // MS_NS}
+        head = {"topic": f"publicTrade.{symbol}", "type": "snapshot", "ts": moment.now_ns // MILLISECOND_NS}
         starts = range(0, len(rows), _MESSAGE_TRADES_MAX)
         return [msgspec.json.encode(head | {"data": rows[at : at + _MESSAGE_TRADES_MAX]}) for at in starts]
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from ingestors.simulation.books.stream import level_texts
-from ingestors.simulation.plain_rest import MS_NS
 from ingestors.simulation.records import BookStep, SimulatedListing
 from ingestors.simulation.trade_texts import order_id, sequence_of
+from relay.model.periods import MILLISECOND_NS
 
 __all__ = ["book_message", "trade_id"]
 
@@ -19,7 +19,7 @@ def book_message(depth: int, name: str, step: BookStep, update: int) -> bytes:
     """Return a snapshot or a delta of the market ``category/symbol``."""
     (bids, asks) = level_texts(step, '%s["%s","%s"]')
     symbol = name.partition("/")[2]
-    time_ms = step.time_ns // MS_NS
+    time_ms = step.time_ns // MILLISECOND_NS
     head = f'"topic":"orderbook.{depth}.{symbol}","type":"{"snapshot" if step.is_snapshot else "delta"}","ts":{time_ms}'
     data = f'"s":"{symbol}","b":[{bids}],"a":[{asks}],"u":{update},"seq":{step.sequence}'
     return f'{{{head},"data":{{{data}}},"cts":{time_ms}}}'.encode()

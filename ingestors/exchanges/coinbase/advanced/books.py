@@ -6,9 +6,9 @@ from collections.abc import Sequence
 
 import msgspec
 
-from ingestors.engine.feeds.values import BadTrade, BookChange, FeedEvent, Leave, LostCause
 from ingestors.exchanges.coinbase.advanced.socket import CoinbaseAdvancedProtocol
 from ingestors.exchanges.trade_parsing import BAD, UNREADABLE, SequenceNumber, excerpt, head_text
+from ingestors.feeds.engine.values import BadMessage, BookChange, FeedEvent, Leave, LostCause
 
 __all__ = ["CoinbaseAdvancedBookProtocol"]
 
@@ -73,5 +73,5 @@ class CoinbaseAdvancedBookProtocol(CoinbaseAdvancedProtocol):
         number = head_text(data, b"sequence_num")
         product = head_text(data, b"product_id")
         tickers = [scale.ticker for scale in self._scales.get(product, {}).values()] if product else [""]
-        faults = [BadTrade(ticker, text) for ticker in tickers]
+        faults = [BadMessage(ticker, text) for ticker in tickers]
         return self._in_turn(int(number), faults) if number.isascii() and number.isdigit() else faults

@@ -7,15 +7,15 @@ from contextlib import aclosing
 from typing import Any
 
 from ingestors.clock import Clock
-from ingestors.engine.feeds.values import LiveTrade, TradeMark
 from ingestors.engine.values import Listing
 from ingestors.exchanges.coinbase.socket import is_bought
 from ingestors.exchanges.http import HostClient
 from ingestors.exchanges.numbers import as_list, as_object, whole
 from ingestors.exchanges.trade_paging import PAGES_MAX, STEPS_BACK_NS, not_shown, read_rows
 from ingestors.exchanges.trade_parsing import Scale, make_trade
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.times import parse_iso_ns
+from ingestors.feeds.engine.values import LiveTrade, TradeMark
+from relay.model.periods import SECOND_NS
+from relay.model.times import parse_iso_ns
 
 __all__ = ["CoinbaseAdvancedFiller"]
 
@@ -45,11 +45,11 @@ class CoinbaseAdvancedFiller:
             return
         end = newest[-1].number if last is None else last
         start_ns = after_time_ns if after_time_ns > 0 else await self._start_before(listing, first, newest[-1].time_ns)
-        start = start_ns // NANOSECONDS
+        start = start_ns // SECOND_NS
         seconds = 60
         reached = first - 1
         for _ in range(PAGES_MAX):
-            if reached >= end or start > newest[-1].time_ns // NANOSECONDS:
+            if reached >= end or start > newest[-1].time_ns // SECOND_NS:
                 break
             window = {"start": start, "end": start + seconds, "limit": _PAGE_ROWS_MAX}
             trades = await self._trades(listing, window)
@@ -78,9 +78,9 @@ class CoinbaseAdvancedFiller:
 
     async def first_at(self, listing: Listing, time_ns: int) -> TradeMark | None:
         """Return the successor of the last trade before the time, because a window's newest trade is cheap to get."""
-        before = await self._trades(listing, {"start": 0, "end": time_ns // NANOSECONDS - 1, "limit": 1})
+        before = await self._trades(listing, {"start": 0, "end": time_ns // SECOND_NS - 1, "limit": 1})
         first = before[-1].number + 1 if before else 0
-        async with aclosing(self._pages(listing, first, time_ns - NANOSECONDS)) as pages:
+        async with aclosing(self._pages(listing, first, time_ns - SECOND_NS)) as pages:
             async for page in pages:
                 if found := [trade for trade in page if trade.time_ns >= time_ns]:
                     return found[0].number, found[0].time_ns
@@ -93,10 +93,10 @@ class CoinbaseAdvancedFiller:
     async def _start_before(self, listing: Listing, first: int, newest_ns: int) -> int:
         """Return a time before a trade whose time is not known."""
         for step_ns in STEPS_BACK_NS:
-            end = max(0, newest_ns - step_ns) // NANOSECONDS
+            end = max(0, newest_ns - step_ns) // SECOND_NS
             trades = await self._trades(listing, {"start": 0, "end": end, "limit": 1})
             if not trades or trades[-1].number <= first:
-                return end * NANOSECONDS
+                return end * SECOND_NS
         return 0
 
     async def _trades(self, listing: Listing, params: Mapping[str, int]) -> Sequence[LiveTrade]:

@@ -6,8 +6,6 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
-from ingestors.engine.history.trades_reader import TradesWanted
-from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.markets.day_statistics import DayStatistics, StatisticsPage
 from ingestors.engine.outcomes import CallOutcome, ExchangeError, OutcomeKind
 from ingestors.engine.values import BarsPage, Capabilities, FetchedBar, Listing, RowOrder, TradesPage
@@ -18,8 +16,10 @@ from ingestors.exchanges.market_list import LeftOutError, Listings, make_ticker,
 from ingestors.exchanges.numbers import as_list, as_object, increment, number, optional_number, read_bars, whole
 from ingestors.exchanges.port import StatisticsCall
 from ingestors.exchanges.statistics_rows import by_native_symbol, read_statistics
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.times import parse_iso_ns
+from ingestors.fetch.engine.trades_reader import TradesWanted
+from ingestors.fetch.engine.values import BarsWanted
+from relay.model.periods import SECOND_NS
+from relay.model.times import parse_iso_ns
 
 __all__ = ["CoinbaseAdvancedAdapter", "read_advanced_product"]
 
@@ -66,19 +66,19 @@ class CoinbaseAdvancedAdapter:
 
     async def fetch_bars_page(self, listing: Listing, wanted: BarsWanted) -> BarsPage:
         """Fetch a page of candles. Both bounds of the endpoint are inclusive."""
-        last_ns = wanted.window.end_ns - wanted.period_seconds * NANOSECONDS
+        last_ns = wanted.window.end_ns - wanted.period_seconds * SECOND_NS
         answer = await self._host.get(
             f"{_BASE}/market/products/{listing.native_symbol}/candles",
             {
                 "granularity": _GRANULARITIES[wanted.period_seconds],
-                "start": str(wanted.window.start_ns // NANOSECONDS),
-                "end": str(last_ns // NANOSECONDS),
+                "start": str(wanted.window.start_ns // SECOND_NS),
+                "end": str(last_ns // SECOND_NS),
                 "limit": str(min(wanted.rows_max, _WINDOW_ROWS_MAX)),
             },
             endpoint="candles",
         )
         rows = as_list(as_object(answer.json, "candles").get("candles"), "candles")
-        return read_bars(rows, _bar, start_ns=lambda row: whole(row["start"]) * NANOSECONDS)
+        return read_bars(rows, _bar, start_ns=lambda row: whole(row["start"]) * SECOND_NS)
 
     async def fetch_trades_page(self, listing: Listing, wanted: TradesWanted) -> TradesPage:
         """Refuse: the endpoint cuts off a window's oldest trades, so that nothing can be proven with it."""
@@ -149,7 +149,7 @@ def _is_spot(entry: Mapping[str, Any]) -> bool:
 
 def _bar(row: Mapping[str, Any]) -> FetchedBar:
     return FetchedBar(
-        start_ns=whole(row["start"]) * NANOSECONDS,
+        start_ns=whole(row["start"]) * SECOND_NS,
         open=number(row["open"]),
         high=number(row["high"]),
         low=number(row["low"]),

@@ -6,18 +6,6 @@ from collections.abc import Sequence
 
 import msgspec
 
-from ingestors.engine.feeds.values import (
-    BadTrade,
-    FeedEvent,
-    Leave,
-    LiveLimits,
-    LiveTrade,
-    LostCause,
-    Refused,
-    RequestRejected,
-    Subscribed,
-    Trades,
-)
 from ingestors.engine.values import Listing
 from ingestors.exchanges.coinbase.refusals import UnnamedRefusals
 from ingestors.exchanges.coinbase.socket import is_bought, named_products
@@ -31,8 +19,20 @@ from ingestors.exchanges.trade_parsing import (
     is_rate_error,
     make_trade,
 )
+from ingestors.feeds.engine.values import (
+    BadMessage,
+    FeedEvent,
+    Leave,
+    LiveLimits,
+    LiveTrade,
+    LostCause,
+    Refused,
+    RequestRejected,
+    Subscribed,
+    Trades,
+)
+from relay.model.periods import SECOND_NS
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import NANOSECONDS
 
 __all__ = ["LIMITS", "CoinbaseAdvancedProtocol"]
 
@@ -44,9 +44,9 @@ LIMITS = LiveLimits(
     messages_per_second_max=6,
     is_rate_shared=True,
     connects_max=8,
-    connects_window_ns=NANOSECONDS,
-    silence_ns=10 * NANOSECONDS,
-    subscribe_within_ns=5 * NANOSECONDS,
+    connects_window_ns=SECOND_NS,
+    silence_ns=10 * SECOND_NS,
+    subscribe_within_ns=5 * SECOND_NS,
 )
 _TRADES = "market_trades"
 
@@ -91,7 +91,7 @@ _ROWS = msgspec.json.Decoder(_Row)
 
 
 class CoinbaseAdvancedProtocol:
-    """Implements :class:`~ingestors.engine.connections.commands.LiveProtocol`.
+    """Implements :class:`~ingestors.feeds.engine.connections.commands.LiveProtocol`.
 
     Products that share one book (``BTC-USDC`` and ``BTC-USD``) may be answered under the other's name.
     """
@@ -136,13 +136,13 @@ class CoinbaseAdvancedProtocol:
 
     def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
         """Return a message's events. An older sequence number is ignored, and a gap ends the connection."""
-        bad: list[BadTrade] = []
+        bad: list[BadMessage] = []
         try:
             message = _MESSAGES.decode(data)
         except UNREADABLE as error:
             loose = self._loose(data, bad)
             if loose is None:
-                return (BadTrade("", f"unreadable message: {error}; {excerpt(data)}"),)
+                return (BadMessage("", f"unreadable message: {error}; {excerpt(data)}"),)
             message = loose
         if message.type == "error":
             return self._refused(message)
@@ -186,7 +186,7 @@ class CoinbaseAdvancedProtocol:
                 try:
                     trade = self._trade(row, scale, received_ns)
                 except BAD as error:
-                    events.append(BadTrade(scale.ticker, f"{error}; trade {row.trade_id[:20]}"))
+                    events.append(BadMessage(scale.ticker, f"{error}; trade {row.trade_id[:20]}"))
                     continue
                 trades = by_ticker.get(scale.ticker)
                 if trades is None:
@@ -240,7 +240,7 @@ class CoinbaseAdvancedProtocol:
         for name in _names(listing):
             self._scales.get(name, {}).pop(listing.native_symbol, None)
 
-    def _loose(self, data: bytes, bad: list[BadTrade]) -> _Message | None:
+    def _loose(self, data: bytes, bad: list[BadMessage]) -> _Message | None:
         """Read a message trade by trade, so that a bad trade loses neither the others nor the sequence number."""
         try:
             loose = _LOOSE.decode(data)

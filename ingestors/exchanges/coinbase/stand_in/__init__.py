@@ -15,7 +15,7 @@ from ingestors.simulation.captures import captured_row
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.records import MarketSource
 from ingestors.simulation.stand_in import CapturedTrade, StandIn
-from relay.protocol.times import parse_iso_ns
+from relay.model.times import parse_iso_ns
 
 __all__ = ["STAND_INS"]
 

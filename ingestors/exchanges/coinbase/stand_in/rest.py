@@ -13,13 +13,13 @@ from ingestors.simulation.candle_conventions import float_volume
 from ingestors.simulation.candle_pages import newest_candles
 from ingestors.simulation.day_window import day_window
 from ingestors.simulation.grids import FixedGrid
-from ingestors.simulation.limits import Limits, TokenBucket
+from ingestors.simulation.limits import CallBucket, Limits
 from ingestors.simulation.number_text import fixed_text, json_number, seconds_number, shortest_text
 from ingestors.simulation.records import Candle, MarketSource, SimulatedListing, SimulatedTrade
 from ingestors.simulation.trade_texts import iso_microseconds
 from relay.errors import PeerError
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.times import parse_iso_ns
+from relay.model.periods import SECOND_NS
+from relay.model.times import parse_iso_ns
 
 __all__ = ["CoinbaseRest"]
 
@@ -41,7 +41,7 @@ class CoinbaseRest:
 
     def __init__(self, markets: Mapping[str, MarketSource], *, limits: Limits) -> None:
         self._markets = {symbol.replace("/", "-"): source for symbol, source in markets.items()}
-        self._bucket = TokenBucket(per_second=limits.coinbase_per_second, burst=limits.coinbase_burst)
+        self._bucket = CallBucket(per_second=limits.coinbase_per_second, burst=limits.coinbase_burst)
 
     def routes(self) -> Mapping[str, Handler]:
         """Return the handlers by path."""
@@ -91,7 +91,7 @@ class CoinbaseRest:
             raise _refused("Unsupported granularity")
         grid = FixedGrid(int(granularity))
         start_ns, end_ns = _range(call, grid)
-        if start_ns // (grid.period_seconds * NANOSECONDS) % _EARLIER_ROW_EVERY == 0:
+        if start_ns // (grid.period_seconds * SECOND_NS) % _EARLIER_ROW_EVERY == 0:
             start_ns = grid.step_ns(start_ns, -1)  # rows before the start may be returned
         rows = newest_candles(
             source,
@@ -148,7 +148,7 @@ def _range(call: RestRequest, grid: FixedGrid) -> tuple[int, int]:
     end_ns = grid.floor_ns(_instant_ns(end, "end"))
     if end_ns < start_ns:
         raise _refused("end must be after start")
-    if (end_ns - start_ns) // (grid.period_seconds * NANOSECONDS) + 1 > _CANDLES_MAX:
+    if (end_ns - start_ns) // (grid.period_seconds * SECOND_NS) + 1 > _CANDLES_MAX:
         raise _refused(
             "granularity too small for the requested time range. Count of aggregations requested exceeds 300"
         )
@@ -157,7 +157,7 @@ def _range(call: RestRequest, grid: FixedGrid) -> tuple[int, int]:
 
 def _instant_ns(text: str, name: str) -> int:
     if text.isascii() and text.isdigit() and len(text) <= 12:
-        return int(text) * NANOSECONDS
+        return int(text) * SECOND_NS
     for form in (text, f"{text}Z"):
         try:
             return parse_iso_ns(form)
@@ -180,7 +180,7 @@ def _candle_row(row: Candle, listing: SimulatedListing) -> list[object]:
     prices = (row.low_units, row.high_units, row.open_units, row.close_units)
     noisy = float_volume(listing, row)
     return [
-        row.start_ns // NANOSECONDS,
+        row.start_ns // SECOND_NS,
         *(json_number(price, listing.price_decimals) for price in prices),
         msgspec.Raw(noisy.encode()) if noisy else json_number(row.volume_units, listing.size_decimals),
     ]

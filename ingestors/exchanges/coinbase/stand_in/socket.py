@@ -12,11 +12,11 @@ from ingestors.simulation.plain_session import PlainSession
 from ingestors.simulation.records import BookStep, SimulatedTrade
 from ingestors.simulation.socket_values import CloseSession, Moment, SessionLimits, ToSend
 from ingestors.simulation.trade_texts import iso_microseconds, iso_texts, number_writer, order_id, sequence_of
+from relay.model.periods import MILLISECOND_NS
 
 __all__ = ["CoinbaseSession"]
 
 _CHANNELS = ("matches", "level2_batch", "heartbeat")
-_MILLISECOND_NS = 10**6
 _PRICE_PLACES = 2
 _SIZE_PLACES = 8
 
@@ -66,9 +66,9 @@ class CoinbaseSession(PlainSession):
     def turned(self, moment: Moment) -> Sequence[ToSend]:
         """Return each product's heartbeat every second, or close the connection if it has not subscribed in time."""
         if not self._has_subscribed:
-            late = moment.wall_ns - self._opened_ns >= self._limits.subscribe_within_ms * _MILLISECOND_NS
+            late = moment.wall_ns - self._opened_ns >= self._limits.subscribe_within_ms * MILLISECOND_NS
             return [CloseSession(1000, "subscribe timeout")] if late else ()
-        if moment.wall_ns - self._heartbeat_ns < self._limits.heartbeat_ms * _MILLISECOND_NS:
+        if moment.wall_ns - self._heartbeat_ns < self._limits.heartbeat_ms * MILLISECOND_NS:
             return ()
         self._heartbeat_ns = moment.wall_ns
         return [self._heartbeat(product, moment) for product in self._products["heartbeat"]]

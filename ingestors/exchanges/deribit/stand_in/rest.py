@@ -10,9 +10,10 @@ import msgspec
 from ingestors.simulation.answers import Handler, RestRequest, RestResponse, json_answer
 from ingestors.simulation.books.stream import best_texts
 from ingestors.simulation.contract_state import settlements
-from ingestors.simulation.plain_rest import MS_NS, CandleTexts, PlainRest, TradeTexts, is_inverse, steps_of
+from ingestors.simulation.plain_rest import CandleTexts, PlainRest, TradeTexts, is_inverse, steps_of
 from ingestors.simulation.records import SimulatedListing
 from ingestors.simulation.trade_texts import sequence_of
+from relay.model.periods import MILLISECOND_NS
 
 __all__ = ["DeribitRest", "trade_row"]
 
@@ -49,7 +50,7 @@ class DeribitRest(PlainRest):
         """Return the handlers by path."""
         currencies = [{"currency": code, "coin_type": code} for code in ("BTC", "ETH", "USDC", "USDT")]
         methods: dict[str, Handler] = {
-            "get_time": lambda call: _answer(call.now_ns // MS_NS),
+            "get_time": lambda call: _answer(call.now_ns // MILLISECOND_NS),
             "get_currencies": lambda _: _answer(currencies),
             "get_instruments": self._instruments,
             "get_tradingview_chart_data": self._bars,
@@ -76,7 +77,7 @@ class DeribitRest(PlainRest):
             row |= {"base_currency": own.base, "counter_currency": own.quote, "is_active": True}
             row |= {"tick_size": _bare(price), "min_trade_amount": _bare(amount), "contract_size": _bare(amount)}
             end_ms, period = (int(own.expiry.timestamp()) * 1_000, "month") if own.expiry else (_NEVER_MS, "perpetual")
-            row |= {"creation_timestamp": own.listed_ns // MS_NS, "expiration_timestamp": end_ms}
+            row |= {"creation_timestamp": own.listed_ns // MILLISECOND_NS, "expiration_timestamp": end_ms}
             if not name.endswith(("-C", "-P")):
                 rows.append(
                     row | {"settlement_currency": own.settle, "settlement_period": period} if own.settle else row

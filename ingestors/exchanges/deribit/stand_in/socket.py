@@ -10,9 +10,10 @@ from ingestors.exchanges.deribit.stand_in.rest import trade_row
 from ingestors.simulation.books.stream import level_texts
 from ingestors.simulation.channel_session import ChannelSession, asked_object
 from ingestors.simulation.market_feed import MarketFeed
-from ingestors.simulation.plain_rest import MS_NS, StateTexts, TradeTexts
+from ingestors.simulation.plain_rest import StateTexts, TradeTexts
 from ingestors.simulation.records import BookStep
 from ingestors.simulation.socket_values import Moment, ToSend
+from relay.model.periods import MILLISECOND_NS
 
 __all__ = ["DeribitSession"]
 
@@ -70,13 +71,15 @@ class DeribitSession(ChannelSession):
         )
         bids, asks = (",".join(filter(None, side)) for side in zip(*parts, strict=True))
         head = '"type":"snapshot"' if sent.is_snapshot else f'"type":"change","prev_change_id":{sent.previous}'
-        head += f',"timestamp":{sent.time_ns // MS_NS},"instrument_name":"{name}","change_id":{sent.sequence}'
+        head += f',"timestamp":{sent.time_ns // MILLISECOND_NS},"instrument_name":"{name}","change_id":{sent.sequence}'
         return _notification(f"book.{name}.100ms", f'{{{head},"bids":[{bids}],"asks":[{asks}]}}')
 
     def _quote(self, name: str, best: BookStep) -> bytes:
         sides = level_texts(best, '"best_%s_price":%s,"best_SIDE_amount":%s', sides=("bid", "ask"))
         fields = [text.replace("SIDE", side) for text, side in zip(sides, ("bid", "ask"), strict=True) if text]
-        return _notification(f"quote.{name}", "{" + ",".join([f'"timestamp":{best.time_ns // MS_NS}', *fields]) + "}")
+        return _notification(
+            f"quote.{name}", "{" + ",".join([f'"timestamp":{best.time_ns // MILLISECOND_NS}', *fields]) + "}"
+        )
 
 
 def _notification(channel: str, data: str) -> bytes:

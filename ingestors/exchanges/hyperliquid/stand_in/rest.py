@@ -10,9 +10,9 @@ from ingestors.simulation.answers import Handler, RestRequest, RestResponse, jso
 from ingestors.simulation.books.stream import best_texts
 from ingestors.simulation.channel_session import asked_object
 from ingestors.simulation.contract_state import settlements
-from ingestors.simulation.plain_rest import MS_NS, PlainRest, TradeTexts
+from ingestors.simulation.plain_rest import PlainRest, TradeTexts
 from ingestors.simulation.records import MarketSource, SimulatedListing
-from relay.protocol.periods import parse_period
+from relay.model.periods import MILLISECOND_NS, parse_period
 
 __all__ = ["HyperliquidRest", "trade_row"]
 
@@ -58,7 +58,7 @@ class HyperliquidRest(PlainRest):
         asked = asked_object(call.body)
         match asked.get("type"):
             case "exchangeStatus":
-                return json_answer({"specialStatuses": None, "time": call.now_ns // MS_NS})
+                return json_answer({"specialStatuses": None, "time": call.now_ns // MILLISECOND_NS})
             case "perpDexs":
                 return json_answer([None])
             case "metaAndAssetCtxs" if not asked.get("dex"):
@@ -72,7 +72,7 @@ class HyperliquidRest(PlainRest):
             case "l2Book":
                 bid, bid_amount, ask, ask_amount = best_texts(self._market(asked.get("coin"), call), call.now_ns)
                 levels = [[{"px": bid, "sz": bid_amount, "n": 1}], [{"px": ask, "sz": ask_amount, "n": 1}]]
-                return json_answer({"coin": asked["coin"], "time": call.now_ns // MS_NS, "levels": levels})
+                return json_answer({"coin": asked["coin"], "time": call.now_ns // MILLISECOND_NS, "levels": levels})
             case "recentTrades":
                 trades = self._trades(self._market(asked.get("coin"), call), call, _RECENT_TRADES)
                 return json_answer([trade_row(asked["coin"], one) for one in reversed(trades)])
@@ -107,6 +107,6 @@ class HyperliquidRest(PlainRest):
     def _bars(self, asked: Mapping[str, Any], call: RestRequest) -> list[object]:
         source = self._market(asked["coin"], call)
         seconds = parse_period(asked["interval"])
-        start_ms = max(int(asked["startTime"]), call.now_ns // MS_NS - _CANDLES_KEPT * seconds * 1_000)
+        start_ms = max(int(asked["startTime"]), call.now_ns // MILLISECOND_NS - _CANDLES_KEPT * seconds * 1_000)
         rows = self._candles(source, call, seconds, (start_ms, int(asked["endTime"]) + 1), _CANDLES_KEPT, newest=False)
         return [dict(zip("tohlcv", row[:6], strict=True)) for row in rows]

@@ -11,9 +11,10 @@ from ingestors.exchanges.hyperliquid.stand_in.rest import trade_row
 from ingestors.simulation.books.stream import level_texts
 from ingestors.simulation.channel_session import ChannelSession, asked_object
 from ingestors.simulation.market_feed import MarketFeed
-from ingestors.simulation.plain_rest import MS_NS, StateTexts, TradeTexts
+from ingestors.simulation.plain_rest import StateTexts, TradeTexts
 from ingestors.simulation.records import BookStep
 from ingestors.simulation.socket_values import Moment, ToSend
+from relay.model.periods import MILLISECOND_NS
 
 __all__ = ["HyperliquidSession"]
 
@@ -65,4 +66,5 @@ class HyperliquidSession(ChannelSession):
 
 
 def _message(channel: str, name: str, step: BookStep, levels: str) -> bytes:
-    return f'{{"channel":"{channel}","data":{{"coin":"{name}","time":{step.time_ns // MS_NS},{levels}}}}}'.encode()
+    time_ms = step.time_ns // MILLISECOND_NS
+    return f'{{"channel":"{channel}","data":{{"coin":"{name}","time":{time_ms},{levels}}}}}'.encode()

@@ -11,9 +11,9 @@ from ingestors.simulation.address_guard import PublishedLimits, Rate
 from ingestors.simulation.captures import captured_row
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.stand_in import CapturedTrade, StandIn
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.tickers import ASSET_ALIASES
-from relay.protocol.times import parse_iso_ns
+from relay.model.periods import SECOND_NS
+from relay.model.tickers import ASSET_ALIASES
+from relay.model.times import parse_iso_ns
 
 __all__ = ["STAND_INS"]
 
@@ -40,7 +40,7 @@ def _read_captured(value: object) -> Iterator[CapturedTrade]:
 
 def _seconds_ns(text: str) -> int:
     whole, _, fraction = text.partition(".")
-    return int(whole) * NANOSECONDS + int(fraction.ljust(9, "0")[:9])
+    return int(whole) * SECOND_NS + int(fraction.ljust(9, "0")[:9])
 
 
 STAND_INS = (

@@ -8,7 +8,7 @@ from ingestors.exchanges.kraken.stand_in.names import PairNames
 from ingestors.simulation.day_window import DAY_PLACES, DayWindow
 from ingestors.simulation.number_text import fixed_text, ratio_units, seconds_number
 from ingestors.simulation.records import Candle, SimulatedListing, SimulatedTrade
-from relay.protocol.periods import NANOSECONDS
+from relay.model.periods import SECOND_NS
 
 __all__ = ["asset_pair", "kraken_day", "ohlc_row", "trade_row"]
 
@@ -29,7 +29,7 @@ def ohlc_row(row: Candle, listing: SimulatedListing) -> list[object]:
         vwap_units = ratio_units(row.quote_units or 0, row.volume_units)
     price = listing.price_decimals
     return [
-        row.start_ns // NANOSECONDS,
+        row.start_ns // SECOND_NS,
         fixed_text(row.open_units, price),
         fixed_text(row.high_units, price),
         fixed_text(row.low_units, price),

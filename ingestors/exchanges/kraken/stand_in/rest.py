@@ -12,10 +12,10 @@ from ingestors.simulation.books.stream import best_texts
 from ingestors.simulation.candle_pages import newest_candles
 from ingestors.simulation.day_window import day_window
 from ingestors.simulation.grids import FixedGrid
-from ingestors.simulation.limits import Limits, TokenBucket
+from ingestors.simulation.limits import CallBucket, Limits
 from ingestors.simulation.records import MarketSource, SimulatedTrade
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.times import format_ns
+from relay.model.periods import SECOND_NS
+from relay.model.times import format_ns
 
 __all__ = ["KrakenRest"]
 
@@ -41,7 +41,7 @@ class KrakenRest:
         self._pairs = [(pair_names(source.listing), source) for source in markets.values()]
         self._by_name = {name: pair for pair in self._pairs for name in pair[0].all}
         self._limits = limits
-        self._buckets: dict[str, TokenBucket] = {}
+        self._buckets: dict[str, CallBucket] = {}
 
     def routes(self) -> Mapping[str, Handler]:
         """Return the handlers by path."""
@@ -60,7 +60,7 @@ class KrakenRest:
         key = self._by_name[name][0].key if name in self._by_name else call.path
         bucket = self._buckets.get(key)
         if bucket is None:
-            bucket = TokenBucket(per_second=self._limits.kraken_per_second, burst=self._limits.kraken_burst)
+            bucket = CallBucket(per_second=self._limits.kraken_per_second, burst=self._limits.kraken_burst)
             self._buckets[key] = bucket
         return None if bucket.take(wall_ns=call.wall_ns) else _error("EAPI:Rate limit exceeded")
 
@@ -75,13 +75,13 @@ class KrakenRest:
         return _error(text, status=200 if status in (0, 404) else status)
 
     def _time(self, call: RestRequest) -> RestResponse:
-        seconds = call.now_ns // NANOSECONDS
+        seconds = call.now_ns // SECOND_NS
         text = formatdate(seconds, usegmt=True)
         short_year = text[:12] + text[14:].replace("GMT", "+0000")
         return _result({"unixtime": seconds, "rfc1123": short_year})
 
     def _system_status(self, call: RestRequest) -> RestResponse:
-        return _result({"status": "online", "timestamp": format_ns(call.now_ns // NANOSECONDS * NANOSECONDS)})
+        return _result({"status": "online", "timestamp": format_ns(call.now_ns // SECOND_NS * SECOND_NS)})
 
     def _asset_pairs(self, call: RestRequest) -> RestResponse:
         pairs = [pair for pair in self._pairs if pair[1].listing.listed_ns <= call.now_ns]
@@ -106,7 +106,7 @@ class KrakenRest:
         minutes = _integer(call, "interval", default=1)
         if minutes not in _INTERVAL_MINUTES:
             raise _invalid()
-        since_ns = 0 if call.ignores_start else _integer(call, "since", default=0) * NANOSECONDS
+        since_ns = 0 if call.ignores_start else _integer(call, "since", default=0) * SECOND_NS
         grid = FixedGrid(minutes * 60)
         visible = call.visible
         flat = source.listing.symbol not in _ABSENT_WHEN_EMPTY
@@ -126,7 +126,7 @@ class KrakenRest:
         rows = bent([row for row in newest if row.start_ns > since_ns], call)
         last_ns = closed[-1].start_ns if closed else since_ns
         shaped = [ohlc_row(row, source.listing) for row in rows]
-        return _result({_key(names, call): shaped, "last": last_ns // NANOSECONDS})
+        return _result({_key(names, call): shaped, "last": last_ns // SECOND_NS})
 
     def _trades(self, call: RestRequest) -> RestResponse:
         names, source = self._pair(call.parameters.get("pair", ""), call)
@@ -165,7 +165,7 @@ def _since_ns(call: RestRequest) -> int | None:
     if "since" not in call.parameters:
         return None
     since = _integer(call, "since", default=0)
-    return since * NANOSECONDS if since < _SECONDS_BELOW else since
+    return since * SECOND_NS if since < _SECONDS_BELOW else since
 
 
 def _integer(call: RestRequest, name: str, *, default: int) -> int:

@@ -12,12 +12,12 @@ from datetime import UTC, datetime
 from functools import lru_cache
 
 from ingestors.simulation.answers import RefusedCall, RestRequest
-from ingestors.simulation.archive_files import ABSENT, DAY_NS, book_steps, ended_day, ended_month, trades_of, zipped
+from ingestors.simulation.archive_files import ABSENT, book_steps, ended_day, ended_month, trades_of, zipped
 from ingestors.simulation.books.stream import level_texts
 from ingestors.simulation.contract_state import settlements
-from ingestors.simulation.plain_rest import MS_NS
 from ingestors.simulation.records import MarketSource, SimulatedListing
-from relay.protocol.ranges import Range
+from relay.model.periods import DAY_NS, MILLISECOND_NS
+from relay.model.ranges import Range
 
 __all__ = ["FILE_NAME", "content_of", "indexed_names", "stem_of"]
 
@@ -33,7 +33,9 @@ def stem_of(name: str, listing: SimulatedListing) -> str:
 
 def indexed_names(stem: str, markets: Mapping[str, MarketSource], call: RestRequest) -> Iterator[str]:
     """Yield the files of some markets that exist for the days of a query."""
-    times = range(int(call.parameters["begin"]) * MS_NS, int(call.parameters["end"]) * MS_NS + 1, DAY_NS)
+    times = range(
+        int(call.parameters["begin"]) * MILLISECOND_NS, int(call.parameters["end"]) * MILLISECOND_NS + 1, DAY_NS
+    )
     days = (datetime.fromtimestamp((time_ns + _AHEAD_NS) // 10**9, UTC) for time_ns in times)
     for file in dict.fromkeys(f"{stem}-{day.strftime(_NAMES[call.parameters['module']])}" for day in days):
         if _spans_of(file, markets, call):
@@ -56,7 +58,7 @@ def content_of(file: str, markets: Mapping[str, MarketSource], call: RestRequest
     else:
         lines = ["instrument_name,funding_rate,funding_time"]
         for name, span in spans.items():
-            span_ms = span.start_ns // MS_NS, span.end_ns // MS_NS - 1
+            span_ms = span.start_ns // MILLISECOND_NS, span.end_ns // MILLISECOND_NS - 1
             rates = settlements(markets[name], span_ms, now_ns=call.now_ns)
             lines += [f"{name},{rate},{time_ms}" for time_ms, rate in rates]
     return zipped(file.replace(".zip", ".csv"), "\n".join([*lines, ""]).encode())
@@ -93,5 +95,5 @@ def _book_lines(name: str, market: MarketSource, day: Range) -> bytes:
     for step in book_steps(market, Range(day.start_ns, day.end_ns - 1), 400):
         bids, asks = level_texts(step, '%s["%s","%s","1"]')
         head = f'"instId":"{name}","action":"{"snapshot" if step.is_snapshot else "update"}"'
-        lines.append(f'{{{head},"ts":"{step.time_ns // MS_NS}","asks":[{asks}],"bids":[{bids}]}}\n')
+        lines.append(f'{{{head},"ts":"{step.time_ns // MILLISECOND_NS}","asks":[{asks}],"bids":[{bids}]}}\n')
     return "".join(lines).encode()

@@ -11,9 +11,9 @@ from ingestors.simulation.answers import Handler, RestRequest, RestResponse, jso
 from ingestors.simulation.archive_files import ABSENT, file_answer
 from ingestors.simulation.books.stream import best_texts
 from ingestors.simulation.contract_state import interest_samples, price_candles, settlements
-from ingestors.simulation.plain_rest import MS_NS, CandleTexts, PlainRest, TradeTexts, is_inverse, steps_of
+from ingestors.simulation.plain_rest import CandleTexts, PlainRest, TradeTexts, is_inverse, steps_of
 from ingestors.simulation.records import MarketSource, SimulatedListing
-from relay.protocol.periods import parse_period
+from relay.model.periods import MILLISECOND_NS, parse_period
 
 __all__ = ["OkxRest", "trade_row"]
 
@@ -43,7 +43,7 @@ class OkxRest(PlainRest):
     def routes(self) -> Mapping[str, Handler]:
         """Return the handlers by path."""
         return {
-            "/api/v5/public/time": lambda call: _answer([{"ts": str(call.now_ns // MS_NS)}]),
+            "/api/v5/public/time": lambda call: _answer([{"ts": str(call.now_ns // MILLISECOND_NS)}]),
             "/api/v5/public/instruments": self._instruments,
             "/api/v5/market/candles": self._bars,
             "/api/v5/market/history-candles": self._bars,
@@ -72,7 +72,7 @@ class OkxRest(PlainRest):
             own = self._markets[name].listing
             price, amount = steps_of(own)
             row = {"instId": name, "instType": call.parameters["instType"], "state": "live", "tickSz": price}
-            row |= {"lotSz": amount, "minSz": amount, "listTime": str(own.listed_ns // MS_NS)}
+            row |= {"lotSz": amount, "minSz": amount, "listTime": str(own.listed_ns // MILLISECOND_NS)}
             if own.settle:
                 size = _size_of(own)
                 asset = own.quote if is_inverse(own) else own.base
@@ -88,7 +88,7 @@ class OkxRest(PlainRest):
         query = call.parameters
         source = self._market(call.parameters.get("instId"), call)
         seconds = parse_period(query.get("bar", "1m").removesuffix("utc").lower())
-        span = int(query.get("before", -1)) + 1, int(query.get("after", call.now_ns // MS_NS + 1))
+        span = int(query.get("before", -1)) + 1, int(query.get("after", call.now_ns // MILLISECOND_NS + 1))
         rows = self._candles(source, call, seconds, span, min(int(query.get("limit", 100)), 300), newest=True)
         return _answer([[str(row.start_ms), *row[1:6], *_volumes(source.listing, row), "1"] for row in reversed(rows)])
 
@@ -106,7 +106,7 @@ class OkxRest(PlainRest):
     def _funding(self, call: RestRequest) -> RestResponse:
         query = call.parameters
         source = self._market(call.parameters.get("instId"), call)
-        kept_ms = call.now_ns // MS_NS - 90 * 86_400_000
+        kept_ms = call.now_ns // MILLISECOND_NS - 90 * 86_400_000
         span = max(kept_ms, int(query.get("before", 0)) + 1), int(query.get("after", call.now_ns)) - 1
         rows = [
             {"instId": query["instId"], "fundingTime": str(time_ms), "fundingRate": rate, "realizedRate": rate}
@@ -123,7 +123,7 @@ class OkxRest(PlainRest):
 
     def _interest_samples(self, call: RestRequest) -> RestResponse:
         query = call.parameters
-        span = max(int(query["begin"]) + 1, call.now_ns // MS_NS - 1_440 * 300_000), int(query["end"]) - 1
+        span = max(int(query["begin"]) + 1, call.now_ns // MILLISECOND_NS - 1_440 * 300_000), int(query["end"]) - 1
         samples = interest_samples(self._market(query.get("instId"), call), span, now_ns=call.now_ns)
         return _answer([[str(time_ms), amount, "1", "1000"] for time_ms, amount in samples[::-1][:100]])
 
@@ -150,7 +150,7 @@ class OkxRest(PlainRest):
         source = self._market(name, call)
         if "after" in query:
             after = int(query["after"])
-            end = source.position_at(after * MS_NS) if query.get("type") == "2" else source.position_of(after)
+            end = source.position_at(after * MILLISECOND_NS) if query.get("type") == "2" else source.position_of(after)
         trades = self._trades(source, call, min(int(query.get("limit", 100)), 100), end)
         return _answer([trade_row(name, trade) for trade in reversed(trades)])
 

@@ -10,9 +10,10 @@ from ingestors.exchanges.okx.stand_in.rest import trade_row
 from ingestors.simulation.books.stream import level_texts
 from ingestors.simulation.channel_session import ChannelSession, asked_object
 from ingestors.simulation.market_feed import MarketFeed
-from ingestors.simulation.plain_rest import MS_NS, StateTexts, TradeTexts
+from ingestors.simulation.plain_rest import StateTexts, TradeTexts
 from ingestors.simulation.records import BookStep
 from ingestors.simulation.socket_values import Moment, SessionLimits, ToSend
+from relay.model.periods import MILLISECOND_NS
 
 __all__ = ["OkxSession"]
 
@@ -118,7 +119,7 @@ def _index_of(name: str) -> str:
 
 def _message(channel: str, name: str, step: BookStep, action: str = "", link: str = "") -> bytes:
     bids, asks = level_texts(step, _LEVEL, (-1, -1))
-    row = f'"asks":[{asks}],"bids":[{bids}],"ts":"{step.time_ns // MS_NS}",{link}"seqId":{step.sequence}'
+    row = f'"asks":[{asks}],"bids":[{bids}],"ts":"{step.time_ns // MILLISECOND_NS}",{link}"seqId":{step.sequence}'
     return f'{{"arg":{{"channel":"{channel}","instId":"{name}"}},{action}"data":[{{{row}}}]}}'.encode()
 
 

@@ -11,16 +11,16 @@ from pathlib import Path
 
 import pyarrow as pa
 
-from ingestors.engine.history.batches import bar_message
 from ingestors.engine.values import EXACT, FetchedBar
 from ingestors.exchanges.archives import ArchiveError
 from ingestors.exchanges.past.port import PastTask, rows_record
+from ingestors.fetch.engine.batches import bar_message
 from relay.files.options import ReadOptions
 from relay.files.reader import MarketFile
 from relay.files.rows import OFF_GRID, ROW_COLUMNS, grid_offsets, unique_bars
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, intersect, union
-from relay.protocol.tickers import Ticker
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range, intersect, union
+from relay.model.tickers import Ticker
 from relay.protocol.v1.market_pb2 import PastRows
 
 __all__ = ["BarFiles", "read_bars"]
@@ -51,7 +51,7 @@ class BarFiles:
     def _record(self, path: Path, wanted: Sequence[Range]) -> tuple[PastRows, Counter[str]]:
         ticker = self._task.listing.ticker
         period_seconds = self._task.period_seconds
-        period_ns = period_seconds * NANOSECONDS
+        period_ns = period_seconds * SECOND_NS
         found, left_out = read_bars(path, ticker, period_seconds)
         bars = [bar for bar in found if intersect(Range(bar.start_ns, bar.start_ns + 1), wanted)]
         messages = (bar_message(bar, str(ticker), period_seconds) for bar in bars)

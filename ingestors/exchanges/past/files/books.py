@@ -8,15 +8,15 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from ingestors.engine.history.past_books import BookRecords
 from ingestors.exchanges.archives import ArchiveError
 from ingestors.exchanges.past.port import PastTask
+from ingestors.fetch.engine.past_books import BookRecords
 from relay.files.book_messages import UNPACKING_ERRORS, BookMessages, book_content, line_blocks
 from relay.files.books import losses_in
 from relay.files.content import FileContent
 from relay.files.source import OtherMarketError
-from relay.protocol.books.validity import CROSSED_NS
-from relay.protocol.ranges import Range
+from relay.model.books.validity import CROSSED_NS
+from relay.model.ranges import Range
 
 __all__ = ["BookFiles"]
 

@@ -9,16 +9,16 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any, ClassVar
 
-from ingestors.engine.history.funding import Settlement, settlements_of
 from ingestors.engine.values import Listing
 from ingestors.exchanges.past.port import PastTask, rows_record
+from ingestors.fetch.engine.funding import Settlement, settlements_of
 from relay.files.options import ReadOptions
 from relay.files.reader import MarketFile
 from relay.files.series import SeriesOptions, SeriesReader
-from relay.protocol.kinds.kind import Kind
-from relay.protocol.kinds.registry import FUNDING, INDEX, MARK, OPEN_INTEREST
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, intersect, union
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import FUNDING, INDEX, MARK, OPEN_INTEREST
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range, intersect, union
 
 __all__ = ["FundingFiles", "IndexFiles", "MarkFiles", "OpenInterestFiles"]
 
@@ -34,7 +34,7 @@ class _GridFiles:
         self._task = task
 
     async def read(self, path: Path, span: Range, wanted: Sequence[Range]) -> Counter[str]:  # noqa: ARG002 - rows prove the time
-        step_ns = self.kind.row_seconds * NANOSECONDS
+        step_ns = self.kind.row_seconds * SECOND_NS
         messages, left_out = await asyncio.to_thread(_messages, path, self._task.listing, self.kind)
         on_grid = (one for one in messages if not one.timestamp % step_ns)
         kept = [one for one in on_grid if intersect(Range(one.timestamp, one.timestamp + step_ns), wanted)]
@@ -79,7 +79,7 @@ class FundingFiles:
         """Keep the settlements, which are few."""
         messages, left_out = await asyncio.to_thread(_messages, path, self._task.listing, FUNDING)
         self._listed += [Settlement(one.timestamp, Decimal(one.rate), one.is_special) for one in messages]
-        self._stated_ns |= {one.timestamp: one.interval_seconds * NANOSECONDS for one in messages if not one.is_special}
+        self._stated_ns |= {one.timestamp: one.interval_seconds * SECOND_NS for one in messages if not one.is_special}
         return left_out
 
     async def finish(self) -> None:

@@ -19,21 +19,20 @@ import structlog
 from ingestors.exchanges.archives import ArchiveError, ArchiveFile
 from ingestors.exchanges.past.files.downloads import AbsentFileError, Downloads, name_of
 from ingestors.exchanges.past.port import Lack, PastPlan, PastTask, counted
+from ingestors.released import add_aliases
 from relay.errors import PeerError, SettingsError
+from relay.model.periods import DAY_NS, HOUR_NS, SECOND_NS
+from relay.model.ranges import Range, describe, intersect, subtract, union
+from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
 from relay.protocol.past_rows import covered_by
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range, describe, intersect, subtract, union
 from relay.protocol.recordings import no_past_text
-from relay.protocol.times import format_ns
 from relay.protocol.v1.market_pb2 import PastRows
 
-__all__ = ["DAY_NS", "HOUR_NS", "NEIGHBORS_NS", "FileReader", "FileSource", "SwitchedOff", "days_of", "months_of"]
+__all__ = ["NEIGHBORS_NS", "FileReader", "FileSource", "SwitchedOff", "days_of", "months_of"]
 
 _LOG = structlog.get_logger(__name__)
-HOUR_NS = 3_600 * NANOSECONDS
-DAY_NS = 24 * HOUR_NS
-NEIGHBORS_NS = 600 * NANOSECONDS, 600 * NANOSECONDS
+NEIGHBORS_NS = 600 * SECOND_NS, 600 * SECOND_NS
 """The reach of files of numbered trades. A range's edge is proved by the first trade outside it."""
 _PATIENCE_NS = 7 * DAY_NS
 """A file that is this long overdue is no longer expected."""
@@ -289,7 +288,7 @@ def days_of(within: Range, *, ahead_ns: int = 0) -> Iterator[tuple[date, Range]]
     """Yield the days that touch a range, in a time zone ``ahead_ns`` ahead of UTC."""
     first_ns = (within.start_ns + ahead_ns) // DAY_NS * DAY_NS
     for local_ns in range(first_ns, within.end_ns + ahead_ns, DAY_NS):
-        day = datetime.fromtimestamp(local_ns // NANOSECONDS, UTC).date()
+        day = datetime.fromtimestamp(local_ns // SECOND_NS, UTC).date()
         yield day, Range(local_ns - ahead_ns, local_ns - ahead_ns + DAY_NS)
 
 
@@ -300,3 +299,6 @@ def months_of(within: Range, *, ahead_ns: int = 0) -> Iterator[tuple[date, Range
     for (day, start_ns), (_, end_ns) in pairwise(firsts):
         if start_ns < within.end_ns and within.start_ns < end_ns:
             yield day, Range(start_ns, end_ns)
+
+
+add_aliases(globals())

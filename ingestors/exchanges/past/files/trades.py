@@ -16,11 +16,11 @@ import pyarrow.compute as pc
 from numpy.typing import NDArray
 from pyarrow.fs import LocalFileSystem
 
-from ingestors.engine.history.past_trades import TradeColumns, TradeWalk, unnumbered_records
 from ingestors.engine.values import Listing
 from ingestors.exchanges.archives import ArchiveError
 from ingestors.exchanges.past.port import PastTask, with_unit
 from ingestors.exchanges.trade_parsing import Scale
+from ingestors.fetch.engine.past_trades import TradeColumns, TradeWalk, unnumbered_records
 from relay.files.contracts import has_own_size
 from relay.files.options import ReadOptions
 from relay.files.reader import MarketFile
@@ -28,14 +28,14 @@ from relay.files.rows import ROW_COLUMNS, unique_trades
 from relay.files.source import OtherMarketError
 from relay.files.staging import Staging
 from relay.files.trade_values import cut_to_milliseconds
-from relay.protocol.ranges import Range, intersect
-from relay.protocol.scaled import INT64_MAX, plain_text
-from relay.protocol.times import format_ns
+from relay.model.periods import MILLISECOND_NS
+from relay.model.ranges import Range, intersect
+from relay.model.scaled import INT64_MAX, plain_text
+from relay.model.times import format_ns
 from relay.tables.rows.decimal_columns import as_scaled
 
 __all__ = ["NumberedTradeFiles", "UnnumberedTradeFiles", "runs_in_file_order"]
 
-_MILLISECOND_NS = 10**6
 _COLUMNS = ["time", "id", "price", "amount", "taker_buy", "order", "exchange_trade_id"]
 
 
@@ -54,7 +54,7 @@ class UnnumberedTradeFiles:
         from_ns = span.start_ns
         async for rows in _on_thread(_in_order(path, self._task.listing, span)):
             trades = cut_to_milliseconds(rows)
-            until_ns = trades["time"][-1].as_py() + _MILLISECOND_NS
+            until_ns = trades["time"][-1].as_py() + MILLISECOND_NS
             await self._emit(trades, intersect(Range(from_ns, until_ns), wanted))
             from_ns = until_ns
         await self._emit(ROW_COLUMNS["trades"].empty_table(), intersect(Range(from_ns, span.end_ns), wanted))

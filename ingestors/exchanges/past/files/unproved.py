@@ -13,7 +13,7 @@ from pathlib import Path
 import msgspec
 
 from relay import __version__
-from relay.protocol.ranges import Range, subtract, union
+from relay.model.ranges import Range, subtract, union
 
 __all__ = ["UnprovedNotes"]
 

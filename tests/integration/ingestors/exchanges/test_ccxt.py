@@ -8,12 +8,12 @@ import pytest
 from aiohttp import web
 
 from relay.eventlog import TICKER_STATS_TOPIC
+from relay.model.ranges import Range
 from relay.protocol.envelope import decode_record
-from relay.protocol.ranges import Range
 from relay.protocol.v1 import work_pb2
-from tests.support.ingestors import batches, bench, covered, history_request, rows, through_ccxt
-from tests.support.live import SECOND_NS
-from tests.support.stand_in import in_loop, stand_in
+from tests.support.exchanges.stand_in import in_loop, stand_in
+from tests.support.feeds.ingestors import batches, bench, covered, history_request, rows, through_ccxt
+from tests.support.feeds.live import SECOND_NS
 
 pytest.importorskip("ccxt")
 

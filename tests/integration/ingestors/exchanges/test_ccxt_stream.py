@@ -7,16 +7,16 @@ from decimal import Decimal
 import pytest
 
 from ingestors.clock import system_clock
-from ingestors.engine.feeds.values import Connected, Disconnected, Refused, Trades
 from ingestors.exchanges.ccxt.rest import open_ccxt
 from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.ccxt.stream import CcxtStream
 from ingestors.exchanges.definition import AdapterContext
 from ingestors.exchanges.settings import ExchangeConfig
+from ingestors.feeds.engine.values import Connected, Disconnected, Refused, Trades
 from ingestors.simulation.server import SimulatedExchange
 from ingestors.simulation.socket_faults import SocketFault, SocketFaultKind
 from relay.observability import Counters
-from tests.support.stand_in import in_loop
+from tests.support.exchanges.stand_in import in_loop
 
 pytest.importorskip("ccxt")
 

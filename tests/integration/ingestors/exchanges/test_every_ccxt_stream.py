@@ -7,15 +7,15 @@ import pytest
 from aiohttp import web
 
 from ingestors.clock import system_clock
-from ingestors.engine.feeds.values import Trades
 from ingestors.exchanges.ccxt.rest import open_ccxt
 from ingestors.exchanges.ccxt.settings import CcxtSettings
 from ingestors.exchanges.ccxt.stream import CcxtStream
 from ingestors.exchanges.definition import AdapterContext
 from ingestors.exchanges.settings import ExchangeConfig
+from ingestors.feeds.engine.values import Trades
 from relay.observability import Counters
+from tests.support.exchanges.stand_in import in_loop
 from tests.support.processes import eventually
-from tests.support.stand_in import in_loop
 
 pro = pytest.importorskip("ccxt.pro")
 MARKET = {"id": "ABC-USDT", "symbol": "ABC/USDT", "base": "ABC", "quote": "USDT", "baseId": "ABC", "quoteId": "USDT"}

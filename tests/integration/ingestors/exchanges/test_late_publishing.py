@@ -8,11 +8,11 @@ from email.utils import formatdate
 import pytest
 from aiohttp import web
 
-from relay.protocol.ranges import Range, from_wire, union
-from relay.protocol.times import format_ns, parse_iso_ns
-from tests.support.ingestors import Bench, batches, bench, covered, history_request, rows, through_ccxt
-from tests.support.live import SECOND_NS
-from tests.support.stand_in import in_loop, stand_in
+from relay.model.ranges import Range, from_wire, union
+from relay.model.times import format_ns, parse_iso_ns
+from tests.support.exchanges.stand_in import in_loop, stand_in
+from tests.support.feeds.ingestors import Bench, batches, bench, covered, history_request, rows, through_ccxt
+from tests.support.feeds.live import SECOND_NS
 
 OPENED = 1_600_041_600
 NOW = OPENED + 7_200 + 20

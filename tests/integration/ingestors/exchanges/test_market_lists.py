@@ -7,18 +7,18 @@ import json
 import pytest
 from aiohttp import web
 
-from ingestors.engine.feeds.values import Subscribed
-from ingestors.engine.history.bars_reader import BarsWanted
-from ingestors.engine.history.trades_reader import TradesWanted
 from ingestors.exchanges.coinbase.rest import product_status
 from ingestors.exchanges.kraken.fills import KrakenFiller
 from ingestors.exchanges.kraken.socket import KrakenProtocol
-from ingestors.statistics_fetch import fetch_statistics
+from ingestors.feeds.engine.values import Subscribed
+from ingestors.fetch.engine.bars_reader import BarsWanted
+from ingestors.fetch.engine.trades_reader import TradesWanted
+from ingestors.fetch.statistics import fetch_statistics
 from relay.errors import PeerError
-from relay.protocol.tickers import parse_ticker
+from relay.model.tickers import parse_ticker
 from relay.protocol.v1 import work_pb2
-from tests.support.ingestors import T0, bench, history_request, markets, minutes
-from tests.support.stand_in import in_loop, stand_in
+from tests.support.exchanges.stand_in import in_loop, stand_in
+from tests.support.feeds.ingestors import T0, bench, history_request, markets, minutes
 
 NOW_MS, DAY_MS = 1_700_000_000_000, 86_400_000
 

@@ -16,14 +16,14 @@ from picows.url import parse_url
 from ingestors.engine.outcomes import ExchangeError
 from ingestors.exchanges import http, network
 from ingestors.exchanges.binance.rest import BinanceAdapter
-from ingestors.live import live_socket
+from ingestors.feeds import live_socket
 from ingestors.simulation.server import SimulatedExchange
 from relay.errors import SettingsError
-from tests.support.ingestors import bench, history_request, minutes
-from tests.support.live import SECOND_NS, listing, live_bench
+from tests.support.exchanges.simulated import GENEROUS
+from tests.support.exchanges.stand_in import in_loop
+from tests.support.feeds.ingestors import bench, history_request, minutes
+from tests.support.feeds.live import SECOND_NS, listing, live_bench
 from tests.support.processes import eventually, free_port
-from tests.support.simulated import GENEROUS
-from tests.support.stand_in import in_loop
 from tests.support.tls import certificate, over_tls
 
 BTC = "BTC/USDT.BINANCE"

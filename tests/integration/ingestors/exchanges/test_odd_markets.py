@@ -11,8 +11,9 @@ from aiohttp import web
 
 from ingestors.engine.values import BarsPage, Capabilities
 from ingestors.exchanges.ccxt.rest import keep_numbers_as_text
-from relay.protocol.ranges import Range
-from tests.support.ingestors import (
+from relay.model.ranges import Range
+from tests.support.exchanges.stand_in import in_loop, stand_in
+from tests.support.feeds.ingestors import (
     Script,
     batches,
     bench,
@@ -24,8 +25,7 @@ from tests.support.ingestors import (
     rows,
     through_ccxt,
 )
-from tests.support.live import SECOND_NS
-from tests.support.stand_in import in_loop, stand_in
+from tests.support.feeds.live import SECOND_NS
 
 HOUR, DAY = 3_600, 86_400
 FIRST = 1_704_067_200

@@ -10,10 +10,10 @@ import pytest
 from aiohttp import web
 
 from ingestors.exchanges.kraken.fills import KrakenFiller
-from relay.protocol.ranges import Range
-from tests.support.ingestors import Bench, batches, bench, covered, history_request, rows, through_ccxt
-from tests.support.live import SECOND_NS
-from tests.support.stand_in import in_loop, stand_in
+from relay.model.ranges import Range
+from tests.support.exchanges.stand_in import in_loop, stand_in
+from tests.support.feeds.ingestors import Bench, batches, bench, covered, history_request, rows, through_ccxt
+from tests.support.feeds.live import SECOND_NS
 
 FIRST, DAY = 1_704_067_200, 86_400
 BITSTAMP_MARKET = {

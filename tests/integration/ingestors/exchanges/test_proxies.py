@@ -21,10 +21,10 @@ from ingestors.doctor.run import examine
 from ingestors.engine.outcomes import ExchangeError
 from ingestors.settings import IngestorSettings
 from relay.errors import SettingsError
-from tests.support.ingestors import bench, through_ccxt
-from tests.support.live import listing, live_bench
+from tests.support.exchanges.stand_in import in_loop
+from tests.support.feeds.ingestors import bench, through_ccxt
+from tests.support.feeds.live import listing, live_bench
 from tests.support.processes import eventually
-from tests.support.stand_in import in_loop
 
 LOGIN = "me:s3cret%40x"
 SOCKS = "socks5://me:s3cret@127.0.0.1:1"

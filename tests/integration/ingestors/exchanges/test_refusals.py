@@ -10,18 +10,18 @@ import httpx
 import pytest
 from aiohttp import web
 
-from ingestors.engine.connections.commands import PollLatest
-from ingestors.engine.slots.job_state import JobResult
 from ingestors.exchanges.binance.fills import BinanceFiller
-from ingestors.job_runner import BannedError
+from ingestors.feeds.engine.connections.commands import PollLatest
+from ingestors.fetch.job_runner import BannedError
 from ingestors.simulation.server import SimulatedExchange
+from ingestors.slots.engine.job_state import JobResult
 from relay.protocol.v1 import work_pb2
-from tests.support.ingestors import T0, Bench, bench, history_request, minutes, through_ccxt
-from tests.support.live import SECOND_NS, listing, live_bench
+from tests.support.exchanges.simulated import APIS, GENEROUS
+from tests.support.exchanges.stand_in import BLOCKS, in_loop, refusing, stand_in
+from tests.support.feeds.ingestors import T0, Bench, bench, history_request, minutes, through_ccxt
+from tests.support.feeds.live import SECOND_NS, listing, live_bench
 from tests.support.manual_clock import ManualClock
 from tests.support.processes import eventually
-from tests.support.simulated import APIS, GENEROUS
-from tests.support.stand_in import BLOCKS, in_loop, refusing, stand_in
 
 EVERY_API = pytest.mark.parametrize(("name", "api", "symbol", "shape"), APIS)
 BTC = "BTC/USDT.BINANCE"

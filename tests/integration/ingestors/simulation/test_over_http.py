@@ -21,7 +21,7 @@ from ingestors.simulation.limits import Limits
 from ingestors.simulation.replay import load_replayed
 from ingestors.simulation.server import SimulatedExchange
 from relay.errors import SettingsError
-from relay.protocol.times import parse_iso_ns
+from relay.model.times import parse_iso_ns
 
 NOW_NS = parse_iso_ns("2026-03-04T12:34:56.789Z")
 KLINES = "/binance/api/v3/klines?symbol=BTCUSDT&interval=1m&limit=30"

@@ -10,8 +10,8 @@ from ingestors.simulation.limits import Limits
 from ingestors.simulation.server import SimulatedExchange
 from ingestors.simulation.socket_values import SessionLimits
 from ingestors.simulation.stand_in import stand_ins
+from tests.support.exchanges.stand_in import in_loop
 from tests.support.sockets import HandClock
-from tests.support.stand_in import in_loop
 
 NOW_NS = 1_772_627_696 * 10**9
 _TAILS = {"binance": "/stream", "binance-usdm": "/market/stream", "bybit": "/spot"}

@@ -12,7 +12,7 @@ import pytest
 
 from ingestors.simulation.limits import Limits
 from ingestors.simulation.socket_values import SessionLimits
-from relay.protocol.times import parse_iso_ns
+from relay.model.times import parse_iso_ns
 from tests.support.sockets import Conversation, HandClock, Row, converse, rest_rows, rows_of
 
 NOW_NS = parse_iso_ns("2026-03-04T12:34:56.789Z")

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from relay.manager.store_sqlite import SqliteJobStore
-from tests.support.manager import Ingestor, ManagerThread, Pusher, Relay
-from tests.support.tables import MemoryTables
+from tests.support.servers.manager import Ingestor, ManagerThread, Pusher, Relay
+from tests.support.stored.tables import MemoryTables
 
 
 @pytest.fixture

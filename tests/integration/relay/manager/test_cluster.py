@@ -22,9 +22,9 @@ from relay.protocol.v1 import request_pb2, work_pb2
 from spark_jobs.runtime.standby import DriverLease
 from tests.support.accelerator import accelerator
 from tests.support.forked import ForkedRelay
-from tests.support.manager import history
-from tests.support.manager_cluster import ManagerCluster
 from tests.support.processes import free_port, wait_until
+from tests.support.servers.manager import history
+from tests.support.servers.manager_cluster import ManagerCluster
 
 accelerator()
 Submit, Outcome = request_pb2.SubmitResponse, request_pb2.HistoryReadyNotification

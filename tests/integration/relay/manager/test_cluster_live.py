@@ -12,10 +12,10 @@ import pytest
 import zmq
 
 from ingestors.clock import system_clock
-from ingestors.engine.slots.job_state import ExchangeSlots
-from ingestors.engine.slots.leases import SlotEngine
-from ingestors.engine.slots.log_watermark import Logged
-from ingestors.worker import Worker
+from ingestors.slots.engine.job_state import ExchangeSlots
+from ingestors.slots.engine.leases import SlotEngine
+from ingestors.slots.engine.log_watermark import Logged
+from ingestors.slots.worker import Worker
 from relay.observability import Counters
 from relay.protocol.envelope import decode
 from relay.protocol.registry import Channel
@@ -25,9 +25,9 @@ from relay.transport import new_context
 from relay_client import when
 from spark_jobs.runtime.notifier import ManagerNotifier
 from tests.integration.relay.manager.test_cluster import ask_once, connect
-from tests.support.manager import BTC
-from tests.support.manager_cluster import ManagerCluster
 from tests.support.processes import wait_until
+from tests.support.servers.manager import BTC
+from tests.support.servers.manager_cluster import ManagerCluster
 
 Request = trigger_pb2.CEPTriggerRequest
 ETH = "ETH/USDT.BINANCE"

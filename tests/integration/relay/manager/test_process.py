@@ -17,10 +17,10 @@ from relay.errors import StorageError
 from relay.manager.engine.commands import AddRequest, SaveRealtime
 from relay.protocol.v1 import request_pb2, work_pb2
 from tests.support.forked import ForkedRelay
-from tests.support.manager import BTC, Endpoints, Ingestor, ManagerThread, Relay, asked_range, history
 from tests.support.processes import Process, free_port, wait_until
+from tests.support.servers.manager import BTC, Endpoints, Ingestor, ManagerThread, Relay, asked_range, history
 from tests.support.store_memory import MemoryJobStore
-from tests.support.tables import FileTables, MemoryTables, coverage_row
+from tests.support.stored.tables import FileTables, MemoryTables, coverage_row
 
 REPOSITORY = Path(__file__).resolve().parents[4]
 Submit = request_pb2.SubmitResponse
@@ -55,7 +55,7 @@ class ManagerProcess:
         process = ForkedRelay(
             [str(path), str(self.tables), *kill],
             log=self.folder / "manager.log",
-            main="tests.support.manager_process:main",
+            main="tests.support.servers.manager_process:main",
         )
         self.started.append(process)
         return process

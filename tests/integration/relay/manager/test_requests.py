@@ -8,10 +8,11 @@ from collections.abc import Callable
 
 import pytest
 
+from relay.model.ranges import Range
 from relay.protocol.envelope import VERSION_FRAME, encode
-from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2, request_pb2, work_pb2
-from tests.support.manager import (
+from tests.support.processes import wait_until
+from tests.support.servers.manager import (
     BTC,
     MINUTE_NS,
     START_NS,
@@ -22,8 +23,7 @@ from tests.support.manager import (
     asked_range,
     history,
 )
-from tests.support.processes import wait_until
-from tests.support.tables import MemoryTables, coverage_row
+from tests.support.stored.tables import MemoryTables, coverage_row
 
 Submit = request_pb2.SubmitResponse
 SymbolReply = request_pb2.SymbolReply

@@ -12,24 +12,24 @@ from ingestors.simulation.faults import FaultKind, HttpFault
 from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.records import Visible
 from ingestors.simulation.server import SimulatedExchange
-from relay.manager.engine.refetch import repair_jobs
+from relay.manager.fetches.engine.refetch import repair_jobs
+from relay.model.ranges import Range, from_wire
+from relay.model.scaled import from_scaled
+from relay.model.settling import NO_SETTLING, default_settling
+from relay.model.times import parse_iso_ns
 from relay.protocol.envelope import encode_record
-from relay.protocol.ranges import Range, from_wire
-from relay.protocol.scaled import from_scaled
-from relay.protocol.settling import NO_SETTLING, default_settling
-from relay.protocol.times import parse_iso_ns
 from relay.protocol.v1 import work_pb2
 from relay.tables.offsets import SourceOffsets
 from relay.tables.port import SeriesRange
 from relay.tables.reader import open_tables
 from relay_client.engine.stored.plan import HistoryQuery
-from relay_client.history.outcome import Outcome
-from relay_client.history.table_reads import count_changes, read_history, stored_state
-from spark_jobs.history.decode import decode_records
-from tests.support.empty_tables import copied_tables
-from tests.support.ingestors import batches, bench
-from tests.support.lake import lake_in
-from tests.support.simulated import APIS, GENEROUS
+from relay_client.stored.outcome import Outcome
+from relay_client.stored.table_reads import count_changes, read_history, stored_state
+from spark_jobs.fetch.bars.decode import decode_records
+from tests.support.exchanges.simulated import APIS, GENEROUS
+from tests.support.feeds.ingestors import batches, bench
+from tests.support.stored.empty_tables import copied_tables
+from tests.support.stored.lake import lake_in
 from tests.unit.relay.manager.world import MINUTE, SECOND, World, request
 
 NOON = parse_iso_ns("2024-03-05T12:00:00Z")

@@ -14,9 +14,9 @@ from relay.eventlog.memory import MemoryEventLog
 from relay.manager.store_sqlite import SqliteJobStore
 from relay.protocol.envelope import encode_record
 from relay.protocol.v1 import market_pb2, request_pb2, work_pb2
-from tests.support.manager import Ingestor, ManagerThread, Relay
 from tests.support.processes import wait_until
-from tests.support.tables import MemoryTables
+from tests.support.servers.manager import Ingestor, ManagerThread, Relay
+from tests.support.stored.tables import MemoryTables
 
 Ticker24h, Submit = market_pb2.Ticker24h, request_pb2.SubmitResponse
 TOPIC = b"BINANCE|ticker24h"

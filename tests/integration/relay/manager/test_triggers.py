@@ -20,9 +20,9 @@ from relay.protocol.envelope import decode_record, encode, encode_record
 from relay.protocol.v1 import market_pb2, request_pb2, trigger_pb2, work_pb2
 from relay.protocol.v1.user_event_pb2 import InboxPage, InboxQuery
 from relay_client import when
-from tests.support.manager import BTC, Ingestor, ManagerThread, Pusher, Relay
 from tests.support.processes import wait_until
-from tests.support.tables import MemoryTables
+from tests.support.servers.manager import BTC, Ingestor, ManagerThread, Pusher, Relay
+from tests.support.stored.tables import MemoryTables
 
 Request, Ack, Event = trigger_pb2.CEPTriggerRequest, trigger_pb2.CEPTriggerAck, trigger_pb2.CEPTriggerEvent
 Submit = request_pb2.SubmitResponse

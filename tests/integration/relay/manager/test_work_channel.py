@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 from relay.protocol.envelope import VERSION_FRAME
 from relay.protocol.v1 import request_pb2, work_pb2
-from tests.support.manager import Ingestor, ManagerThread, Relay, asked_range, history
 from tests.support.processes import wait_until
-from tests.support.tables import MemoryTables, coverage_row
+from tests.support.servers.manager import Ingestor, ManagerThread, Relay, asked_range, history
+from tests.support.stored.tables import MemoryTables, coverage_row
 
 Notification = request_pb2.HistoryReadyNotification
 

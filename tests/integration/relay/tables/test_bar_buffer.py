@@ -9,21 +9,21 @@ import pyarrow as pa
 import pytest
 
 from relay.eventlog import LogIdentity
+from relay.model.ranges import Range
 from relay.observability import Counters
-from relay.protocol.ranges import Range
 from relay.tables.catalog import open_catalog, open_table
 from relay.tables.reader import open_tables
 from relay.tables.settings import TableSettings
 from relay.tables.writer import open_writable_tables
-from spark_jobs.history.bar_buffer import TickBarBuffer
-from spark_jobs.history.batch import MicroBatch
-from spark_jobs.history.committer import HistoryCommitter
-from spark_jobs.history.contradictions import ContradictionLog
-from spark_jobs.history.writers import DriverBarsWriter
+from spark_jobs.fetch.bars.bar_buffer import TickBarBuffer
+from spark_jobs.fetch.bars.batch import MicroBatch
+from spark_jobs.fetch.bars.committer import HistoryCommitter
+from spark_jobs.fetch.bars.contradictions import ContradictionLog
+from spark_jobs.fetch.bars.writers import DriverBarsWriter
 from spark_jobs.runtime.records import RECORD_COLUMNS
-from tests.support.batches import BTC, batch, record, tick_bar
-from tests.support.lake import lake_in
-from tests.support.stream_jobs import history_batch
+from tests.support.stored.batches import BTC, batch, record, tick_bar
+from tests.support.stored.lake import lake_in
+from tests.support.stored.stream_jobs import history_batch
 
 TOPICS = {"bars": LogIdentity("c", "bars", 1), "symbols": LogIdentity("c", "symbols", 1)}
 

@@ -12,13 +12,13 @@ import pyarrow.parquet as pq
 import pytest
 
 from relay.errors import RetryableError, SettingsError
-from relay.protocol.ranges import Range
+from relay.model.ranges import Range
 from relay.tables.catalog import TableSettings, open_catalog, open_table
 from relay.tables.offsets import SourceOffsets
-from relay.tables.reader import LakeTables, open_tables
+from relay.tables.reader import LocalTableReader, open_tables
 from relay.tables.schema import COVERAGE_COLUMNS, COVERAGE_TABLE, OHLC_COLUMNS, OHLC_TABLE
-from relay.tables.writer import IcebergTables, open_writable_tables
-from tests.support.empty_tables import copied_tables
+from relay.tables.writer import TableWriter, open_writable_tables
+from tests.support.stored.empty_tables import copied_tables
 
 MINUTE_NS = 60 * 10**9
 BTC = "BTC/USDT.BINANCE"
@@ -84,12 +84,12 @@ def settings(tmp_path: Path) -> TableSettings:
 
 
 @pytest.fixture
-def writer(settings: TableSettings) -> IcebergTables:
+def writer(settings: TableSettings) -> TableWriter:
     return copied_tables(settings)
 
 
 @pytest.fixture
-def reader(settings: TableSettings, writer: IcebergTables) -> LakeTables:
+def reader(settings: TableSettings, writer: TableWriter) -> LocalTableReader:
     return open_tables(settings)
 
 
@@ -164,7 +164,7 @@ def test_two_writers_that_race_both_land_case_118(settings, writer, reader):
     other = open_writable_tables(settings)
     meet = threading.Barrier(2)
 
-    def write(tables: IcebergTables, minutes: range) -> None:
+    def write(tables: TableWriter, minutes: range) -> None:
         meet.wait(60)
         for minute in minutes:
             tables.merge_bars(bars([minute * MINUTE_NS]), reached=REACHED, batch_id=minute)
@@ -180,7 +180,7 @@ def test_two_writers_of_the_same_keys_leave_each_key_once_case_120(settings, wri
     other = open_writable_tables(settings)
     meet = threading.Barrier(2)
 
-    def write(tables: IcebergTables, offset: int) -> None:
+    def write(tables: TableWriter, offset: int) -> None:
         for minute in range(8):
             meet.wait(60)
             tables.merge_bars(bars([minute * MINUTE_NS], offset=offset), reached=REACHED, batch_id=minute)

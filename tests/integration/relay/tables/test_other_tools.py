@@ -12,11 +12,11 @@ from benchmarks.trades import START_NS, invented
 from relay.supervisor.java import find_java
 from relay.tables import TableSettings
 from relay.tables.schema import TICKS_TABLE
-from relay.tables.write.bulk import BulkWriter
-from tests.support.lake import lake_in
+from relay.tables.store.bulk import BulkWriter
 from tests.support.other_programs import installed
-from tests.support.research import made_up_book, store_books
-from tests.support.stored_files import compact_all, stored_paths
+from tests.support.stored.lake import lake_in
+from tests.support.stored.research import made_up_book, store_books
+from tests.support.stored.stored_files import compact_all, stored_paths
 
 PAGE = Path(__file__).resolve().parents[4] / "docs/tables.md"
 SUMS = (

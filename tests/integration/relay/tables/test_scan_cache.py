@@ -18,11 +18,11 @@ from relay.tables.backup.relocation import relocate_tables
 from relay.tables.catalog import open_catalog
 from relay.tables.commits import scan_cache
 from relay.tables.commits.scan_cache import read_cached
+from relay.tables.iceberg.files import plain_path
+from relay.tables.iceberg.recovery import local_tables, roll_back
 from relay.tables.read.scans import read_scan
-from relay.tables.storage.files import plain_path
-from relay.tables.storage.recovery import local_tables, roll_back
 from relay.tables.upkeep.expiry import expire_snapshots
-from tests.support.lake import lake_in
+from tests.support.stored.lake import lake_in
 
 NAME = "market.numbers"
 COLUMNS = pa.schema([("number", pa.int64()), ("text", pa.string())])

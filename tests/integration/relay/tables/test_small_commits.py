@@ -8,17 +8,18 @@ from pathlib import Path
 import pyarrow as pa
 import pytest
 
-from relay.protocol.ranges import Range
-from relay.tables import TableSettings, internals
+from relay.model.ranges import Range
+from relay.tables import TableSettings
 from relay.tables.catalog import open_catalog, open_table
+from relay.tables.iceberg import internals
 from relay.tables.offsets import SourceOffsets
 from relay.tables.reader import open_tables
 from relay.tables.schema import OHLC_TABLE, QUARANTINE_COLUMNS, QUARANTINE_TABLE
 from relay.tables.upkeep.expiry import expire_snapshots
-from relay.tables.writer import IcebergTables, open_writable_tables
-from spark_jobs.history.decode import decode_records
+from relay.tables.writer import TableWriter, open_writable_tables
+from spark_jobs.fetch.bars.decode import decode_records
 from spark_jobs.runtime.records import RECORD_COLUMNS
-from tests.support.batches import BTC, batch, record
+from tests.support.stored.batches import BTC, batch, record
 
 EVERYTHING = Range(0, 2 * 10**18)
 
@@ -28,7 +29,7 @@ def settings(tmp_path: Path) -> TableSettings:
     return TableSettings(f"sqlite:///{tmp_path}/catalog.db", f"file://{tmp_path}/warehouse")
 
 
-def commit(tables: IcebergTables, number: int) -> None:
+def commit(tables: TableWriter, number: int) -> None:
     kinds = (pa.string(), pa.int32(), pa.int64(), pa.binary(), pa.binary())
     values = ("market-ohlc", 0, number, BTC.encode(), record(batch(range(3 * number, 3 * number + 3))))
     columns = zip(RECORD_COLUMNS, kinds, values, strict=True)

@@ -11,31 +11,31 @@ import pytest
 
 from relay.errors import RetryableError
 from relay.eventlog import LogIdentity
+from relay.model.ranges import Range
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
-from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2
 from relay.tables import TableSettings
 from relay.tables.catalog import open_catalog
-from relay.tables.reader import LakeTables, open_tables
+from relay.tables.iceberg.files import plain_path
+from relay.tables.iceberg.versions import table_location
+from relay.tables.reader import LocalTableReader, open_tables
 from relay.tables.schema import NAMESPACE, SYMBOL_CHANGES_TABLE, SYMBOL_TABLE
-from relay.tables.storage.files import plain_path
-from relay.tables.storage.versions import table_location
-from relay.tables.writer import IcebergTables
+from relay.tables.writer import TableWriter
 from relay_client.values.symbols import states_of
-from spark_jobs.history.committer import Committed, HistoryCommitter
-from spark_jobs.history.contradictions import ContradictionLog
-from spark_jobs.history.writers import DriverBarsWriter
-from tests.support.batches import BTC, batch, record
-from tests.support.empty_tables import copied_tables
-from tests.support.stream_jobs import history_batch
+from spark_jobs.fetch.bars.committer import Committed, HistoryCommitter
+from spark_jobs.fetch.bars.contradictions import ContradictionLog
+from spark_jobs.fetch.bars.writers import DriverBarsWriter
+from tests.support.stored.batches import BTC, batch, record
+from tests.support.stored.empty_tables import copied_tables
+from tests.support.stored.stream_jobs import history_batch
 
 HISTORY, SYMBOLS = "market-ohlc", "symbol-metadata"
 ETH = "ETH/USDT.BINANCE"
 EVERYTHING = Range(0, 2 * 10**18)
 
 
-class DyingTables(IcebergTables):
+class DyingTables(TableWriter):
     """Dies before the present rows are committed, as a killed driver does."""
 
     is_dying = False
@@ -86,7 +86,7 @@ class Job:
         self.positions = {topic: len(values) for topic, values in self.logs.items()}
         return done
 
-    def lake(self) -> LakeTables:
+    def lake(self) -> LocalTableReader:
         return open_tables(self.settings)
 
     def states(self, ticker: str) -> list[tuple[int, int | None, str]]:

@@ -11,30 +11,30 @@ import pytest
 
 from relay.errors import RetryableError
 from relay.eventlog import LogIdentity
+from relay.model.ranges import Range
 from relay.observability import Counters
 from relay.protocol.codes import ErrorCode
-from relay.protocol.ranges import Range
 from relay.tables import TableSettings
 from relay.tables.catalog import open_catalog
+from relay.tables.iceberg.files import plain_path
+from relay.tables.iceberg.versions import table_location
 from relay.tables.offsets import HISTORY_JOB
-from relay.tables.reader import LakeTables, open_tables
+from relay.tables.reader import LocalTableReader, open_tables
 from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, OHLC_TABLE, TICK_BARS_TABLE
-from relay.tables.storage.files import plain_path
-from relay.tables.storage.versions import table_location
-from relay.tables.writer import IcebergTables
-from spark_jobs.history.committer import HistoryCommitter
-from spark_jobs.history.contradictions import ContradictionLog
-from spark_jobs.history.writers import DriverBarsWriter
-from tests.support.batches import BASE_NS, BTC, MINUTE_NS, batch, record, tick_bar
-from tests.support.empty_tables import copied_tables
-from tests.support.stream_jobs import history_batch
+from relay.tables.writer import TableWriter
+from spark_jobs.fetch.bars.committer import HistoryCommitter
+from spark_jobs.fetch.bars.contradictions import ContradictionLog
+from spark_jobs.fetch.bars.writers import DriverBarsWriter
+from tests.support.stored.batches import BASE_NS, BTC, MINUTE_NS, batch, record, tick_bar
+from tests.support.stored.empty_tables import copied_tables
+from tests.support.stored.stream_jobs import history_batch
 
 TOPIC, SYMBOLS = "market-ohlc", "symbol-metadata"
 LOG = {"job": HISTORY_JOB, "cluster_id": "c", "topic_id": "history"}
 EVERYTHING = Range(0, 2 * 10**18)
 
 
-class DyingTables(IcebergTables):
+class DyingTables(TableWriter):
     """Dies before the commit to a table, as a killed driver does."""
 
     dies_before = ""
@@ -89,7 +89,7 @@ class Job:
         self.committer.commit(history_batch(records, batch_id=self.batches), self.writer)
         self.position = len(self.log)
 
-    def lake(self) -> LakeTables:
+    def lake(self) -> LocalTableReader:
         return open_tables(self.settings)
 
     def revisions(self) -> list[tuple[int, int]]:

@@ -9,15 +9,15 @@ from pathlib import Path
 import pyarrow as pa
 import pytest
 
+from relay.model.ranges import Range
 from relay.protocol.envelope import encode_record
-from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2
 from relay.tables.catalog import TableSettings, open_catalog
 from relay.tables.offsets import SourceOffsets
-from relay.tables.reader import LakeTables, open_tables
+from relay.tables.reader import LocalTableReader, open_tables
 from relay.tables.schema import TICKS_TABLE
-from relay.tables.writer import IcebergTables, open_writable_tables
-from tests.support.sink import decode_ticks
+from relay.tables.writer import TableWriter, open_writable_tables
+from tests.support.stored.sink import decode_ticks
 
 BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"
 SECOND = 10**9
@@ -57,25 +57,27 @@ def settings(tmp_path: Path) -> TableSettings:
 
 
 @pytest.fixture
-def writer(settings: TableSettings) -> IcebergTables:
+def writer(settings: TableSettings) -> TableWriter:
     return open_writable_tables(settings)
 
 
 @pytest.fixture
-def reader(settings: TableSettings, writer: IcebergTables) -> LakeTables:
+def reader(settings: TableSettings, writer: TableWriter) -> LocalTableReader:
     return open_tables(settings)
 
 
-def numbers(reader: LakeTables, ticker: str = BTC) -> list[int]:
+def numbers(reader: LocalTableReader, ticker: str = BTC) -> list[int]:
     return reader.read_ticks(ticker, within=EVERYTHING)["trade_number"].to_pylist()
 
 
-def append(writer: IcebergTables, table: pa.Table, batch_id: int = 1) -> int:
+def append(writer: TableWriter, table: pa.Table, batch_id: int = 1) -> int:
     reached = SourceOffsets("ticks", "c", "t", {0: batch_id})
     return writer.append_ticks(table, reached=reached, batch_id=batch_id)
 
 
-def test_a_trade_that_comes_again_in_a_batch_or_later_is_stored_once(writer: IcebergTables, reader: LakeTables) -> None:
+def test_a_trade_that_comes_again_in_a_batch_or_later_is_stored_once(
+    writer: TableWriter, reader: LocalTableReader
+) -> None:
     assert append(writer, rows([1, 2, 2, 3])) == 3
     assert append(writer, rows([3, 4]), 2) == 1
     assert append(writer, rows([2], ETH), 3) == 1
@@ -83,21 +85,23 @@ def test_a_trade_that_comes_again_in_a_batch_or_later_is_stored_once(writer: Ice
     assert numbers(reader, ETH) == [2]
 
 
-def test_a_trade_whose_time_came_in_another_unit_is_stored_once(writer: IcebergTables, reader: LakeTables) -> None:
+def test_a_trade_whose_time_came_in_another_unit_is_stored_once(writer: TableWriter, reader: LocalTableReader) -> None:
     append(writer, rows([1, 2, 3], shift_ns=456_000))
     assert append(writer, rows([4, 5], shift_ns=456_000), 2) == 2
     assert append(writer, rows([3]), 3) == 0
     assert numbers(reader) == [1, 2, 3, 4, 5]
 
 
-def test_a_filled_gap_is_stored_and_its_neighbours_are_not_doubled(writer: IcebergTables, reader: LakeTables) -> None:
+def test_a_filled_gap_is_stored_and_its_neighbours_are_not_doubled(
+    writer: TableWriter, reader: LocalTableReader
+) -> None:
     append(writer, rows([1, 2, 8, 9]))
     assert append(writer, rows(range(1, 10)), 2) == 5
     assert numbers(reader) == list(range(1, 10))
 
 
 def test_after_a_restart_repeats_above_the_first_batch_are_known_too(
-    settings: TableSettings, writer: IcebergTables, reader: LakeTables
+    settings: TableSettings, writer: TableWriter, reader: LocalTableReader
 ) -> None:
     append(writer, rows([*range(1, 40), *range(60, 100)]))
     again = open_writable_tables(settings)
@@ -107,7 +111,7 @@ def test_after_a_restart_repeats_above_the_first_batch_are_known_too(
 
 
 def test_any_order_of_batches_and_restarts_leaves_each_trade_once(
-    settings: TableSettings, writer: IcebergTables, reader: LakeTables
+    settings: TableSettings, writer: TableWriter, reader: LocalTableReader
 ) -> None:
     dice = random.Random(7)
     expected: set[int] = set()
@@ -125,7 +129,7 @@ def test_any_order_of_batches_and_restarts_leaves_each_trade_once(
 
 
 def test_ticks_are_partitioned_by_day_and_bucket_so_that_a_day_is_read_alone(
-    settings: TableSettings, writer: IcebergTables, reader: LakeTables
+    settings: TableSettings, writer: TableWriter, reader: LocalTableReader
 ) -> None:
     day = 86_400 * SECOND
     append(writer, rows(range(5), spacing_ns=day))

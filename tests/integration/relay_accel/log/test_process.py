@@ -14,8 +14,8 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from tests.support.accelerator import accelerator
 from tests.support.keys import ROOT_PASSWORD, Keys
-from tests.support.log_server import RunningLogServer
 from tests.support.processes import wait_until
+from tests.support.servers.log_server import RunningLogServer
 
 accelerator()
 from relay_accel import ArgumentError  # noqa: E402

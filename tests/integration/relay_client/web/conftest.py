@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.client_world import ready_world
-from tests.support.live_world import LiveWorld
+from tests.support.feeds.live_world import LiveWorld
 from tests.support.web import web_server
 
 

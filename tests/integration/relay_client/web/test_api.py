@@ -13,12 +13,12 @@ import pyarrow.parquet as pq
 import pytest
 from fsspec.implementations.http import HTTPFileSystem
 
-from relay.protocol.times import format_ns
+from relay.model.times import format_ns
 from relay.protocol.v1.market_pb2 import Gap
 from relay.protocol.v1.request_pb2 import HistoryReadyNotification
-from tests.integration.relay_client.test_stored_ticks import store
+from tests.integration.relay_client.stored.test_stored_ticks import store
 from tests.support.client_world import BTC, minutes
-from tests.support.live_world import BTC_TICK
+from tests.support.feeds.live_world import BTC_TICK
 from tests.support.processes import wait_until
 from tests.support.web import messages, stream
 

@@ -1,6 +1,6 @@
 """The page's SQL for bars that come from several sources."""
 
-from relay.protocol.tickers import parse_ticker
+from relay.model.tickers import parse_ticker
 from spark_jobs.imports.job import ImportRequest, run_import
 from tests.support.client_world import ready_world
 from tests.support.web import web_server

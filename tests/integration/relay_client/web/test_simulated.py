@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.protocol.times import format_ns
+from relay.model.times import format_ns
 from relay.tables.rows.imported import ImportMark
 from relay.tables.upkeep.simulated_rows import SimulatedRows
 from relay_client import when

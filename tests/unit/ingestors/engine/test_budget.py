@@ -5,9 +5,9 @@ from itertools import pairwise
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ingestors.engine.budget import MINUTE_NS, BudgetLimits, HostBudget
-from relay.protocol.periods import NANOSECONDS
-from tests.support.ingestors import no_jitter
+from ingestors.engine.budget import BudgetLimits, HostBudget
+from relay.model.periods import MINUTE_NS, SECOND_NS
+from tests.support.feeds.ingestors import no_jitter
 
 LIMITS = BudgetLimits(weight_per_minute=60, burst_weight=5)
 
@@ -37,8 +37,8 @@ def test_one_refusal_pauses_every_caller_and_they_return_one_by_one_case_49_case
     """Cases 49 and 51: Retry-After 35 is one shared wait, without a herd behind it."""
     budget = _budget()
     budget.take(1, 0)
-    until_ns = budget.refused(35 * NANOSECONDS, 0)
-    assert until_ns == 35 * NANOSECONDS
+    until_ns = budget.refused(35 * SECOND_NS, 0)
+    assert until_ns == 35 * SECOND_NS
     assert budget.wait_ns(1, 0) >= until_ns
     times = [_admit(budget, 1, 0)]
     times += [_admit(budget, 1, times[-1]) for _ in range(9)]
@@ -59,9 +59,9 @@ def test_a_missing_retry_after_backs_off_longer_each_time_and_success_resets_it(
         pauses.append(until_ns - now_ns)
         now_ns = until_ns
     assert pauses == sorted(pauses)
-    assert (pauses[0], pauses[-1]) == (5 * NANOSECONDS, 60 * NANOSECONDS)
+    assert (pauses[0], pauses[-1]) == (5 * SECOND_NS, 60 * SECOND_NS)
     budget.succeeded()
-    assert budget.refused(None, now_ns) - now_ns == 5 * NANOSECONDS
+    assert budget.refused(None, now_ns) - now_ns == 5 * SECOND_NS
 
 
 def test_weights_are_learned_from_what_the_host_says_it_counted_case_50() -> None:
@@ -82,15 +82,15 @@ def test_weight_that_others_used_is_taken_off() -> None:
 
 def test_a_ban_is_kept_apart_from_waiting() -> None:
     budget = _budget()
-    budget.ban(720 * NANOSECONDS, 5)
-    assert budget.banned_ns(5) == 720 * NANOSECONDS
-    assert budget.banned_ns(720 * NANOSECONDS + 5) == 0
+    budget.ban(720 * SECOND_NS, 5)
+    assert budget.banned_ns(5) == 720 * SECOND_NS
+    assert budget.banned_ns(720 * SECOND_NS + 5) == 0
     assert budget.wait_ns(1, 5) == 0
 
 
 def test_the_last_minutes_total_in_an_answer_of_the_next_does_not_stop_that_minute() -> None:
     budget = _budget(BudgetLimits(weight_per_minute=6_000, burst_weight=6_000))
-    for now_ns, used_weight in ((59 * NANOSECONDS, 5_300), (MINUTE_NS, 5_350)):
+    for now_ns, used_weight in ((59 * SECOND_NS, 5_300), (MINUTE_NS, 5_350)):
         budget.take(50, now_ns)
         budget.answered("depth", used_weight=used_weight, now_ns=now_ns, host_ns=now_ns)
-    assert budget.wait_ns(50, MINUTE_NS + NANOSECONDS) == 0
+    assert budget.wait_ns(50, MINUTE_NS + SECOND_NS) == 0

@@ -6,7 +6,6 @@ from decimal import Decimal
 
 import pytest
 
-from ingestors.engine.history.batches import BatchLimits
 from ingestors.engine.markets.day_statistics import DayStatistics, statistics_records
 from ingestors.engine.values import Listing
 from ingestors.exchanges.binance.rest import read_binance_row
@@ -14,8 +13,9 @@ from ingestors.exchanges.coinbase.rest import read_coinbase_stats
 from ingestors.exchanges.kraken.rest import read_kraken_entry
 from ingestors.exchanges.numbers import decode_json
 from ingestors.exchanges.statistics_rows import read_statistics
+from ingestors.fetch.engine.batches import BatchLimits
+from relay.model.tickers import parse_ticker
 from relay.protocol.envelope import encode_record
-from relay.protocol.tickers import parse_ticker
 
 NOW = 1_700_000_000 * 10**9
 BTC = Listing(parse_ticker("BTC/USDT.X"), "BTCUSDT")

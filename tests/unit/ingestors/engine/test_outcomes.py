@@ -10,10 +10,10 @@ from ingestors.exchanges.coinbase.advanced import errors as coinbase_advanced
 from ingestors.exchanges.http import Dialect
 from ingestors.exchanges.kraken import errors as kraken
 from ingestors.exchanges.numbers import decode_json
-from relay.protocol.periods import NANOSECONDS
-from tests.support.ingestors import no_jitter
+from relay.model.periods import SECOND_NS
+from tests.support.feeds.ingestors import no_jitter
 
-WALL_NS = 1_750_000_000 * NANOSECONDS
+WALL_NS = 1_750_000_000 * SECOND_NS
 HTML = "<html><body>Too much</body></html>"
 
 
@@ -75,25 +75,25 @@ def test_an_exchange_says_more_in_its_own_words(dialect: Dialect, status: int, b
 
 def test_retry_after_is_read_as_seconds_as_a_date_and_as_missing() -> None:
     date, later = "Tue, 10 Jun 2025 10:00:00 GMT", "Tue, 10 Jun 2025 10:00:35 GMT"
-    assert parse_retry_after("35", date=None, wall_ns=0) == 35 * NANOSECONDS
-    assert parse_retry_after(later, date=date, wall_ns=0) == 35 * NANOSECONDS
+    assert parse_retry_after("35", date=None, wall_ns=0) == 35 * SECOND_NS
+    assert parse_retry_after(later, date=date, wall_ns=0) == 35 * SECOND_NS
     assert parse_retry_after(date, date=later, wall_ns=0) == 0
     assert parse_retry_after(None, date=date, wall_ns=0) is None
     assert parse_retry_after("soon", date=date, wall_ns=0) is None
 
 
 def test_a_ban_lasts_as_long_as_the_header_or_the_text_says() -> None:
-    until_ms = (WALL_NS + 300 * NANOSECONDS) // 1_000_000
+    until_ms = (WALL_NS + 300 * SECOND_NS) // 1_000_000
     text = f'{{"code":-1003,"msg":"Way too much; IP banned until {until_ms}."}}'
-    assert _classify(binance.DIALECT, 418, "", retry_after="720").wait_ns == 720 * NANOSECONDS
+    assert _classify(binance.DIALECT, 418, "", retry_after="720").wait_ns == 720 * SECOND_NS
     told = _classify(binance.DIALECT, 429, text)
-    assert (told.kind, told.wait_ns) == (OutcomeKind.BANNED, 300 * NANOSECONDS)
-    assert _classify(binance.DIALECT, 418, HTML).wait_ns == 120 * NANOSECONDS
+    assert (told.kind, told.wait_ns) == (OutcomeKind.BANNED, 300 * SECOND_NS)
+    assert _classify(binance.DIALECT, 418, HTML).wait_ns == 120 * SECOND_NS
 
 
 def test_a_403_for_too_frequent_access_is_a_ban_of_ten_minutes_and_never_a_blocked_location() -> None:
     told = classify(HttpAnswer(403, text="403, Access too frequent"), wall_ns=WALL_NS, body_kind=lambda _: None)
-    assert (told.kind, told.wait_ns, told.is_unexplained_403) == (OutcomeKind.BANNED, 600 * NANOSECONDS, False)
+    assert (told.kind, told.wait_ns, told.is_unexplained_403) == (OutcomeKind.BANNED, 600 * SECOND_NS, False)
 
 
 def test_throttling_never_ends_a_job_and_a_ban_parks_it_case_52() -> None:
@@ -101,7 +101,7 @@ def test_throttling_never_ends_a_job_and_a_ban_parks_it_case_52() -> None:
     policy = RetryPolicy(jitter=no_jitter)
     for _ in range(1_000):
         assert policy.judge(CallOutcome(OutcomeKind.THROTTLED)) == TryAgain(0)
-    assert policy.judge(CallOutcome(OutcomeKind.BANNED, wait_ns=720 * NANOSECONDS)) == Park(720 * NANOSECONDS)
+    assert policy.judge(CallOutcome(OutcomeKind.BANNED, wait_ns=720 * SECOND_NS)) == Park(720 * SECOND_NS)
 
 
 def test_passing_trouble_is_tried_again_with_growing_waits_and_then_given_up() -> None:

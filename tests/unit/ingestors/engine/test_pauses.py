@@ -2,9 +2,9 @@
 
 import pytest
 
-from ingestors.engine.feeds.proof import LATE, ConnectionProof
 from ingestors.engine.pauses import PauseWatch
-from relay.protocol.ranges import Range
+from ingestors.feeds.engine.proof import LATE, ConnectionProof
+from relay.model.ranges import Range
 
 S = 10**9
 

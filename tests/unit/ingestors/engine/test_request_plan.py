@@ -4,8 +4,9 @@ from collections import Counter
 
 import pytest
 
-from ingestors.engine.budget import MINUTE_NS, BudgetLimits, HostBudget
+from ingestors.engine.budget import BudgetLimits, HostBudget
 from ingestors.engine.request_plan import Need, RequestPlan
+from relay.model.periods import MINUTE_NS
 
 SECOND_NS = 10**9
 STEP_NS = SECOND_NS // 20

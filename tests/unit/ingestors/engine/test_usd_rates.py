@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from ingestors.engine.markets.day_statistics import DayStatistics
 from ingestors.engine.markets.usd_rates import RATE_DIGITS, USD_COINS, usd_rates, usd_volume
-from relay.protocol.tickers import parse_ticker
+from relay.model.tickers import parse_ticker
 
 NOW = 1_700_000_000 * 10**9
 

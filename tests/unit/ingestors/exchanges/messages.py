@@ -5,12 +5,12 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 
-from ingestors.engine.connections.commands import LiveProtocol
 from ingestors.exchanges.binance.socket import BinanceProtocol
 from ingestors.exchanges.coinbase.advanced.socket import CoinbaseAdvancedProtocol
 from ingestors.exchanges.coinbase.socket import CoinbaseProtocol
 from ingestors.exchanges.kraken.socket import KrakenProtocol
-from tests.support.live import listing
+from ingestors.feeds.engine.connections.commands import LiveProtocol
+from tests.support.feeds.live import listing
 
 BTC_USDT = listing("BTC/USDT.BINANCE", "BTCUSDT")
 BTC_USD = listing("BTC/USD.KRAKEN", "XBTUSD", price_increment="0.1", amount_increment="0.00000001")

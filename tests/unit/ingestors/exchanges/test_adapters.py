@@ -17,18 +17,18 @@ from typing import Any
 import httpx
 import pytest
 
-from ingestors.engine.history.bars_reader import BarsWanted
-from ingestors.engine.history.trades_reader import TradesWanted
 from ingestors.engine.outcomes import parse_retry_after
 from ingestors.engine.values import Capabilities, Fidelity, Listing, ListingStatus
 from ingestors.exchanges.ccxt.rest import CcxtAdapter, open_ccxt
+from ingestors.fetch.engine.bars_reader import BarsWanted
+from ingestors.fetch.engine.trades_reader import TradesWanted
 from relay.errors import PeerError, SettingsError
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.ranges import Range
-from relay.protocol.tickers import parse_ticker
-from relay.protocol.times import parse_iso_ns
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range
+from relay.model.tickers import parse_ticker
+from relay.model.times import parse_iso_ns
 from relay.protocol.v1 import market_pb2
-from tests.support.ingestors import FINAL_AT_ONCE, Bench, batches, bench, covered, history_request, minutes, rows
+from tests.support.feeds.ingestors import FINAL_AT_ONCE, Bench, batches, bench, covered, history_request, minutes, rows
 
 Handler = Callable[[httpx.Request], httpx.Response]
 
@@ -118,16 +118,16 @@ def test_krakens_recorded_rows_are_stored_without_the_running_last_one_case_17(r
         return httpx.Response(200, text=clock) if request.url.path.endswith("/Time") else recorded(request)
 
     used = _bench("KRAKEN", answer)
-    span = Range((start_s + 600) * NANOSECONDS, (last_s + 60) * NANOSECONDS)
+    span = Range((start_s + 600) * SECOND_NS, (last_s + 60) * SECOND_NS)
     result = asyncio.run(used.run(history_request("BTC/USDT.KRAKEN", span)))
     found = rows(batches(used.log))
     kept = [row for row in raw if start_s + 600 <= row[0] < last_s]
     assert result.success
-    assert [row.timestamp for row in found] == [row[0] * NANOSECONDS for row in kept]
+    assert [row.timestamp for row in found] == [row[0] * SECOND_NS for row in kept]
     scaled = [Decimal(row.close).scaleb(-row.price_decimals) for row in found]
     assert scaled == [Decimal(row[4]) for row in kept]
     assert [Decimal(row.volume) for row in found] == [Decimal(row[6]) for row in kept]
-    assert covered(batches(used.log)) == [Range(span.start_ns, last_s * NANOSECONDS)]
+    assert covered(batches(used.log)) == [Range(span.start_ns, last_s * SECOND_NS)]
     assert not any(row.HasField("quote_volume") or row.HasField("buy_volume") for row in found)
 
 
@@ -196,7 +196,7 @@ def test_the_machines_zone_moves_no_page_case_39(monkeypatch: pytest.MonkeyPatch
     try:
         test_coinbase_is_asked_with_both_bounds_and_300_buckets_at_most()
         date, later = "Tue, 10 Jun 2025 10:00:00 GMT", "Tue, 10 Jun 2025 10:00:35 GMT"
-        assert parse_retry_after(later, date=date, wall_ns=0) == 35 * NANOSECONDS
+        assert parse_retry_after(later, date=date, wall_ns=0) == 35 * SECOND_NS
     finally:
         monkeypatch.undo()
         time.tzset()
@@ -212,7 +212,7 @@ def test_coinbase_searches_for_a_listing_once() -> None:
         asked.append(request.url.params["start"])
         step = int(request.url.params["granularity"])
         first_s = listed_s // step * step
-        low, high = (parse_iso_ns(request.url.params[name]) // NANOSECONDS for name in ("start", "end"))
+        low, high = (parse_iso_ns(request.url.params[name]) // SECOND_NS for name in ("start", "end"))
         return httpx.Response(200, text=f"[[{first_s},1,1,1,1,1]]" if low <= first_s <= high else "[]")
 
     adapter = _bench("COINBASE", answer).exchange.adapter
@@ -226,7 +226,7 @@ def test_coinbase_searches_for_a_listing_once() -> None:
         assert len(asked) == count
         return first, second
 
-    assert asyncio.run(scene()) == (listed_s * NANOSECONDS, listed_s * NANOSECONDS)
+    assert asyncio.run(scene()) == (listed_s * SECOND_NS, listed_s * SECOND_NS)
 
 
 def test_coinbase_advanced_recorded_candles_are_read(recorded_data: Path) -> None:
@@ -234,7 +234,7 @@ def test_coinbase_advanced_recorded_candles_are_read(recorded_data: Path) -> Non
     adapter = _bench("COINBASE", _serve(body), coinbase_api="advanced").exchange.adapter
     wanted = BarsWanted(3_600, Range(0, 2**62), 300)
     page = asyncio.run(adapter.fetch_bars_page(_listing("BTC/USD.COINBASE", "BTC-USD"), wanted))
-    assert page.rows[0].start_ns == 1_712_192_400 * NANOSECONDS
+    assert page.rows[0].start_ns == 1_712_192_400 * SECOND_NS
     assert (page.rows[0].open, page.rows[0].low) == (Decimal("66312.4"), Decimal("66055.14"))
 
 
@@ -259,7 +259,7 @@ def test_one_unreadable_row_leaves_the_others_case_31() -> None:
     wanted = BarsWanted(60, minutes(0, 5), 1_000)
     page = asyncio.run(adapter.fetch_bars_page(_listing("ETH/BTC.BINANCE", "ETHBTC"), wanted))
     assert len(page.rows) == 1
-    assert [row.start_ns for row in page.bad] == [1_700_000_100 * NANOSECONDS, None]
+    assert [row.start_ns for row in page.bad] == [1_700_000_100 * SECOND_NS, None]
 
 
 def test_a_delisted_symbols_new_name_is_explained_by_the_list_case_69() -> None:
@@ -318,8 +318,8 @@ def test_ten_callers_share_one_retry_after_case_51() -> None:
 
     asyncio.run(scene())
     assert len(calls) == 11
-    assert max(used.clock.slept_ns) >= 35 * NANOSECONDS
-    assert sum(ns >= 30 * NANOSECONDS for ns in used.clock.slept_ns) == 1
+    assert max(used.clock.slept_ns) >= 35 * SECOND_NS
+    assert sum(ns >= 30 * SECOND_NS for ns in used.clock.slept_ns) == 1
 
 
 def test_a_missing_extra_is_named(monkeypatch: pytest.MonkeyPatch) -> None:

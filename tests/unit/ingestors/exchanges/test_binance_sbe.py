@@ -10,19 +10,26 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pydantic import SecretStr
 
-from ingestors.engine.feeds.values import BadTrade, Leave, LiveTrade, Refused, Subscribed, Trades
 from ingestors.exchanges.binance.stand_in.sbe import trades_event
 from ingestors.exchanges.binance.transport import api_key_headers, sbe_protocol
+from ingestors.feeds.engine.values import BadMessage, Leave, LiveTrade, Refused, Subscribed, Trades
 from ingestors.settings import IngestorSettings
 from ingestors.simulation.market_feed import MarketFeed
 from ingestors.simulation.records import SimulatedListing, SimulatedTrade
 from ingestors.simulation.replay import ReplayedMarket
 from relay.errors import SettingsError
-from relay.protocol.scaled import INT64_MAX
-from relay.protocol.tickers import parse_ticker
+from relay.model.scaled import INT64_MAX
+from relay.model.tickers import parse_ticker
 from tests.support.accelerator import accelerator
-from tests.support.binance_sbe import SentMessage, SentTrade, binary_values, drawn_messages, json_texts, trades_of
-from tests.support.live import listing
+from tests.support.exchanges.binance_sbe import (
+    SentMessage,
+    SentTrade,
+    binary_values,
+    drawn_messages,
+    json_texts,
+    trades_of,
+)
+from tests.support.feeds.live import listing
 from tests.unit.ingestors.exchanges import messages as m
 
 accelerator()
@@ -82,7 +89,7 @@ def test_one_bad_trade_of_a_message_costs_the_others_nothing() -> None:
     trades, *bad = protocol().on_message(binary(SentMessage(TIME_US, (-8, -8), rows)), 7)
     assert isinstance(trades, Trades)
     assert [trade.number for trade in trades.trades] == [1, 4]
-    assert [type(event) for event in bad] == [BadTrade] * 3
+    assert [type(event) for event in bad] == [BadMessage] * 3
     assert {event.ticker for event in bad} == {"BTC/USDT.BINANCE"}
 
 
@@ -93,7 +100,7 @@ def test_a_message_without_trades_tells_nothing() -> None:
 @pytest.mark.parametrize("changes", [{"transactTime": 0}, {"transactTime": 2**62}, {"priceExponent": 100}])
 def test_a_trade_out_of_range_is_told_with_its_ticker(changes: dict[str, int]) -> None:
     event = only(binary(**changes))
-    assert isinstance(event, BadTrade)
+    assert isinstance(event, BadMessage)
     assert event.ticker == "BTC/USDT.BINANCE"
 
 
@@ -102,7 +109,7 @@ def test_a_maker_that_is_neither_buyer_nor_seller_is_no_trade(side: int) -> None
     data = bytearray(binary())
     data[32 + 24] = side
     event = only(bytes(data))
-    assert isinstance(event, BadTrade)
+    assert isinstance(event, BadMessage)
     assert "0 or 1" in event.text
 
 
@@ -119,7 +126,7 @@ def test_a_maker_that_is_neither_buyer_nor_seller_is_no_trade(side: int) -> None
 def test_what_is_no_message_of_the_schema_is_unreadable(at: int, value: bytes, text: str) -> None:
     data = binary()
     event = only(data[:at] + value + data[at + len(value) :])
-    assert isinstance(event, BadTrade)
+    assert isinstance(event, BadMessage)
     assert event.ticker == ""
     assert event.text.startswith("unreadable message")
     assert text in event.text
@@ -144,7 +151,7 @@ def test_messages_that_are_cut_off_are_unreadable_wherever_they_are_cut(message:
     data = binary(message)
     for length in range(len(data)):
         event = only(data[:length])
-        assert isinstance(event, BadTrade)
+        assert isinstance(event, BadMessage)
         assert event.ticker == ""
 
 
@@ -156,7 +163,7 @@ def test_messages_with_turned_bits_raise_nothing_and_give_sane_trades(
     for _ in range(data.draw(st.integers(1, 4))):
         raw[data.draw(st.integers(0, len(raw) - 1))] ^= 1 << data.draw(st.integers(0, 7))
     for event in protocol().on_message(bytes(raw), 1):
-        assert isinstance(event, Trades | BadTrade | Subscribed)
+        assert isinstance(event, Trades | BadMessage | Subscribed)
         for trade in event.trades if isinstance(event, Trades) else ():
             assert 0 < trade.price <= INT64_MAX
             assert 0 < trade.amount <= INT64_MAX
@@ -165,7 +172,9 @@ def test_messages_with_turned_bits_raise_nothing_and_give_sane_trades(
 
 @given(st.binary(max_size=200))
 def test_arbitrary_bytes_raise_nothing(data: bytes) -> None:
-    assert all(isinstance(e, BadTrade | Trades | Subscribed | Leave | Refused) for e in protocol().on_message(data, 1))
+    assert all(
+        isinstance(e, BadMessage | Trades | Subscribed | Leave | Refused) for e in protocol().on_message(data, 1)
+    )
 
 
 def test_the_simulated_exchange_writes_what_the_codec_writes() -> None:

@@ -5,9 +5,6 @@ from decimal import Decimal
 
 import pytest
 
-from ingestors.engine.feeds.records import FeedRecords
-from ingestors.engine.feeds.values import LiveTrade
-from ingestors.engine.history.values import BarsWanted
 from ingestors.engine.markets.listings import market_record
 from ingestors.exchanges.bybit.rest import BybitAdapter
 from ingestors.exchanges.ccxt.rest import open_ccxt
@@ -16,9 +13,12 @@ from ingestors.exchanges.hyperliquid.rest import HyperliquidAdapter
 from ingestors.exchanges.okx.past import API_FUNDING
 from ingestors.exchanges.okx.rest import OkxAdapter
 from ingestors.exchanges.registry import definition_of, segment_of
-from relay.protocol.contracts import AmountUnit, matches_market
-from relay.protocol.ranges import Range
-from relay.protocol.scaled import from_scaled
+from ingestors.feeds.engine.records import FeedRecords
+from ingestors.feeds.engine.values import LiveTrade
+from ingestors.fetch.engine.values import BarsWanted
+from relay.model.contracts import AmountUnit, matches_market
+from relay.model.ranges import Range
+from relay.model.scaled import from_scaled
 from relay.protocol.v1 import market_pb2
 from relay.tables.rows.markets import market_of_row, row_of_market
 from relay_client import Symbol

@@ -11,7 +11,7 @@ from ingestors.exchanges.past.files.downloads import AbsentFileError, Downloads
 from ingestors.exchanges.settings import ExchangeConfig, ExchangeSettings
 from relay.errors import PeerError
 from relay.observability import Counters
-from tests.support.stand_in import in_loop
+from tests.support.exchanges.stand_in import in_loop
 
 URL = "http://127.0.0.1/files/day.zip?v=1"
 MEGABYTE = 2**20

@@ -4,10 +4,10 @@ import pytest
 
 from ingestors.engine.markets.names import MarketNames, StoredName
 from ingestors.engine.values import Listing
-from relay.protocol.tickers import parse_ticker
+from relay.model.tickers import parse_ticker
 from relay.protocol.v1.work_pb2 import DataRequest
-from tests.support.own_lists import answering, hyperliquid_lists, listed
-from tests.support.stand_in import in_loop
+from tests.support.exchanges.own_lists import answering, hyperliquid_lists, listed
+from tests.support.exchanges.stand_in import in_loop
 
 pytest.importorskip("ccxt")
 PUMPS = (1, "PUMP", None), (2, "UPUMP", "Unit Pump Fun")

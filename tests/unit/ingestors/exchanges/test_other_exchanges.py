@@ -5,8 +5,6 @@ from decimal import Decimal
 
 import pytest
 
-from ingestors.engine.history.trade_bars import TradeBars
-from ingestors.engine.history.values import ReadCounts
 from ingestors.engine.values import Listing, Trade
 from ingestors.exchanges.binance.usdm.socket import UsdmLiquidations
 from ingestors.exchanges.bybit.derivatives import BybitLiquidations
@@ -14,14 +12,16 @@ from ingestors.exchanges.deribit.derivatives import DeribitLiquidations
 from ingestors.exchanges.hyperliquid.derivatives import HyperliquidDerivatives
 from ingestors.exchanges.hyperliquid.socket import HyperliquidTrades
 from ingestors.exchanges.okx.derivatives import OkxLiquidations
-from relay.protocol.contracts import AmountUnit
-from relay.protocol.ranges import Range
-from relay.protocol.tickers import parse_ticker
+from ingestors.fetch.engine.trade_bars import TradeBarBuilder
+from ingestors.fetch.engine.values import ReadCounts
+from relay.model.contracts import AmountUnit
+from relay.model.ranges import Range
+from relay.model.tickers import parse_ticker
 from relay.protocol.v1.book_pb2 import BookUpdate
-from tests.support.book_world import START_NS, BookWorld
-from tests.support.books import levels_of, pager, step_levels, stored_books, table_of
+from tests.support.feeds.book_world import START_NS, BookWorld
+from tests.support.feeds.books import levels_of, pager, step_levels, stored_books, table_of
 from tests.support.seeds import seeds
-from tests.unit.ingestors.engine.test_books import check
+from tests.unit.ingestors.feeds.engine.test_books import check
 
 MS = START_NS // 10**6
 
@@ -96,7 +96,7 @@ def test_only_hyperliquids_first_message_repeats_trades_even_if_it_is_empty(befo
 )
 def test_a_bar_from_fetched_trades_counts_its_quote_volume_in_the_contracts_unit(unit, quote):
     span = Range(START_NS, START_NS + 10**9)
-    bars = TradeBars(span, period_seconds=1, counts=ReadCounts(), unit=unit)
+    bars = TradeBarBuilder(span, period_seconds=1, counts=ReadCounts(), unit=unit)
     bars.add(Trade(trade_id="1", time_ns=START_NS, price=Decimal(50_000), amount=Decimal(30), taker_buy=True))
     assert [(bar.volume, bar.quote_volume) for bar in bars.settle(span.end_ns).bars] == [(30, quote)]
 

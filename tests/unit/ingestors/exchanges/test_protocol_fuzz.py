@@ -8,13 +8,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ingestors.engine.connections.commands import LiveProtocol
-from ingestors.engine.feeds.values import BadTrade, LatestTrade, Leave, Refused, RequestRejected, Subscribed, Trades
-from relay.protocol.scaled import INT64_MAX
+from ingestors.feeds.engine.connections.commands import LiveProtocol
+from ingestors.feeds.engine.values import BadMessage, LatestTrade, Leave, Refused, RequestRejected, Subscribed, Trades
+from relay.model.scaled import INT64_MAX
 from tests.unit.ingestors.exchanges.messages import PROTOCOLS
 
 NAMES = pytest.mark.parametrize("name", sorted(PROTOCOLS))
-EVENTS = (Trades, LatestTrade, Subscribed, Refused, BadTrade, Leave, RequestRejected)
+EVENTS = (Trades, LatestTrade, Subscribed, Refused, BadMessage, Leave, RequestRejected)
 SCALARS = st.none() | st.booleans() | st.integers() | st.floats() | st.text(max_size=30)
 VALUES = st.recursive(SCALARS, lambda x: st.lists(x, max_size=3) | st.dictionaries(st.text(max_size=8), x, max_size=3))
 

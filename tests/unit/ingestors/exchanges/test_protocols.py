@@ -7,8 +7,12 @@ from decimal import Decimal
 
 import pytest
 
-from ingestors.engine.feeds.values import (
-    BadTrade,
+from ingestors.exchanges.binance.socket import BinanceProtocol
+from ingestors.exchanges.coinbase.advanced.socket import CoinbaseAdvancedProtocol
+from ingestors.exchanges.coinbase.socket import CoinbaseProtocol
+from ingestors.exchanges.kraken.socket import KrakenProtocol
+from ingestors.feeds.engine.values import (
+    BadMessage,
     LatestTrade,
     Leave,
     LiveTrade,
@@ -18,13 +22,9 @@ from ingestors.engine.feeds.values import (
     Subscribed,
     Trades,
 )
-from ingestors.exchanges.binance.socket import BinanceProtocol
-from ingestors.exchanges.coinbase.advanced.socket import CoinbaseAdvancedProtocol
-from ingestors.exchanges.coinbase.socket import CoinbaseProtocol
-from ingestors.exchanges.kraken.socket import KrakenProtocol
-from relay.protocol.scaled import from_scaled
-from relay.protocol.times import parse_iso_ns
-from tests.support.live import SECOND_NS, listing
+from relay.model.scaled import from_scaled
+from relay.model.times import parse_iso_ns
+from tests.support.feeds.live import SECOND_NS, listing
 from tests.unit.ingestors.exchanges import messages as m
 
 
@@ -253,7 +253,7 @@ BAD = [
 def test_a_trade_that_makes_no_sense_is_said_to_be_bad(make, text: bytes, old: bytes, new: bytes) -> None:
     assert old in text
     events = make().on_message(text.replace(old, new), 0)
-    bad = [event for event in events if isinstance(event, BadTrade)]
+    bad = [event for event in events if isinstance(event, BadMessage)]
     assert len(bad) == 1
     assert bad[0].ticker
 
@@ -264,7 +264,7 @@ def test_one_bad_trade_of_a_batch_costs_no_other() -> None:
     for events, number in ((kraken, 4_665_847), (advanced, 11)):
         trades, bad = events
         assert isinstance(trades, Trades)
-        assert isinstance(bad, BadTrade)
+        assert isinstance(bad, BadMessage)
         assert [trade.number for trade in trades.trades] == [number]
 
 
@@ -272,5 +272,5 @@ def test_an_unreadable_advanced_message_shows_as_a_loss_at_the_next_one() -> Non
     protocol = m.advanced()
     protocol.on_message(_advanced(0), 0)
     (bad,) = protocol.on_message(_advanced(1)[:50], 0)
-    assert bad == BadTrade("", bad.text)  # type: ignore[union-attr]
+    assert bad == BadMessage("", bad.text)  # type: ignore[union-attr]
     assert isinstance(protocol.on_message(_advanced(2), 0)[-1], Leave)

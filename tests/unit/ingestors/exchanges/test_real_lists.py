@@ -9,17 +9,17 @@ from decimal import Decimal
 import pytest
 
 from ingestors.doctor.markets import judge_names, unusual_markets
-from ingestors.engine.feeds.values import BadTrade, BookChange, Messages, Trades
 from ingestors.engine.values import Listing
 from ingestors.exchanges.definition import AdapterContext
 from ingestors.exchanges.registry import definition_of
+from ingestors.feeds.engine.values import BadMessage, BookChange, Messages, Trades
 from ingestors.settings import IngestorSettings
+from relay.model.ranges import Range
+from relay.model.tickers import parse_ticker
 from relay.observability import Counters
-from relay.protocol.ranges import Range
-from relay.protocol.tickers import parse_ticker
-from tests.support.ingestors import SteppedClock, bench
-from tests.support.own_lists import answering, listed
-from tests.support.stand_in import in_loop, stand_in
+from tests.support.exchanges.own_lists import answering, listed
+from tests.support.exchanges.stand_in import in_loop, stand_in
+from tests.support.feeds.ingestors import SteppedClock, bench
 
 pytest.importorskip("ccxt")
 
@@ -165,5 +165,5 @@ def test_real_messages_give_records(folder):
     tried = [(row, events) for row in rows if (events := events_of(row)) is not None]
     assert len(tried) >= 60
     for row, events in tried:
-        assert not [event.text for event in events if isinstance(event, BadTrade)], row["message"]
+        assert not [event.text for event in events if isinstance(event, BadMessage)], row["message"]
         assert any(isinstance(event, Trades | BookChange | Messages) for event in events), row["message"]

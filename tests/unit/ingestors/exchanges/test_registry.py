@@ -10,8 +10,8 @@ from relay.access.redaction import redact
 from relay.config import load_settings
 from relay.config.exchanges import registered_exchanges
 from relay.errors import SettingsError
-from relay.protocol.settling import default_settling
-from relay.protocol.tickers import BUILT_IN_EXCHANGES
+from relay.model.settling import default_settling
+from relay.model.tickers import BUILT_IN_EXCHANGES
 
 
 def loaded(tmp_path, text):

@@ -6,7 +6,6 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from ingestors.engine.feeds.values import Messages, Refused, RequestRejected, Subscribed
 from ingestors.engine.markets.listings import market_record
 from ingestors.engine.values import BARS, Listing
 from ingestors.exchanges.deribit.socket import DeribitTrades
@@ -14,14 +13,15 @@ from ingestors.exchanges.kraken.books import KrakenQuoteProtocol
 from ingestors.exchanges.okx import OkxSettings
 from ingestors.exchanges.okx.derivatives import OkxDerivatives
 from ingestors.exchanges.past.port import PastTask
+from ingestors.feeds.engine.values import Messages, Refused, RequestRejected, Subscribed
 from relay.errors import PeerError
-from relay.protocol.kinds.registry import kind_word
-from relay.protocol.ranges import Range
-from relay.protocol.tickers import parse_ticker
+from relay.model.kinds.registry import kind_word
+from relay.model.ranges import Range
+from relay.model.tickers import parse_ticker
 from relay.tables.rows.markets import market_of_row, row_of_market
 from relay_client import Symbol
-from tests.support.own_lists import answering, listed
-from tests.support.stand_in import in_loop
+from tests.support.exchanges.own_lists import answering, listed
+from tests.support.exchanges.stand_in import in_loop
 
 pytest.importorskip("ccxt")
 XPERP, NOW_MS, EIGHT_HOURS_MS = "BTC-USD_UM_XPERP-310404", 1_790_006_400_000, 28_800_000

@@ -6,15 +6,15 @@ import json
 
 import pytest
 
-from ingestors.engine.connections.commands import CloseSocket, PlanRules, SendText
-from ingestors.engine.connections.plan import ConnectionPlan
-from ingestors.engine.feeds.values import Connected, Disconnected, Refused, RequestRejected
 from ingestors.exchanges.binance.socket import BinanceProtocol
 from ingestors.exchanges.coinbase.advanced.socket import CoinbaseAdvancedProtocol
 from ingestors.exchanges.coinbase.socket import CoinbaseProtocol
 from ingestors.exchanges.kraken.socket import KrakenProtocol
-from tests.support.ingestors import no_jitter
-from tests.support.live import SECOND_NS, listing
+from ingestors.feeds.engine.connections.commands import CloseSocket, PlanRules, SendText
+from ingestors.feeds.engine.connections.plan import ConnectionPlan
+from ingestors.feeds.engine.values import Connected, Disconnected, Refused, RequestRejected
+from tests.support.feeds.ingestors import no_jitter
+from tests.support.feeds.live import SECOND_NS, listing
 
 
 def sent(plan: ConnectionPlan, seconds: float) -> list[bytes]:

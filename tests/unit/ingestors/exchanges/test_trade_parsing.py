@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from ingestors.exchanges.trade_parsing import IsoTimes, rescaled, scaled, ticks_ns
 from relay.errors import PeerError
-from relay.protocol.scaled import INT64_MAX, from_scaled
-from relay.protocol.times import format_ns, parse_iso_ns
+from relay.model.scaled import INT64_MAX, from_scaled
+from relay.model.times import format_ns, parse_iso_ns
 
 
 @pytest.mark.parametrize(

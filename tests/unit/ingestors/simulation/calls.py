@@ -9,7 +9,7 @@ from typing import Any
 
 from ingestors.simulation.answers import RefusedCall, RestRequest, RestResponse, RestShape
 from ingestors.simulation.faults import HttpFault
-from relay.protocol.times import parse_iso_ns
+from relay.model.times import parse_iso_ns
 
 NOW_NS = parse_iso_ns("2026-03-04T12:34:56.789Z")
 

@@ -6,15 +6,16 @@ import numpy as np
 import pytest
 
 from ingestors.simulation.answers import RefusedCall
-from ingestors.simulation.archive_files import DAY_NS, trades_of
-from ingestors.simulation.busy_market import BusyMarket
+from ingestors.simulation.archive_files import trades_of
 from ingestors.simulation.candle_builder import candles_of_trades
 from ingestors.simulation.grids import FixedGrid
 from ingestors.simulation.listings import MODEL_MARKETS
-from ingestors.simulation.minute_shapes import CYCLE_MINUTES
+from ingestors.simulation.markets.busy_market import BusyMarket
+from ingestors.simulation.markets.minute_shapes import CYCLE_MINUTES
 from ingestors.simulation.records import Visible
-from relay.protocol.ranges import Range
-from relay.supervisor.data_folder import DataFolder, killed_parts, market_model_of
+from relay.model.periods import DAY_NS
+from relay.model.ranges import Range
+from relay.supervisor.folder.data_folder import DataFolder, killed_parts, market_model_of
 
 S, MINUTE, DAY = 10**9, 60 * 10**9, 86_400 * 10**9
 TURN_NS = 215 * CYCLE_MINUTES * MINUTE

@@ -7,9 +7,9 @@ import pytest
 from ingestors.simulation.candle_conventions import float_volume, is_block
 from ingestors.simulation.candle_pages import oldest_candles
 from ingestors.simulation.grids import FixedGrid
-from ingestors.simulation.market import modelled_markets
+from ingestors.simulation.markets.market import modelled_markets
 from ingestors.simulation.records import Visible
-from tests.support.fills import MINUTE, Fill, candles_of
+from tests.support.feeds.fills import MINUTE, Fill, candles_of
 from tests.unit.relay.tables.test_candle_rule import START_NS, compared
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from ingestors.simulation.contract_state import mark_price, price_candles
 from ingestors.simulation.listings import MODEL_MARKETS
-from ingestors.simulation.market import ModelledMarket
+from ingestors.simulation.markets.market import ModelledMarket
 
 START_MS = 1_704_067_200_000
 HOUR = (START_MS, START_MS + 3_599_999)

@@ -2,10 +2,11 @@
 
 import pytest
 
-from ingestors.simulation.day_window import DAY_NS, day_window
-from ingestors.simulation.driven_market import DrivenMarket
-from ingestors.simulation.market import modelled_markets
-from relay.protocol.times import parse_iso_ns
+from ingestors.simulation.day_window import day_window
+from ingestors.simulation.markets.driven_market import DrivenMarket
+from ingestors.simulation.markets.market import modelled_markets
+from relay.model.periods import DAY_NS
+from relay.model.times import parse_iso_ns
 
 MINUTE_NS = 60 * 10**9
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from ingestors.simulation.candle_builder import candles_of_trades
-from ingestors.simulation.driven_market import DrivenMarket
 from ingestors.simulation.grids import FixedGrid
-from ingestors.simulation.market import modelled_markets
+from ingestors.simulation.markets.driven_market import DrivenMarket
+from ingestors.simulation.markets.market import modelled_markets
 from ingestors.simulation.records import Visible
 from relay.errors import SettingsError
-from relay.protocol.times import parse_iso_ns
+from relay.model.times import parse_iso_ns
 from tests.unit.ingestors.simulation.calls import NOW_NS
 
 SECOND_NS = 10**9

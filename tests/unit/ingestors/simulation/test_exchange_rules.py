@@ -14,9 +14,9 @@ from ingestors.exchanges.coinbase.stand_in.rest import CoinbaseRest
 from ingestors.exchanges.kraken.stand_in.rest import KrakenRest
 from ingestors.simulation.faults import FaultKind, HttpFault
 from ingestors.simulation.limits import Limits
-from ingestors.simulation.market import modelled_markets
+from ingestors.simulation.markets.market import modelled_markets
 from ingestors.simulation.number_text import fixed_text, json_number, seconds_number
-from relay.protocol.times import parse_iso_ns
+from relay.model.times import parse_iso_ns
 from tests.unit.ingestors.simulation.calls import NOW_NS, ask, value_of
 
 NOW_MS, NOW_S = NOW_NS // 10**6, NOW_NS // 10**9

@@ -10,8 +10,8 @@ from ingestors.exchanges.binance.stand_in.rest import BinanceRest
 from ingestors.exchanges.kraken.stand_in.rest import KrakenRest
 from ingestors.simulation.answers import RestRequest, bent
 from ingestors.simulation.faults import FaultKind, FaultSchedule, HttpFault, parse_fault
-from ingestors.simulation.limits import Limits, TokenBucket
-from ingestors.simulation.market import modelled_markets
+from ingestors.simulation.limits import CallBucket, Limits
+from ingestors.simulation.markets.market import modelled_markets
 from ingestors.simulation.records import Candle
 from relay.errors import PeerError
 from tests.unit.ingestors.simulation.calls import NOW_NS, value_of
@@ -134,7 +134,7 @@ def test_kraken_counts_each_pair_and_refuses_with_http_200() -> None:
 
 
 def test_a_token_bucket_refills_by_time_up_to_its_burst() -> None:
-    bucket = TokenBucket(per_second=10, burst=3)
+    bucket = CallBucket(per_second=10, burst=3)
     assert [bucket.take(wall_ns=0) for _ in range(4)] == [True, True, True, False]
     assert [bucket.take(wall_ns=SECOND_NS // 10) for _ in range(2)] == [True, False]
     assert [bucket.take(wall_ns=100 * SECOND_NS) for _ in range(4)] == [True, True, True, False]

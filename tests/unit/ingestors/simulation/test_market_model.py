@@ -12,9 +12,9 @@ from ingestors.simulation.candle_builder import candles_of_trades, flat_candle, 
 from ingestors.simulation.candle_pages import newest_candles, oldest_candles
 from ingestors.simulation.grids import FixedGrid, MonthGrid
 from ingestors.simulation.listings import BINANCE, COINBASE, EXCHANGES, MODEL_MARKETS
-from ingestors.simulation.market import ModelledMarket, modelled_markets
+from ingestors.simulation.markets.market import ModelledMarket, modelled_markets
 from ingestors.simulation.records import Candle, Visible
-from relay.protocol.times import parse_iso_ns
+from relay.model.times import parse_iso_ns
 
 SECOND_NS = 10**9
 MINUTE_NS = 60 * SECOND_NS

@@ -14,7 +14,7 @@ from ingestors.exchanges.binance.stand_in.rest import BinanceRest
 from ingestors.exchanges.coinbase.advanced.stand_in.rest import CoinbaseAdvancedRest
 from ingestors.exchanges.kraken.stand_in.rest import KrakenRest
 from ingestors.simulation.limits import Limits
-from ingestors.simulation.market import modelled_markets
+from ingestors.simulation.markets.market import modelled_markets
 from ingestors.simulation.replay import load_replayed
 from tests.unit.ingestors.simulation.calls import NOW_NS, ask, value_of
 

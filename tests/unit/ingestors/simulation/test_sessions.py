@@ -19,10 +19,10 @@ from ingestors.simulation.market_feed import MarketFeed, SocketSession
 from ingestors.simulation.number_text import fixed_text, shortest_text
 from ingestors.simulation.records import SimulatedListing, SimulatedTrade
 from ingestors.simulation.replay import ReplayedMarket
-from ingestors.simulation.socket_frames import PING, TEXT, frame
+from ingestors.simulation.serving.socket_frames import PING, TEXT, frame
 from ingestors.simulation.socket_values import CloseSession, Moment, SessionLimits
 from ingestors.simulation.trade_texts import number_writer
-from relay.protocol.tickers import parse_ticker
+from relay.model.tickers import parse_ticker
 from tests.unit.ingestors.simulation.calls import NOW_NS
 
 MOMENT = Moment(NOW_NS, NOW_NS)

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from ingestors.simulation.socket_pump import SocketPump
+from ingestors.simulation.serving.socket_pump import SocketPump
 
 
 def hub_with_trade_at(ms):

@@ -12,8 +12,8 @@ from relay.files import staging
 from relay.files.options import ReadOptions
 from relay.files.reader import MarketFile
 from relay.files.series import SeriesOptions, SeriesReader
-from relay.protocol.ranges import Range
-from relay.protocol.tickers import parse_ticker
+from relay.model.ranges import Range
+from relay.model.tickers import parse_ticker
 
 PERPETUAL, SPOT = "BTC/USDT:USDT.BINANCE", "BTC/USDT.BINANCE"
 T, HOUR = 1_704_067_200_000, 3_600_000

@@ -17,10 +17,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from relay.errors import SettingsError
-from relay.files import delimited
+from relay.files.formats import delimited
 from relay.files.options import ReadOptions
 from relay.files.reader import MarketFile
-from relay.protocol.tickers import parse_ticker
+from relay.model.tickers import parse_ticker
 from tests.unit.relay.files.test_reader import BARS, CLEAN, HEAD, ONE, TWO, T, timed, values
 
 
@@ -263,7 +263,7 @@ def test_a_cut_off_json_line_is_a_bad_row_and_a_question_is_never_skipped(opened
 
 READ_AND_MEASURE = """
 import sys, pathlib, pyarrow
-from relay.protocol.tickers import parse_ticker
+from relay.model.tickers import parse_ticker
 from relay.files.reader import MarketFile
 for path in pathlib.Path(sys.argv[1]).iterdir():
     assert sum(map(len, MarketFile(path, parse_ticker("BTC/EUR.KRAKEN")).batches())) == 16_384

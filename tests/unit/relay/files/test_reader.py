@@ -13,12 +13,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from relay.errors import SettingsError
-from relay.files import delimited
-from relay.files.numbers import to_numbers
+from relay.files.cells.numbers import to_numbers
+from relay.files.formats import delimited
 from relay.files.options import ReadOptions
 from relay.files.reader import MarketFile
 from relay.files.source import BadCellError
-from relay.protocol.tickers import parse_ticker
+from relay.model.tickers import parse_ticker
 
 T = 1_705_323_600  # 2024-01-15T13:00Z
 HEAD = "time,open,high,low,close,volume\n"

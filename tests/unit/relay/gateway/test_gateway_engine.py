@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from relay.gateway.engine.commands import Broadcast, Publish, SendToClient, SendToManager, Upstream
+from relay.gateway.engine.commands import Broadcast, Publish, SendToClient, SendToManager, UpstreamSubscription
 from relay.gateway.engine.router import HEARTBEAT_NS, GatewayEngine, GatewayFacts
 from relay.protocol.codes import RejectReason
 from relay.protocol.envelope import EnvelopeLimits, decode_body, encode
@@ -232,10 +232,13 @@ def test_notification_topics_are_accepted_without_a_word_upstream(topic):
 def test_first_and_last_holder_of_a_market_topic_go_upstream_and_demand_counts_for_it():
     engine = Gateway().engine
     topic = b"BTC/USDT.BINANCE|tick"
-    assert engine.on_subscription([b"\x01" + topic])[2] == [Upstream(topic, on=True)]
+    assert engine.on_subscription([b"\x01" + topic])[2] == [UpstreamSubscription(topic, on=True)]
     assert engine.on_subscription([b"\x01@" + topic])[2] == [Broadcast(topic, on=True)]
     assert engine.on_subscription([b"\x00" + topic])[2] == []
-    assert engine.on_subscription([b"\x00@" + topic])[2] == [Broadcast(topic, on=False), Upstream(topic, on=False)]
+    assert engine.on_subscription([b"\x00@" + topic])[2] == [
+        Broadcast(topic, on=False),
+        UpstreamSubscription(topic, on=False),
+    ]
     assert engine.on_subscription([b"\x00" + topic])[2] == []
 
 

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from relay.gateway.engine.commands import Broadcast, Recheck, Upstream
+from relay.gateway.engine.commands import Broadcast, Recheck, UpstreamSubscription
 from relay.gateway.engine.subscriptions import UpstreamTopics
 
 T = b"BTC/USDT.BINANCE|tick"
@@ -16,7 +16,7 @@ T = b"BTC/USDT.BINANCE|tick"
 
 def test_the_first_holder_subscribes_and_a_demand_only_holder_counts_as_one() -> None:
     topics = UpstreamTopics(is_socket_asked=True)
-    assert topics.subscribed(b"@" + T) == [Broadcast(T, on=True), Upstream(T, on=True)]
+    assert topics.subscribed(b"@" + T) == [Broadcast(T, on=True), UpstreamSubscription(T, on=True)]
     assert topics.subscribed(T) == []
 
 
@@ -28,14 +28,14 @@ def test_a_topic_is_broadcast_as_long_as_somebody_holds_it_so_whoever_else_holds
         found = topics.unsubscribed(name)
         return topics.answered(T, **answer) if found == [Recheck(T)] else found
 
-    assert topics.subscribed(T) == [Upstream(T, on=True)]
+    assert topics.subscribed(T) == [UpstreamSubscription(T, on=True)]
     assert topics.subscribed(b"@" + T) == [Broadcast(T, on=True)]
     assert topics.subscribed(b"@" + T) == []
     assert leaves(b"@" + T, is_subscribed=True, is_demanded=True) == []
     assert leaves(T, is_subscribed=True, is_demanded=True) == []
     assert topics.subscribed(T) == []
     assert leaves(b"@" + T, is_subscribed=True, is_demanded=False) == [Broadcast(T, on=False)]
-    assert leaves(T, is_subscribed=False, is_demanded=False) == [Upstream(T, on=False)]
+    assert leaves(T, is_subscribed=False, is_demanded=False) == [UpstreamSubscription(T, on=False)]
 
 
 @pytest.mark.parametrize("is_socket_asked", [True, False])
@@ -47,12 +47,12 @@ def test_a_demand_in_sbe_is_told_each_time_and_ends_with_the_last_one(is_socket_
         found = topics.unsubscribed(name)
         return topics.answered(T, **answer) if found == [Recheck(T)] else found
 
-    assert topics.subscribed(b"@@" + T) == [begin, Upstream(T, on=True)]
+    assert topics.subscribed(b"@@" + T) == [begin, UpstreamSubscription(T, on=True)]
     assert topics.subscribed(b"@@" + T) == [begin], "so that the second is told the ticker's number, too"
     assert topics.subscribed(b"@" + T) == [Broadcast(T, on=True)]
     assert leaves(b"@@" + T, is_subscribed=True, is_demanded=True, is_sbe=True) == []
     assert leaves(b"@@" + T, is_subscribed=True, is_demanded=True, is_sbe=False) == [end]
-    assert leaves(b"@" + T, is_subscribed=False) == [Broadcast(T, on=False), Upstream(T, on=False)]
+    assert leaves(b"@" + T, is_subscribed=False) == [Broadcast(T, on=False), UpstreamSubscription(T, on=False)]
     assert len(topics) == 0
 
 
@@ -62,7 +62,7 @@ def test_the_socket_is_asked_before_a_topic_is_given_up() -> None:
     assert topics.unsubscribed(T) == [Recheck(T)]
     assert topics.answered(T, is_subscribed=True) == []
     assert topics.unsubscribed(b"@" + T) == [Recheck(T)]
-    assert topics.answered(T, is_subscribed=False) == [Upstream(T, on=False)]
+    assert topics.answered(T, is_subscribed=False) == [UpstreamSubscription(T, on=False)]
     assert topics.answered(T, is_subscribed=False) == []
     assert topics.unsubscribed(T) == []
     assert len(topics) == 0
@@ -87,6 +87,6 @@ def test_upstream_follows_what_peers_hold(moves: list[tuple[int, int, bool]], is
             command = commands.pop()
             if isinstance(command, Recheck):
                 commands += topics.answered(command.topic, is_subscribed=held[command.topic] > 0)
-            elif isinstance(command, Upstream):
+            elif isinstance(command, UpstreamSubscription):
                 (upstream.add if command.on else upstream.remove)(command.topic)
         assert upstream == {t for t, n in held.items() if n}

@@ -9,7 +9,7 @@ from relay.errors import SettingsError
 from relay.manager.engine.driver_leases import DriverLeases
 from relay.protocol.leader import LeaderTracker
 from relay.protocol.v1 import request_pb2, trigger_pb2, work_pb2
-from relay.supervisor.managers import check_manager_count, cluster_environment, cluster_ports, local_managers
+from relay.supervisor.planning.managers import check_manager_count, cluster_environment, cluster_ports, local_managers
 from relay.supervisor.settings import UpSettings
 from relay_client.engine.control.commands import SessionTimes
 from relay_client.engine.control.requests import RequestTracker

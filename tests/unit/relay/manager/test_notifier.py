@@ -5,8 +5,8 @@ import uuid
 
 import pytest
 
-from relay.manager.engine.triggers import Notified
 from relay.manager.notifier import _event
+from relay.manager.triggers.engine import Notified
 from relay.protocol.v1.trigger_pb2 import CEPTriggerEvent
 
 

@@ -14,11 +14,11 @@ from relay.access.table import AccessTable
 from relay.errors import RetryableError
 from relay.eventlog import CONTROL_TOPIC, LogPosition, platform_topics
 from relay.eventlog.memory import MemoryEventLog
-from relay.manager.control_publisher import ControlPublisher
 from relay.manager.engine.commands import Command, DropTrigger, PublishTrigger, SaveTrigger, SendReply
 from relay.manager.engine.model import TriggerState
 from relay.manager.engine.quotas import Quotas
-from relay.manager.engine.triggers import LIST_MAX, TriggerRegistry, TriggerRules
+from relay.manager.triggers.control_publisher import ControlPublisher
+from relay.manager.triggers.engine import LIST_MAX, TriggerRegistry, TriggerRules
 from relay.protocol.envelope import decode_record
 from relay.protocol.v1 import trigger_pb2
 from relay_client import when

@@ -11,16 +11,16 @@ from google.protobuf.message import Message
 from relay.manager.engine.broker import Broker, BrokerLimits
 from relay.manager.engine.commands import Command, EndJob, PublishOutcome, SendReply, SendWork
 from relay.manager.engine.evidence import LogEnds
-from relay.manager.engine.jobs import JobRules, JobTable
 from relay.manager.engine.model import HistoryRequest, Job
-from relay.manager.engine.realtime import RealtimeRules, RealtimeTable
-from relay.manager.engine.work import WorkEngine
-from relay.manager.lookups import gather_evidence
-from relay.protocol.ranges import Range
+from relay.manager.feeds.engine.realtime import RealtimeRules, RealtimeTable
+from relay.manager.fetches.engine.jobs import JobRules, JobTable
+from relay.manager.fetches.lookups import gather_evidence
+from relay.manager.work import WorkEngine
+from relay.model.ranges import Range
 from relay.protocol.v1 import request_pb2, work_pb2
 from relay.tables.port import CoverageRow
 from tests.support.store_memory import MemoryJobStore
-from tests.support.tables import MemoryTables, coverage_row
+from tests.support.stored.tables import MemoryTables, coverage_row
 
 SECOND = 1_000_000_000
 MINUTE = 60 * SECOND

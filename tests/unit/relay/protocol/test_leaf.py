@@ -11,9 +11,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from relay.errors import PeerError
-from relay.protocol.envelope import EnvelopeError, EnvelopeLimits, decode, decode_record, encode, encode_record
-from relay.protocol.periods import (
-    NANOSECONDS,
+from relay.model.periods import (
+    SECOND_NS,
     WEEK_SECONDS,
     align_down_ns,
     align_up_ns,
@@ -21,9 +20,8 @@ from relay.protocol.periods import (
     format_period,
     parse_period,
 )
-from relay.protocol.ranges import Range, from_wire, intersect, subtract, to_wire, union
-from relay.protocol.registry import RETIRED_IDS, Channel, MessageType, channel_types, type_id_of
-from relay.protocol.scaled import (
+from relay.model.ranges import Range, from_wire, intersect, subtract, to_wire, union
+from relay.model.scaled import (
     decimals_needed,
     denominator_decimals,
     from_scaled,
@@ -31,9 +29,11 @@ from relay.protocol.scaled import (
     plain_text,
     to_scaled,
 )
+from relay.model.tickers import parse_ticker
+from relay.model.times import format_ns, from_unit, magnitude_unit, parse_iso_ns
+from relay.protocol.envelope import EnvelopeError, EnvelopeLimits, decode, decode_record, encode, encode_record
+from relay.protocol.registry import RETIRED_IDS, Channel, MessageType, channel_types, type_id_of
 from relay.protocol.stamps import Stamper
-from relay.protocol.tickers import parse_ticker
-from relay.protocol.times import format_ns, from_unit, magnitude_unit, parse_iso_ns
 from relay.protocol.topics import is_refused_subscription, market_topic, parse_market_topic
 from relay.protocol.v1 import market_pb2, request_pb2, work_pb2
 
@@ -193,12 +193,12 @@ def test_weeks_begin_on_monday_case_10():
 @given(st.integers(0, 4 * 10**18), st.sampled_from([1, 60, 90, 3_600, 86_400, WEEK_SECONDS, 2 * WEEK_SECONDS]))
 def test_alignment_is_the_bucket_that_holds_the_time(time_ns, period):
     down, up = align_down_ns(time_ns, period), align_up_ns(time_ns, period)
-    assert down <= time_ns < down + period * NANOSECONDS
-    assert up in (down, down + period * NANOSECONDS)
+    assert down <= time_ns < down + period * SECOND_NS
+    assert up in (down, down + period * SECOND_NS)
     assert up >= time_ns
     assert align_up_ns(down, period) == down
-    assert bar_count(down, down + 5 * period * NANOSECONDS, period) == 5
-    assert bar_count(down + 1, down + 5 * period * NANOSECONDS, period) == 4
+    assert bar_count(down, down + 5 * period * SECOND_NS, period) == 5
+    assert bar_count(down + 1, down + 5 * period * SECOND_NS, period) == 4
 
 
 def test_times_with_an_offset_are_exact_to_the_nanosecond_case_45():

@@ -19,8 +19,8 @@ from relay.protocol.market_symbols import SbeMarketDecoder, SbeMarketEncoder, Sb
 from relay.protocol.registry import SBE_IDS, SYMBOL_DEFINITION_ID, Channel, channel_types  # noqa: E402
 from relay.protocol.v1 import market_pb2  # noqa: E402
 from relay_accel import sbe  # noqa: E402
-from tests.support.market_messages import body_of  # noqa: E402
-from tests.support.market_sbe_oracle import SCHEMA  # noqa: E402
+from tests.support.encodings.market_messages import body_of  # noqa: E402
+from tests.support.encodings.market_sbe_oracle import SCHEMA  # noqa: E402
 
 PROTO = Path(__file__).resolve().parents[4] / "proto"
 GOLDEN = PROTO / "golden" / "market"

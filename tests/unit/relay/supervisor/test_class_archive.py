@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from relay.supervisor.class_archive import class_archive, remove_old_archives
 from relay.supervisor.java import Java
+from relay.supervisor.planning.class_archive import class_archive, remove_old_archives
 
 FILES = ("java/lib/server/classes.jsa", "spark-1/iceberg.jar", "pyspark/jars/spark-core.jar")
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from relay.errors import SettingsError
-from relay.supervisor.data_folder import DataFolder, check_data_folder, read_state, tick_records_of
+from relay.supervisor.folder.data_folder import DataFolder, check_data_folder, read_state, tick_records_of
 from relay.supervisor.kafka_server import property_text
 
 
@@ -93,7 +93,7 @@ def test_a_start_knows_whether_the_one_before_was_killed(tmp_path):
     assert first.was_stopped_cleanly
     first.release()
     code = (
-        "import os, sys; from pathlib import Path; from relay.supervisor.data_folder import DataFolder; "
+        "import os, sys; from pathlib import Path; from relay.supervisor.folder.data_folder import DataFolder; "
         "held = DataFolder(Path(sys.argv[1])); os.kill(os.getpid(), 9)"
     )
     subprocess.run([sys.executable, "-c", code, str(tmp_path)], check=False)
@@ -114,7 +114,7 @@ def test_a_path_that_means_something_else_in_an_address_is_refused_before_anythi
 
 @pytest.mark.parametrize("name", ["with space", "Ordner für Daten", "日本", "a'b", "a;b&c=d@e:f+g~h", "𝒟"])
 def test_other_paths_can_hold_tables_at_their_place(tmp_path, name):
-    from relay.supervisor.plan import part_settings
+    from relay.supervisor.planning.plan import part_settings
     from relay.supervisor.settings import UpSettings
     from relay.tables.catalog import TableSettings
     from relay.tables.reader import open_tables

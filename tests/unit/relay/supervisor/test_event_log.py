@@ -5,7 +5,7 @@ import sys
 import pytest
 
 from relay.errors import SettingsError
-from relay.supervisor.event_log import choose_event_log
+from relay.supervisor.folder.event_log import choose_event_log
 from relay.supervisor.settings import UpSettings
 from tests.support.accelerator import accelerator
 

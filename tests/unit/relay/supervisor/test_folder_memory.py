@@ -5,9 +5,9 @@ from click.testing import CliRunner
 
 from relay.config import load_settings
 from relay.errors import SettingsError
-from relay.protocol.tickers import BUILT_IN_EXCHANGES
+from relay.model.tickers import BUILT_IN_EXCHANGES
 from relay.supervisor.commands import service
-from relay.supervisor.folder_exchanges import remember_exchanges, with_folders_exchanges
+from relay.supervisor.folder.folder_exchanges import remember_exchanges, with_folders_exchanges
 from relay.supervisor.settings import UpSettings
 
 

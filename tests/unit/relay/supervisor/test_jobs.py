@@ -8,7 +8,7 @@ from typing import Any, cast
 
 import pytest
 
-from relay.supervisor.plan import platform_parts
+from relay.supervisor.planning.plan import platform_parts
 from relay.supervisor.settings import UpSettings
 
 

@@ -15,7 +15,7 @@ from relay.gateway.settings import GatewaySettings
 from relay.manager.settings import ManagerSettings
 from relay.supervisor import jars_store, java
 from relay.supervisor.java import Java
-from relay.supervisor.plan import part_settings
+from relay.supervisor.planning.plan import part_settings
 from relay.supervisor.restarts import RestartPolicy
 from relay.supervisor.settings import UpSettings
 from spark_jobs.runtime.settings import JobSettings

@@ -3,7 +3,7 @@
 import pytest
 
 from relay.errors import SettingsError
-from relay.supervisor.environment_file import edited_environment
+from relay.supervisor.folder.environment_file import edited_environment
 from relay.supervisor.settings import UpSettings
 from relay.supervisor.supervise import Supervisor
 

@@ -16,9 +16,9 @@ from relay.logserver.settings import EventLogSettings
 from relay.observability.memory import cgroup_limit_bytes
 from relay.reader.settings import ReaderSettings
 from relay.supervisor.children import Child
-from relay.supervisor.event_log import choose_event_log
+from relay.supervisor.folder.event_log import choose_event_log
 from relay.supervisor.part import Part
-from relay.supervisor.plan import part_settings
+from relay.supervisor.planning.plan import part_settings
 from relay.supervisor.settings import UpSettings
 from relay.supervisor.supervise import Supervisor
 from spark_jobs.runtime.settings import JobSettings

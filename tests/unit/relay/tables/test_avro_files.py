@@ -10,7 +10,7 @@ from pyiceberg.schema import Schema
 from pyiceberg.typedef import Record
 from pyiceberg.types import LongType, NestedField, StringType
 
-from relay.tables.avro_files import AvroDecoder, AvroEncoder, avro_header
+from relay.tables.iceberg.avro_files import AvroDecoder, AvroEncoder, avro_header
 
 SCHEMA = Schema(NestedField(1, "number", LongType(), required=True), NestedField(2, "name", StringType()))
 RECORDS = [Record(number, None if number % 3 else f"näme {number}") for number in range(-50, 50)]

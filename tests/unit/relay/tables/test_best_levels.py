@@ -4,8 +4,8 @@ import numpy as np
 import pyarrow as pa
 import pytest
 
-from relay.protocol.kinds.storage import STORED_NUMBER
-from relay.protocol.ranges import Range
+from relay.model.kinds.storage import STORED_NUMBER
+from relay.model.ranges import Range
 from relay.tables.verify.best_levels import BestLevels, first_of_steps
 from relay.tables.verify.book_tops import quotes_at_sequences
 from relay.tables.verify.late_quotes import arrives_later

@@ -10,8 +10,8 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from relay.protocol.kinds.storage import STORED_NUMBER
-from relay.tables.storage.decimal_pages import may_be_one_page, read_decimal_page
+from relay.model.kinds.storage import STORED_NUMBER
+from relay.tables.iceberg.decimal_pages import may_be_one_page, read_decimal_page
 
 PLAIN = {"compression": "zstd", "use_dictionary": False}
 

@@ -8,7 +8,7 @@ from decimal import Decimal
 import pyarrow as pa
 import pytest
 
-from relay.protocol.kinds.registry import BOOK, GAP, KINDS, LIQUIDATION, QUOTE, TICK
+from relay.model.kinds.registry import BOOK, GAP, KINDS, LIQUIDATION, QUOTE, TICK
 from relay.tables.rows.digests import Digest, has_digest
 
 MS = 10**6

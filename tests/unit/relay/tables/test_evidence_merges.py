@@ -5,8 +5,8 @@ import random
 import pyarrow as pa
 import pytest
 
-from relay.protocol.evidence import Span, SpanSource
-from relay.protocol.ranges import Range, subtract, union
+from relay.model.evidence import Span, SpanSource
+from relay.model.ranges import Range, subtract, union
 from relay.tables.rows.coverage import (
     PREMATURE_FIELDS,
     coverage_by_series,
@@ -16,7 +16,7 @@ from relay.tables.rows.coverage import (
 from relay.tables.rows.evidence_merges import merged_coverage, merged_spans
 from relay.tables.rows.spans import span_row, spans_table
 from relay.tables.schema import COVERAGE_COLUMNS
-from tests.support.coverage_rows import MINUTE_NS, coverage_of_fetch
+from tests.support.stored.coverage_rows import MINUTE_NS, coverage_of_fetch
 
 BTC = "BTC/USDT.BINANCE"
 EVER = Range(0, 2**63 - 1)

@@ -4,7 +4,7 @@ import numpy as np
 import pyarrow as pa
 import pytest
 
-from relay.protocol.kinds.registry import BOOK, QUOTE, TICK
+from relay.model.kinds.registry import BOOK, QUOTE, TICK
 from relay.tables.read.exchange_clock import UNKNOWN, ExchangeClock
 
 MS = 10**6

@@ -1,6 +1,6 @@
 """A cache of files does not fill up with those that a recording has left behind."""
 
-from relay.tables.storage.file_cache import FileCache
+from relay.tables.iceberg.file_cache import FileCache
 
 
 def test_only_local_files_that_nobody_reads_any_more_are_forgotten():

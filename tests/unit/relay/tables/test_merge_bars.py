@@ -9,7 +9,7 @@ import pyarrow as pa
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from relay.protocol.ranges import Range
+from relay.model.ranges import Range
 from relay.tables.filters import bars_of_filter, union
 from relay.tables.rows.merge import contradictions, latest_bars, series_spans
 from relay.tables.schema import OHLC_COLUMNS, OHLC_KEY

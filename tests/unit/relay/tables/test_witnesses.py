@@ -5,22 +5,23 @@ from decimal import Decimal
 import pyarrow as pa
 import pytest
 
-from relay.protocol.books.stored import stretches_of
-from relay.protocol.candles.conventions import CandleConventions
-from relay.protocol.kinds.registry import BOOK, GAP, TICK
-from relay.protocol.ranges import Range
+from relay.model.books.stored import stretches_of
+from relay.model.candles.conventions import CandleConventions
+from relay.model.kinds.registry import BOOK, GAP, TICK
+from relay.model.periods import DAY_NS, MINUTE_NS
+from relay.model.ranges import Range
 from relay.tables.rows.period_sums import PeriodSums
 from relay.tables.schema import OHLC_COLUMNS
-from relay.tables.verify import testimony
-from relay.tables.verify.candles import NO_CANDLES, StoredCandles, candles_testimony
+from relay.tables.verify import results as testimony
+from relay.tables.verify.candles import NO_CANDLES, StoredCandles, check_against_candles
 from relay.tables.verify.contracts import LiveValues
-from relay.tables.verify.counts import TradeNumbers
-from relay.tables.verify.testimony import DAY_NS, MINUTE_NS, Difference, Findings
+from relay.tables.verify.counts import TradeNumberCheck
+from relay.tables.verify.results import Difference, DifferenceCollector
 from relay.tables.verify.units import DayVolume, against_candles, against_day_volume
 from relay.tables.verify.whole_books import WholeBooks
-from tests.support.books import pager, table_of
-from tests.support.feed_rows import feed_rows, gap_rows
-from tests.unit.relay.protocol.test_stored_books import T0, Recorder, S
+from tests.support.feeds.books import pager, table_of
+from tests.support.stored.feed_rows import feed_rows, gap_rows
+from tests.unit.relay.model.test_stored_books import T0, Recorder, S
 
 SPAN = Range(T0, T0 + 10 * MINUTE_NS)
 STARTS = range(SPAN.start_ns, SPAN.end_ns, MINUTE_NS)
@@ -45,7 +46,7 @@ def candles(starts, volume, quote_volume):
 )
 def test_candles_that_check_nothing_say_which_side_is_lacking(covered, proved, reason):
     stored = StoredCandles(OHLC_COLUMNS.empty_table(), covered)
-    said = candles_testimony(PeriodSums(60, CandleConventions()), stored, proved, SPAN)
+    said = check_against_candles(PeriodSums(60, CandleConventions()), stored, proved, SPAN)
     assert not said.checked
     assert reason in said.silence
 
@@ -74,7 +75,7 @@ def test_the_24_h_volume_shows_a_wrong_contract_size(ticker, value, stated):
 
 
 def counted(places, gaps=None, step_ns=S // 10):
-    numbers = TradeNumbers()
+    numbers = TradeNumberCheck()
     numbers.add(feed_rows(TICK.name, ["A/B.OKX"], range(T0, T0 + 5 * step_ns, step_ns), 1).take(places))
     said = numbers.testimony(SPAN, gaps or GAP.storage.columns.empty_table(), proved=[], now_ns=T0 + DAY_NS)
     return [one.what for one in said.differences]
@@ -141,7 +142,7 @@ def test_history_that_is_far_from_the_live_values_differs():
 
 def test_a_flood_of_differences_is_counted_and_keeps_every_minute(monkeypatch):
     monkeypatch.setattr(testimony, "_LISTED_MAX", 3)
-    findings = Findings()
+    findings = DifferenceCollector()
     for time_ns in range(SPAN.start_ns, SPAN.end_ns, S):
         if findings.admits(time_ns):
             findings.add(Difference(time_ns, "bid_price", "1", "2"))
@@ -149,4 +150,4 @@ def test_a_flood_of_differences_is_counted_and_keeps_every_minute(monkeypatch):
     assert (len(said.differences), said.difference_count) == (12, 600)
     short = said.shortened(1)
     assert (short.difference_count, short.differing) == (600, [SPAN])
-    assert testimony.Testimony.of_dict(short.as_dict()) == short
+    assert testimony.CheckResult.of_dict(short.as_dict()) == short

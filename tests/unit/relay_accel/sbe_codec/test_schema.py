@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.accelerator import accelerator
-from tests.support.sbe_mutations import BASE, MUTATIONS, STRICTER
+from tests.support.encodings.sbe_mutations import BASE, MUTATIONS, STRICTER
 from tests.unit.relay_accel.sbe_codec.schemas import SCHEMA, schema_of
 
 ra = accelerator()

@@ -1,6 +1,6 @@
 """The table of ``relay book``."""
 
-from relay.protocol.books.levels import PriceLevels
+from relay.model.books.levels import PriceLevels
 from relay_client.cli.book import _shown
 from relay_client.values.book import Book
 

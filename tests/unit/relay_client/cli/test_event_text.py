@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from relay_client.cli.event_text import event_text, is_before_all
+from relay_client.cli.watch.event_text import event_text, is_before_all
 from relay_client.values.feed_events import Gap
 
 DAY_NS = 1_700_006_400 * 10**9

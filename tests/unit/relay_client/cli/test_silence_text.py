@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 
-from relay_client.cli.silence_text import SilenceNotice
+from relay_client.cli.watch.silence_text import SilenceNotice
 from tests.unit.relay_client.bars import history
 
 BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"

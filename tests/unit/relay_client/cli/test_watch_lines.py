@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import sys
 
-import relay_client.cli.watch  # noqa: F401
-from relay.protocol.kinds.registry import BOOK
+import relay_client.cli.watch.command  # noqa: F401
+from relay.model.kinds.registry import BOOK
 from relay.protocol.v1 import market_pb2
-from relay_client.cli.event_text import event_text
+from relay_client.cli.watch.event_text import event_text
 from relay_client.values.feed_events import FeedState, StateChanged
 from relay_client.values.tick import bar_of
 
 # The package's name `watch` is the command.
-watch = sys.modules["relay_client.cli.watch"]
+watch = sys.modules["relay_client.cli.watch.command"]
 
 
 def test_a_bar_is_a_line_of_words_and_numbers() -> None:

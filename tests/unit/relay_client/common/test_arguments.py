@@ -19,7 +19,7 @@ from hypothesis import strategies as st
 from relay.errors import RelayError, SettingsError
 from relay_client import AsyncClient, Client
 from relay_client.common.arguments import batch_kind
-from relay_client.history.flows import history_query
+from relay_client.stored.flows import history_query
 from tests.support.processes import free_port
 
 NAMES = (

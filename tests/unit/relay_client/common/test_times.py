@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from relay.errors import SettingsError
-from relay.protocol.times import TIME_NS_MAX, TIME_NS_MIN, format_ns
+from relay.model.times import TIME_NS_MAX, TIME_NS_MIN, format_ns
 from relay_client.common.times import from_ns, parse_range, parse_span_ns, parse_time_ns
 
 NOW_NS = 1_800_000_000 * 10**9

@@ -9,7 +9,7 @@ from relay.protocol.v1 import market_pb2
 from relay_client.engine.feeds.bar_feed import BarFeed
 from relay_client.engine.feeds.feed_group import FeedGroup
 from relay_client.engine.feeds.rules import FeedRules, RepairQuestion
-from relay_client.history.result import Bar
+from relay_client.stored.result import Bar
 from relay_client.values.feed_events import Loss, Repaired
 
 TOPIC = "BTC/USDT.BINANCE|ohlc:1"

@@ -7,18 +7,18 @@ from decimal import Decimal
 import pytest
 
 from relay.errors import SettingsError
-from relay.protocol.books.journal import BookJournal
-from relay.protocol.books.levels import PriceLevels
+from relay.model.books.journal import BookJournal
+from relay.model.books.levels import PriceLevels
 from relay.protocol.topics import parse_market_topic
 from relay.protocol.v1 import book_pb2, market_pb2
 from relay_client import Book, BookUnavailable, BookUpdate, ClientSettings, Overrun
 from relay_client.connection.buffer import BufferPolicy, ItemBuffer
-from relay_client.connection.dispatcher import LiveFeed
+from relay_client.connection.dispatcher import DispatchTarget
 from relay_client.engine.feeds.book_feed import BookShape
 from relay_client.engine.feeds.feed_group import FeedGroup
 from relay_client.engine.feeds.rules import FeedRules
 from relay_client.live.options import new_plan
-from tests.support.books import levels_of, played
+from tests.support.feeds.books import levels_of, played
 
 BTC, T0, MS = "BTC/USD.KRAKEN", 1_750_000_000 * 10**9, 10**6
 
@@ -65,7 +65,7 @@ class Subscriber:
     def __init__(self, shape=BookShape(0, is_conflating=False), buffer=None):  # noqa: B008
         self.group, self.now_ns = FeedGroup(FeedRules(), shape=shape), 10**12
         self.buffer = ItemBuffer(10**6, BufferPolicy.DROP_OLDEST) if buffer is None else buffer
-        self.feed, self.asked = LiveFeed(self.group, self.buffer), set()
+        self.feed, self.asked = DispatchTarget(self.group, self.buffer), set()
         self.group.add(parse_market_topic(f"{BTC}|book"), start_ns=None, now_ns=self.now_ns)
         self.group.on_in_force(self.now_ns, was_cut=False)
 

@@ -6,9 +6,9 @@ import pyarrow as pa
 from hypothesis import given
 from hypothesis import strategies as st
 
-from relay.protocol.evidence import Run, Span, runs_of, spans_of
-from relay.protocol.kinds.registry import TICK
-from relay.protocol.ranges import Range
+from relay.model.evidence import Run, Span, runs_of, spans_of
+from relay.model.kinds.registry import TICK
+from relay.model.ranges import Range
 from relay.tables.read.missing import Evidence, proved_time
 from relay_client.engine.stored.completeness import KnownGap, MissingIds, fold_gaps, measure, past_of
 

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from relay.protocol.v1 import market_pb2
 from relay_client import HistoryJoined, Repaired, Skipped
 from relay_client.engine.feeds.rules import FeedRules
-from tests.support.live_world import FIRST_NS, tick
+from tests.support.feeds.live_world import FIRST_NS, tick
 from tests.unit.relay_client.feed_model import FeedModel
 
 START_NS = FIRST_NS + 1

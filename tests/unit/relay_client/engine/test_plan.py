@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from relay.errors import SettingsError
-from relay.protocol.ranges import Range, subtract, union
+from relay.model.ranges import Range, subtract, union
 from relay_client.engine.stored.plan import HistoryQuery, merge_closest, plan_requests, split_long
 
 MINUTE = 60 * 10**9

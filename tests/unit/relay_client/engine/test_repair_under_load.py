@@ -7,7 +7,7 @@ import pytest
 from relay.protocol.topics import parse_market_topic
 from relay.protocol.v1 import market_pb2
 from relay_client.connection.buffer import BufferPolicy, ItemBuffer
-from relay_client.connection.dispatcher import LiveFeed, LiveFeeds
+from relay_client.connection.dispatcher import DispatchTarget, LiveFeeds
 from relay_client.engine.feeds.feed_group import FeedGroup
 from relay_client.engine.feeds.rules import FeedRules
 from relay_client.values.feed_events import Gap, Loss
@@ -96,7 +96,7 @@ def test_a_manager_that_stays_away_ends_in_a_loss():
 def test_the_timeout_of_a_replay_covers_those_that_are_asked_with_it():
     timeouts = []
     live = LiveFeeds(lambda _: timeouts.append(live.replay_timeout_ns) or Future(), lambda _: None)
-    feed = LiveFeed(FeedGroup(FeedRules()), ItemBuffer(1_000, BufferPolicy.DROP_OLDEST))
+    feed = DispatchTarget(FeedGroup(FeedRules()), ItemBuffer(1_000, BufferPolicy.DROP_OLDEST))
     for ticker in (f"C{n}/USD.BINANCE" for n in range(101)):
         live.add(feed, parse_market_topic(f"{ticker}|tick"), None, 0)
         receive(feed.group, 1, 3, ticker=ticker)
@@ -145,7 +145,7 @@ def test_a_loss_without_backfill_is_dated_by_the_last_heartbeat_before_it(sequen
 def test_repairs_wait_for_room_in_the_buffer_and_are_not_given_up_meanwhile():
     asked, tickers = [], [f"C{n}/USDT.BINANCE" for n in range(20)]
     live = LiveFeeds(lambda request: asked.append(request) or Future(), lambda _: None)
-    feed = LiveFeed(FeedGroup(FeedRules()), ItemBuffer(20_000, BufferPolicy.DROP_OLDEST))
+    feed = DispatchTarget(FeedGroup(FeedRules()), ItemBuffer(20_000, BufferPolicy.DROP_OLDEST))
     for ticker in tickers:
         live.add(feed, parse_market_topic(f"{ticker}|tick"), None, 0)
         receive(feed.group, 1, 2_002, ticker=ticker)

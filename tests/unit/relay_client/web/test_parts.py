@@ -15,10 +15,10 @@ from starlette.requests import HTTPConnection
 
 from relay.config import load_settings
 from relay.errors import SettingsError
-from relay.protocol.kinds.registry import BOOK, QUOTE
+from relay.model.kinds.registry import BOOK, QUOTE
 from relay_client.web.encoding import plain, table_response
 from relay_client.web.logins import COOKIE, SESSION_SECONDS, SKEW_SECONDS, Logins
-from relay_client.web.outbox import Outbox, Update
+from relay_client.web.outbox import SendQueue, Update
 from relay_client.web.problems import ApiError
 from relay_client.web.queries import BarSpan
 from relay_client.web.settings import WebSettings
@@ -27,7 +27,7 @@ from relay_client.web.system import add_memory, read_memory, summarize
 
 @given(st.lists(st.tuples(st.sampled_from("AB"), st.sampled_from(["tick", "state_changed"])), max_size=80))
 def test_an_outbox_stays_bounded_keeps_the_newest_and_counts_the_rest(keys):
-    outbox = Outbox(8)
+    outbox = SendQueue(8)
     for number, key in enumerate(keys):
         outbox.put(Update(*key, str(number)))
     taken = json.loads(outbox.take())

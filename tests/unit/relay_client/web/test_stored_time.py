@@ -5,7 +5,7 @@ from datetime import date
 
 import pytest
 
-from relay.protocol.ranges import Range
+from relay.model.ranges import Range
 from relay.tables.port import StoredSeries, StoredSource
 from relay_client.common.times import from_ns
 from relay_client.values.recording import RecordingHole

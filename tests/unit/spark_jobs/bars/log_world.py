@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
-from relay.protocol.periods import NANOSECONDS
+from relay.model.periods import SECOND_NS
 from spark_jobs.bars.engine.accumulator import Accumulator
 from spark_jobs.bars.engine.builder import BarBuilder
 from spark_jobs.bars.engine.gaps import GapTimeline
@@ -100,7 +100,7 @@ class LogWorld:
         self.said.append(bar)
 
     def _stored_bar(self, wanted: Recompute) -> MadeBar | None:
-        start, end = wanted.start_ns, wanted.start_ns + wanted.period_seconds * NANOSECONDS
+        start, end = wanted.start_ns, wanted.start_ns + wanted.period_seconds * SECOND_NS
         trades = [one for one in self.stored.values() if start <= one.time_ns < end]
         if not trades:
             return None

@@ -14,21 +14,21 @@ import pytest
 from relay.errors import RetryableError
 from relay.eventlog import HISTORY_TOPIC, TICK_TOPIC, LogRecord, partition_of
 from relay.eventlog.memory import MemoryEventLog
+from relay.model.ranges import Range
 from relay.observability import Counters
 from relay.protocol.envelope import decode_record, encode_record
-from relay.protocol.ranges import Range
 from relay.protocol.v1 import market_pb2
 from relay.tables.offsets import SourceOffsets
 from relay.tables.rows.merge import latest_tick_bars
 from relay.tables.schema import GAPS_COLUMNS, TICK_BARS_COLUMNS
 from spark_jobs.bars.job import BarsJob
-from spark_jobs.history.tick_bars import tick_bars_of, tick_bars_table
+from spark_jobs.fetch.bars.tick_bars import tick_bars_of, tick_bars_table
 from spark_jobs.runtime.records import RECORD_COLUMNS, RawRecord
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.stream_job import JobContext
 from tests.support.processes import wait_until
-from tests.support.sink import decode_ticks
-from tests.support.stream_jobs import DrivenJob
+from tests.support.stored.sink import decode_ticks
+from tests.support.stored.stream_jobs import DrivenJob
 
 TICKER = "BTC/USDT.BINANCE"
 S = 10**9

@@ -26,8 +26,8 @@ from spark_jobs.bars.messages import is_same_bar, message_of_bar, message_of_row
 from spark_jobs.bars.stored_bar import bar_of_ticks, gap_timeline_of
 from spark_jobs.bars.wanted import WantedPeriods
 from spark_jobs.runtime.records import RawRecord
-from spark_jobs.runtime.snapshot import JobSnapshot
-from spark_jobs.runtime.state_store import StateStore
+from spark_jobs.runtime.state.snapshot import JobSnapshot
+from spark_jobs.runtime.state.state_store import StateStore
 
 TICKER = "BTC/USDT.BINANCE"
 START = 1_700_000_040 * 10**9

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from relay.protocol.periods import NANOSECONDS, align_down_ns
+from relay.model.periods import SECOND_NS, align_down_ns
 from spark_jobs.bars.engine.values import BarRules, BarTrade, GapNotice, GapStatus, MadeBar
 from tests.unit.spark_jobs.bars.log_world import DAY, SECOND, Key, LogWorld, Record, begins, heartbeat, trade
 
@@ -92,7 +92,7 @@ def by_brute_force(feed: Feed) -> dict[Key, tuple[object, ...]]:
     bars: dict[Key, tuple[object, ...]] = {}
     for (period, start), group in groups.items():
         ordered = sorted(group, key=lambda one: (one.time_ns, one.number))
-        end = start + period * NANOSECONDS
+        end = start + period * SECOND_NS
         unseen = [(DAY, first_ns), *((gap.from_ns, gap.to_ns) for gap in feed.lost)]
         incomplete = start < DAY or any(a < end and b >= start for a, b in unseen)
         bars[period, start] = (

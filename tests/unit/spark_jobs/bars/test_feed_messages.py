@@ -7,9 +7,9 @@ from collections.abc import Iterable
 import pyarrow as pa
 import pytest
 
-from ingestors.engine.feeds.commands import Emit, EmitGap, FeedCommand, Fill, GapFillRules
-from ingestors.engine.feeds.trades import FeedEngine
-from ingestors.engine.feeds.values import LiveTrade, LostCause
+from ingestors.feeds.engine.commands import Emit, EmitGap, FeedCommand, Fill, GapFillRules
+from ingestors.feeds.engine.trades import TradeEngine
+from ingestors.feeds.engine.values import LiveTrade, LostCause
 from spark_jobs.bars.engine.gaps import GapTimeline
 from spark_jobs.bars.engine.values import GapNotice, GapStatus
 from spark_jobs.bars.stored_bar import gap_timeline_of
@@ -24,8 +24,8 @@ def live(number: int, seconds: float) -> LiveTrade:
     return LiveTrade(number, time_ns, 100, 1, 2, 2, True, time_ns)
 
 
-def feed(resume_after: int | None = None, resumed_ns: int = 0) -> FeedEngine:
-    return FeedEngine(
+def feed(resume_after: int | None = None, resumed_ns: int = 0) -> TradeEngine:
+    return TradeEngine(
         resume_after=resume_after, resumed_ns=resumed_ns, rules=GapFillRules(), count=lambda name, amount: None
     )
 
@@ -60,7 +60,7 @@ def after_a_first_attempt(*, is_killed: bool) -> tuple[Log, int]:
     return log, len(MINUTES)
 
 
-def resumed_at(last: int, *, knows_time: bool) -> FeedEngine:
+def resumed_at(last: int, *, knows_time: bool) -> TradeEngine:
     engine = feed(last, DAY + MINUTES[-1] * SECOND if knows_time else 0)
     engine.on_connected(0)
     return engine

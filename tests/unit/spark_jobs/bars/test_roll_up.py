@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from relay.protocol.ranges import Range
+from relay.model.ranges import Range
 from relay.tables.schema import STORED_NUMBER, TICK_BARS_COLUMNS
 from spark_jobs.bars.engine.gaps import GapTimeline
 from spark_jobs.bars.engine.values import MadeBar

@@ -16,7 +16,7 @@ from relay_client.pattern_builder import PatternBuilder
 from spark_jobs.runtime.settings import JobSettings
 from spark_jobs.runtime.stream_job import JobContext
 from spark_jobs.triggers.job import TriggersJob
-from tests.support.stream_jobs import DrivenJob
+from tests.support.stored.stream_jobs import DrivenJob
 
 BTC, ETH = "BTC/USDT.BINANCE", "ETH/USDT.BINANCE"
 IDS = ("11111111-1111-4111-8111-111111111111", "22222222-2222-4222-8222-222222222222")

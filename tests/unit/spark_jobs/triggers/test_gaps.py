@@ -12,7 +12,7 @@ from relay_client.pattern_builder import CLOSE, when
 from spark_jobs.bars.engine.values import BarTrade
 from spark_jobs.triggers.engine.values import BarEvent, MatcherRules, TickEvent
 from spark_jobs.triggers.evaluator import TriggerEvaluator
-from tests.support.logged_feed import STEP_NS, LoggedFeed, random_trades
+from tests.support.feeds.logged_feed import STEP_NS, LoggedFeed, random_trades
 from tests.unit.spark_jobs.triggers import worlds
 from tests.unit.spark_jobs.triggers.job_world import JobWorld
 from tests.unit.spark_jobs.triggers.market import Market

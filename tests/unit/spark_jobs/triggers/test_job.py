@@ -15,7 +15,7 @@ from relay.protocol.envelope import encode_record
 from relay.protocol.v1 import trigger_pb2, work_pb2
 from relay_client.pattern_builder import CLOSE, when
 from spark_jobs.bars import runs
-from spark_jobs.runtime.state_store import StateStore
+from spark_jobs.runtime.state.state_store import StateStore
 from spark_jobs.triggers.definitions import definition_of
 from tests.unit.spark_jobs.triggers.job_world import BTC, CLIENT, ETH, IDS, JobWorld, S, at
 

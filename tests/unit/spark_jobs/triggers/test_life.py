@@ -6,7 +6,7 @@ import pytest
 
 from relay.patterns.compile import PatternError
 from relay_client.pattern_builder import CLOSE, n_of, when
-from spark_jobs.triggers.engine.values import Ended, EndReason, TriggerDefinition
+from spark_jobs.triggers.engine.values import EndReason, TriggerDefinition, TriggerEnd
 from tests.unit.spark_jobs.triggers.market import BTC, ETH, ID, RULES, Market
 
 A = when(BTC).crosses_above("50")
@@ -23,7 +23,7 @@ def test_a_cooldown_is_over_exactly_after_its_time_and_counts_from_the_last_firi
 def test_a_one_shot_fires_once_and_is_over_also_when_it_is_added_again():
     market = Market(A, one_shot=True).prices(49, 51, 49, 51).mark(100)
     assert market.fired() == [1]
-    assert market.outcomes[-1] == Ended(ID, EndReason.ONE_SHOT)
+    assert market.outcomes[-1] == TriggerEnd(ID, EndReason.ONE_SHOT)
     assert not market.matcher.triggers
     assert not market.matcher.sources
     assert market.add(A, one_shot=True) is False
@@ -47,7 +47,7 @@ def test_how_many_are_remembered_as_over_is_bounded():
 def test_events_from_the_expiry_on_do_not_exist(second, fires):
     market = Market(A, expires=10).tick(0, 49).tick(second, 51).mark(100)
     assert len(market.firings()) == fires
-    assert market.outcomes[-1] == Ended(ID, EndReason.EXPIRED)
+    assert market.outcomes[-1] == TriggerEnd(ID, EndReason.EXPIRED)
 
 
 @pytest.mark.parametrize(("expires", "fired"), [(6, []), ("6.000000001", [6])])
@@ -60,7 +60,7 @@ def test_a_trigger_expires_by_its_evaluation_not_before():
     market = Market(A.then(when(ETH).crosses("1")), expires=10).mark(100, BTC)
     assert market.outcomes == []
     market.mark(10, ETH)
-    assert market.outcomes == [Ended(ID, EndReason.EXPIRED)]
+    assert market.outcomes == [TriggerEnd(ID, EndReason.EXPIRED)]
 
 
 def test_a_trigger_that_is_added_later_sees_nothing_of_what_was_evaluated():

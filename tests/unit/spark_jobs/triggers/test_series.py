@@ -4,10 +4,10 @@ import uuid
 
 import pytest
 
+from relay.model.kinds.registry import QUOTE
 from relay.patterns.compile import PatternError, compile_pattern
 from relay.patterns.series import series_fault
 from relay.protocol.envelope import encode_record
-from relay.protocol.kinds.registry import QUOTE
 from relay.protocol.record_batch import record_batch
 from relay.protocol.v1 import book_pb2, contract_pb2, market_pb2
 from relay_client.pattern_builder import when

@@ -10,7 +10,7 @@ from typing import Any
 from .live import LiveCalls
 from .markets import DEFAULT_DEPTH
 from .state import StateCalls
-from .steps import Outcome, OwnCall, Steps, error_of, run_steps, run_steps_async, span_of
+from .steps import MethodOutcome, OwnCall, Steps, error_of, run_steps, run_steps_async, span_of
 from .tally import Tally, outermost_method
 from .watching import Watches
 
@@ -206,7 +206,7 @@ class Attachment(StateCalls, LiveCalls):
 
         return _attached_async
 
-    def _counted(self, name: str, outcome: Outcome) -> Any:
+    def _counted(self, name: str, outcome: MethodOutcome) -> Any:
         if self._tally is not None and not isinstance(outcome.last_step, OwnCall):
             self._tally.add("served", name)
         return outcome.result

@@ -11,7 +11,17 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, NamedTuple
 
-__all__ = ["Ask", "Outcome", "OwnCall", "Steps", "error_of", "in_thread", "run_steps", "run_steps_async", "span_of"]
+__all__ = [
+    "Ask",
+    "MethodOutcome",
+    "OwnCall",
+    "Steps",
+    "error_of",
+    "in_thread",
+    "run_steps",
+    "run_steps_async",
+    "span_of",
+]
 
 Steps = Generator[Any, Any, Any]
 """Yields a question for the relay, or a call of one of ccxt's own methods. It gets the answer, or the error."""
@@ -22,14 +32,14 @@ class OwnCall(partial):  # type: ignore[type-arg]
     """The step that leaves a whole call to ccxt."""
 
 
-class Outcome(NamedTuple):
+class MethodOutcome(NamedTuple):
     """How a method has ended."""
 
     result: Any
     last_step: Any
 
 
-def run_steps(steps: Steps, ask: Ask) -> Outcome:
+def run_steps(steps: Steps, ask: Ask) -> MethodOutcome:
     """Run a method to its end."""
     step = None
     try:
@@ -42,10 +52,10 @@ def run_steps(steps: Steps, ask: Ask) -> Outcome:
             else:
                 step = steps.send(answer)
     except StopIteration as ended:
-        return Outcome(ended.value, step)
+        return MethodOutcome(ended.value, step)
 
 
-async def run_steps_async(steps: Steps, ask: Ask) -> Outcome:
+async def run_steps_async(steps: Steps, ask: Ask) -> MethodOutcome:
     """Do the same without blocking the loop."""
     step = None
     try:
@@ -58,7 +68,7 @@ async def run_steps_async(steps: Steps, ask: Ask) -> Outcome:
             else:
                 step = steps.send(answer)
     except StopIteration as ended:
-        return Outcome(ended.value, step)
+        return MethodOutcome(ended.value, step)
 
 
 def in_thread(ask: Ask, question: dict[str, Any]) -> asyncio.Future[Any]:

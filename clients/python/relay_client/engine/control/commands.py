@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from google.protobuf.message import Message
 
 from relay.errors import RelayError
+from relay.model.periods import MILLISECOND_NS
 from relay.protocol.backoff import backoff_ns
 
 __all__ = [
@@ -25,8 +26,6 @@ __all__ = [
     "Subscribe",
     "Unsubscribe",
 ]
-
-_MS = 1_000_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,12 +150,12 @@ class SessionTimes:
         window: most requests in flight, so that a batch is not taken for a flood; 0 for no limit.
     """
 
-    reply_ns: int = 2_000 * _MS
-    heartbeat_ns: int = 3_000 * _MS
-    status_ns: int = 10_000 * _MS
-    backoff_ns: int = 250 * _MS
-    backoff_max_ns: int = 5_000 * _MS
-    unsent_ns: int = 20 * _MS
+    reply_ns: int = 2_000 * MILLISECOND_NS
+    heartbeat_ns: int = 3_000 * MILLISECOND_NS
+    status_ns: int = 10_000 * MILLISECOND_NS
+    backoff_ns: int = 250 * MILLISECOND_NS
+    backoff_max_ns: int = 5_000 * MILLISECOND_NS
+    unsent_ns: int = 20 * MILLISECOND_NS
     window: int = 0
 
     def backoff(self, failures: int) -> int:

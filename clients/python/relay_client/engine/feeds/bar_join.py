@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns
-from relay.protocol.ranges import Range, intersect
+from relay.model.periods import SECOND_NS, align_down_ns, align_up_ns
+from relay.model.ranges import Range, intersect
 from relay_client.engine.feeds.bar_seed import start_ns_of
 from relay_client.values.bar import Bar
 
 __all__ = ["BarJoin"]
 
-_CLOSE_NS = 5 * NANOSECONDS
+_CLOSE_NS = 5 * SECOND_NS
 """A quiet feed's final bar comes within this time of its end."""
-_PAUSE_NS = NANOSECONDS
-_PAUSE_MAX_NS = 60 * NANOSECONDS
-_LAG_NS = 30 * NANOSECONDS
+_PAUSE_NS = SECOND_NS
+_PAUSE_MAX_NS = 60 * SECOND_NS
+_LAG_NS = 30 * SECOND_NS
 """How long live bars wait for an exchange that does not show its newest candle yet."""
 
 
@@ -88,4 +88,4 @@ class BarJoin:
     def _needed_ns(self) -> int:
         """How far history has to go before the first held bar. It also replaces a final one that is incomplete."""
         bar = self._held[0]
-        return start_ns_of(bar) + (bar.is_final and bar.incomplete) * self._period_seconds * NANOSECONDS
+        return start_ns_of(bar) + (bar.is_final and bar.incomplete) * self._period_seconds * SECOND_NS

@@ -10,20 +10,20 @@ from collections import deque
 from dataclasses import replace
 from decimal import Context, Decimal
 
-from relay.protocol.periods import NANOSECONDS
+from relay.model.periods import SECOND_NS
 from relay_client.values.bar import Bar
 
 __all__ = ["BarSeed", "start_ns_of"]
 
-_HOLD_NS = 10 * NANOSECONDS
-_PAUSE_NS = 2 * NANOSECONDS
-_PAUSE_MAX_NS = 300 * NANOSECONDS
+_HOLD_NS = 10 * SECOND_NS
+_PAUSE_NS = 2 * SECOND_NS
+_PAUSE_MAX_NS = 300 * SECOND_NS
 _EXACT = Context(prec=130)
 
 
 def start_ns_of(bar: Bar) -> int:
     """Return a bar's start in nanoseconds."""
-    return int(bar.start.timestamp()) * NANOSECONDS
+    return int(bar.start.timestamp()) * SECOND_NS
 
 
 class BarSeed:
@@ -89,7 +89,7 @@ class BarSeed:
                 self.take(self._shown, now_ns)
 
     def _is_current(self, bar: Bar) -> bool:
-        return start_ns_of(bar) + bar.period_seconds * NANOSECONDS > self._began_ns
+        return start_ns_of(bar) + bar.period_seconds * SECOND_NS > self._began_ns
 
     def _is_wanted(self, bar: Bar) -> bool:
         has_ids = bar.trades is not None and (bar.last_trade_id or "").isdecimal()

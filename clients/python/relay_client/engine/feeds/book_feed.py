@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from itertools import accumulate, pairwise
 from typing import NamedTuple
 
-from relay.protocol.books.levels import UNBOUNDED, Bounds, PriceLevels, guessed_depth, narrowed
-from relay.protocol.kinds.registry import BOOK
+from relay.model.books.levels import UNBOUNDED, Bounds, PriceLevels, guessed_depth, narrowed
+from relay.model.kinds.registry import BOOK
 from relay.protocol.topics import MarketTopic
 from relay.protocol.v1 import market_pb2
 from relay.protocol.v1.book_pb2 import BookUpdate
@@ -17,7 +17,7 @@ from relay_client.engine.feeds.loss_tracker import FeedCounters
 from relay_client.values.book import Book
 from relay_client.values.feed_events import BookUnavailable
 
-__all__ = ["BookFeed", "BookShape", "joined_update"]
+__all__ = ["BookShape", "SubscribedBook", "joined_update"]
 
 _BUFFERED_MAX = 2_000
 """Messages that wait for a snapshot. It is newer than the request, so the oldest are not needed."""
@@ -48,7 +48,7 @@ class _CatchUp(NamedTuple):
         return book_ns >= self.time_ns or self.first_ns < book_ns < self.time_ns - _FOREIGN_NS
 
 
-class BookFeed:
+class SubscribedBook:
     """State of ``TICKER|book`` or of a depth topic in one subscription.
 
     Args:
@@ -62,7 +62,7 @@ class BookFeed:
         *,
         out: list[object],
         counters: FeedCounters,
-        changed: dict[BookFeed, None],
+        changed: dict[SubscribedBook, None],
     ) -> None:
         self.topic = str(topic)
         self._ticker = str(topic.ticker)

@@ -7,17 +7,17 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from relay.protocol.kinds.registry import BOOK, GAP, KINDS, QUOTE
+from relay.model.kinds.registry import BOOK, GAP, KINDS, QUOTE
 from relay.protocol.topics import MarketTopic, StatisticsTopic, heartbeat_topic, market_topic, split_feed
 from relay.protocol.v1 import market_pb2
 from relay_client.engine.feeds.bar_feed import BarFeed
-from relay_client.engine.feeds.book_feed import BookFeed, BookShape
+from relay_client.engine.feeds.book_feed import BookShape, SubscribedBook
 from relay_client.engine.feeds.joiner import Joiner
 from relay_client.engine.feeds.liveness import Liveness
 from relay_client.engine.feeds.loss_tracker import FeedCounters
 from relay_client.engine.feeds.plain_feed import PlainFeed
+from relay_client.engine.feeds.publishers import FeedPublishers
 from relay_client.engine.feeds.quote_feed import QuoteFeed
-from relay_client.engine.feeds.rivalry import Rivalry
 from relay_client.engine.feeds.rules import FeedRules, RepairQuestion
 from relay_client.engine.feeds.tick_feed import TickFeed, TopicLane
 from relay_client.engine.feeds.trade_ids import number_of
@@ -46,8 +46,8 @@ class _Line:
     feeds: dict[str, Feed] = field(default_factory=dict)
     received: int = 0
     ticks: TickFeed | None = None
-    books: dict[str, BookFeed] = field(default_factory=dict)
-    rivalry: Rivalry = field(default_factory=Rivalry)
+    books: dict[str, SubscribedBook] = field(default_factory=dict)
+    rivalry: FeedPublishers = field(default_factory=FeedPublishers)
 
     def all_feeds(self) -> list[Feed]:
         return [*([self.gaps] if self.gaps else []), *self.feeds.values()]
@@ -55,7 +55,7 @@ class _Line:
     def on_publisher(self, heartbeat: market_pb2.Heartbeat, now_ns: int, *, is_accepted: bool) -> None:
         """Take an ingestor's heartbeat, by which a second publisher is noticed."""
         if self.ticks is not None and self.rivalry.take(heartbeat, now_ns, is_accepted=is_accepted):
-            self.ticks.on_rival(is_present=self.rivalry.is_present)
+            self.ticks.on_second_publisher(is_present=self.rivalry.is_present)
         for feed in self.feeds.values():
             if is_accepted and isinstance(feed, PlainFeed):
                 feed.on_reached(heartbeat.epoch, number_of(heartbeat.last_trade_id) or 0)
@@ -82,7 +82,7 @@ class FeedGroup:
         self._shape = shape
         self._is_in_force = False
         self._joiners: dict[str, Joiner] = {}
-        self._changed: dict[BookFeed, None] = {}
+        self._changed: dict[SubscribedBook, None] = {}
         self._rules = rules
         self._is_scaled = is_scaled
         self._is_strict = is_strict
@@ -134,7 +134,7 @@ class FeedGroup:
             line.feeds[text] = line.ticks = feed
             self.handlers[text.encode()] = feed.take
         elif topic.kind == BOOK.name or topic.depth:
-            book = BookFeed(topic, self._shape, out=self.out, counters=counters, changed=self._changed)
+            book = SubscribedBook(topic, self._shape, out=self.out, counters=counters, changed=self._changed)
             line.books[text] = book
             self.handlers[text.encode()] = book.take
             self._joiners |= {text: book.joiner} if book.joiner else {}

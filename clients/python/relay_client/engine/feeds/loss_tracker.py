@@ -6,8 +6,8 @@ from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
+from relay.model.intervals import Interval
 from relay.protocol.backoff import backoff_ns
-from relay.protocol.intervals import Interval
 from relay_client.engine.feeds.rules import FeedRules, RepairQuestion
 from relay_client.engine.feeds.sequences import SequenceLedger
 from relay_client.engine.feeds.trade_ids import TradeIds
@@ -300,10 +300,10 @@ class LossTracker:
             return 0
         if gap.epoch:
             missing = self._ledger.missing(gap.epoch, gap.first, gap.last)
-            return missing - self._came_otherwise(gap, missing)
+            return missing - self._received_from_other_publisher(gap, missing)
         return _size(self._ids.wanted(gap.first, gap.last)) if self._ids is not None else 0
 
-    def _came_otherwise(self, gap: _Gap, missing: int) -> int:
+    def _received_from_other_publisher(self, gap: _Gap, missing: int) -> int:
         """Return how many of a gap's trades have come under other stamps, as after a hand-over."""
         if self._ids is None or gap.ids is None:
             return 0

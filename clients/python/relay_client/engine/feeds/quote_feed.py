@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from relay.protocol.scaled import INT64_MAX
+from relay.model.scaled import INT64_MAX
 from relay_client.engine.feeds.plain_feed import PlainFeed
 from relay_client.engine.feeds.sequences import Stream
 from relay_client.engine.feeds.tick_feed import TopicLane

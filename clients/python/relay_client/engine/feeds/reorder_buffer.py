@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from relay.protocol.intervals import Interval, IntervalSet
+from relay.model.intervals import Interval, IntervalSet
 from relay_client.engine.feeds.loss_tracker import FeedCounters
 from relay_client.engine.feeds.rules import FeedRules
 from relay_client.values.feed_events import Skipped

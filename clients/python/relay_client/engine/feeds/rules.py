@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from relay.model.periods import MILLISECOND_NS
 from relay.protocol.v1 import request_pb2
 
 __all__ = ["FeedRules", "RepairQuestion"]
 
-_MS = 1_000_000
 _OUTAGE_FACTOR = 20
 
 
@@ -73,20 +73,20 @@ class FeedRules:
         is_repairing: if false, losses are only reported.
     """
 
-    settle_ns: int = 50 * _MS
-    backoff_ns: int = 100 * _MS
-    backoff_max_ns: int = 2_000 * _MS
-    repair_ns: int = 15_000 * _MS
+    settle_ns: int = 50 * MILLISECOND_NS
+    backoff_ns: int = 100 * MILLISECOND_NS
+    backoff_max_ns: int = 2_000 * MILLISECOND_NS
+    repair_ns: int = 15_000 * MILLISECOND_NS
     repair_max: int = 1_000_000
-    tail_ns: int = 500 * _MS
-    silence_ns: int = 3_000 * _MS
-    order_wait_ns: int = 60_000 * _MS
+    tail_ns: int = 500 * MILLISECOND_NS
+    silence_ns: int = 3_000 * MILLISECOND_NS
+    order_wait_ns: int = 60_000 * MILLISECOND_NS
     order_max: int = 100_000
     hold_max: int = 100_000
-    join_wait_ns: int = 3_000 * _MS
+    join_wait_ns: int = 3_000 * MILLISECOND_NS
     spans_max: int = 4_096
     is_repairing: bool = True
-    log_delay_ns: int = 1_200 * _MS
+    log_delay_ns: int = 1_200 * MILLISECOND_NS
 
     @property
     def outage_ns(self) -> int:

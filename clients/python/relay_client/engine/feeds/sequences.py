@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from enum import Enum
 
-from relay.protocol.intervals import Interval, IntervalSet
+from relay.model.intervals import Interval, IntervalSet
 
 __all__ = ["Arrival", "SequenceLedger", "Stream"]
 

@@ -7,9 +7,9 @@ from copy import copy
 from itertools import chain
 from typing import Any, Protocol
 
-from relay.protocol.evidence import LOCAL_NUMBERS
-from relay.protocol.rival_trades import RivalTrades
-from relay.protocol.scaled import INT64_MAX
+from relay.model.evidence import LOCAL_NUMBERS
+from relay.model.overlapping_trades import OverlappingTrades
+from relay.model.scaled import INT64_MAX
 from relay.protocol.tick_batch import batch_epoch
 from relay.protocol.v1 import market_pb2
 from relay_client.engine.feeds.batch_repair import fill_holes, messages_of
@@ -84,7 +84,7 @@ class TickFeed:
         self._lane: TopicLane | None = None
         self._lane_start: tuple[Stream, int] | None = None
         self._lane_ticks = self._level_ns = 0
-        self._rivals = RivalTrades()
+        self._rivals = OverlappingTrades()
         self._has_rival = False
 
     @property
@@ -118,7 +118,7 @@ class TickFeed:
             self._losses.end_probe(stamp.publisher_epoch)
         self._open_lane()
 
-    def on_rival(self, *, is_present: bool) -> None:
+    def on_second_publisher(self, *, is_present: bool) -> None:
         """Take whether two ingestors may publish the ticker. Local numbers then need the times that a lane hides."""
         self._close_lane()
         self._has_rival = is_present

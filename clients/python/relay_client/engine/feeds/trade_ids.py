@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from relay.protocol.intervals import Interval, IntervalSet
+from relay.model.intervals import Interval, IntervalSet
 
 __all__ = ["TradeIds", "number_of"]
 

@@ -9,10 +9,10 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from itertools import pairwise
 
-from relay.protocol.evidence import LOCAL_NUMBERS, Run, joined
-from relay.protocol.id_series import series_base
-from relay.protocol.intervals import IntervalSet
-from relay.protocol.ranges import Range, subtract, union
+from relay.model.evidence import LOCAL_NUMBERS, Run, joined
+from relay.model.id_series import series_base
+from relay.model.intervals import IntervalSet
+from relay.model.ranges import Range, subtract, union
 from relay_client.values.completeness import Completeness, KnownGap, MissingIds
 
 __all__ = ["Completeness", "KnownGap", "MissingIds", "fold_gaps", "measure", "past_of", "unstored_of"]

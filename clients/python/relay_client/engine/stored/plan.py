@@ -6,10 +6,10 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from relay.errors import SettingsError
+from relay.model.periods import SECOND_NS, align_down_ns, align_up_ns, bar_count
+from relay.model.ranges import Range, subtract
+from relay.model.times import format_ns
 from relay.protocol.codes import ErrorCode
-from relay.protocol.periods import NANOSECONDS, align_down_ns, align_up_ns, bar_count
-from relay.protocol.ranges import Range, subtract
-from relay.protocol.times import format_ns
 
 __all__ = ["HistoryQuery", "merge_closest", "plan_requests", "split_long"]
 
@@ -95,7 +95,7 @@ def merge_closest(gaps: Sequence[Range], *, count_max: int) -> list[Range]:
 
 def split_long(gap: Range, period_seconds: int, closed_ns: int, *, rows_max: int) -> list[Range]:
     """Split a gap into parts of at most ``rows_max`` closed bars; the open end stays with the last part."""
-    step_ns = rows_max * period_seconds * NANOSECONDS
+    step_ns = rows_max * period_seconds * SECOND_NS
     parts: list[Range] = []
     start_ns = gap.start_ns
     while min(gap.end_ns, closed_ns) - start_ns > step_ns:

@@ -1,9 +1,9 @@
 // The data view: a calendar of what is stored, a chosen range, and the recordings.
-import { Calendar } from "./calendar.js";
+import { Calendar } from "./data/calendar.js";
 import { field, onSubmit, poll } from "./dom.js";
 import { parameter, remember } from "./location.js";
-import { chooseRange, refreshSpans, showRange } from "./range.js";
-import { showRecordings } from "./recordings.js";
+import { chooseRange, refreshSpans, showRange } from "./data/range.js";
+import { showRecordings } from "./data/recordings.js";
 
 /** @param {Session} session */
 export function show({ roles }) {

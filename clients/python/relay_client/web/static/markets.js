@@ -1,23 +1,23 @@
 // The markets view: live, or at a stored time.
 import { get } from "./api.js";
-import { Chart } from "./chart.js";
-import { offerCode } from "./chart-code.js";
-import { Cursor } from "./cursor.js";
+import { Chart } from "./markets/chart.js";
+import { offerCode } from "./markets/chart-code.js";
+import { Cursor } from "./markets/cursor.js";
 import { attempt, byId, field, link, notify, onSubmit, patch, poll } from "./dom.js";
 import { offerDownload } from "./downloads.js";
-import { showFeed } from "./feed.js";
-import { mayUse, showFinder } from "./finder.js";
+import { showFeed } from "./markets/feed.js";
+import { mayUse, showFinder } from "./markets/finder.js";
 import { onFirings } from "./firings.js";
-import { HeatMap } from "./heat.js";
+import { HeatMap } from "./markets/heat.js";
 import { isoOf, localOf, MILLISECOND, parseInstant, present, SECOND, secondsOf } from "./instant.js";
-import { LATER_BARS, Loader } from "./loader.js";
+import { LATER_BARS, Loader } from "./markets/loader.js";
 import { parameter, remember, urlWith, withPreferences } from "./location.js";
-import { MidPrices } from "./mid.js";
-import { lastPrice } from "./moment.js";
-import { Pane } from "./panes.js";
-import { Player } from "./player.js";
-import { Series } from "./series.js";
-import { drawStrip } from "./strip.js";
+import { MidPrices } from "./markets/mid.js";
+import { lastPrice } from "./markets/moment.js";
+import { Pane } from "./markets/panes.js";
+import { Player } from "./markets/player.js";
+import { Series } from "./markets/series.js";
+import { drawStrip } from "./markets/strip.js";
 import { zone } from "./time.js";
 
 const PERIODS = ["1s", "5s", "15s", "1m", "5m", "15m", "1h", "4h", "1d", "1w"];

@@ -10,11 +10,11 @@ from ingestors.simulation.books.stream import best_texts
 from ingestors.simulation.candle_conventions import float_volume
 from ingestors.simulation.candle_pages import newest_candles
 from ingestors.simulation.grids import FixedGrid
-from ingestors.simulation.limits import Limits, TokenBucket
+from ingestors.simulation.limits import CallBucket, Limits
 from ingestors.simulation.number_text import shortest_text
 from ingestors.simulation.records import Candle, MarketSource, SimulatedListing, SimulatedTrade
 from ingestors.simulation.trade_texts import iso_microseconds
-from relay.protocol.periods import NANOSECONDS
+from relay.model.periods import SECOND_NS
 
 __all__ = ["CoinbaseAdvancedRest"]
 
@@ -46,7 +46,7 @@ class CoinbaseAdvancedRest:
 
     def __init__(self, markets: Mapping[str, MarketSource], *, limits: Limits) -> None:
         self._markets = {symbol.replace("/", "-"): source for symbol, source in markets.items()}
-        self._bucket = TokenBucket(per_second=limits.coinbase_per_second, burst=limits.coinbase_burst)
+        self._bucket = CallBucket(per_second=limits.coinbase_per_second, burst=limits.coinbase_burst)
 
     def routes(self) -> Mapping[str, Handler]:
         """Return the handlers by path."""
@@ -82,7 +82,7 @@ class CoinbaseAdvancedRest:
         return json_answer(
             {
                 "iso": iso_microseconds(call.now_ns),
-                "epochSeconds": str(call.now_ns // NANOSECONDS),
+                "epochSeconds": str(call.now_ns // SECOND_NS),
                 "epochMillis": str(call.now_ns // 10**6),
             }
         )
@@ -111,10 +111,10 @@ class CoinbaseAdvancedRest:
         if "start" not in call.parameters or "end" not in call.parameters:
             raise self._refused("start and end are required")
         grid = FixedGrid(period_seconds)
-        start_ns = grid.ceil_ns(self._integer(call, "start", default=0) * NANOSECONDS)
-        end_ns = self._integer(call, "end", default=0) * NANOSECONDS
+        start_ns = grid.ceil_ns(self._integer(call, "start", default=0) * SECOND_NS)
+        end_ns = self._integer(call, "end", default=0) * SECOND_NS
         limit = self._integer(call, "limit", default=_CANDLES_MAX)
-        count = (grid.floor_ns(end_ns) - start_ns) // (period_seconds * NANOSECONDS) + 1
+        count = (grid.floor_ns(end_ns) - start_ns) // (period_seconds * SECOND_NS) + 1
         if count > _CANDLES_MAX or not 1 <= limit <= _CANDLES_MAX:
             raise self._refused(f"number of candles requested should be at most {_CANDLES_MAX}")
         if call.ignores_start:
@@ -137,9 +137,9 @@ class CoinbaseAdvancedRest:
         end = source.position_at(call.visible.until_ns)
         newest = source.trades(end - 1, end)
         if "end" in call.parameters and not call.ignores_start:
-            end_ns = (self._integer(call, "end", default=0) + 1) * NANOSECONDS
+            end_ns = (self._integer(call, "end", default=0) + 1) * SECOND_NS
             end = min(end, source.position_at(end_ns))
-            start = source.position_at(self._integer(call, "start", default=0) * NANOSECONDS)
+            start = source.position_at(self._integer(call, "start", default=0) * SECOND_NS)
         trades = bent(source.trades(max(end - limit, start), end), call)
         price = shortest_text(newest[-1].price_units, source.listing.price_decimals) if newest else ""
         rows = [_trade_entry(trade, source.listing) for trade in reversed(trades)]
@@ -168,7 +168,7 @@ class CoinbaseAdvancedRest:
 def _candle_entry(row: Candle, listing: SimulatedListing) -> dict[str, str]:
     price = listing.price_decimals
     return {
-        "start": str(row.start_ns // NANOSECONDS),
+        "start": str(row.start_ns // SECOND_NS),
         "low": shortest_text(row.low_units, price),
         "high": shortest_text(row.high_units, price),
         "open": shortest_text(row.open_units, price),

@@ -15,8 +15,8 @@ from ingestors.simulation.plain_session import PlainSession
 from ingestors.simulation.records import BookStep, SimulatedTrade
 from ingestors.simulation.socket_values import CloseSession, Moment, SessionLimits, ToSend
 from ingestors.simulation.trade_texts import iso_microseconds, iso_texts, number_writer
-from relay.protocol.periods import NANOSECONDS
-from relay.protocol.times import format_ns
+from relay.model.periods import MILLISECOND_NS, SECOND_NS
+from relay.model.times import format_ns
 
 __all__ = ["CoinbaseAdvancedSession"]
 
@@ -24,7 +24,6 @@ _TRADES = "market_trades"
 _BOOKS = "level2"
 _HEARTBEATS = "heartbeats"
 _BOOKS_MAX = 30
-_MILLISECOND_NS = 10**6
 _MESSAGE_TRADES_MAX = 100
 
 
@@ -77,12 +76,12 @@ class CoinbaseAdvancedSession(PlainSession):
         """Return a heartbeat every second, or close a connection that is idle or has not subscribed in time."""
         wall_ns = moment.wall_ns
         if not self._has_subscribed:
-            late = wall_ns - self._opened_ns >= self._limits.subscribe_within_ms * _MILLISECOND_NS
+            late = wall_ns - self._opened_ns >= self._limits.subscribe_within_ms * MILLISECOND_NS
             return [CloseSession(1000, "subscribe timeout")] if late else ()
         if not self._wants_heartbeats:
-            idle = wall_ns - self._sent_ns >= self._limits.idle_ms * _MILLISECOND_NS
+            idle = wall_ns - self._sent_ns >= self._limits.idle_ms * MILLISECOND_NS
             return [CloseSession(1000, "idle")] if idle else ()
-        if wall_ns - self._heartbeat_ns < self._limits.heartbeat_ms * _MILLISECOND_NS:
+        if wall_ns - self._heartbeat_ns < self._limits.heartbeat_ms * MILLISECOND_NS:
             return ()
         self._heartbeat_ns = wall_ns
         self._heartbeats += 1
@@ -181,13 +180,13 @@ def _event(feed: MarketFeed, trades: Sequence[SimulatedTrade], kind: str) -> msg
 
 
 def _iso_nanoseconds(time_ns: int) -> str:
-    seconds, rest = divmod(time_ns, NANOSECONDS)
-    return f"{format_ns(seconds * NANOSECONDS)[:-1]}.{rest:09d}Z"
+    seconds, rest = divmod(time_ns, SECOND_NS)
+    return f"{format_ns(seconds * SECOND_NS)[:-1]}.{rest:09d}Z"
 
 
 def _go_time(time_ns: int) -> str:
     text = _iso_nanoseconds(time_ns)
-    return f"{text[:10]} {text[11:-1]} +0000 UTC m=+{time_ns // NANOSECONDS % 10**6}.{time_ns % NANOSECONDS:09d}"
+    return f"{text[:10]} {text[11:-1]} +0000 UTC m=+{time_ns // SECOND_NS % 10**6}.{time_ns % SECOND_NS:09d}"
 
 
 def _failure(message: str) -> bytes:

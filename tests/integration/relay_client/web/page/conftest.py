@@ -9,7 +9,7 @@ from relay.protocol.v1.recording_pb2 import RecordingHole, RecordingReply, Recor
 from tests.integration.relay_client.test_triggers import Desk
 from tests.integration.relay_client.web.page.stored import hours, store_past
 from tests.support.client_world import BTC, ready_world
-from tests.support.live_world import LiveWorld
+from tests.support.feeds.live_world import LiveWorld
 from tests.support.web import shared_window, watched_page, web_server
 
 

@@ -3,13 +3,13 @@
 from contextlib import closing
 from itertools import pairwise
 
-from relay.protocol.ranges import Range
+from relay.model.ranges import Range
+from relay.tables.verify.results import CheckResult, Difference
 from relay.tables.verify.stored import VerdictWriter
-from relay.tables.verify.testimony import Difference, Testimony
 from relay.tables.verify.verdicts import VerifiedDay
 from tests.support.client_world import minutes
-from tests.support.lake import DAY_NS
-from tests.support.research import MS, START_NS, made_up_book, made_up_market, store, store_books
+from tests.support.stored.lake import DAY_NS
+from tests.support.stored.research import MS, START_NS, made_up_book, made_up_market, store, store_books
 
 ETH = made_up_market("ETH/USDT.BINANCE", 1)
 ETH_BOOK = made_up_book(ETH.ticker, 1)
@@ -39,8 +39,10 @@ def store_past(tables):
     store_books(tables, [ETH_BOOK, ONLY_BOOK], files=2)
     first = Range(MIDNIGHT_NS - DAY_NS, MIDNIGHT_NS)
     second = Range(MIDNIGHT_NS, MIDNIGHT_NS + DAY_NS)
-    differing = Testimony("candles", checked=(first,), differences=(Difference(DIFFERENCE_NS, "volume", "<b>1", "2"),))
-    agreeing = Testimony("candles", checked=(second,))
+    differing = CheckResult(
+        "candles", checked=(first,), differences=(Difference(DIFFERENCE_NS, "volume", "<b>1", "2"),)
+    )
+    agreeing = CheckResult("candles", checked=(second,))
     days = [VerifiedDay(ETH.ticker, "tick", one.checked[0], 1, None, (one,)) for one in (differing, agreeing)]
     with closing(VerdictWriter(tables)) as writer:
         writer.store(days)

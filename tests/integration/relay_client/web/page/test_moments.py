@@ -8,8 +8,8 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from relay.protocol.kinds.registry import KINDS
-from relay.protocol.times import format_ns
+from relay.model.kinds.registry import KINDS
+from relay.model.times import format_ns
 from tests.integration.relay_client.web.page.stored import (
     ETH,
     ETH_BOOK,
@@ -22,7 +22,7 @@ from tests.integration.relay_client.web.page.stored import (
 )
 from tests.support.client_world import BTC
 from tests.support.commands import run_command
-from tests.support.research import MS, START_NS, estimated_receipt, proved_quote
+from tests.support.stored.research import MS, START_NS, estimated_receipt, proved_quote
 
 OPEN = {"start": None, "end": None}
 

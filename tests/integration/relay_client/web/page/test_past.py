@@ -8,8 +8,8 @@ from urllib.parse import urlencode
 import pytest
 from playwright.sync_api import expect
 
-from relay.protocol.ranges import Range
-from relay.protocol.times import format_ns
+from relay.model.ranges import Range
+from relay.model.times import format_ns
 from relay.protocol.v1.request_pb2 import HistoryReadyNotification
 from tests.integration.relay_client.web.page.stored import (
     DIFFERENCE_NS,
@@ -22,7 +22,7 @@ from tests.integration.relay_client.web.page.stored import (
     missing_trades,
 )
 from tests.support.client_world import BTC
-from tests.support.research import MS, START_NS, proved_quote
+from tests.support.stored.research import MS, START_NS, proved_quote
 from tests.support.web import candles, drawn, ladder, of_chart, until, web_server
 
 

@@ -132,19 +132,22 @@ def test_the_logic_of_numbers_ladder_panes_heat_map_and_firings(page):
     assert [call(page, "numbers", "grouped", text, 2) for text in ("54476", "0.123450")] == ["54,476.00", "0.12345"]
 
     levels = [["0.3", "0.1"], ["0.25", "0.2"], ["0.2", "9007199254740993"]]
-    assert call(page, "levels", "groupLevels", levels, "0.1", "bids") == [
+    assert call(page, "markets/levels", "groupLevels", levels, "0.1", "bids") == [
         ["0.30", "0.1"],
         ["0.20", "9007199254740993.2"],
     ]
-    assert call(page, "levels", "groupLevels", levels[::-1], "0.1", "asks")[1] == ["0.30", "0.3"]
+    assert call(page, "markets/levels", "groupLevels", levels[::-1], "0.1", "asks")[1] == ["0.30", "0.3"]
 
     readings = [{"time": 60, "text": "a", "lasts": 120}, {"time": 310, "text": "b", "lasts": 0}]
     buckets = [{"time": time} for time in range(0, 420, 60)]
-    assert call(page, "series", "valuesByBucket", readings, buckets, 60) == [[60, "a"], [120, "a"], [300, "b"]]
+    assert call(page, "markets/series", "valuesByBucket", readings, buckets, 60) == [[60, "a"], [120, "a"], [300, "b"]]
 
-    assert call(page, "heat", "sampleTimes", 0, 600, 60) == {"every": 1, "times": [*range(600)]}
-    assert call(page, "heat", "sampleTimes", 0, 60_000, 60) == {"every": 15, "times": [*range(49_200, 60_000, 15)]}
-    assert len(call(page, "heat", "sampleTimes", 0, 3_600_000, 3_600)["times"]) == 86_400 // 900
+    assert call(page, "markets/heat", "sampleTimes", 0, 600, 60) == {"every": 1, "times": [*range(600)]}
+    assert call(page, "markets/heat", "sampleTimes", 0, 60_000, 60) == {
+        "every": 15,
+        "times": [*range(49_200, 60_000, 15)],
+    }
+    assert len(call(page, "markets/heat", "sampleTimes", 0, 3_600_000, 3_600)["times"]) == 86_400 // 900
 
     def firing(name, *, is_replayed):
         return {"trigger_id": "t", "match_id": name, "fired_at": "1970-01-01T00:00:01Z", "is_replayed": is_replayed}

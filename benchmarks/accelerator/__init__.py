@@ -1,0 +1,1 @@
+"""Benchmarks of the accelerator's rings, codecs, transports, log and Raft."""

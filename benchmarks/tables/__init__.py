@@ -1,0 +1,1 @@
+"""Benchmarks of fetching, importing, reading and verifying stored data."""

@@ -1,0 +1,251 @@
+"""Checks of stored data: of days against their witnesses, and of bars against ticks and the settling time."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from decimal import Decimal
+from typing import TYPE_CHECKING, Any
+
+from relay.errors import SettingsError
+from relay.model.periods import DAY_NS
+from relay.model.ranges import Range
+from relay.model.scaled import plain_text
+from relay.model.times import TIME_NS_MAX, TimeUnit
+from relay.protocol.codes import ErrorCode
+from relay_client.common.arguments import checked_pattern, checked_period, checked_ticker, flag, items
+from relay_client.common.flow import Flow, run, run_async
+from relay_client.common.times import SpanLike, TimeLike, parse_range
+from relay_client.connection.context import ClientContext
+from relay_client.market_flows import check_readable
+from relay_client.stored.verdicts import read_verdicts
+from relay_client.values.verification import Verification
+
+if TYPE_CHECKING:
+    from relay.tables.port import PrematureRange
+
+__all__ = ["AsyncBarChecks", "BarChecks", "Disagreement", "verified_span"]
+
+
+@dataclass(frozen=True, slots=True)
+class Disagreement:
+    """A bar made from a complete tick stream that differs from the exchange's settled candle, which was kept.
+
+    Attributes:
+        values: for each field that differs, the value from ticks and the exchange's value.
+    """
+
+    period_seconds: int
+    start: datetime
+    values: dict[str, tuple[Decimal, Decimal]]
+
+
+class BarChecks:
+    """Read-only checks of stored data, available as ``client.checks``."""
+
+    def __init__(self, owner: object, context: ClientContext) -> None:
+        # A client closes itself when its last reference goes.
+        self._owner = owner
+        self._context = context
+
+    def verify(
+        self,
+        tickers: str | Iterable[str] = "*",
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        fetch: bool = False,
+        timeout: float | None = None,
+    ) -> Verification:
+        """Return a verdict and a digest for each stored market, data kind and UTC day. No row is changed.
+
+        Args:
+            tickers: tickers or patterns.
+            start, end, last, unit: as in ``Client.history``; without any of them, yesterday.
+            fetch: first ask the exchange for its 24 h volume and its candles, which are stored as by ``history``.
+            timeout: seconds for the whole call.
+        """
+        span = verified_span(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns())
+        return run(_verify(self._context, tickers, span, fetch=fetch, timeout_s=timeout), timeout)
+
+    def verdicts(
+        self,
+        tickers: str = "*",
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        timeout: float | None = None,
+    ) -> Verification:
+        """Return the stored verdicts on the UTC days that touch a range. A day that was not verified has none.
+
+        Args:
+            tickers: a ticker or a pattern.
+            start, end, last, unit: as in ``Client.history``; without any of them, all days.
+            timeout: seconds for the whole call.
+        """
+        span = _stored_span(start=start, end=end, last=last, unit=unit)
+        return run(read_verdicts(self._context, checked_pattern(tickers), span, timeout_s=timeout), timeout)
+
+    def disagreements(
+        self,
+        ticker: str,
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        timeout: float | None = None,
+    ) -> list[Disagreement]:
+        """Return the disagreements of all periods in a range; the arguments are those of ``Client.history``."""
+        return run(
+            _disagreements(self._context, ticker, start=start, end=end, last=last, unit=unit, timeout_s=timeout),
+            timeout,
+        )
+
+    def premature(self, *, settling: str | int | None = None, timeout: float | None = None) -> Sequence[PrematureRange]:
+        """Return covered ranges that were only ever fetched within the settling time, newest first.
+
+        Args:
+            settling: judge everything stored by this time (``15m``, or seconds). By default only data of format
+                version 1 is judged, by each exchange's default settling time.
+            timeout: seconds for the whole call.
+        """
+        return run(_premature(self._context, settling, timeout), timeout)
+
+    def unproven(self, *, timeout: float | None = None) -> Sequence[PrematureRange]:
+        """Return ranges that versions before 0.3.0 stored as empty without a bar on both sides, newest first."""
+        return run(self._context.read(lambda tables: tables.unproven_ranges(), timeout_s=timeout), timeout)
+
+
+class AsyncBarChecks:
+    """The same checks of :class:`~relay_client.AsyncClient`."""
+
+    def __init__(self, owner: object, context: ClientContext) -> None:
+        self._owner = owner
+        self._context = context
+
+    async def verify(
+        self,
+        tickers: str | Iterable[str] = "*",
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        fetch: bool = False,
+        timeout: float | None = None,
+    ) -> Verification:
+        """See :meth:`BarChecks.verify`."""
+        span = verified_span(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns())
+        return await run_async(_verify(self._context, tickers, span, fetch=fetch, timeout_s=timeout), timeout)
+
+    async def verdicts(
+        self,
+        tickers: str = "*",
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        timeout: float | None = None,
+    ) -> Verification:
+        """See :meth:`BarChecks.verdicts`."""
+        span = _stored_span(start=start, end=end, last=last, unit=unit)
+        return await run_async(read_verdicts(self._context, checked_pattern(tickers), span, timeout_s=timeout), timeout)
+
+    async def disagreements(
+        self,
+        ticker: str,
+        *,
+        start: TimeLike | None = None,
+        end: TimeLike | None = None,
+        last: SpanLike | None = None,
+        unit: TimeUnit | None = None,
+        timeout: float | None = None,
+    ) -> list[Disagreement]:
+        """See :meth:`BarChecks.disagreements`."""
+        flow = _disagreements(self._context, ticker, start=start, end=end, last=last, unit=unit, timeout_s=timeout)
+        return await run_async(flow, timeout)
+
+    async def premature(
+        self, *, settling: str | int | None = None, timeout: float | None = None
+    ) -> Sequence[PrematureRange]:
+        """See :meth:`BarChecks.premature`."""
+        return await run_async(_premature(self._context, settling, timeout), timeout)
+
+    async def unproven(self, *, timeout: float | None = None) -> Sequence[PrematureRange]:
+        """See :meth:`BarChecks.unproven`."""
+        return await run_async(self._context.read(lambda tables: tables.unproven_ranges(), timeout_s=timeout), timeout)
+
+
+def verified_span(
+    *, start: TimeLike | None, end: TimeLike | None, last: SpanLike | None, unit: TimeUnit | None, now_ns: int
+) -> Range:
+    """Return the range of a call, by default yesterday."""
+    if start is None and end is None and last is None:
+        today_ns = now_ns // DAY_NS * DAY_NS
+        return Range(today_ns - DAY_NS, today_ns)
+    return Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=now_ns))
+
+
+def _stored_span(
+    *, start: TimeLike | None, end: TimeLike | None, last: SpanLike | None, unit: TimeUnit | None
+) -> Range:
+    if start is None and end is None and last is None:
+        return Range(0, TIME_NS_MAX)
+    return Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns()))
+
+
+def _verify(
+    context: ClientContext, tickers: str | Iterable[str], span: Range, *, fetch: bool, timeout_s: float | None
+) -> Flow[Verification]:
+    from relay_client.checks.verification import verify
+
+    given = [tickers] if isinstance(tickers, str) else items("tickers", tickers, code=ErrorCode.INVALID_TICKER)
+    if not given:
+        raise SettingsError("expected at least one ticker, got none", code=ErrorCode.INVALID_TICKER)
+    return verify(
+        context, [checked_pattern(one) for one in given], span, fetch=flag("fetch", fetch), timeout_s=timeout_s
+    )
+
+
+def _disagreements(
+    context: ClientContext,
+    ticker: str,
+    *,
+    start: TimeLike | None,
+    end: TimeLike | None,
+    last: SpanLike | None,
+    unit: TimeUnit | None,
+    timeout_s: float | None,
+) -> Flow[list[Disagreement]]:
+    ticker = checked_ticker(ticker)
+    span = Range(*parse_range(start=start, end=end, last=last, unit=unit, now_ns=time.time_ns()))
+    rows = yield from context.read(lambda tables: tables.disagreements(ticker, within=span), timeout_s=timeout_s)
+    if not len(rows):
+        yield from check_readable(context, ticker, timeout_s=timeout_s)
+    return [_disagreement(row) for row in rows.to_pylist()]
+
+
+def _premature(
+    context: ClientContext, settling: str | int | None, timeout_s: float | None
+) -> Flow[Sequence[PrematureRange]]:
+    seconds = None if settling is None else checked_period(settling)
+    return context.read(lambda tables: tables.premature_ranges(settling_seconds=seconds), timeout_s=timeout_s)
+
+
+def _disagreement(row: dict[str, Any]) -> Disagreement:
+    names = [column.removeprefix("made_") for column in row if column.startswith("made_")]
+    pairs = {name: (row[f"made_{name}"], row[f"fetched_{name}"]) for name in names}
+    values = {
+        name: (Decimal(plain_text(Decimal(made))), Decimal(plain_text(Decimal(fetched))))
+        for name, (made, fetched) in pairs.items()
+        if None not in (made, fetched) and made != fetched
+    }
+    return Disagreement(row["period_seconds"], row["start"], values)

@@ -1,0 +1,123 @@
+"""Flows that verify stored days, and that read the verdicts which the platform has stored."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from functools import partial
+
+from relay.errors import RelayError
+from relay.model.kinds.registry import TICK
+from relay.model.periods import DAY_NS
+from relay.model.ranges import Range, intersect
+from relay.tables.port import StoredSeries
+from relay.tables.verify.days import batches_of, verify_days
+from relay.tables.verify.plan import MarketDay, plan_days, unmatched_error
+from relay.tables.verify.probable_conventions import decided, stored_peers
+from relay.tables.verify.reads import WitnessTables
+from relay.tables.verify.results import CheckResult
+from relay.tables.verify.units import DayVolume
+from relay.tables.verify.verdicts import VerifiedDay
+from relay_client.common.flow import Flow
+from relay_client.connection.context import ClientContext
+from relay_client.market_flows import read_statistics
+from relay_client.stored.flows import history, history_query
+from relay_client.stored.inventory import read_series
+from relay_client.stored.result import History
+from relay_client.values.statistics import TickerStatistics
+from relay_client.values.verification import Verification
+
+__all__ = ["verify"]
+
+_DAY_CANDLES_SECONDS = 900
+"""Every exchange has these, and a day of them is one request."""
+_DAY_CANDLES_NS = DAY_NS + 2 * 3_600 * 10**9
+
+
+def verify(
+    context: ClientContext, patterns: Sequence[str], span: Range, *, fetch: bool, timeout_s: float | None
+) -> Flow[Verification]:
+    """Verify each day of a range in which a ticker has rows. One with rows only at other times is unchecked.
+
+    Raises:
+        PeerError: UNKNOWN_SYMBOL; a pattern matches nothing that is stored.
+    """
+    days: dict[tuple[Range, str], MarketDay] = {}
+    traded: dict[str, StoredSeries] = {}
+    found = []
+    for pattern in patterns:
+        stored = yield from read_series(context, pattern, timeout_s=timeout_s)
+        if not stored:
+            raise unmatched_error(pattern)
+        traded |= {one.ticker: one for one in stored if one.kind == TICK.name}
+        plan = partial(plan_days, stored=stored, span=span, now_ns=time.time_ns())
+        planned = yield from context.read(plan, timeout_s=timeout_s)
+        days |= {(one.span, one.ticker): one for one in planned}
+        if not planned:
+            found.append(VerifiedDay(pattern, TICK.name, span, 0, None, (CheckResult("files", silence="no rows"),)))
+    fetcher = _Fetcher(context, timeout_s)
+    if fetch:
+        for series in traded.values():
+            yield from fetcher.fetch(series, span)
+    for batch in batches_of([days[key] for key in sorted(days)]):
+        found += yield from context.read(partial(_verified, batch=batch, fetcher=fetcher), timeout_s=timeout_s)
+    peers = yield from context.read(partial(stored_peers, days=found), timeout_s=timeout_s)
+    verification = Verification(sorted(decided(found, peers), key=lambda one: (one.ticker, one.span)))
+    verification.warnings = tuple(fetcher.warnings)
+    return verification
+
+
+def _verified(tables: WitnessTables, *, batch: Sequence[MarketDay], fetcher: _Fetcher) -> list[VerifiedDay]:
+    """Only the server can ask raw messages and daily files, so their account comes from its verdicts."""
+    days = list(verify_days(tables, batch, fetcher.volumes))
+    try:
+        rows = tables.read_verdicts(batch[0].ticker if len(batch) == 1 else "*", within=batch[0].span)
+    except RelayError as error:
+        fetcher.warnings.append(f"stored verdicts: {error}")
+        return days
+    stored = {(one.ticker, one.kind, one.span): one for one in map(VerifiedDay.of_row, rows.to_pylist())}
+    return [one.recalling(stored.get((one.ticker, one.kind, one.span))) for one in days]
+
+
+class _Fetcher:
+    """Asks the exchanges for witnesses of trades. A market for which that fails is verified without them."""
+
+    def __init__(self, context: ClientContext, timeout_s: float | None) -> None:
+        self._context = context
+        self._timeout_s = timeout_s
+        self._statistics: dict[str, dict[str, TickerStatistics]] = {}
+        self.volumes: dict[str, DayVolume] = {}
+        self.warnings: list[str] = []
+
+    def fetch(self, trades: StoredSeries, span: Range) -> Flow[None]:
+        """Store the candles of the traded time, and note the 24 h volume if that time is recent."""
+        for both in intersect(span, [trades.span]):
+            try:
+                yield from self._candles(trades.ticker, both, 60)
+                if both.end_ns > time.time_ns() - 2 * DAY_NS:
+                    yield from self._day_volume(trades.ticker)
+            except RelayError as error:
+                self.warnings.append(f"witnesses of {trades.ticker}: {error}")
+
+    def _day_volume(self, ticker: str) -> Flow[None]:
+        exchange = ticker.rpartition(".")[2]
+        if exchange not in self._statistics:
+            # An exchange that fails is asked once.
+            self._statistics[exchange] = {}
+            rows = yield from read_statistics(self._context, exchange, timeout_s=self._timeout_s, contracts=True)
+            self._statistics[exchange] = {row.ticker: row for row in rows}
+        if (row := self._statistics[exchange].get(ticker)) is None:
+            return
+        end_ns = int(row.time.timestamp()) * 10**9
+        candles = yield from self._candles(ticker, Range(end_ns - _DAY_CANDLES_NS, end_ns), _DAY_CANDLES_SECONDS)
+        if not candles.warning:
+            self.volumes[ticker] = DayVolume(end_ns, row.volume, row.quote_volume, candles.to_arrow())
+
+    def _candles(self, ticker: str, span: Range, period: int) -> Flow[History]:
+        query = history_query(
+            self._context, ticker, start=span.start_ns, end=span.end_ns, last=None, period=period, limit=None, unit="ns"
+        )
+        candles = yield from history(self._context, query, timeout_s=self._timeout_s, on_progress=None)
+        if candles.warning:
+            self.warnings.append(f"candles of {ticker}: {candles.warning}")
+        return candles

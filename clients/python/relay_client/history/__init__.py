@@ -1,1 +1,0 @@
-"""Stored data: history requests, bars and ticks read from the tables."""

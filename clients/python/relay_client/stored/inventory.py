@@ -1,0 +1,89 @@
+"""What is stored, for each ticker, data kind and period."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from relay.protocol.recordings import BARS
+from relay.tables.port import StoredSeries
+from relay_client.common.arguments import checked_pattern, stored_kind, typed_kind
+from relay_client.common.flow import Flow
+from relay_client.common.frames import Tabular
+from relay_client.common.times import TimeLike, from_ns, parse_time_ns
+from relay_client.market_flows import check_readable
+from relay_client.stored.lives import series_in_life
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+    from relay_client.connection.context import ClientContext
+
+__all__ = ["Inventory", "read_inventory", "read_series"]
+
+
+class Inventory(list[StoredSeries], Tabular):
+    """A list of :class:`StoredSeries`, ascending by ticker, kind and period."""
+
+    def to_arrow(self) -> pa.Table:
+        """Return one row for each series."""
+        import pyarrow as pa
+
+        time = pa.timestamp("us", tz="UTC")
+        return pa.table(
+            {
+                "ticker": pa.array([one.ticker for one in self], pa.string()),
+                "kind": pa.array([one.kind for one in self], pa.string()),
+                "period_seconds": pa.array([one.period_seconds for one in self], pa.int32()),
+                "start": pa.array([from_ns(one.span.start_ns) for one in self], time),
+                "end": pa.array([from_ns(one.span.end_ns) for one in self], time),
+                "rows": pa.array([one.rows for one in self], pa.int64()),
+                "size_bytes": pa.array([one.size_bytes for one in self], pa.int64()),
+                "completeness": pa.array([one.completeness for one in self], pa.float64()),
+                "sources": pa.array([", ".join(source.name for source in one.sources) for one in self], pa.string()),
+            }
+        )
+
+    def _caption(self) -> str:
+        return f"{len(self):,} stored series"
+
+    def _index(self) -> list[str]:
+        return ["ticker", "kind", "period_seconds"]
+
+
+def read_inventory(
+    context: ClientContext, tickers: str, *, kind: str | None, since: TimeLike | None, timeout_s: float | None
+) -> Flow[Inventory]:
+    """Read the inventory for a user, who gets its ranges as tuples."""
+    found = yield from read_series(context, tickers, kind=kind, since=since, timeout_s=timeout_s)
+    found = yield from series_in_life(context, found)
+    return Inventory(map(_with_tuples, found))
+
+
+def read_series(
+    context: ClientContext,
+    tickers: str,
+    *,
+    kind: str | None = None,
+    since: TimeLike | None = None,
+    timeout_s: float | None,
+) -> Flow[list[StoredSeries]]:
+    """Read the inventory; a single ticker that is neither stored nor listed raises UNKNOWN_SYMBOL."""
+    context.session.check_usable()
+    pattern = checked_pattern(tickers)
+    name = "" if kind is None else BARS if typed_kind(kind) == BARS else stored_kind(kind).name
+    since_ns = 0 if since is None else parse_time_ns(since, what="since")
+    found = yield from context.read(lambda t: t.inventory(pattern, kind=name, since_ns=since_ns), timeout_s=timeout_s)
+    if not found and "*" not in pattern:
+        yield from check_readable(context, pattern, timeout_s=timeout_s)
+    return found
+
+
+def _with_tuples(series: StoredSeries) -> StoredSeries:
+    return replace(
+        series,
+        covered=tuple(series.covered),
+        provisional=tuple(series.provisional),
+        from_ticks=tuple(series.from_ticks),
+        sources=tuple(replace(one, ranges=tuple(one.ranges)) for one in series.sources),
+    )

@@ -1,0 +1,70 @@
+"""A long read outlives the evidence that it began with: rows may be deleted, or expire, before it reaches them."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from relay.errors import RetryableError
+from relay.model.kinds.kind import Kind
+from relay.model.ranges import Range, describe, intersect, subtract
+from relay.protocol.codes import ErrorCode
+from relay.protocol.v1 import request_pb2
+from relay_client.stored.tick_flows import reports_of
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+    from relay_client.connection.context import ClientContext
+
+__all__ = ["Proof"]
+
+
+@dataclass(frozen=True, slots=True)
+class Proof:
+    """The time of a series that was proved when a call began. Its methods block."""
+
+    context: ClientContext
+    reply: request_pb2.ProbeReply
+    kind: Kind
+    ticker: str
+    proved: Sequence[Range]
+
+    def lost(self, within: Range) -> list[Range]:
+        """Return what of it in a range is no longer proved. Ask after the rows are read."""
+        if not (proved := intersect(within, self.proved)):
+            return []
+        hull = Range(proved[0].start_ns, proved[-1].end_ns)
+        with self.context.lake.reader(self.reply) as tables:
+            report = reports_of(tables, self.kind, [self.ticker], hull, now_ns=time.time_ns())[self.ticker]
+        return subtract(hull, [*subtract(hull, proved), *subtract(hull, report.missing_ranges)])
+
+    def checked(self, pages: Iterable[pa.Table], end_ns: int) -> Iterator[pa.Table]:
+        """Pass on the pages of a range, which have times and numbers. Consecutive numbers need no second look.
+
+        Raises:
+            RetryableError: time between the first row and the range's end is no longer proved.
+        """
+        import numpy as np
+
+        last: tuple[int, int] | None = None
+        for page in pages:
+            times = page["time_ns"]
+            numbers = page[self.kind.storage.number].to_numpy()
+            after_ns, number = last or (times[0].as_py(), int(numbers[0]) - 1)
+            last = times[-1].as_py(), int(numbers[-1])
+            if number < 0 or numbers[0] != number + 1 or (np.diff(numbers) != 1).any():
+                self._check(Range(after_ns + 1, last[0]))
+            yield page
+        if last is not None:
+            self._check(Range(last[0] + 1, end_ns))
+
+    def _check(self, within: Range) -> None:
+        if lost := self.lost(within):
+            raise RetryableError(
+                f"expected the rows of {self.ticker}|{self.kind.name} that were stored when the call began, but "
+                f"{describe(lost)} has gone missing since, such as by a deletion; call again",
+                code=ErrorCode.STORAGE,
+            )

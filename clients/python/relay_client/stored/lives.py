@@ -1,0 +1,478 @@
+"""Leaves out what exchanges go on publishing after a market's end, and warns of other time outside its life."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar, cast
+
+from relay.errors import RelayError
+from relay.model.kinds.registry import FUNDING
+from relay.model.lives import OUTSIDE_LIFE, Absence, absences_of
+from relay.model.periods import SECOND_NS, align_down_ns, align_up_ns, bar_count
+from relay.model.ranges import Range, intersect, subtract, union
+from relay.model.times import TIME_NS_MAX, format_ns
+from relay.protocol.codes import ErrorCode
+from relay.protocol.recordings import BARS
+from relay.protocol.v1.market_pb2 import Market
+from relay.tables.port import StoredSeries, holes_of
+from relay.tables.time_limits import check_time
+from relay_client.common.arguments import flag, stored_kind, whole
+from relay_client.common.flow import Flow, call
+from relay_client.engine.stored.plan import HistoryQuery
+from relay_client.stored.fetching import fetched_records
+from relay_client.stored.outcome import RequestStatus
+from relay_client.stored.result import History
+from relay_client.stored.rollup import starts_inside
+from relay_client.stored.stored_records import StoredRecords
+from relay_client.ticker_lists import ByTicker, takes_lists
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+    from relay.protocol.topics import MarketTopic
+    from relay_client.common.lake import Tables
+    from relay_client.connection.context import ClientContext
+    from relay_client.stored.stored_batches import StoredBatches
+    from relay_client.values.completeness import Completeness
+
+__all__ = [
+    "bars_in_life",
+    "batches_in_life",
+    "completeness_in_life",
+    "may_have_ended",
+    "read_unsettled",
+    "records_in_life",
+    "report_in_life",
+    "series_in_life",
+    "settlements_outside",
+    "with_life",
+]
+
+R = TypeVar("R", bound=StoredRecords[Any])
+_REUSE_S = 60
+_SINGLE_READS_MAX = 8
+"""For more tickers, one read of all listings replaces most reads of single ones."""
+_NEARBY_NS = 86_400 * SECOND_NS
+"""Candles so near a range count as evidence of trading, because a short range holds no whole candle."""
+_FLAT_NS_MIN = 86_400 * SECOND_NS
+_REPEATS_MIN = 10
+"""So many flat candles or equal rates suggest an end, if no exchange lists the market as active."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Life:
+    """What the stored listings say about a ticker. ``failure`` says why they cannot be read."""
+
+    absences: Sequence[Absence] = ()
+    is_active: bool = False
+    failure: str = ""
+
+    def touching(self, span: Range) -> list[Absence]:
+        """Return the absences that have begun, and that overlap a range."""
+        return [one for one in self.absences if one.span.start_ns <= time.time_ns() and intersect(span, [one.span])]
+
+    def ended(self, span: Range) -> list[Range]:
+        """Return those of them that the exchange has stated."""
+        return [one.span for one in self.touching(span) if one.is_stated]
+
+    def notes(self, span: Range) -> list[str]:
+        """Return what to say about a range, each to follow the ticker."""
+        if self.failure:
+            return [f"may have ended, for its listing cannot be read: {self.failure}"]
+        return list(map(str, self.touching(span)))
+
+
+def bars_in_life(
+    context: ClientContext, query: HistoryQuery, read: Callable[[HistoryQuery], Flow[History]]
+) -> Flow[History]:
+    """Read a history, and apply its market's life to it."""
+    found = yield from read(query)
+    life = yield from _read_life(context, query.ticker, is_fresh=bool(found.requests))
+    kept = _living_bars(found, life)
+    if query.limit is None or not len(kept) < query.limit == len(found):
+        return kept
+    # Bars that are left out must not use up the limit before trading resumes.
+    ended = life.ended(query.wanted)
+    between = [one for one in ended if one.end_ns < query.end_ns]
+    limit = query.limit
+    limit_max = context.settings.rows_per_request_max
+    while len(kept) < query.limit and len(found) == limit < limit_max:
+        # Only stored trades justify reading beyond the last end, which years of flat candles may follow.
+        untraded = yield from _read_untraded(context, query.ticker, ended, query.wanted, query.period_seconds)
+        skipped = intersect(query.wanted, union([*between, *_without(ended, untraded)]))
+        needed = query.limit + sum(bar_count(one.start_ns, one.end_ns, query.period_seconds) for one in skipped)
+        if needed <= limit:
+            break
+        limit = min(needed, limit_max)
+        found = yield from read(replace(query, limit=limit))
+        kept = _living_bars(found, life)
+    if len(kept) >= query.limit:
+        # What is missing after the last returned bar must not count.
+        last_ns = _starts_ns(kept.to_arrow())[query.limit - 1].as_py()
+        count = _starts_ns(found.to_arrow()).index(last_ns).as_py() + 1
+        if count < limit:
+            exact = yield from read(replace(query, limit=count, refresh=False))
+            kept = _living_bars(replace(exact, requests=(*found.requests, *exact.requests)), life)
+    elif len(found) == limit_max:
+        note = f"may have later candles with trades, since only {limit_max:,} were read; use a later start"
+        kept = replace(kept, warning=_warning(kept.warning, query.ticker, [note]))
+    return replace(kept, query=query, _bars=kept.to_arrow().slice(0, query.limit))
+
+
+def batches_in_life(
+    context: ClientContext, topic: MarketTopic, reading: Flow[StoredBatches], *, after_end: bool
+) -> Flow[StoredBatches]:
+    """Read batches, and apply their market's life to them. No end is inferred, which would need all rows."""
+    after_end = flag("after_end", after_end)
+    found = yield from reading
+    ticker = str(topic.ticker)
+    life = yield from _read_life(context, ticker, is_fresh=False)
+    ended = life.ended(found.span)
+    found = replace(found, warning=_warning("", ticker, life.notes(found.span)), ended_at_ns=_last_end_ns(ended))
+    if ended and topic.period_seconds:
+        ended = intersect(found.span, (_whole_bars(one, topic.period_seconds) for one in ended))
+        found = replace(found, missing=(yield from call(partial(_missing_bars, found, ended))))
+        keep = partial(_bars_outside, ended=ended)
+    elif ended and topic.kind == FUNDING.name:
+        ended = yield from _read_untraded(context, ticker, ended, found.span)
+        report = _without_missing((yield from _read_funding(context, ticker, found.span)), ended).completeness
+        found = replace(found, missing=report.missing_ranges, completeness=report)
+        keep = partial(settlements_outside, ended=ended)
+    else:
+        return found
+    return found if after_end or not ended else found.mapped(keep, found.schema)
+
+
+def read_unsettled(context: ClientContext, ticker: str, span: Range) -> Flow[list[Range]]:
+    """Read the time after stated ends whose funding a read of a range leaves out."""
+    life = yield from _read_life(context, ticker, is_fresh=False)
+    ended = life.ended(span)
+    return (yield from _read_untraded(context, ticker, ended, span)) if ended else []
+
+
+def completeness_in_life(context: ClientContext, kind: str, reading: Flow[Completeness]) -> Flow[Completeness]:
+    """Read the report of one ticker or several, as :func:`records_in_life` gives it."""
+    found: Any = yield from reading
+    if stored_kind(kind) is FUNDING:
+        if not isinstance(found, ByTicker):
+            return (yield from report_in_life(context, found))
+        for ticker, report in found.items():
+            found[ticker] = yield from report_in_life(context, report)
+    return cast("Completeness", found)
+
+
+def report_in_life(context: ClientContext, report: Completeness) -> Flow[Completeness]:
+    """Return a report of funding in which no time after a stated end is missing."""
+    if not report.missing_ranges:
+        return report
+    ended = yield from read_unsettled(context, report.ticker, report.span)
+    if not ended:
+        return report
+    return _without_missing((yield from _read_funding(context, report.ticker, report.span)), ended).completeness
+
+
+def series_in_life(context: ClientContext, stored: Sequence[StoredSeries]) -> Flow[list[StoredSeries]]:
+    """Return an inventory in which the holes of candles and funding after a stated end count as covered."""
+    found = list(stored)
+    with_holes = {index: one for index, one in enumerate(found) if one.kind in (BARS, FUNDING.name) and holes_of(one)}
+    tickers = yield from may_have_ended(context, {one.ticker for one in with_holes.values()})
+    for index, series in with_holes.items():
+        if series.ticker in tickers:
+            found[index] = yield from _covered_after_end(context, series)
+    return found
+
+
+def may_have_ended(context: ClientContext, tickers: Collection[str]) -> Flow[set[str]]:
+    """Read which of many tickers need their life read. It includes all that have a stated end."""
+    if len(tickers) <= _SINGLE_READS_MAX:
+        return set(tickers)
+    now_ns = time.time_ns()
+    try:
+        states = yield from context.read(lambda tables: tables.markets_at(now_ns), timeout_s=None)
+    except RelayError:
+        check_time()
+        return set(tickers)
+    found = set()
+    first_listed_ns: dict[str, int] = {}
+    for state in states:
+        # These are only the first and the last state, so an end between them shows as a new beginning.
+        is_relisted = first_listed_ns.setdefault(state.market_id, state.listed_at) != state.listed_at
+        if is_relisted or 0 < state.delisted_at <= now_ns or 0 < state.expires_at <= now_ns:
+            found.add(state.market_id)
+    return found.intersection(tickers)
+
+
+def with_life(context: ClientContext, reading: Flow[R]) -> Flow[R]:
+    """Read the records of one ticker or several, and warn of time outside their lives. Every row stays."""
+    found: Any = yield from reading
+    if isinstance(found, ByTicker):
+        for ticker, records in found.items():
+            found[ticker] = yield from _warned(context, records)
+    else:
+        found = yield from _warned(context, found)
+    return cast("R", found)
+
+
+@takes_lists
+def records_in_life(
+    context: ClientContext,
+    ticker: str,
+    kind: str,
+    span: Range,
+    *,
+    limit: int | None,
+    fetch: bool,
+    after_end: bool = False,
+    timeout_s: float | None,
+) -> Flow[StoredRecords[Any]]:
+    """Like :func:`fetched_records`, with the market's life applied. Only funding loses rows by it."""
+    after_end = flag("after_end", after_end)
+    read = partial(fetched_records, context, ticker, kind, span, fetch=fetch, timeout_s=timeout_s)
+    if stored_kind(kind) is not FUNDING:
+        return (yield from with_life(context, read(limit=limit)))
+    if limit is not None:
+        limit = whole("limit", limit, low=1, high=2**40, code=ErrorCode.INVALID_LIMIT)
+    found = yield from read(limit=None)
+    life = yield from _read_life(context, found.ticker, is_fresh=fetch)
+    rows = found.to_arrow()
+    notes = life.notes(span)
+    if ended := life.ended(span):
+        untraded = yield from _read_untraded(context, found.ticker, ended, span)
+        found = _without_missing(found, untraded)
+        if not after_end:
+            rows = settlements_outside(rows, untraded)
+            notes += _left_out(len(found) - len(rows), "settlements")
+    elif len(rows) and not life.is_active:
+        notes += yield from context.read(partial(_funding_signs, found=found), timeout_s=timeout_s)
+    warning = _warning(found.warning, found.ticker, notes)
+    return replace(found, warning=warning, ended_at_ns=_last_end_ns(ended), _rows=rows.slice(0, limit))
+
+
+def _warned(context: ClientContext, found: R) -> Flow[R]:
+    life = yield from _read_life(context, found.ticker, is_fresh=False)
+    warning = _warning(found.warning, found.ticker, life.notes(found.span))
+    return replace(found, warning=warning, ended_at_ns=_last_end_ns(life.ended(found.span)))
+
+
+def _read_life(context: ClientContext, ticker: str, *, is_fresh: bool) -> Flow[_Life]:
+    until_s, states = context.listings.get(ticker, (0.0, ()))
+    if is_fresh or time.monotonic() >= until_s:
+        try:
+            states = yield from context.read(partial(_stored_states, ticker=ticker), timeout_s=None)
+        except RelayError as error:
+            check_time()
+            return _Life(failure=str(error))
+        context.listings[ticker] = time.monotonic() + _REUSE_S, states
+    return _Life(absences_of(states), bool(states) and states[-1].status == Market.ACTIVE)
+
+
+def _covered_after_end(context: ClientContext, series: StoredSeries) -> Flow[StoredSeries]:
+    life = yield from _read_life(context, series.ticker, is_fresh=False)
+    ended = [one for one in life.ended(series.span) if holes_of(series).inside(one)]
+    if not ended:
+        return series
+    empty = yield from _read_untraded(context, series.ticker, ended, series.span, series.period_seconds)
+    if series.period_seconds:
+        empty = [_whole_bars(one, series.period_seconds) for one in empty]
+    else:
+        empty = _not_due((yield from _read_funding(context, series.ticker, series.span)).to_arrow(), empty)
+    return replace(series, covered=union([*series.covered, *intersect(series.span, empty)]))
+
+
+def _read_funding(context: ClientContext, ticker: str, span: Range) -> Flow[StoredRecords[Any]]:
+    return fetched_records(context, ticker, FUNDING.name, span, limit=None, fetch=False, timeout_s=None)
+
+
+def _read_untraded(
+    context: ClientContext, ticker: str, ended: Sequence[Range], within: Range, period_seconds: int = 0
+) -> Flow[list[Range]]:
+    """Read the part of each range after its last stored candle with trades. An end may have been put off.
+
+    Args:
+        period_seconds: only candles that bars of this period can be made of count; 0 for any.
+    """
+    if not period_seconds:
+        within = Range(max(0, within.start_ns - _NEARBY_NS), min(within.end_ns + _NEARBY_NS, TIME_NS_MAX))
+    read = partial(_traded, ticker=ticker, ended=intersect(within, ended), period_seconds=period_seconds)
+    traded = yield from context.read(read, timeout_s=None)
+    return list(_without(ended, traded))
+
+
+def _traded(tables: Tables, ticker: str, ended: Sequence[Range], period_seconds: int) -> list[Range]:
+    import pyarrow.compute as pc
+
+    traded = []
+    for span in ended:
+        if periods := [one for one in tables.stored_periods(ticker, within=span) if not period_seconds % one]:
+            bars = tables.read_bars(ticker, max(periods), within=_whole_bars(span, max(periods)))
+            if last_ns := pc.max(_starts_ns(bars).filter(pc.invert(_is_flat(bars)))).as_py():
+                traded.append(Range(span.start_ns, last_ns + max(periods) * SECOND_NS))
+    return traded
+
+
+def _stored_states(tables: Tables, ticker: str) -> Sequence[Market]:
+    states = tables.market_changes(ticker)
+    # A simulated listing says nothing about imported rows.
+    return () if states and tables.is_imported(ticker) else states
+
+
+def _living_bars(found: History, life: _Life) -> History:
+    query = found.query
+    bars = found.to_arrow()
+    period_ns = query.period_seconds * SECOND_NS
+    span = query.wanted
+    if len(bars) == query.limit:
+        span = Range(span.start_ns, _starts_ns(bars)[-1].as_py() + period_ns)
+    notes = life.notes(span)
+    if ended := life.ended(span):
+        found = _without_ended(found, intersect(span, (_whole_bars(one, query.period_seconds) for one in ended)))
+        notes += _left_out(len(bars) - len(found), "candles without trades")
+    elif not life.is_active:
+        notes += _flat_signs(bars, period_ns)
+    return replace(found, warning=_warning(found.warning, query.ticker, notes), ended_at_ns=_last_end_ns(ended))
+
+
+def _without_ended(found: History, ended: Sequence[Range]) -> History:
+    if not ended:
+        return found
+    bars = found.to_arrow()
+    empty = _without(ended, [Range(0, _last_traded_ns(bars, ended))])
+    if not found.query.after_end:
+        bars = _bars_outside(bars, ended)
+    missing = _without(found.missing, empty)
+    is_explained = bool(found.missing) and not missing
+    status = found.status
+    if is_explained or status is RequestStatus.OK:
+        status = RequestStatus.OK if len(bars) else RequestStatus.NOT_FOUND
+    return replace(
+        found,
+        status=status,
+        coverage=tuple(union([*found.coverage, *empty])),
+        provisional=_without(found.provisional, empty),
+        missing=missing,
+        warning="" if is_explained else found.warning,
+        _bars=bars,
+    )
+
+
+def _missing_bars(found: StoredBatches, ended: Sequence[Range]) -> tuple[Range, ...]:
+    """Return what stays missing. Only the bars that follow a hole after an end are read for it."""
+    import pyarrow as pa
+
+    holes = [hole for one in ended for hole in intersect(one, found.missing)]
+    if not holes:
+        return found.missing
+    later = replace(found, span=Range(holes[0].end_ns, ended[-1].end_ns))
+    traded_ns = max((_last_traded_ns(pa.table(batch), ended) for batch in later), default=0)
+    return _without(found.missing, _without(ended, [Range(0, traded_ns)]))
+
+
+def _last_traded_ns(bars: pa.Table, ended: Sequence[Range]) -> int:
+    """Trades after an end show a life that no list has, so what is missing before them stays missing."""
+    import pyarrow.compute as pc
+
+    is_after = starts_inside(bars["start"].cast("int64"), ended)
+    return pc.max(_starts_ns(bars).filter(pc.and_not(is_after, _is_flat(bars)))).as_py() or 0
+
+
+def _bars_outside(bars: pa.Table, ended: Sequence[Range]) -> pa.Table:
+    """Return the bars that lie in a life, or have trades."""
+    import pyarrow.compute as pc
+
+    return bars.filter(pc.invert(pc.and_(starts_inside(bars["start"].cast("int64"), ended), _is_flat(bars))))
+
+
+def settlements_outside(rows: pa.Table, ended: Sequence[Range]) -> pa.Table:
+    """Return the settlements outside the ranges of :func:`read_unsettled`."""
+    import pyarrow.compute as pc
+
+    return rows.filter(pc.invert(starts_inside(pc.divide(rows["time_ns"], 1_000), ended))) if ended else rows
+
+
+def _not_due(settlements: pa.Table, ended: Sequence[Range]) -> list[Range]:
+    """No settlement is missing after an end, nor before it if the next one was not due yet."""
+    known = list(ended)
+    for row in settlements.select(["time_ns", "interval_seconds"]).to_pylist():
+        due_ns = row["time_ns"] + (row["interval_seconds"] or 0) * SECOND_NS
+        known += [Range(row["time_ns"], one.start_ns) for one in ended if row["time_ns"] < one.start_ns <= due_ns]
+    return known
+
+
+def _without_missing(found: R, ended: Sequence[Range]) -> R:
+    report = found.completeness
+    known = _not_due(found.to_arrow(), ended)
+    missing = _without(report.missing_ranges, known)
+    covered_ns = sum(one.end_ns - one.start_ns for one in subtract(report.span, missing))
+    lost = _without(report.lost_ranges, known)
+    report = replace(report, covered_ns=covered_ns, missing_ranges=missing, lost_ranges=lost)
+    is_explained = bool(found.missing) and not missing and found.warning.startswith(ErrorCode.NO_DATA)
+    return replace(found, completeness=report, warning="" if is_explained else found.warning)
+
+
+def _funding_signs(tables: Tables, found: StoredRecords[Any]) -> list[str]:
+    """Look for an end in the stored candles of the settlements that repeat the last rate, or else in those alone."""
+    import pyarrow.compute as pc
+
+    rows = found.to_arrow()
+    tail = _tail(rows, pc.equal(rows["rate"], rows["rate"][-1]))
+    span = Range(tail["time_ns"][0].as_py(), found.span.end_ns)
+    if periods := tables.stored_periods(found.ticker, within=span):
+        return _flat_signs(tables.read_bars(found.ticker, max(periods), within=span), max(periods) * SECOND_NS)
+    if len(tail) < _REPEATS_MIN or tail["fetched_from"].null_count:
+        return []
+    return [f"may have ended: it is not listed as active, and its rate stays the same from {format_ns(span.start_ns)}"]
+
+
+def _flat_signs(bars: pa.Table, period_ns: int) -> list[str]:
+    if not len(bars) or not _is_flat(bars[-1:])[0].as_py():
+        return []
+    tail = _tail(bars, _is_flat(bars))
+    if len(tail) * period_ns <= _FLAT_NS_MIN and not len(tail) == len(bars) >= _REPEATS_MIN:
+        return []
+    since = format_ns(_starts_ns(tail)[0].as_py())
+    return [f"may have ended: its {len(tail):,} candles from {since} on are flat and have no trades"]
+
+
+def _tail(rows: pa.Table, mask: pa.ChunkedArray) -> pa.Table:
+    """Return the rows after the last one that is not in a mask."""
+    [others] = (~mask.to_numpy()).nonzero()
+    return rows.slice(others[-1] + 1) if len(others) else rows
+
+
+def _is_flat(bars: pa.Table) -> pa.ChunkedArray:
+    import pyarrow.compute as pc
+
+    has_no_volume = pc.equal(pc.sign(pc.coalesce(bars["volume"], bars["quote_volume"])), 0)
+    has_no_trades = pc.equal(bars["trades"].fill_null(0), 0)
+    return pc.and_(pc.and_(has_no_volume, has_no_trades), pc.equal(bars["high"], bars["low"])).fill_null(False)
+
+
+def _starts_ns(bars: pa.Table) -> pa.ChunkedArray:
+    import pyarrow.compute as pc
+
+    return pc.multiply(bars["start"].cast("int64"), 1_000)
+
+
+def _whole_bars(span: Range, period_seconds: int) -> Range:
+    start_ns = align_up_ns(span.start_ns, period_seconds)
+    return Range(start_ns, max(start_ns, align_down_ns(span.end_ns, period_seconds)))
+
+
+def _without(ranges: Iterable[Range], others: Sequence[Range]) -> tuple[Range, ...]:
+    return tuple(part for span in ranges for part in subtract(span, others))
+
+
+def _last_end_ns(ended: Sequence[Range]) -> int | None:
+    return ended[-1].start_ns if ended else None
+
+
+def _left_out(count: int, noun: str) -> list[str]:
+    return [f"has {count:,} {noun} after its end, which only after_end=True returns"] if count else []
+
+
+def _warning(other: str, ticker: str, notes: Sequence[str]) -> str:
+    own = f"{OUTSIDE_LIFE}: {ticker} {', and '.join(notes)}" if notes else ""
+    return "; ".join(filter(None, (other, own)))

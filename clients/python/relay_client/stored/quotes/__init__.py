@@ -1,0 +1,1 @@
+"""Stored quotes: their clocks, their samples, and their join with trades."""

@@ -1,0 +1,142 @@
+"""Gives stored quotes their exchange time, and says so where ``time`` is on another clock."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any, Literal, get_args
+
+from relay.errors import SettingsError
+from relay.model.kinds.registry import QUOTE
+from relay.model.ranges import Range
+from relay_client.common.arguments import check_choice
+from relay_client.common.caller_warnings import warn_caller
+from relay_client.common.flow import Flow, call
+from relay_client.stored.record_pages import PAGE_ROWS, RecordPages
+from relay_client.stored.stored_batches import StoredBatches
+from relay_client.stored.stored_records import StoredRecords
+from relay_client.stored.tick_flows import read_reports
+from relay_client.ticker_lists import ByTicker
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+    from relay_client.connection.context import ClientContext
+
+__all__ = ["ClockWarning", "QuoteClock", "clocked_batches", "clocked_records"]
+
+QuoteClock = Literal["exchange", "stored"]
+
+
+class ClockWarning(UserWarning):
+    """The ``time`` of some quotes is not on the clock of their market's trades."""
+
+
+def clocked_records(
+    context: ClientContext, reading: Flow[StoredRecords[Any]], clock: QuoteClock | None, limit: int | None
+) -> Flow[StoredRecords[Any]]:
+    """Read the records of one ticker or several, and put quotes on a clock. Other kinds pass unchanged."""
+    _check(clock)
+    found = yield from reading
+    several: object = found
+    if not isinstance(several, ByTicker):
+        return (yield from _clocked(context, found, clock, limit))
+    for ticker, records in several.items():
+        several[ticker] = yield from _clocked(context, records, clock, limit)
+    return found
+
+
+def clocked_batches(
+    context: ClientContext, reading: Flow[StoredBatches], clock: QuoteClock | None
+) -> Flow[StoredBatches]:
+    """Open batches, and put quotes on a clock. The first page that needs a warning gives it."""
+    _check(clock)
+    batches = yield from reading
+    ticker, _, kind = batches.topic.partition("|")
+    if kind != QUOTE.name:
+        if clock == "exchange":
+            raise SettingsError(f'expected quotes for clock="exchange", got {batches.topic}; leave clock out')
+        return batches
+    from relay_client.stored.quotes.exchange_times import QUOTE_COLUMNS, exchange_clock, with_exchange_times
+
+    if clock == "exchange":
+        batches = yield from _by_exchange(context, ticker, batches.span)
+    else:
+        estimates = exchange_clock(context, (yield from context.located(timeout_s=None)), ticker)
+        batches = batches.mapped(partial(with_exchange_times, clock=estimates), QUOTE_COLUMNS)
+    warning = ""
+
+    def warned(rows: pa.Table) -> pa.Table:
+        nonlocal warning
+        warning = warning or _warn(ticker, rows, clock)
+        return rows
+
+    return batches.mapped(warned, QUOTE_COLUMNS)
+
+
+def _check(clock: QuoteClock | None) -> None:
+    if clock is not None:
+        check_choice("clock", clock, get_args(QuoteClock))
+
+
+def _clocked(
+    context: ClientContext, found: StoredRecords[Any], clock: QuoteClock | None, limit: int | None
+) -> Flow[StoredRecords[Any]]:
+    if found.kind is not QUOTE:
+        return found
+    from relay_client.stored.quotes.exchange_times import exchange_clock, with_exchange_times
+
+    if clock == "exchange":
+        batches = yield from _by_exchange(context, found.ticker, found.span)
+        rows = yield from call(partial(_first_rows, batches, limit))
+        found = replace(found, completeness=batches.completeness or found.completeness, _missing=batches.missing)
+    else:
+        estimates = exchange_clock(context, (yield from context.located(timeout_s=None)), found.ticker)
+        rows = yield from call(partial(with_exchange_times, found.to_arrow(), estimates))
+    notes = found.warning, _warn(found.ticker, rows, clock)
+    return replace(found, _rows=rows, warning="; ".join(filter(None, notes)))
+
+
+def _by_exchange(context: ClientContext, ticker: str, span: Range) -> Flow[StoredBatches]:
+    """Open the quotes that a replay with other topics plays."""
+    from relay_client.stored.quotes.dated_rows import IS_ESTIMATED, DatedRows
+    from relay_client.stored.quotes.exchange_times import QUOTE_COLUMNS, exchange_clock, with_exchange_times
+
+    reply = yield from context.located(timeout_s=None)
+    pages = RecordPages(context, reply, QUOTE)
+    estimates = exchange_clock(context, reply, ticker)
+    dating = yield from call(partial(DatedRows, pages, ticker, span, estimates, logs=False))
+    report = (yield from read_reports(context, QUOTE, [ticker], dating.stored_span, timeout_s=None))[ticker]
+    missing = yield from call(partial(dating.holes, report.missing_ranges))
+
+    def read(left: Range) -> tuple[pa.Table, int]:
+        rows, end_ns = pages.read(ticker, left, PAGE_ROWS, None)
+        return dating.dated(with_exchange_times(rows, estimates)).drop_columns(IS_ESTIMATED), end_ns
+
+    return StoredBatches(f"{ticker}|{QUOTE.name}", span, QUOTE_COLUMNS, tuple(missing), report, read, dating.read_span)
+
+
+def _first_rows(batches: StoredBatches, limit: int | None) -> pa.Table:
+    import pyarrow as pa
+
+    parts = []
+    for batch in batches:
+        parts.append(batch)
+        if limit is not None and sum(map(len, parts)) >= limit:
+            break
+    return pa.Table.from_batches(parts, batches.schema).slice(0, limit)
+
+
+def _warn(ticker: str, rows: pa.Table, clock: QuoteClock | None) -> str:
+    """Warn if ``time`` is a time of receipt that was not asked for. Return the text, which is otherwise empty."""
+    from relay.tables.read.exchange_clock import is_undated
+
+    text = f"the time of {ticker}'s quotes is that of receipt, so a join with trades or books can look ahead"
+    if clock is None and is_undated(rows).any():
+        text += '; clock="exchange" of quotes() and batches() gives one clock, and clock="stored" keeps this one'
+    elif clock == "exchange" and rows["quote_clock"].null_count:
+        text = f"where quote_clock is null, {text}; an estimate needs trades or a book of the same host"
+    else:
+        return ""
+    warn_caller(text, ClockWarning)
+    return text

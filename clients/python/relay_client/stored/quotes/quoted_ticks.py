@@ -1,0 +1,159 @@
+"""Adds to stored trades the quote before each of them, and mid prices after it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+from datetime import timedelta
+from functools import partial
+from typing import TYPE_CHECKING
+
+from relay.errors import SettingsError
+from relay.model.kinds.registry import QUOTE, TICK
+from relay.model.ranges import Range, describe, subtract
+from relay.model.research_arguments import checked_markouts
+from relay.model.time_arguments import SpanLike
+from relay.protocol.codes import ErrorCode
+from relay_client.common.arguments import checked_ticker, flag, items
+from relay_client.common.flow import Flow, call
+from relay_client.market_flows import check_readable
+from relay_client.stored.books.flows import UpdatePages
+from relay_client.stored.lasting_proofs import Proof
+from relay_client.stored.record_pages import RecordPages
+from relay_client.stored.stored_batches import StoredBatches
+from relay_client.stored.stored_ticks import StoredTicks
+from relay_client.stored.tick_flows import read_reports
+from relay_client.ticker_lists import ByTicker
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+    from relay.tables.read.quote_joins import QuoteJoin, QuoteSources
+    from relay_client.connection.context import ClientContext
+
+__all__ = ["Markouts", "checked_join", "quoted_batches", "quoted_ticks", "stored_quotes", "while_proved"]
+
+Markouts = SpanLike | Iterable[SpanLike]
+_Sources = Callable[[Sequence[Range]], "QuoteSources"]
+"""From the time in which quotes are proved."""
+
+
+def checked_join(*, with_quote: bool, markouts: Markouts, mid_of: str | None = None) -> QuoteJoin | None:
+    """Return what a call's arguments add to trades; None for nothing."""
+    given = [markouts] if isinstance(markouts, str | timedelta) else items("markouts", markouts)
+    if mid_of is not None and not given:
+        raise SettingsError('expected markouts with mid_of, got none; add some, such as markouts=["1s"]')
+    if not (flag("with_quote", with_quote) or given):
+        return None
+    from relay.tables.read.quote_joins import QuoteJoin
+
+    return QuoteJoin(with_quote, checked_markouts(given), None if mid_of is None else checked_ticker(mid_of))
+
+
+def quoted_ticks(
+    context: ClientContext, reading: Flow[StoredTicks], join: QuoteJoin | None, *, timeout_s: float | None
+) -> Flow[StoredTicks | ByTicker[StoredTicks]]:
+    """Read the trades of one ticker or several, and add the columns of a join."""
+    found: StoredTicks | ByTicker[StoredTicks] = yield from reading
+    if join is None:
+        return found
+    if not isinstance(found, ByTicker):
+        return (yield from _quoted(context, found, join, timeout_s))
+    for ticker, ticks in found.items():
+        found[ticker] = yield from _quoted(context, ticks, join, timeout_s)
+    return found
+
+
+def quoted_batches(
+    context: ClientContext, reading: Flow[StoredBatches], join: QuoteJoin | None, *, timeout_s: float | None
+) -> Flow[StoredBatches]:
+    """Add the columns of a join to each batch of trades."""
+    import pyarrow as pa
+
+    batches = yield from reading
+    if join is None:
+        return batches
+    ticker, _, kind = batches.topic.partition("|")
+    if kind != TICK.name:
+        raise SettingsError(
+            f"expected trades for with_quote and markouts, got {batches.topic}; name only the ticker",
+            code=ErrorCode.INVALID_TOPIC,
+        )
+    markets = yield from _markets(context, ticker, batches.span, join, timeout_s)
+    add = partial(_joined, join=join, markets=markets)
+    if join.mid_of:
+        offsets = join.markouts.values()
+        needed = Range(max(0, batches.span.start_ns + min(offsets)), max(0, batches.span.end_ns + max(offsets)))
+        if holes := subtract(needed, markets[-1][1].proved):
+            text = f"the quotes of {join.mid_of} are missing in {describe(holes)}; without a book, markouts are null"
+            batches = replace(batches, warning="; ".join(filter(None, [batches.warning, text])))
+    return batches.mapped(add, pa.schema([*batches.schema, *join.columns]))
+
+
+def _quoted(context: ClientContext, ticks: StoredTicks, join: QuoteJoin, timeout_s: float | None) -> Flow[StoredTicks]:
+    markets = yield from _markets(context, ticks.ticker, ticks.span, join, timeout_s)
+    rows = yield from call(partial(_joined, ticks.to_arrow(), join=join, markets=markets))
+    warnings = [ticks.warning] if ticks.warning else []
+    # A markout alone gives a trade a clock, too.
+    known = rows["bid_price"].fill_null(rows["ask_price"]) if join.with_quote else rows["quote_clock"]
+    if without := known.null_count:
+        warnings.append(
+            f"{without:,} of {len(rows):,} trades have no quote: neither quotes nor a book are proved for their time, "
+            "or the quotes have no exchange time and no trade or book update of the same host lets it be "
+            'estimated; completeness(kind="quote") and completeness(kind="book") show what is missing'
+        )
+    if join.mid_of:
+        warnings += [
+            f"no mid price of {join.mid_of} is known for {name} of {rows[name].null_count:,} of {len(rows):,} trades"
+            for name in join.markouts
+            if rows[name].null_count
+        ]
+    return replace(ticks, _rows=rows, warning="; ".join(warnings))
+
+
+def stored_quotes(
+    context: ClientContext, ticker: str, span: Range, timeout_s: float | None
+) -> Flow[tuple[_Sources, Proof]]:
+    """Return the way to a ticker's best prices, and the proof of its quotes in a range."""
+    from relay.tables.read.quote_joins import QuoteLookup, QuoteSources
+    from relay_client.stored.quotes.exchange_times import exchange_clock
+
+    report = (yield from read_reports(context, QUOTE, [ticker], span, timeout_s=timeout_s))[ticker]
+    reply = yield from context.located(timeout_s=timeout_s)
+    proof = Proof(context, reply, QUOTE, ticker, subtract(report.span, report.missing_ranges))
+    read = partial(RecordPages(context, reply, QUOTE).before, ticker)
+    clock = exchange_clock(context, reply, ticker)
+    books = UpdatePages(context, reply).rows_of(ticker)
+    return lambda proved: QuoteSources(QuoteLookup(read, proved), clock, books), proof
+
+
+def _markets(
+    context: ClientContext, ticker: str, span: Range, join: QuoteJoin, timeout_s: float | None
+) -> Flow[list[tuple[_Sources, Proof]]]:
+    """Return the quotes of the trades' market, and then those of ``mid_of``."""
+    markets = [(yield from stored_quotes(context, ticker, join.quote_span(span), timeout_s))]
+    if join.mid_of is not None:
+        yield from check_readable(context, join.mid_of, timeout_s=timeout_s)
+        markets.append((yield from stored_quotes(context, join.mid_of, join.quote_span(span), timeout_s)))
+    return markets
+
+
+def _joined(trades: pa.Table, *, join: QuoteJoin, markets: Sequence[tuple[_Sources, Proof]]) -> pa.Table:
+    times = trades["time_ns"]
+    needed = join.quote_span(Range(times[0].as_py(), times[-1].as_py() + 1)) if len(trades) else Range(0, 0)
+    return while_proved(partial(join.apply, trades), markets, needed)
+
+
+def while_proved(
+    look_up: Callable[..., pa.Table], markets: Sequence[tuple[_Sources, Proof]], needed: Range
+) -> pa.Table:
+    """Call a function with each market's sources; and again without the needed time that was deleted meanwhile."""
+    rows = look_up(*(sources(proof.proved) for sources, proof in markets))
+    losses = [proof.lost(needed) for _, proof in markets]
+    if not any(losses):
+        return rows
+    left = [
+        sources(subtract(needed, [*subtract(needed, proof.proved), *lost]))
+        for (sources, proof), lost in zip(markets, losses, strict=True)
+    ]
+    return look_up(*left)

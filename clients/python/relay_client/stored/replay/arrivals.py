@@ -1,0 +1,139 @@
+"""Puts the stored rows of a feed into the order in which they arrived. No I/O.
+
+The tables are sorted by the exchange's time. A first pass over the times finds how much earlier than that a row can
+have arrived, by the host's clock. So a row need only wait until the pages have gone that far beyond it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+
+from relay.errors import SettingsError
+from relay.model.kinds.registry import BOOK
+from relay.model.ranges import Range
+from relay.model.scaled import INT64_MAX
+from relay.model.times import format_ns
+from relay.tables.rows.receipts import has_receipt
+
+__all__ = ["ArrivalBuffer", "ArrivalClock", "Arrivals"]
+
+Times = npt.NDArray[np.int64]
+
+
+@dataclass(frozen=True, slots=True)
+class ArrivalClock:
+    """Says when the rows of one ticker and kind arrived.
+
+    Attributes:
+        latency_ns: how long a row without a time of receipt is taken to have travelled; None refuses such rows.
+    """
+
+    ticker: str
+    kind: str
+    latency_ns: int | None
+
+    @property
+    def is_book(self) -> bool:
+        """Whether each row builds on the one before, so that none may overtake another."""
+        return self.kind == BOOK.name
+
+    def times(self, rows: pa.Table) -> Times:
+        """Return the arrival of each row.
+
+        Raises:
+            SettingsError: a row has no time of receipt, and no latency is stated.
+        """
+        times = rows["time_ns"].to_numpy()
+        received = rows["received_ns"].to_numpy()
+        if self.is_book:
+            # A row that repeats a quiet book has the time of receipt of its last update, however old that is.
+            updated = np.where(received > 0, np.minimum(times, received), times)
+            rows = rows.drop_columns("time_ns").append_column("time_ns", pa.array(updated))
+        is_received = has_receipt(rows)
+        if self.latency_ns is None and not is_received.all():
+            raise SettingsError(
+                f"expected a time of receipt for each row of {self.ticker}|{self.kind}, but that of "
+                f"{format_ns(int(times[is_received.argmin()]))} was fetched, or imported without one; "
+                'state how long such rows would have taken to arrive, such as latency="50ms", or use clock="exchange"'
+            )
+        return np.asarray(np.where(is_received, received, times + (self.latency_ns or 0)), np.int64)
+
+    def survey(self, pages: Iterable[pa.Table], holes: Sequence[Range]) -> Arrivals:
+        """Go through the times of a range's rows, which come ascending in pages that are not empty."""
+        starts = np.array([hole.start_ns for hole in holes], np.int64)
+        latest_before = np.zeros(len(holes), np.int64)
+        earliest_after = starts.copy()
+        leads = []
+        for page in pages:
+            times = page["time_ns"].to_numpy()
+            arrivals = self.times(page)
+            leads.append(int((times - arrivals).max()))
+            counts = times.searchsorted(starts)
+            latest = np.concatenate([[0], np.maximum.accumulate(arrivals)])
+            earliest = np.concatenate([np.minimum.accumulate(arrivals[::-1])[::-1], [INT64_MAX]])
+            latest_before = np.maximum(latest_before, latest[counts])
+            earliest_after = np.minimum(earliest_after, earliest[counts])
+        return Arrivals(self, max(leads, default=0), starts, np.maximum(latest_before + 1, earliest_after))
+
+
+@dataclass(frozen=True, slots=True)
+class Arrivals:
+    """What the first pass has found.
+
+    Attributes:
+        lead_ns: no row arrived more than this before its exchange time. It is negative if both clocks are right.
+        hole_starts, hole_times: where each hole begins, and when it is played: after every row before it.
+    """
+
+    clock: ArrivalClock
+    lead_ns: int
+    hole_starts: Times
+    hole_times: Times
+
+
+class ArrivalBuffer:
+    """Holds the rows that a later page may still precede."""
+
+    def __init__(self, arrivals: Arrivals, start_ns: int) -> None:
+        self._arrivals = arrivals
+        self._start_ns = start_ns
+        self._held: list[pa.Table] = []
+        self._times: Times = np.empty(0, np.int64)
+        self._reached_ns = 0
+
+    def add(self, rows: pa.Table, end_ns: int) -> tuple[pa.Table, Times, int]:
+        """Return the rows that are due, their arrivals, and the earliest arrival that can follow.
+
+        Args:
+            end_ns: the exchange time that these rows reach; ``INT64_MAX`` for the last ones.
+        """
+        arrivals = self._arrivals
+        # A row that was stored after the first pass must not go back in time.
+        times = np.maximum(arrivals.clock.times(rows), self._reached_ns)
+        if not arrivals.clock.is_book:
+            self._reached_ns = max(self._reached_ns, end_ns - arrivals.lead_ns)
+        elif len(rows):
+            times = self._of_book(rows["time_ns"].to_numpy(), times)
+            self._reached_ns = int(times[-1])
+        if end_ns == INT64_MAX:
+            self._reached_ns = INT64_MAX
+        times = np.concatenate([self._times, times])
+        order = np.argsort(times, kind="stable")
+        rows = pa.concat_tables([*self._held, rows])
+        due, waiting = np.split(order, [times[order].searchsorted(self._reached_ns)])
+        self._held = [rows.take(waiting)]
+        self._times = times[waiting]
+        return rows.take(due), times[due], self._reached_ns
+
+    def _of_book(self, exchange_times: Times, times: Times) -> Times:
+        if not self._reached_ns and exchange_times[0] == self._start_ns:
+            # The book at the range's start may have arrived hours before, which a paced replay would wait out.
+            times[0] = max(times[0], times[1:2].min(initial=self._start_ns))
+        holes_before = self._arrivals.hole_starts.searchsorted(exchange_times, "right")
+        after_holes = np.concatenate([[0], self._arrivals.hole_times])[holes_before]
+        return np.maximum.accumulate(np.maximum(times, after_holes))

@@ -1,0 +1,128 @@
+"""Endpoints for order books and quotes."""
+
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING, Annotated, Any
+
+from fastapi import APIRouter, Query
+from fastapi.responses import JSONResponse, Response
+from pydantic import BaseModel, ConfigDict, Field
+
+from relay.access.table import Role
+from relay.model.books.levels import LEVELS_MAX
+from relay.model.kinds.quote.value import QUOTE_NUMBERS
+from relay.model.kinds.registry import KINDS, QUOTE
+from relay.model.periods import SECOND_NS
+from relay.model.time_arguments import checked_every
+from relay_client.async_client import AsyncClient
+from relay_client.common.arguments import checked_ticker
+from relay_client.common.flow import run_async
+from relay_client.common.times import parse_time_ns
+from relay_client.stored.books.flows import SAMPLE_DEPTH_MAX
+from relay_client.values.book import BookUnavailableError
+from relay_client.web.encoding import Format, pages_response
+from relay_client.web.problems import ApiError, parameter
+from relay_client.web.queries import TicksQuery, file_name, iso_text, range_of, stored_count
+from relay_client.web.rights import require
+from relay_client.web.schemas import BOOK, RECORDS
+from relay_client.web.spool import Spool
+from relay_client.web.stored_rows import spool_records, spool_samples, spool_updates
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+__all__ = ["book_routes"]
+
+_SECONDS_MAX = 86_400
+_LEVELS_PER_UPDATE = 20
+"""The updates are counted before they are read, and each becomes about this many rows."""
+_EXPANDED_BYTES = 512 << 10
+"""Of the updates that become rows at once. A level takes ten times as much as a row of its own."""
+
+
+class BookQuery(BaseModel):
+    """A book at one moment."""
+
+    model_config = ConfigDict(extra="forbid", coerce_numbers_to_str=True)
+
+    ticker: str = Field(max_length=200, examples=["BTC/USDT.BINANCE"])
+    at: str | None = Field(None, max_length=64, description="ISO 8601 with a zone; the live book by default")
+    depth: int = Field(100, ge=1, le=LEVELS_MAX, description="Levels of each side")
+
+
+class SamplesQuery(TicksQuery):
+    """A book at regular times."""
+
+    every: str = Field("1s", max_length=16, description="100ms, 1s or 1m")
+    depth: int = Field(10, ge=1, le=SAMPLE_DEPTH_MAX)
+
+
+def book_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> APIRouter:
+    router = APIRouter()
+
+    @router.get("/book", responses=BOOK)
+    async def book(query: Annotated[BookQuery, Query()]) -> Response:
+        """The live order book, or the stored one at a time. If it is unavailable, 404 says why."""
+        require(Role.SUBSCRIBE if query.at is None else Role.READ, ticker=query.ticker)
+        with parameter("at"):
+            at_ns = None if (text := iso_text("at", query.at)) is None else parse_time_ns(text, what="at")
+        with parameter("ticker"):
+            try:
+                found = await client.book(checked_ticker(query.ticker), at=at_ns, unit="ns", depth=query.depth)
+            except BookUnavailableError as error:
+                raise ApiError(404, error.code, str(error), "ticker" if at_ns is None else "at") from error
+        return JSONResponse(found.as_dict())
+
+    @router.get("/book-samples", responses=RECORDS)
+    async def samples(query: Annotated[SamplesQuery, Query()]) -> Response:
+        """The best levels of the stored book at regular times of up to one day; null where it is not known."""
+        span = _span(query)
+        with parameter("every"):
+            every_ns = checked_every(query.every)
+        count = (span["end"] - span["start"]) // every_ns
+        query.check_size(count * query.depth, rows_max(query.format), "samples times depth")
+        with parameter("ticker"):
+            reading = spool_samples(
+                client._context, span["ticker"], range_of(span), every_ns=every_ns, depth=query.depth
+            )
+            found = await run_async(reading)
+        return pages_response(found.pages, query.format, name=file_name(span, "book samples"), summary=found.summary)
+
+    @router.get("/book-updates", responses=RECORDS)
+    async def updates(query: Annotated[TicksQuery, Query()]) -> Response:
+        """The stored book at the start and its updates, with one row for each level."""
+        span = _span(query)
+        with parameter("ticker"):
+            stored = await stored_count(client, KINDS["book"], span)
+            query.check_size(stored, rows_max(query.format) // _LEVELS_PER_UPDATE, "updates")
+            found = await run_async(spool_updates(client._context, span["ticker"], range_of(span)))
+        pages = _level_pages(found.pages)
+        return pages_response(pages, query.format, name=file_name(span, "book updates"), summary=found.summary)
+
+    @router.get("/quotes", responses=RECORDS)
+    async def quotes(query: Annotated[TicksQuery, Query()]) -> Response:
+        """Stored best bids and asks of up to one day."""
+        span = _span(query)
+        with parameter("ticker"):
+            report = await client.completeness(**span, kind=QUOTE.name)
+            query.check_size(report.stored, rows_max(query.format), "quotes")
+            found = await run_async(spool_records(client._context, QUOTE, report, range_of(span)))
+        pages = (page.select(["ticker", "time_ns", *QUOTE_NUMBERS, "sequence"]) for page in found.pages)
+        return pages_response(pages, query.format, name=file_name(span, "quotes"), summary=found.summary)
+
+    return router
+
+
+def _span(query: TicksQuery) -> dict[str, Any]:
+    require(Role.READ, ticker=query.ticker)
+    span = query.span()
+    query.check_size((span["end"] - span["start"]) // SECOND_NS, _SECONDS_MAX, "seconds")
+    return span
+
+
+def _level_pages(updates: Spool) -> Iterator["pa.Table"]:
+    from relay.model.books.updates import level_table
+    from relay.model.row_bytes import bounded_parts
+
+    parts = bounded_parts(updates, rows_max=updates.rows, bytes_max=_EXPANDED_BYTES) if updates.rows else updates
+    for part in parts:
+        yield level_table(part).drop_columns(["time"])

@@ -1,0 +1,341 @@
+"""Endpoints for what is stored, and for recordings."""
+
+import asyncio
+import time
+from dataclasses import replace
+from datetime import UTC, date, datetime, timedelta
+from typing import Annotated
+
+from fastapi import APIRouter, Query
+from pydantic import BaseModel, ConfigDict, Field
+
+from relay.access.table import Caller, Role
+from relay.errors import RelayError
+from relay.model.periods import DAY_NS, SECOND_NS, align_down_ns, align_up_ns
+from relay.model.ranges import Range, subtract, union
+from relay.tables.port import StoredSeries, StoredSource
+from relay_client.async_client import AsyncClient
+from relay_client.common.arguments import checked_kind, checked_period
+from relay_client.common.flow import run_async
+from relay_client.common.times import from_ns
+from relay_client.stored.derived import find_derivable
+from relay_client.stored.inventory import read_series
+from relay_client.stored.lives import series_in_life
+from relay_client.values.recording import RecordingHole, RecordingProblem
+from relay_client.web.problems import ApiError, parameter
+from relay_client.web.queries import KindSpan, SeriesQuery, SpanQuery
+from relay_client.web.rights import require
+from relay_client.web.routes.code_routes import code_routes
+from relay_client.web.routes.verdict_routes import verdict_routes
+from relay_client.web.stored_time import Cell, State, StateRange, cells_of, columns_of, day_ns, fitting, spans_of
+
+__all__ = ["data_routes"]
+
+_SERIES_MAX = 200
+_SPANS_MAX = 200
+_WAIT_SECONDS = 120
+_HOLES_WAIT_SECONDS = 3
+_Name = Annotated[str, Query(min_length=1, max_length=200, description="A ticker, or a pattern with *")]
+_Within = Annotated[
+    str | None,
+    Query(
+        pattern=r"^(all|fit|(19[7-9][0-9]|20[0-9]{2})(-(0[1-9]|1[0-2])(-[0-3][0-9])?)?)$",
+        description="all, a year, a month, a day such as 2024-03-01, or fit for the shortest that holds every row",
+    ),
+]
+
+
+class SeriesDays(BaseModel):
+    """One ticker and data kind, or one period of its bars. `days` is each UTC day's stored share."""
+
+    ticker: str
+    kind: str
+    period_seconds: int
+    start: datetime
+    end: datetime
+    rows: int
+    size_bytes: int
+    days: list[float]
+    cells: list[Cell]
+
+
+class Calendar(BaseModel):
+    """The first 200 of `count` stored series; `rows` and `size_bytes` are those of all.
+
+    `columns` names the years, months, days or hours of `within`, for which each series has `cells`.
+    """
+
+    first_day: date
+    within: str | None
+    columns: list[str]
+    count: int
+    rows: int
+    size_bytes: int
+    series: list[SeriesDays]
+
+
+class SpanSummary(BaseModel):
+    """Time in one state. `sources` gave its rows; `expected` and `reason` are a recording's account of a hole."""
+
+    start: datetime
+    end: datetime
+    state: State
+    sources: tuple[str, ...]
+    expected: datetime | None
+    reason: str
+
+
+class Spans(BaseModel):
+    """The newest 200 of `count` spans, oldest first."""
+
+    count: int
+    spans: list[SpanSummary]
+
+
+class NewRecording(BaseModel):
+    """A ticker or pattern with data kinds, periods of bars, or both."""
+
+    model_config = ConfigDict(extra="forbid")
+
+    name: str = Field(max_length=200)
+    kinds: list[str] = Field([], max_length=16)
+    bars: list[str] = Field([], max_length=16)
+    standby: bool = Field(False, description="Keep a second connection for each live feed")
+
+
+class RecordingSummary(BaseModel):
+    """A standing recording; `periods` are in seconds. `holes` has the newest 20 of each state."""
+
+    name: str
+    kinds: tuple[str, ...]
+    periods: tuple[int, ...]
+    standby: bool
+    markets: int
+    problems: list[str]
+    hole_summary: str
+    holes: tuple[RecordingHole, ...]
+
+
+class FetchedTicks(BaseModel):
+    """`warning` says why some trades could not be fetched."""
+
+    trades: int
+    warning: str
+
+
+class FetchedRecords(BaseModel):
+    """`warning` says why some rows could not be fetched."""
+
+    rows: int
+    warning: str
+
+
+def data_routes(client: AsyncClient) -> APIRouter:
+    router = APIRouter(tags=["data"])
+    router.include_router(_stored_routes(client))
+    router.include_router(code_routes(client))
+    router.include_router(verdict_routes(client))
+    router.include_router(_fetch_routes(client))
+    router.include_router(_recording_routes(client))
+    return router
+
+
+def _stored_routes(client: AsyncClient) -> APIRouter:
+    router = APIRouter()
+
+    @router.get("/inventory")
+    async def inventory(
+        tickers: _Name = "*",
+        last_day: Annotated[date | None, Query(ge=date(1990, 1, 1), le=date(2099, 1, 1))] = None,
+        days: Annotated[int, Query(ge=1, le=366)] = 42,
+        within: _Within = None,
+    ) -> Calendar:
+        """What is stored, with the completeness of each day up to `last_day` (today), and of each part of `within`."""
+        caller = require(Role.READ)
+        now = datetime.now(UTC)
+        with parameter("tickers"):
+            stored = await run_async(read_series(client._context, tickers, timeout_s=None))
+        found = [one for one in stored if caller.may_use(one.ticker)]
+        found = await run_async(series_in_life(client._context, found))
+        if within == "fit":
+            within = fitting(found, now.date())
+        try:
+            columns = columns_of(within, found, now.date()) if within else {}
+        except ValueError:
+            raise ApiError(400, "INVALID_TIME", f"within: expected a day that exists, got {within}", "within") from None
+        holes = await _reported_holes(client, caller) if within else []
+        first_day = (last_day or now.date()) - timedelta(days - 1)
+        first_ns = day_ns(first_day)
+        day_ranges = [Range(start, start + DAY_NS) for start in range(first_ns, first_ns + days * DAY_NS, DAY_NS)]
+        now_ns = int(now.timestamp()) * SECOND_NS
+
+        def describe(series: StoredSeries) -> SeriesDays:
+            shares = [cell.share for cell in cells_of(series, day_ranges, (), now_ns)]
+            cells = cells_of(series, list(columns.values()), holes, now_ns) if columns else []
+            return _series_days(series, shares, cells)
+
+        return Calendar(
+            first_day=first_day,
+            within=within,
+            columns=list(columns),
+            count=len(found),
+            rows=sum(one.rows for one in found),
+            size_bytes=sum(one.size_bytes for one in found),
+            series=await asyncio.to_thread(list, map(describe, found[:_SERIES_MAX])),
+        )
+
+    @router.get("/spans")
+    async def spans(query: Annotated[SeriesQuery, Query()]) -> Spans:
+        """A range of one series, divided into stored spans with their sources, and missing ones with their states.
+
+        Bars that a read makes from trades or shorter bars have the source `derived`.
+        """
+        caller = require(Role.READ, ticker=query.ticker)
+        span = query.span()
+        with parameter("period"):
+            period = checked_period(query.period) if query.period else 0
+        with parameter("kind"):
+            kind = "ohlc" if period else checked_kind(query.kind).name
+        with parameter("ticker"):
+            stored = await client.inventory(span["ticker"], kind=kind)
+        nothing = StoredSeries(span["ticker"], kind, period, Range(0, 0), 0, 0, ())
+        series = next((one for one in stored if one.period_seconds == period), nothing)
+        within = Range(span["start"], span["end"])
+        if period:
+            series = await _with_derived(client, series, within)
+        holes = await _reported_holes(client, caller)
+        found = await asyncio.to_thread(spans_of, series, within, holes)
+        return Spans(count=len(found), spans=[_span_summary(one) for one in found[-_SPANS_MAX:]])
+
+    return router
+
+
+async def _with_derived(client: AsyncClient, series: StoredSeries, within: Range) -> StoredSeries:
+    """Add the bars of a range that a read would make, so that the list agrees with the selection's code."""
+    period = series.period_seconds
+    buckets = Range(align_down_ns(within.start_ns, period), align_up_ns(within.end_ns, period))
+    lacking = subtract(buckets, [*series.covered, *series.provisional, *series.from_ticks])
+    finding = find_derivable(client._context, series.ticker, period, lacking, now_ns=time.time_ns(), timeout_s=None)
+    derived = await run_async(finding)
+    if not derived.ranges:
+        return series
+    present = union([series.span, *derived.ranges])
+    return replace(
+        series,
+        span=Range(present[0].start_ns, present[-1].end_ns),
+        covered=(*series.covered, *derived.settled),
+        provisional=(*series.provisional, *derived.ranges),
+        sources=(*series.sources, StoredSource("derived", 0, tuple(derived.ranges))),
+    )
+
+
+def _fetch_routes(client: AsyncClient) -> APIRouter:
+    router = APIRouter()
+
+    @router.post("/fetch-ticks")
+    async def fetch_ticks(query: SpanQuery) -> FetchedTicks:
+        """Fetch the missing trades of up to one day. After two minutes the answer is 503, and the fetch continues."""
+        require(Role.READ, Role.SUBMIT, ticker=query.ticker)
+        span = query.span()
+        query.check_size((span["end"] - span["start"]) // SECOND_NS, DAY_NS // SECOND_NS, "seconds")
+        with parameter("ticker"):
+            done = await client.fetch_ticks(**span, timeout=_WAIT_SECONDS)
+        return FetchedTicks(trades=done.trades, warning=done.warning)
+
+    @router.post("/fetch-records")
+    async def fetch_records(query: KindSpan) -> FetchedRecords:
+        """Fetch the missing records of a data kind, such as `funding`. Otherwise like `/api/fetch-ticks`."""
+        require(Role.READ, Role.SUBMIT, ticker=query.ticker)
+        kind, span = query.records()
+        with parameter("ticker"):
+            done = await client.fetch_records(**span, kind=kind.name, timeout=_WAIT_SECONDS)
+        return FetchedRecords(rows=done.rows, warning=done.warning)
+
+    return router
+
+
+def _recording_routes(client: AsyncClient) -> APIRouter:
+    router = APIRouter()
+
+    # Recordings made here belong to the web server's key, so a user's own limits would not apply to them.
+    @router.get("/recordings")
+    async def list_recordings() -> list[RecordingSummary]:
+        """The standing recordings of all users. With keys, this needs the role `admin`, and so do changes."""
+        require(Role.ADMIN)
+        return [
+            RecordingSummary(
+                name=one.name,
+                kinds=one.kinds,
+                periods=one.periods,
+                standby=one.standby,
+                markets=len(one.tickers),
+                problems=[*map(_problem_text, one.problems), *filter(None, [one.standby_notice])],
+                hole_summary=one.hole_summary,
+                holes=one.holes,
+            )
+            for one in await client.recordings.list()
+        ]
+
+    @router.post("/recordings", status_code=204)
+    async def add_recording(recording: NewRecording) -> None:
+        """Start a recording, or extend the one of that name."""
+        caller = require(Role.ADMIN)
+        with parameter("name"):
+            await client.recordings.add(
+                recording.name,
+                kinds=recording.kinds,
+                bars=recording.bars,
+                standby=recording.standby,
+                notify_user=caller.name,
+            )
+
+    @router.delete("/recordings", status_code=204)
+    async def remove_recording(name: _Name) -> None:
+        """Stop a recording. Its data is kept."""
+        require(Role.ADMIN)
+        with parameter("name"):
+            if not await client.recordings.remove(name):
+                raise ApiError(404, "UNKNOWN_REQUEST", f"no recording is named {name}", "name")
+
+    return router
+
+
+async def _reported_holes(client: AsyncClient, caller: Caller) -> list[RecordingHole]:
+    """Return the holes that recordings report. Without them, a hole is still shown as missing."""
+    if not caller.has_any([Role.ADMIN]):
+        return []
+    try:
+        recordings = await client.recordings.list(timeout=_HOLES_WAIT_SECONDS)
+    except RelayError:
+        return []
+    return [hole for recording in recordings for hole in recording.holes]
+
+
+def _span_summary(span: StateRange) -> SpanSummary:
+    return SpanSummary(
+        start=from_ns(span.within.start_ns),
+        end=from_ns(span.within.end_ns),
+        state=span.state,
+        sources=span.sources,
+        expected=span.hole.expected if span.hole else None,
+        reason=span.hole.reason if span.hole else "",
+    )
+
+
+def _series_days(series: StoredSeries, days: list[float], cells: list[Cell]) -> SeriesDays:
+    return SeriesDays(
+        ticker=series.ticker,
+        kind=series.kind,
+        period_seconds=series.period_seconds,
+        start=from_ns(series.span.start_ns),
+        end=from_ns(series.span.end_ns),
+        rows=series.rows,
+        size_bytes=series.size_bytes,
+        days=days,
+        cells=cells,
+    )
+
+
+def _problem_text(problem: RecordingProblem) -> str:
+    place = f"{problem.ticker} {problem.kind}".strip()
+    return f"{place}: {problem.reason}" if place else problem.reason

@@ -1,0 +1,119 @@
+"""Endpoints for history, markets and statistics."""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from typing import Annotated, Any
+
+from fastapi import APIRouter, Query
+from fastapi.responses import JSONResponse, Response, StreamingResponse
+
+from relay.access.table import Role
+from relay.errors import RelayError
+from relay.model.periods import format_period
+from relay_client.async_client import AsyncClient
+from relay_client.common.arguments import checked_ticker
+from relay_client.common.flow import run_async
+from relay_client.market_flows import has_simulated_rows
+from relay_client.stored.outcome import Progress
+from relay_client.stored.result import History
+from relay_client.web.encoding import Format, plain, simulated_header, table_response, unit_summary
+from relay_client.web.problems import api_error, parameter
+from relay_client.web.queries import BarSpan, BarsQuery, file_name
+from relay_client.web.rights import require
+from relay_client.web.routes.book_routes import book_routes
+from relay_client.web.routes.moment_routes import moment_routes
+from relay_client.web.routes.record_routes import record_routes
+from relay_client.web.schemas import BARS, STATISTICS, SYMBOLS
+from relay_client.web.settings import WebSettings
+
+__all__ = ["market_routes"]
+
+_WAIT_SECONDS = 120
+_Text = Annotated[str, Query(max_length=64)]
+
+
+def market_routes(client: AsyncClient, settings: WebSettings) -> APIRouter:
+    router = APIRouter(tags=["markets"])
+
+    def rows_max(form: Format) -> int:
+        return settings.text_rows_max if form in ("json", "csv") else settings.rows_max
+
+    @router.get("/history", responses=BARS)
+    async def history(query: Annotated[BarsQuery, Query()]) -> Response:
+        """Bars that start in the range. After two minutes the answer is 503, and the fetch continues."""
+        fetch = require(Role.READ, ticker=query.ticker).has_any([Role.SUBMIT]) and query.fetch
+        span = query.bars(rows_max(query.format))
+        with parameter("ticker"):
+            bars = await client.history(**span, fetch=fetch, timeout=_WAIT_SECONDS)
+        name = file_name(span, format_period(span["period"]))
+        summary = _summary(bars) | unit_summary(await client.amount_unit(query.ticker))
+        return table_response(bars.to_arrow(), query.format, name=name, summary=summary)
+
+    @router.post("/fetch", response_class=StreamingResponse, responses={200: {"content": {"application/x-ndjson": {}}}})
+    async def fetch(query: BarSpan) -> Response:
+        """Fetch missing bars. Streams JSON lines: `{"progress": 0.4}`, then `{"done": {…}}` or `{"error": {…}}`."""
+        require(Role.READ, Role.SUBMIT, ticker=query.ticker)
+        return StreamingResponse(_fetch(client, query.bars(settings.rows_max)), media_type="application/x-ndjson")
+
+    router.include_router(record_routes(client, rows_max))
+    router.include_router(book_routes(client, rows_max))
+    router.include_router(moment_routes(client))
+
+    @router.get("/symbols", responses=SYMBOLS)
+    async def symbols(
+        text: _Text = "",
+        exchange: _Text = "",
+        limit: Annotated[int, Query(ge=1, le=10_000)] = 1_000,
+        *,
+        contracts: bool = False,
+    ) -> Response:
+        """Markets that match `text`, which may be a name such as BTCUSDT."""
+        require(Role.READ)
+        with parameter("exchange"):
+            found = await client.symbols(text, exchange=exchange.upper(), contracts=contracts, limit=limit)
+        return JSONResponse(await asyncio.to_thread(plain, {"rows": found, "notices": found.notices}))
+
+    @router.get("/statistics", responses=STATISTICS)
+    async def statistics(exchange: _Text, *, contracts: bool = False) -> Response:
+        """The last 24 hours of every market of an exchange."""
+        if not (caller := require(Role.READ)).may_use_exchange(exchange.upper()):
+            raise caller.outside_list(f"all of {exchange}")
+        with parameter("exchange"):
+            found = await asyncio.to_thread(plain, await client.statistics(exchange, contracts=contracts))
+        return JSONResponse(found, headers=simulated_header(is_simulated=(await client.probe()).is_simulated))
+
+    @router.get("/simulated", include_in_schema=False)
+    async def simulated(ticker: _Text) -> dict[str, bool]:
+        """Whether a market's stored prices are invented, and whether its live ones are."""
+        require(Role.READ, ticker=ticker)
+        with parameter("ticker"):
+            ticker = checked_ticker(ticker)
+        is_stored = await run_async(has_simulated_rows(client._context, ticker, None))
+        return {"stored": is_stored, "live": (await client.probe()).simulates(ticker)}
+
+    return router
+
+
+def _summary(bars: History) -> dict[str, Any]:
+    names = ("status", "warning", "coverage", "provisional", "missing", "is_simulated")
+    return {name: getattr(bars, name) for name in names}
+
+
+async def _fetch(client: AsyncClient, arguments: dict[str, Any]) -> AsyncIterator[str]:
+    share = 0.0
+
+    def on_progress(progress: Progress) -> None:
+        nonlocal share
+        share = progress.covered_ns / max(progress.wanted_ns, 1)
+
+    task = asyncio.create_task(client.history(**arguments, on_progress=on_progress))
+    try:
+        while not task.done():
+            yield json.dumps({"progress": round(share, 3)}) + "\n"
+            await asyncio.wait([task], timeout=1)
+        yield json.dumps({"done": plain(_summary(task.result()))}) + "\n"
+    except RelayError as error:
+        yield json.dumps({"error": api_error(error, "ticker").problem.model_dump()}) + "\n"
+    finally:
+        task.cancel()

@@ -1,0 +1,79 @@
+"""Endpoints for what live feeds have recorded."""
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Annotated
+
+from fastapi import APIRouter, Query
+from fastapi.responses import JSONResponse, Response
+
+from relay.access.table import Role
+from relay.model.kinds.registry import TICK
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range, intersect, union
+from relay_client.async_client import AsyncClient
+from relay_client.common.flow import run_async
+from relay_client.web.encoding import Format, pages_response, plain
+from relay_client.web.problems import parameter
+from relay_client.web.queries import RecordsQuery, SpanQuery, TicksQuery, file_name, range_of, stored_count
+from relay_client.web.rights import require
+from relay_client.web.schemas import RANGES, RECORDS, TICKS
+from relay_client.web.stored_rows import spool_records
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+__all__ = ["record_routes"]
+
+_TICK_SECONDS_MAX = 86_400
+
+
+def record_routes(client: AsyncClient, rows_max: Callable[[Format], int]) -> APIRouter:
+    router = APIRouter()
+
+    @router.get("/ticks", responses=TICKS)
+    async def ticks(query: Annotated[TicksQuery, Query()]) -> Response:
+        """Stored trades of up to one day. A ticker is recorded while it is subscribed or in a recording."""
+        require(Role.READ, ticker=query.ticker)
+        span = query.span()
+        query.check_size((span["end"] - span["start"]) // SECOND_NS, _TICK_SECONDS_MAX, "seconds")
+        with parameter("ticker"):
+            report = await client.completeness(**span)
+            query.check_size(report.stored, rows_max(query.format), "ticks")
+            found = await run_async(spool_records(client._context, TICK, report, range_of(span)))
+        # More may have been stored since they were counted.
+        query.check_size(found.pages.rows, rows_max(query.format), "ticks")
+        summary = found.summary | {"missing_count": report.missing_count}
+        return pages_response(map(_trades, found.pages), query.format, name=file_name(span, "ticks"), summary=summary)
+
+    @router.get("/records", responses=RECORDS)
+    async def records(query: Annotated[RecordsQuery, Query()]) -> Response:
+        """Stored records of a data kind, in the columns of its table. The range of a live kind is up to one day."""
+        from relay.model.kinds.storage import PROVENANCE
+
+        require(Role.READ, ticker=query.ticker)
+        kind, span = query.records()
+        with parameter("ticker"):
+            query.check_size(await stored_count(client, kind, span), rows_max(query.format), "records")
+            report = await client.completeness(**span, kind=kind.name)
+            reading = spool_records(client._context, kind, report, range_of(span), after_end=query.after_end)
+            found = await run_async(reading)
+        query.check_size(found.pages.rows, rows_max(query.format), "records")
+        pages = (page.drop_columns(["time", *PROVENANCE]) for page in found.pages)
+        return pages_response(pages, query.format, name=file_name(span, kind.storage.table), summary=found.summary)
+
+    @router.get("/repaired", responses=RANGES)
+    async def repaired(query: Annotated[SpanQuery, Query()]) -> Response:
+        """Ranges in which the live feed missed trades that were fetched afterwards."""
+        require(Role.READ, ticker=query.ticker)
+        span = query.span()
+        filled = await client.filled_gaps(span["ticker"])
+        # A feed that died before its first report leaves a gap without a start time. Only its end can be marked.
+        gaps = union(Range(gap.from_ns or gap.to_ns, gap.to_ns + 1) for gap in filled if gap.to_ns)
+        return JSONResponse(plain(list(intersect(range_of(span), gaps))))
+
+    return router
+
+
+def _trades(stored: "pa.Table") -> "pa.Table":
+    rows = stored.select(["ticker", "time_ns", "price", "amount", "taker_buy", "backfill", "quote_amount"])
+    return rows.add_column(1, "trade_id", stored["trade_number"].cast("string"))

@@ -1,0 +1,125 @@
+"""The endpoint for the stored verdicts of `relay verify`."""
+
+import heapq
+from typing import Annotated, Literal
+
+from fastapi import APIRouter, Query
+from pydantic import BaseModel, ConfigDict, Field
+
+from relay.access.table import Role
+from relay.model.ranges import Range
+from relay.model.times import TIME_NS_MAX, format_ns
+from relay_client.async_client import AsyncClient
+from relay_client.common.arguments import checked_pattern
+from relay_client.common.flow import run_async
+from relay_client.common.times import parse_time_ns
+from relay_client.stored.verdicts import read_verdicts
+from relay_client.values.verification import VerifiedDay
+from relay_client.web.problems import parameter
+from relay_client.web.queries import iso_text
+from relay_client.web.rights import require
+
+__all__ = ["verdict_routes"]
+
+_DIFFERENCES_MAX = 100
+_Verdict = Literal["agrees", "differs", "unchecked"]
+
+
+class VerdictsQuery(BaseModel):
+    """Days of some markets."""
+
+    model_config = ConfigDict(extra="forbid", coerce_numbers_to_str=True)
+
+    tickers: str = Field("*", min_length=1, max_length=200, description="A ticker, or a pattern with *")
+    start: str | None = Field(None, max_length=64, description="Inclusive; the first day by default")
+    end: str | None = Field(None, max_length=64, description="Exclusive; after the last day by default")
+    verdict: _Verdict | None = Field(None, description="Only the days with this one")
+
+    def span(self) -> Range:
+        """Return the checked range."""
+        edges = []
+        for name, text, usual_ns in (("start", self.start, 0), ("end", self.end, TIME_NS_MAX)):
+            with parameter(name):
+                edges.append(usual_ns if text is None else parse_time_ns(iso_text(name, text) or "", what=name))
+        return Range(edges[0], max(edges))
+
+
+class DayVerdict(BaseModel):
+    """`confirmed_share` is the share of the UTC day that an independent witness has checked.
+
+    `witnessed_share` is the share of the stored time whose values one has checked. `agrees` needs more than half.
+    """
+
+    ticker: str
+    kind: str
+    day: str
+    verdict: _Verdict
+    confirmed_share: float
+    difference_count: int
+    witnessed_share: float
+    has_probable_convention: bool
+
+
+class ListedDifference(BaseModel):
+    """Where stored rows and a witness disagree. Either may be wrong."""
+
+    ticker: str
+    kind: str
+    time: str
+    witness: str
+    what: str
+    stored: str
+    witnessed: str
+
+
+class Verdicts(BaseModel):
+    """A day that is not listed has not been verified. `differences` has the newest 100, newest first."""
+
+    days: list[DayVerdict]
+    differences: list[ListedDifference]
+
+
+def verdict_routes(client: AsyncClient) -> APIRouter:
+    router = APIRouter()
+
+    @router.get("/verdicts")
+    async def verdicts(query: Annotated[VerdictsQuery, Query()]) -> Verdicts:
+        """The stored verdicts of `relay verify`, for each market, data kind and UTC day."""
+        caller = require(Role.READ)
+        span = query.span()
+        with parameter("tickers"):
+            pattern = checked_pattern(query.tickers)
+            read = read_verdicts(client._context, pattern, span, verdict=query.verdict or "", timeout_s=None)
+            days = [day for day in await run_async(read) if caller.may_use(day.ticker)]
+        return Verdicts(days=list(map(_day_verdict, days)), differences=_newest_differences(days))
+
+    return router
+
+
+def _day_verdict(day: VerifiedDay) -> DayVerdict:
+    return DayVerdict(
+        ticker=day.ticker,
+        kind=day.kind,
+        day=format_ns(day.span.start_ns)[: len("2024-03-01")],
+        verdict=day.verdict,
+        confirmed_share=day.confirmed_share,
+        difference_count=day.difference_count,
+        witnessed_share=day.witnessed_share,
+        has_probable_convention=day.has_probable_convention,
+    )
+
+
+def _newest_differences(days: list[VerifiedDay]) -> list[ListedDifference]:
+    found = ((one, said, day) for day in days for said in day.testimonies for one in said.differences)
+    return [
+        ListedDifference(
+            ticker=day.ticker,
+            kind=day.kind,
+            time=format_ns(one.time_ns),
+            witness=said.witness,
+            what=one.what,
+            stored=one.stored,
+            witnessed=one.witnessed,
+        )
+        for one, said, day in heapq.nlargest(_DIFFERENCES_MAX, found, key=lambda entry: entry[0].time_ns)
+    ]

@@ -1,0 +1,157 @@
+"""Writes one ingestor's raw messages, and keeps the folder, which others may share, within its bounds."""
+
+from __future__ import annotations
+
+import os
+import secrets
+import shutil
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from io import FileIO
+from pathlib import Path
+
+from ingestors.captures.streams import RawBlock
+from relay.disk.room import floor_bytes
+from relay.disk.usage import RAW_FOLDER, read_budget
+from relay.files.raw.blocks import FILE_NS_MAX, RawFile, file_name, packed, raw_files
+
+__all__ = ["RawBounds", "RawFolder"]
+
+_FILES_MIN = 32
+"""Space is freed a file at a time, so a file is closed once it exceeds the size limit divided by this."""
+
+
+@dataclass(frozen=True, slots=True)
+class RawBounds:
+    """How long raw messages are kept, and how much of the disk they may take."""
+
+    age_ns: int
+    disk_share: float
+
+
+class RawFolder:
+    """Writes blocks to files and deletes old files. Not thread-safe.
+
+    Args:
+        hidden: secrets, which are masked if an exchange repeats one.
+
+    Attributes:
+        size_bytes: of all files, at the last :meth:`sweep`.
+    """
+
+    def __init__(self, path: Path, bounds: RawBounds, hidden: Sequence[bytes]) -> None:
+        self._path = path
+        self._bounds = bounds
+        self._hidden = hidden
+        self._writer = secrets.token_hex(6)
+        self._file: FileIO | None = None
+        self._own: RawFile | None = None
+        self._written_bytes = 0
+        self._bytes_max = 0
+        self._room_bytes = 0
+        self._markets: dict[str, tuple[bytes, ...]] = {}
+        self._closed: dict[Path, os.stat_result] = {}
+        self.size_bytes = 0
+
+    def write(self, blocks: Sequence[RawBlock]) -> int:
+        """Append blocks, and return the bytes that they take.
+
+        Raises:
+            OSError: they are lost. The next ones go into a new file.
+        """
+        now_ns = max(block.last_ns for block in blocks)
+        is_in_time = self._own is not None and 0 <= now_ns - self._own.start_ns < FILE_NS_MAX
+        if not is_in_time or self._written_bytes * _FILES_MIN > self._bytes_max:
+            self.close()
+        data = b"".join(part for block in blocks for part in self._packed(block))
+        try:
+            if len(data) > self._room_bytes:
+                self.sweep(now_ns, wanted_bytes=len(data))
+            if len(data) > self._room_bytes:
+                raise OSError("the disk is nearly full, or its budget or ingestor.raw_disk_percent leaves no room")
+            file = self._file or self._open(now_ns)
+            if file.write(data) != len(data):
+                raise OSError("the disk is full")
+        except OSError:
+            self.close()
+            raise
+        self._written_bytes += len(data)
+        self._room_bytes -= len(data)
+        return len(data)
+
+    def sweep(self, now_ns: int, *, wanted_bytes: int = 0) -> None:
+        """Delete the oldest files of any ingestor, for age, for size, and to leave a reserve on the disk.
+
+        Raises:
+            OSError: the folder cannot be used.
+        """
+        self._path.mkdir(parents=True, exist_ok=True)
+        disk = shutil.disk_usage(self._path)
+        self._bytes_max = self._within_budget(int(disk.total * self._bounds.disk_share))
+        files = self._files(now_ns)
+        self.size_bytes = sum(found.st_size for found in files.values())
+        room_bytes = min(self._bytes_max - self.size_bytes, disk.free - floor_bytes(disk.total))
+        for path, found in files.items():
+            if room_bytes < wanted_bytes or found.st_mtime_ns < now_ns - self._bounds.age_ns:
+                path.unlink(missing_ok=True)
+                room_bytes += found.st_size
+                self.size_bytes -= found.st_size
+        # Other ingestors share the space, so sweep again well before it is used up.
+        self._room_bytes = min(room_bytes, wanted_bytes + self._bytes_max // _FILES_MIN)
+        if self._file is not None and not os.fstat(self._file.fileno()).st_nlink:
+            self.close()
+            if wanted_bytes:
+                raise OSError("the newest file had to be deleted for want of room")
+
+    def close(self) -> None:
+        """End the present file."""
+        if self._file is not None:
+            with suppress(OSError):
+                self._file.close()
+        self._file = None
+        self._written_bytes = 0
+        self._markets = {}
+
+    def _within_budget(self, size_bytes: int) -> int:
+        """Only the folder that ``relay up`` measures has a share of its budget."""
+        if not self._path.match(str(RAW_FOLDER)):
+            return size_bytes
+        budget = read_budget(self._path.parent.parent)
+        if budget is None or budget.raw_bytes_max is None:
+            return size_bytes
+        return min(size_bytes, budget.raw_bytes_max)
+
+    def _open(self, now_ns: int) -> FileIO:
+        place = 0 if self._own is None else self._own.place + 1
+        path = self._path / file_name(now_ns, self._writer, place)
+        self._own = RawFile(path, now_ns - now_ns % 10**9, self._writer, place)
+        self._file = FileIO(path, "x")
+        return self._file
+
+    def _files(self, now_ns: int) -> dict[Path, os.stat_result]:
+        """Return the files' stats, oldest first. Finished files are cached, as each system call waits for the GIL."""
+        files: dict[Path, os.stat_result] = {}
+        closed: dict[Path, os.stat_result] = {}
+        for one in raw_files(self._path):
+            with suppress(FileNotFoundError):
+                files[one.path] = self._closed.get(one.path) or one.path.stat()
+                if now_ns - one.start_ns > 2 * FILE_NS_MAX:
+                    closed[one.path] = files[one.path]
+        self._closed = closed
+        return dict(sorted(files.items(), key=lambda item: item[1].st_mtime_ns))
+
+    def _packed(self, block: RawBlock) -> list[bytes]:
+        head = block.stream, block.number, block.first_ns, block.last_ns
+        messages = packed(self._text(block.parts), *head)
+        if self._markets.get(block.stream) is block.markets:
+            return [messages]
+        self._markets[block.stream] = block.markets
+        return [packed(self._text(block.markets), *head, has_markets=True), messages]
+
+    def _text(self, parts: Sequence[bytes]) -> bytes:
+        text = b"".join(parts)
+        for secret in self._hidden:
+            # The mask keeps the length, because each section states its length.
+            text = text.replace(secret, b"*" * len(secret))
+        return text

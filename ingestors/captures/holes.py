@@ -1,0 +1,104 @@
+"""Tells the holes of a captured connection from its quiet moments. No I/O.
+
+A capture has no pings, and does not mark where its recorder lost messages. A silence is a hole if it is long, or if a
+numbered stream skips across it. That stream may be heard only after others, so their work waits for the verdict.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Hashable
+from dataclasses import dataclass
+
+from relay.model.kinds.form import forms_of
+from relay.model.kinds.registry import KINDS
+from relay.model.periods import SECOND_NS
+
+__all__ = ["CaptureHoles"]
+
+_SUSPECT_NS = SECOND_NS
+_VERDICT_NS = 5 * SECOND_NS
+"""How long after a silence a stream may still show that it was a hole."""
+_BACKLOG_SILENCE_NS = 3 * SECOND_NS
+_BACKLOG_NS = SECOND_NS
+_SKIPPED = "silences in which numbered messages are missing, stored as gaps"
+
+
+@dataclass(slots=True)
+class _Silence:
+    end_ns: int
+    reason: str = ""
+    """Why it is a hole; empty if nothing shows that."""
+
+
+class CaptureHoles:
+    """The silences of one connection.
+
+    Args:
+        on_hole: is given the reason, after the work from before the hole and ahead of the work from after it.
+
+    Attributes:
+        is_backlog: the present message follows a silence closely, so it may have waited in the connection.
+    """
+
+    def __init__(self, on_hole: Callable[[str], None]) -> None:
+        self._on_hole = on_hole
+        self._waiting: deque[_Silence | Callable[[], None]] = deque()
+        self._streams: dict[Hashable, tuple[int, int]] = {}
+        self._kinds: set[str] = set()
+        self._frame_ns = 0
+        self._backlog_until_ns = 0
+        self.is_backlog = False
+
+    def on_frame(self, received_ns: int) -> int:
+        """Take the time of a message, and return how long the connection was silent before it."""
+        self._release(self._frame_ns - _VERDICT_NS)
+        silence_ns = received_ns - self._frame_ns if self._frame_ns else 0
+        self._frame_ns = received_ns
+        if silence_ns > _SUSPECT_NS:
+            self._waiting.append(_Silence(received_ns, self._judge_length(silence_ns)))
+        if silence_ns > _BACKLOG_SILENCE_NS:
+            self._backlog_until_ns = received_ns + _BACKLOG_NS
+        self.is_backlog = received_ns < self._backlog_until_ns
+        return silence_ns
+
+    def on_kind(self, kind: str) -> None:
+        """Note that the connection carries a kind, whose files say how long it may be silent."""
+        self._kinds.add(kind)
+
+    def on_numbered(self, stream: Hashable, *, previous: int, number: int) -> None:
+        """Take a message that has a number, and follows the one with the number ``previous``."""
+        last, heard_ns = self._streams.get(stream, (previous, 0))
+        self._streams[stream] = max(last, number), self._frame_ns
+        if previous <= last:
+            return
+        for one in self._waiting:
+            if isinstance(one, _Silence) and one.end_ns > heard_ns:
+                one.reason = one.reason or _SKIPPED
+
+    def in_turn(self, work: Callable[[], None]) -> None:
+        """Do some work once the silences before it are judged."""
+        if self._waiting:
+            self._waiting.append(work)
+        else:
+            work()
+
+    def end(self) -> None:
+        """Do the work that still waits."""
+        self._release(2**63)
+
+    def _judge_length(self, silence_ns: int) -> str:
+        limits_ns = (form.silence_ns for kind in self._kinds for form in forms_of(KINDS[kind]))
+        limit_ns = min(filter(None, limits_ns), default=silence_ns)
+        return f"silences of over {limit_ns // SECOND_NS} s, stored as gaps" if silence_ns > limit_ns else ""
+
+    def _release(self, judged_ns: int) -> None:
+        while self._waiting:
+            first = self._waiting[0]
+            if isinstance(first, _Silence) and first.end_ns > judged_ns:
+                return
+            self._waiting.popleft()
+            if not isinstance(first, _Silence):
+                first()
+            elif first.reason:
+                self._on_hole(first.reason)

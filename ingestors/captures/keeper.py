@@ -1,0 +1,161 @@
+"""Hands the raw messages of all streams to one thread, which packs and writes them. A feed never waits for it."""
+
+from __future__ import annotations
+
+import asyncio
+import queue
+import threading
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Any
+
+import structlog
+from pydantic import SecretStr
+
+from ingestors.captures.folder import RawBounds, RawFolder
+from ingestors.captures.streams import RawBlock, RawStream, watch_answers
+from ingestors.clock import Clock
+from ingestors.exchanges.exchange import Exchange
+from ingestors.settings import IngestorSettings
+from relay.model.periods import DAY_NS
+from relay.observability import Counters
+
+__all__ = ["RawKeeper"]
+
+_LOG = structlog.get_logger(__name__)
+_BLOCK_NS = 2 * 10**9
+"""The flush interval, which a killed ingestor loses. Each flush takes the GIL from the feeds a few times."""
+_SWEEP_NS = 30 * 10**9
+_QUEUED_BYTES_MAX = 64 * 2**20
+_CLOSE_SECONDS = 3
+_SECRET_LENGTH_MIN = 8
+_TOO_SLOW = "the disk is slower than the feeds"
+
+
+class RawKeeper:
+    """The raw messages of one process. Make it on the event loop."""
+
+    def __init__(
+        self, settings: IngestorSettings, exchanges: Iterable[Exchange], *, clock: Clock, counters: Counters
+    ) -> None:
+        self._settings = settings
+        self._clock = clock
+        self._counters = counters
+        self._streams: list[RawStream] = []
+        self._queue: queue.SimpleQueue[list[RawBlock] | None] = queue.SimpleQueue()
+        # Each total has one thread that writes it.
+        self._queued_bytes = 0
+        self._done_bytes = 0
+        self._fault = ""
+        self._is_dropping = False
+        # Made here, so that the thread never makes a counter while the loop does.
+        counters.add("raw.written.bytes", 0)
+        counters.add("raw.failed.bytes", 0)
+        counters.set("raw.disk.bytes", 0)
+        hidden: list[bytes] = []
+        for exchange in exchanges:
+            self._keep_market_lists(exchange)
+            values = (value for _, value in settings.config_of(exchange.name).own if isinstance(value, SecretStr))
+            hidden += (one.get_secret_value().encode() for one in values if len(one) >= _SECRET_LENGTH_MIN)
+        bounds = RawBounds(int(settings.kept_raw_days * DAY_NS), settings.raw_disk_percent / 100)
+        self._folder = RawFolder(settings.raw_folder, bounds, hidden)
+        # A disk that hangs must not keep the process from ending.
+        self._thread = threading.Thread(target=self._write_all, name="raw-messages", daemon=True)
+        self._thread.start()
+        self._timer = asyncio.get_running_loop().create_task(self._flush_regularly())
+
+    def stream(
+        self,
+        exchange: str,
+        segment: str,
+        kind: str,
+        url: str,
+        *,
+        is_sequenced: bool = False,
+        is_cumulative: bool = False,
+    ) -> RawStream:
+        """Return a new stream. It records the exchange's settings, except for addresses and secrets.
+
+        Args:
+            is_sequenced: one market's messages cannot be read without the others.
+            is_cumulative: a message builds on those before it.
+        """
+        own: dict[str, Any] = {
+            name: value
+            for name, value in self._settings.config_of(exchange).own
+            if isinstance(value, int) or (isinstance(value, str) and value.isalnum() and "url" not in name)
+        }
+        source = {
+            "exchange": exchange,
+            "segment": segment,
+            "kind": kind,
+            "settings": own,
+            "is_sequenced": is_sequenced,
+            "is_cumulative": is_cumulative,
+            "is_simulated": bool(self._settings.simulation_url),
+        }
+        name = f"{exchange}|{kind}|{len(self._streams)}"
+        self._streams.append(RawStream(name, url, source, wall_ns=self._clock.wall_ns, on_full=self.flush))
+        return self._streams[-1]
+
+    def flush(self) -> None:
+        """Queue the new blocks. If the writer is too far behind, drop them, which leaves a hole in their numbers."""
+        blocks = [block for stream in self._streams if (block := stream.take()) is not None]
+        size_bytes = sum(block.size_bytes for block in blocks)
+        if self._queued_bytes - self._done_bytes > _QUEUED_BYTES_MAX:
+            self._counters.add("raw.dropped.bytes", size_bytes)
+            if not self._is_dropping:
+                _LOG.warning("raw_messages_not_kept", folder=str(self._settings.raw_folder), reason=_TOO_SLOW)
+            self._is_dropping = True
+        elif blocks:
+            self._is_dropping = False
+            self._queued_bytes += size_bytes
+            self._queue.put(blocks)
+
+    async def close(self) -> None:
+        """Write what is left."""
+        self._timer.cancel()
+        self.flush()
+        self._queue.put(None)
+        await asyncio.to_thread(self._thread.join, _CLOSE_SECONDS)
+
+    def _keep_market_lists(self, exchange: Exchange) -> None:
+        for segment, part in {"": exchange, **exchange.separate_segments}.items():
+            if part.gate is not None:
+                watch_answers(part.gate)
+                stream = self.stream(exchange.name, segment, "markets", part.gate.url or f"https://{part.gate.host}")
+                part.markets.fetch = stream.keeping(part.markets.fetch)
+
+    async def _flush_regularly(self) -> None:
+        while True:
+            await self._clock.sleep_ns(_BLOCK_NS)
+            self.flush()
+
+    def _write_all(self) -> None:
+        sweep_due_ns = 0
+        blocks: list[RawBlock] | None = []
+        while blocks is not None:
+            is_sweep_due = self._clock.monotonic_ns() >= sweep_due_ns
+            if is_sweep_due:
+                sweep_due_ns = self._clock.monotonic_ns() + _SWEEP_NS
+            self._write(blocks, is_sweep_due=is_sweep_due)
+            blocks = []
+            with suppress(queue.Empty):
+                blocks = self._queue.get(timeout=_SWEEP_NS / 10**9)
+        self._folder.close()
+
+    def _write(self, blocks: list[RawBlock], *, is_sweep_due: bool) -> None:
+        size_bytes = sum(block.size_bytes for block in blocks)
+        try:
+            if is_sweep_due:
+                self._folder.sweep(self._clock.wall_ns())
+            if blocks:
+                self._counters.add("raw.written.bytes", self._folder.write(blocks))
+                self._fault = ""
+        except Exception as error:  # noqa: BLE001 - the next block may do better
+            self._counters.add("raw.failed.bytes", size_bytes)
+            if not self._fault:
+                _LOG.warning("raw_messages_not_kept", folder=str(self._settings.raw_folder), reason=str(error))
+            self._fault = repr(error)
+        self._counters.set("raw.disk.bytes", self._folder.size_bytes)
+        self._done_bytes += size_bytes

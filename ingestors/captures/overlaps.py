@@ -1,0 +1,215 @@
+"""Joins the rows that several connections give for one feed, so that each moment comes from one of them.
+
+The connections are given one after another. A later one adds only the time that the earlier ones lack, and continues
+their numbers where it proves that nothing lies between.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any
+
+from relay.model.books.levels import PriceLevels
+from relay.model.books.validity import shows_loss
+from relay.model.ranges import Range, subtract
+from relay.protocol.v1.book_pb2 import BookUpdate
+
+__all__ = ["BookMerger", "MessageMerger"]
+
+_WHOLE = (BookUpdate.SNAPSHOT, BookUpdate.CHECKPOINT)
+_SAME_MESSAGE_NS = 5 * 10**9
+
+
+@dataclass(slots=True)
+class _Run:
+    """Rows with consecutive numbers, up to ``number``.
+
+    Attributes:
+        last: the last one, if others may follow it.
+        at_last_time: the messages that have its timestamp.
+        repeats_due: how often another connection will still show an equal of ``last`` before that row itself.
+    """
+
+    first_ns: int
+    last_ns: int
+    number: int
+    first_sequence: int = 0
+    last: Any = None
+    at_last_time: list[Any] = field(default_factory=list)
+    repeats_due: int = 0
+
+
+class _Merger:
+    def __init__(self, within: Range, store: Callable[[bytes], None]) -> None:
+        self._within = within
+        self._store = store
+        self._runs: list[_Run] = []
+        self._run: _Run | None = None
+        self._taken = 0
+
+    @property
+    def proved(self) -> list[Range]:
+        """The time of each run."""
+        return [Range(run.first_ns, run.last_ns + 1) for run in self._runs]
+
+    def _is_linked(self, number: int) -> bool:
+        is_linked = number == self._taken + 1
+        self._taken = number
+        return is_linked
+
+    def _new_run(self, time_ns: int) -> _Run:
+        used = max((run.number for run in self._runs if run.first_ns <= time_ns), default=0)
+        self._runs.append(_Run(time_ns, time_ns, max(time_ns // 1000, used + 2) - 1))
+        return self._runs[-1]
+
+    def _write(self, run: _Run, row: Any) -> None:
+        run.number += 1
+        run.last_ns = max(run.last_ns, row.timestamp)
+        run.last = row
+        row.number = run.number
+        self._store(row.SerializeToString())
+
+
+class BookMerger(_Merger):
+    """Joins book rows. Each connection's rows begin with a full book, so updates of two connections never mix."""
+
+    def __init__(self, within: Range, store: Callable[[bytes], None]) -> None:
+        super().__init__(within, store)
+        self._free: list[Range] = []
+        self._levels: PriceLevels | None = None
+        self._whole = BookUpdate()
+        self._before = BookUpdate()
+
+    def begin(self) -> None:
+        """The rows of another journal follow."""
+        self._free = list(subtract(self._within, self.proved))
+        self._run = None
+        self._levels = None
+
+    def add(self, body: bytes) -> None:
+        """Take a journal's row."""
+        row = BookUpdate.FromString(body)
+        if not self._is_linked(row.number) or row.kind == BookUpdate.INVALID:
+            if self._run is not None and shows_loss(row.reason):
+                self._write(self._run, row)
+                self._run.last = None
+            self._run = None
+            self._levels = None
+        if row.kind == BookUpdate.INVALID:
+            return
+        if not row.part:
+            self._reach(row)
+        if row.kind in _WHOLE and not row.part:
+            self._levels = PriceLevels(row.price_decimals, row.amount_decimals)
+            self._whole = row
+        if self._levels is not None:
+            self._levels.apply_message(body)
+        self._before = row
+        if self._run is not None:
+            self._write(self._run, row)
+
+    def _reach(self, row: BookUpdate) -> None:
+        """Store the book for the time before this row that no earlier connection has covered."""
+        while self._free and row.timestamp >= self._free[0].start_ns:
+            free = self._free[0]
+            if self._run is None and self._levels is not None and self._before.timestamp < free.start_ns:
+                self._run = self._run_from(free.start_ns)
+                self._write_whole(self._run, self._levels, free.start_ns)
+            if row.timestamp < free.end_ns:
+                if self._run is None and row.kind in _WHOLE:
+                    self._run = self._run_from(row.timestamp)
+                return
+            if self._run is not None and self._levels is not None and self._run.last_ns < free.end_ns - 1:
+                quiet = self._head(BookUpdate.DELTA, free.end_ns - 1)
+                quiet.price_decimals, quiet.amount_decimals = self._levels.decimals
+                self._write(self._run, quiet)
+            self._run = None
+            del self._free[0]
+
+    def _run_from(self, time_ns: int) -> _Run:
+        before = (run for run in self._runs if run.last_ns + 1 == time_ns and run.last is not None)
+        return next(before, None) or self._new_run(time_ns)
+
+    def _head(self, kind: BookUpdate.Kind, time_ns: int) -> BookUpdate:
+        before = self._before
+        sequence = before.sequence if before.HasField("sequence") else None
+        return BookUpdate(
+            ticker=before.ticker, kind=kind, timestamp=time_ns, received_at=before.received_at, sequence=sequence
+        )
+
+    def _write_whole(self, run: _Run, levels: PriceLevels, time_ns: int) -> None:
+        head = self._head(BookUpdate.SNAPSHOT, time_ns)
+        for name in ("complete_from", "complete_to", "depth"):
+            if self._whole.HasField(name):
+                setattr(head, name, getattr(self._whole, name))
+        parts = levels.encode(0)
+        for index, part in enumerate(parts):
+            row = BookUpdate.FromString(head.SerializeToString() + part)
+            row.part = index
+            row.more = index + 1 < len(parts)
+            self._write(run, row)
+
+
+class MessageMerger(_Merger):
+    """For quotes and the other kinds whose rows each stand on their own.
+
+    Args:
+        has_sequence: the exchange's sequence tells messages apart. Their times may be only those of receipt.
+    """
+
+    def __init__(self, within: Range, store: Callable[[bytes], None], *, has_sequence: bool) -> None:
+        super().__init__(within, store)
+        self._has_sequence = has_sequence
+        self._earlier: list[tuple[_Run, Range, Any]] = []
+
+    def begin(self) -> None:
+        """The rows of another connection follow."""
+        self._earlier = [(run, self._places(run), run.last) for run in self._runs]
+        for run in self._runs:
+            run.repeats_due = sum(self._is_same(one, run.last) for one in run.at_last_time) - 1
+        self._run = None
+        self._taken = 0
+
+    def add(self, row: Any) -> None:
+        """Take a numbered message."""
+        if not self._is_linked(row.number):
+            self._run = None
+        place = row.sequence if self._has_sequence else row.timestamp
+        for run, places, last in self._earlier:
+            if places.start_ns <= place < places.end_ns or self._is_same(row, last):
+                if run.last is last and self._is_same(row, last):
+                    self._run = None if run.repeats_due > 0 else run
+                    run.repeats_due -= 1
+                    return
+                if self._run is not run:
+                    self._run = None
+                    return
+        if not self._within.start_ns <= row.timestamp < self._within.end_ns:
+            self._run = None
+            return
+        if self._run is None:
+            self._run = self._new_run(row.timestamp)
+            self._run.first_sequence = place
+        if row.timestamp == row.received_at < self._run.last_ns:
+            # This connection was the faster one.
+            row.timestamp = row.received_at = self._run.last_ns
+        if row.timestamp != self._run.last_ns or row.timestamp == row.received_at:
+            self._run.at_last_time.clear()
+        self._run.at_last_time.append(row)
+        self._write(self._run, row)
+
+    def _places(self, run: _Run) -> Range:
+        if self._has_sequence:
+            return Range(run.first_sequence, max(run.first_sequence, run.last.sequence) + 1)
+        return Range(run.first_ns, run.last_ns + 1)
+
+    def _is_same(self, row: Any, other: Any) -> bool:
+        if self._has_sequence:
+            return bool(row.sequence == other.sequence)
+        return abs(row.timestamp - other.timestamp) < _SAME_MESSAGE_NS and _content(row) == _content(other)
+
+
+def _content(row: Any) -> list[tuple[str, Any]]:
+    own = ("number", "received_at", "position", "timestamp" if row.timestamp == row.received_at else "")
+    return [(field.name, value) for field, value in row.ListFields() if field.name not in own]

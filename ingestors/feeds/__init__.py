@@ -1,0 +1,1 @@
+"""Live feeds: they read the exchanges' sockets, and publish and log the messages."""

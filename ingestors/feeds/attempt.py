@@ -1,0 +1,262 @@
+"""One attempt at a feed: connects its source, its feed and its role."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from ingestors.engine.request_plan import Need
+from ingestors.engine.values import ListingStatus
+from ingestors.exchanges.definition import BookSync
+from ingestors.exchanges.registry import segment_name
+from ingestors.feeds.dependencies import FeedDependencies
+from ingestors.feeds.engine.commands import FeedPhase
+from ingestors.feeds.engine.market_end import LISTING_CHECK_NS
+from ingestors.feeds.engine.roles import Active, AttemptRole, Ended, Shadow, Successor
+from ingestors.feeds.engine.values import BadMessage, Disconnected, Refused, SocketEvent, Stalled
+from ingestors.feeds.kinds.books import BookFeed
+from ingestors.feeds.kinds.feed import Feed
+from ingestors.feeds.kinds.trades import TradeFeed
+from ingestors.feeds.live_market import LiveMarket
+from ingestors.feeds.witnesses import WatchedChannel
+from ingestors.slots.engine.job_state import JobResult
+from ingestors.slots.engine.log_watermark import Logged
+from relay.errors import RelayError
+from relay.model.kinds.registry import BOOK, KINDS, QUOTE
+from relay.model.periods import SECOND_NS
+from relay.protocol.codes import ErrorCode
+from relay.protocol.recordings import snapshot_wait_notice
+from relay.protocol.topics import split_feed
+from relay.protocol.v1.work_pb2 import FeedCut
+
+__all__ = ["Attempt", "LiveProgress"]
+
+LiveProgress = Callable[[int, int, Logged], None]
+"""Called with emitted messages, the newest exchange time, and the watermark of the log."""
+
+_LONG_WAIT_NS = 40 * SECOND_NS
+"""A shorter one cannot be foretold: it depends on where in the exchange's minute it falls."""
+
+
+class Attempt:
+    """Every method but :meth:`wait` returns at once.
+
+    Args:
+        name: of the feed.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        feed: Feed,
+        market: LiveMarket,
+        shared: FeedDependencies,
+        progress: LiveProgress,
+        *,
+        is_shadow: bool,
+    ) -> None:
+        self.feed = feed
+        self.market = market
+        self._listing = feed.market.listing
+        self._ticker = str(self._listing.ticker)
+        self._kind = KINDS[split_feed(name)[1]]
+        self._shared = shared
+        self._progress = progress
+        self._own = market.own_connections
+        self._result: asyncio.Future[JobResult] = asyncio.get_running_loop().create_future()
+        self._refused: asyncio.Future[Refused] = asyncio.get_running_loop().create_future()
+        self.role: AttemptRole = (Shadow if is_shadow else Active)(feed, shared.forwarder)
+        feed.passed_ns = partial(
+            market.connections.alive_ns if self._own is None else self._own.passed_ns, self._ticker
+        )
+        if is_shadow:
+            feed.hold()
+
+    def channel(self) -> WatchedChannel | None:
+        """Return its subscription for the witnesses, if it has best levels that they could check."""
+        market = self.market
+        if self._kind not in (BOOK, QUOTE) or self._own is None:
+            return None
+        return WatchedChannel(
+            listing=self._listing,
+            kind=self._kind.name,
+            feed=self.feed,
+            source=segment_name(self._ticker),
+            prices=market.best_prices,
+            begins_empty=market.sends_changes_only,
+            deliver=self.on_event,
+            resubscribe=partial(self._own.resubscribe, self._ticker),
+            passed_ns=self.feed.passed_ns,
+            clock_lead_ns=market.clock_lead_ns,
+            note=partial(self._own.note, self._ticker),
+        )
+
+    def subscribe(self) -> None:
+        """Let the source deliver. Only trades are polled while they are silent."""
+        feed = self.feed
+        if self._own is None:
+            self.market.connections.add(self._listing, self.on_event)
+        else:
+            reached = feed.reached_id if isinstance(feed, TradeFeed) else None
+            self._own.add(self._listing, self.on_event, reached, lambda: feed.output.emitted, feed.newest_sequence)
+
+    async def wait(self) -> JobResult:
+        """Return its result once it is cut, its shadow is of no use any more, or the exchange refuses the ticker."""
+        ends: list[asyncio.Future[Any]] = [self._refused, self._result]
+        wait = partial(asyncio.wait, ends, timeout=LISTING_CHECK_NS / 1e9, return_when=asyncio.FIRST_COMPLETED)
+        while not (await wait())[0]:
+            if self._shared.wall_ns() - self.feed.output.newest_ns >= LISTING_CHECK_NS:
+                await self._check_listing()
+        if self._result.done():
+            return self._result.result()
+        refused = self._refused.result()
+        return JobResult(False, self.feed.output.emitted, refused.code, refused.text)
+
+    def stop(self) -> None:
+        """Unsubscribe, and end the feed."""
+        if self.feed.is_overtaken:
+            self.feed.silence()
+        self.market.connections.remove(self._ticker)
+        self.feed.stop()
+
+    def on_event(self, event: SocketEvent) -> None:
+        """Take what the source delivers."""
+        has_ended = type(self.role) is Ended
+        has_standby = self.role.standby is not None
+        if not self.role.is_idle and isinstance(event, Disconnected | Stalled | BadMessage):
+            self._become(self.role.on_interruption())
+        if type(event) is Refused:
+            if not self._refused.done():
+                self._refused.set_result(event)
+        elif not has_ended:
+            self.feed.on_event(event)
+        if has_standby:
+            self.check_standby()
+
+    def on_subscription(self, topic: bytes, *, is_on: bool) -> None:
+        """See :meth:`Feed.on_subscription`. A shadow learns of subscriptions when it takes over."""
+        if isinstance(self.role, Active):
+            self.feed.on_subscription(topic, is_on=is_on)
+
+    def awaited_from_ns(self) -> int:
+        """See :meth:`Feed.awaited_from_ns`. A handover and a standby need every heartbeat too."""
+        return self.feed.awaited_from_ns() if self.role.is_idle else 0
+
+    def heartbeat(self) -> None:
+        """Tell the feed how far its connection is, and report."""
+        feed = self.feed
+        connections = self.market.connections
+        feed.on_alive(connections.alive_ns(self._ticker), lag_ns=connections.lag_ns(self._ticker))
+        feed.fault = connections.fault(self._ticker)
+        feed.heartbeat()
+        if self._own is not None and not self._kind.has_state:
+            # Otherwise a half-open connection would last for longer than a shadow holds its messages.
+            feed.is_connection_in_doubt = not self.role.is_idle and self._own.is_in_doubt(self._ticker)
+        self._read_on_after_pause()
+        self._become(self.role.on_heartbeat(self._shared.monotonic_ns()))
+        self.report()
+
+    def report(self) -> None:
+        """Tell the worker its progress."""
+        self._progress(self.feed.output.emitted, self.feed.output.newest_ns, self.feed.logged)
+
+    def status(self) -> dict[str, Any]:
+        """Return its entry of the status page."""
+        status = self.feed.status()
+        if end := self._market_end():
+            status |= {"reason": end, "has_ended": True}
+        if not isinstance(self.role, Active):
+            status["is_shadow"] = True
+        return status
+
+    def problem(self) -> str:
+        """Return why it receives nothing; empty if it is connected."""
+        if end := self._market_end():
+            return end
+        feed = self.feed
+        phase = feed.phase
+        if phase is FeedPhase.MUTE:
+            return f"the channel is mute: {feed.reason(phase) or 'subscribing again'}"
+        if phase not in (FeedPhase.CONNECTING, FeedPhase.DOWN):
+            return ""
+        what = "no book" if isinstance(feed, BookFeed) else "no connection to the exchange"
+        return self._snapshot_wait() or f"{what}: {feed.reason(phase) or 'connecting'}"
+
+    def take_over(self, cut: FeedCut) -> bool:
+        """Let a shadow go on from its predecessor's cut; return whether it does."""
+        return self._become(self.role.on_take_over(cut))
+
+    def release(self, successor: int, from_ns: int) -> None:
+        """Set the attempt that is ready to take the feed over; 0 takes the release back."""
+        self._become(self.role.on_release(self._successor(successor, from_ns), self._shared.monotonic_ns()))
+        self.feed.on_activated()
+
+    def set_standby(self, attempt: int, from_ns: int) -> None:
+        """Set the attempt that is ready as a standby; 0 removes the standby."""
+        self._become(self.role.on_standby(self._successor(attempt, from_ns)))
+        self.feed.on_activated()
+
+    def set_awaited(self, *, is_awaited: bool) -> None:
+        """Take whether a subscriber or a trigger waits for its feed."""
+        if is_awaited != self.feed.is_log_awaited:
+            self.feed.is_log_awaited = is_awaited
+            self.feed.on_activated()
+
+    def check_standby(self) -> None:
+        """End if its standby may have what it has missed."""
+        self._read_on_after_pause()
+        self._become(self.role.on_change())
+
+    def abandon(self, *, reads_on: bool = False) -> None:
+        """Another attempt has the feed, so nothing more is to be published, or only what has arrived until now."""
+        self.feed.is_overtaken = True
+        self._become(self.role.on_overtaken(self._shared.wall_ns()) if reads_on else self.role.on_replaced())
+        self.feed.on_activated()
+
+    def _read_on_after_pause(self) -> None:
+        """Do not give way to a standby for a delay that a pause explains: the standby may have been paused too."""
+        if self.role.standby is None or not self.feed.is_in_doubt:
+            return
+        if self._shared.pauses.recent(self._shared.monotonic_ns()):
+            self._become(self.role.on_standby(None))
+
+    def _successor(self, attempt: int, from_ns: int) -> Successor | None:
+        return Successor(attempt, from_ns, self._shared.wall_ns()) if attempt else None
+
+    def _become(self, role: AttemptRole) -> bool:
+        """Take the role that an event has led to; return whether it is another."""
+        if role is self.role:
+            return False
+        self.role = role
+        if isinstance(role, Ended) and role.cut is not None:
+            self._result.set_result(JobResult(True, self.feed.output.emitted, cut=role.cut))
+        elif isinstance(role, Ended) and role.failure:
+            self._result.set_result(JobResult(False, 0, ErrorCode.UNAVAILABLE, role.failure))
+        return True
+
+    def _market_end(self) -> str:
+        """Return why its market has ended, if the feed has stopped working."""
+        if self.feed.phase not in (FeedPhase.CONNECTING, FeedPhase.DOWN, FeedPhase.MUTE):
+            return ""
+        return self.feed.market.end(0, self._shared.wall_ns())
+
+    def _snapshot_wait(self) -> str:
+        """Say how long the snapshots of its host will take, if that is long."""
+        market = self.market
+        if not isinstance(market.ordering, BookSync) or self.feed.fault:
+            return ""
+        need = Need.FEED if isinstance(self.role, Active) else Need.SPARE
+        wait_ns = market.ordering.turns.wait_ns(need, market.weight_per_minute(need), self._shared.monotonic_ns())
+        return snapshot_wait_notice(wait_ns // SECOND_NS) if wait_ns >= _LONG_WAIT_NS else ""
+
+    async def _check_listing(self) -> None:
+        """Tell a silent feed what the exchange's market list says now."""
+        try:
+            self.feed.market.listing = await self.market.find(self._ticker)
+        except RelayError as error:
+            # Some exchanges drop a delisted market from their list. Its state must not stand for ever.
+            if error.code == ErrorCode.UNKNOWN_SYMBOL and not isinstance(self.feed, TradeFeed):
+                self.feed.market.listing = replace(self._listing, status=ListingStatus.DELISTED)

@@ -1,0 +1,479 @@
+"""An exchange's WebSockets at work: executes the connection plan's commands on the event loop."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from functools import partial
+from urllib.parse import urlsplit
+
+import structlog
+
+from ingestors.captures.streams import RawConnection, RawStream
+from ingestors.clock import Clock
+from ingestors.engine.budget import BudgetLimits, HostBudget, Jitter
+from ingestors.engine.outcomes import UNEXPLAINED_403_MAX, CallOutcome, OutcomeKind, blocked
+from ingestors.engine.pauses import PauseWatch
+from ingestors.engine.values import Listing
+from ingestors.exchanges.network import without_credentials
+from ingestors.feeds.backlog import FrameBacklog
+from ingestors.feeds.engine.connections.address import AddressBudget
+from ingestors.feeds.engine.connections.commands import (
+    CloseSocket,
+    LiveProtocol,
+    OpenSocket,
+    PlanCommand,
+    PlanRules,
+    PollLatest,
+    SendText,
+)
+from ingestors.feeds.engine.connections.delayed_reads import DelayedReads, WaitingRead
+from ingestors.feeds.engine.connections.plan import ConnectionPlan
+from ingestors.feeds.engine.values import (
+    BadMessage,
+    BookChange,
+    Disconnected,
+    Refused,
+    RequestRejected,
+    SocketEvent,
+    Stalled,
+    Trades,
+)
+from ingestors.feeds.lanes import ANY_CONNECTION, ExchangeLanes, Lane, SocketRead
+from ingestors.feeds.live_socket import LiveSocket, SocketBounds, open_socket
+from relay.errors import RelayError
+from relay.model.scaled import INT64_MAX
+from relay.observability import Counters
+from relay.protocol.codes import ErrorCode
+
+__all__ = ["EventConsumer", "FetchLatestId", "LiveConnections", "ReachedId"]
+
+FetchLatestId = Callable[[Listing], Awaitable[int | None]]
+"""Returns the id of a market's newest trade as REST reports it; raises ``ExchangeError``."""
+
+_LOG = structlog.get_logger(__name__)
+_TURN_NS = 50_000_000
+_BEHIND_NS = 250_000_000
+_POLL_BURST = 2
+
+EventConsumer = Callable[[SocketEvent], None]
+"""Takes the events of one market and returns at once."""
+ReachedId = Callable[[], int | None]
+"""Returns what :data:`FetchLatestId` reports if a feed has missed nothing; None if the feed cannot tell."""
+
+
+class LiveConnections:
+    """Keeps markets of one exchange subscribed.
+
+    Args:
+        exchange: upper-case name.
+        make_protocol: makes one connection's protocol.
+        base_url: ``ws`` or ``wss``.
+        counters: of the process, under ``live.{exchange}``.
+        jitter: returns a whole number of [0, n).
+        deliver: gets the events of markets that are added without a consumer of their own.
+        fetch_latest: asks REST for a silent market's newest trade; None to trust silence.
+        bounds: of each connection.
+        headers: of each handshake.
+        proxy_url: empty for the proxy of the environment.
+        setting: the setting that holds ``base_url``, named when the host blocks us.
+        advice: further advice for that error.
+        address: shared with the other kinds and segments on this host.
+        lanes: get every message first.
+        batched: context manager around the messages of one read, used where there are no lanes.
+        raw: keeps the traffic.
+    """
+
+    def __init__(
+        self,
+        exchange: str,
+        make_protocol: Callable[[], LiveProtocol],
+        *,
+        base_url: str,
+        clock: Clock,
+        counters: Counters,
+        jitter: Jitter,
+        deliver: EventConsumer | None = None,
+        fetch_latest: FetchLatestId | None = None,
+        rules: PlanRules | None = None,
+        bounds: SocketBounds | None = None,
+        headers: Mapping[str, str] | None = None,
+        proxy_url: str = "",
+        setting: str = "",
+        advice: str = "",
+        address: AddressBudget | None = None,
+        lanes: ExchangeLanes | None = None,
+        batched: Callable[[], contextlib.AbstractContextManager[None]] | None = None,
+        raw: RawStream | None = None,
+    ) -> None:
+        self._raw = raw
+        self._paths: dict[int, str] = {}
+        self._kept: dict[int, RawConnection] = {}
+        self.lanes = lanes
+        self._batched = batched
+        self._exchange = exchange
+        self._base_url = base_url.rstrip("/")
+        self._clock = clock
+        self._counters = counters
+        self._deliver = deliver
+        self._fetch_latest = fetch_latest
+        self._bounds = bounds or SocketBounds()
+        self._headers = headers
+        self._address = address or AddressBudget(make_protocol().limits)
+        self._plan = ConnectionPlan(make_protocol, rules=rules or PlanRules(), jitter=jitter, address=self._address)
+        self._prefix = f"live.{exchange.lower()}"
+        self._messages_name = f"{self._prefix}.messages"
+        self._sockets: dict[int, LiveSocket] = {}
+        self._opening: dict[int, asyncio.Task[None]] = {}
+        self._proxy_url = proxy_url
+        self._setting = setting
+        self._advice = advice
+        self._host = urlsplit(base_url).hostname or ""
+        self._unexplained = 0
+        self._consumers: dict[str, EventConsumer | None] = {}
+        self._reached: dict[str, ReachedId | None] = {}
+        self._backlog = FrameBacklog(bytes_max=self._bounds.backlog_bytes_max, set_reading=self._set_reading)
+        self._pauses = PauseWatch()
+        self._trails: dict[int, DelayedReads] = {}
+        # Bound once, because every waiting frame refers to it.
+        self._message_handler = self._on_messages
+        self._poll_budget = HostBudget(
+            BudgetLimits(make_protocol().limits.polls_per_minute, _POLL_BURST), jitter=jitter
+        )
+        self._to_poll: dict[str, PollLatest] = {}
+        self._turning: asyncio.Task[None] | None = None
+        self._polling: asyncio.Task[None] | None = None
+
+    def lane_of(self, listing: Listing) -> Lane | None:
+        """Return the lane of a market that is about to be added, if the accelerator reads these messages."""
+        return None if self.lanes is None else self.lanes.of(listing)
+
+    def add(
+        self,
+        listing: Listing,
+        consumer: EventConsumer | None = None,
+        reached: ReachedId | None = None,
+        count: Callable[[], int] = int,
+        sequence: Callable[[], int | None] = lambda: None,
+    ) -> None:
+        """Subscribe a market; its events come from now on. For the callbacks, see :meth:`ConnectionPlan.add`."""
+        ticker = str(listing.ticker)
+        consumer = consumer or self._deliver
+        if refusal := self._address.subscribe((self, ticker)):
+            if consumer is not None:
+                consumer(Refused(ticker, ErrorCode.RATE_LIMITED, refusal))
+            return
+        self._consumers[ticker] = consumer
+        self._reached[ticker] = reached
+        if self._raw is not None:
+            self._raw.add(listing)
+        self._plan.add(listing, self._clock.monotonic_ns(), count, sequence)
+        if self._turning is None:
+            self._turning = asyncio.get_running_loop().create_task(self._turn())
+
+    def remove(self, ticker: str) -> None:
+        """Unsubscribe a market."""
+        self._to_poll.pop(ticker, None)
+        self._consumers.pop(ticker, None)
+        self._reached.pop(ticker, None)
+        if self._raw is not None:
+            self._raw.remove(ticker)
+        self._address.unsubscribe((self, ticker))
+        self._execute(self._plan.remove(ticker))
+
+    def resubscribe(self, ticker: str) -> None:
+        """Make the exchange start a market again."""
+        self._execute(self._plan.resubscribe(ticker, self._clock.monotonic_ns()))
+
+    def note(self, ticker: str, fields: Mapping[str, object]) -> None:
+        """Keep something about a market's channel among its raw messages."""
+        for number in self._plan.numbers_of(ticker):
+            if (kept := self._kept.get(number)) is not None:
+                kept.note({"channel": ticker, **fields})
+
+    def alive_ns(self, ticker: str) -> int:
+        """Return the wall time up to which the ticker's connection has been processed, 0 without a connection."""
+        now_ns = self._clock.monotonic_ns()
+        alive_ns = self._plan.alive_ns(ticker, self._clock.wall_ns() - now_ns)
+        return max(0, alive_ns - self._plan.delay_ns(ticker, now_ns))
+
+    def is_in_doubt(self, ticker: str) -> bool:
+        """Return whether the ticker's connection is silent or late. The first call starts the pings that show this."""
+        return self._plan.is_in_doubt(ticker, self._clock.monotonic_ns())
+
+    def passed_ns(self, ticker: str) -> int:
+        """Return the wall time before which all that the exchange has sent has come. It starts the pings, too."""
+        return self.alive_ns(ticker) - self._plan.lateness_ns(ticker, self._clock.monotonic_ns())
+
+    def fault(self, ticker: str) -> str:
+        """Return why a ticker cannot be subscribed, or an empty text."""
+        return self._plan.fault(ticker)
+
+    def lag_ns(self, ticker: str) -> int:
+        """Return how far behind the exchange a ticker is: time on the way plus time in the backlog."""
+        return self._plan.delay_ns(ticker, self._clock.monotonic_ns()) + self._backlog.age_ns(self._clock.wall_ns())
+
+    async def close(self) -> None:
+        """Close all connections."""
+        sockets = list(self._sockets.values())
+        tasks = [task for task in (self._turning, self._polling, *self._opening.values()) if task is not None]
+        self._backlog.clear()
+        self._execute(self._plan.close())
+        for task in tasks:
+            task.cancel()
+        for task in tasks:
+            with contextlib.suppress(asyncio.CancelledError):
+                await task
+        await asyncio.gather(*(socket.closed() for socket in sockets))
+        self._turning = self._polling = None
+
+    def socket_opened(self, number: int, socket: LiveSocket) -> None:
+        """Implements :class:`~ingestors.feeds.live_socket.SocketOwner`."""
+        self._sockets[number] = socket
+        if self._raw is not None:
+            self._kept[number] = self._raw.opened(number, self._paths.get(number, ""))
+        self._unexplained = 0
+        if self._backlog.is_full:
+            socket.set_reading(False)
+        self._counters.add(f"{self._prefix}.connects")
+        self._execute(self._plan.on_opened(number, self._clock.wall_ns(), self._clock.monotonic_ns()))
+
+    def socket_messages(self, number: int, messages: list[bytes], received_ns: int) -> None:
+        if (kept := self._kept.get(number)) is not None:
+            kept.received(messages, received_ns)
+        self._backlog.put(self._message_handler, number, messages, received_ns)
+
+    def socket_alive(self, number: int, received_ns: int) -> None:
+        if (kept := self._kept.get(number)) is not None:
+            kept.heard(received_ns)
+        self._backlog.put(self._on_alive, number, [], received_ns)
+
+    def socket_pong(self, number: int, ping_number: int, received_ns: int) -> None:
+        if (kept := self._kept.get(number)) is not None:
+            kept.heard(received_ns)
+        self._backlog.put(partial(self._on_pong, ping_number), number, [], received_ns)
+
+    def socket_ended(self, number: int, text: str) -> None:
+        self._note_end(number, text)
+        if self._sockets.pop(number, None) is None:
+            return
+        self._counters.add(f"{self._prefix}.disconnects")
+        _LOG.info("socket_lost", exchange=self._exchange, connection=number, reason=text)
+        self._backlog.put(
+            partial(self._on_ended, f"the connection to {self._host}: {text}"), number, [], self._clock.wall_ns()
+        )
+
+    def _note_end(self, number: int, text: str) -> None:
+        if (kept := self._kept.pop(number, None)) is not None:
+            kept.ended(text)
+
+    def _read_ns(self, received_ns: int) -> int:
+        waited_ns = max(0, self._clock.wall_ns() - received_ns)
+        return self._clock.monotonic_ns() - waited_ns
+
+    def _on_messages(self, number: int, messages: list[bytes], received_ns: int) -> None:
+        read_ns = self._read_ns(received_ns)
+        if self._trails:
+            self._follow_trails(read_ns)
+        if self._plan.is_repeating(number) and self.lanes is not None:
+            trail = self._trails.setdefault(number, DelayedReads())
+            if trail.keeps(WaitingRead(messages, received_ns, read_ns)):
+                return
+        self._pass_trail(number)
+        self._process(number, messages, received_ns, read_ns, len(messages))
+
+    def _follow_trails(self, processed_ns: int) -> None:
+        for number in tuple(self._trails):
+            if self._plan.is_repeating(number):
+                self._pass_trail(number, processed_ns)
+            else:
+                self._pass_trail(number)
+                del self._trails[number]
+
+    def _pass_trail(self, number: int, processed_ns: int = INT64_MAX) -> None:
+        """Process a successor's waiting reads; by default all, so that no later frame overtakes them."""
+        if (trail := self._trails.get(number)) is None or self.lanes is None:
+            return
+        for messages, received_ns, read_ns in trail.due(processed_ns):
+            self._process(number, self.lanes.without_repeats(messages), received_ns, read_ns, len(messages))
+            self._plan.on_alive(number, received_ns, self._clock.monotonic_ns())
+
+    def _process(self, number: int, messages: list[bytes], received_ns: int, read_ns: int, count: int) -> None:
+        """``count`` includes the repeats that were dropped."""
+        if self._plan.has_ended(number):
+            # A lane would take them, and leave the successor's copies to Python.
+            return
+        is_prompt = self._plan.on_read(number, read_ns, count)
+        if self._batched is not None and self.lanes is None and len(messages) > 1:
+            with self._batched():
+                for data in messages:
+                    self._on_message(number, data, received_ns)
+        else:
+            start = 0
+            while (start := self._offer(number, messages, start, received_ns, is_prompt=is_prompt)) < len(messages):
+                self._on_message(number, messages[start], received_ns)
+                start += 1
+        self._counters.add(self._messages_name, count)
+
+    def _offer(self, number: int, messages: list[bytes], start: int, received_ns: int, *, is_prompt: bool) -> int:
+        """Offer the lanes the messages from an index on; return the index of the first that they decline."""
+        if self.lanes is None or start == len(messages) or self._plan.is_held(number):
+            return start
+        now_ns = self._clock.monotonic_ns()
+        current_from_ns = self._plan.on_alive(number, received_ns, now_ns)
+        source = ANY_CONNECTION if self._plan.speaks_for_successors(number) else number
+        read = SocketRead(received_ns, self._clock.wall_ns(), now_ns, source, current_from_ns, is_prompt)
+        end, time_ns = self.lanes.publish(messages, start, read)
+        if end > start:
+            self._backlog.discount(end - start)
+            self._plan.on_taken(number, time_ns, received_ns, now_ns)
+        return end
+
+    def _on_message(self, number: int, data: bytes, received_ns: int) -> None:
+        try:
+            self._execute(self._plan.on_message(number, data, received_ns, self._clock.monotonic_ns()))
+        except Exception:  # noqa: BLE001 - one event that breaks its consumer must not end the others' connection
+            self._counters.add(f"{self._prefix}.messages.failed")
+            _LOG.exception("live_message_failed", exchange=self._exchange)
+
+    def _on_alive(self, number: int, _data: list[bytes], received_ns: int) -> None:
+        self._pass_trail(number)
+        self._plan.on_read(number, self._read_ns(received_ns))
+        self._plan.on_alive(number, received_ns, self._clock.monotonic_ns())
+
+    def _on_pong(self, ping_number: int, number: int, _data: list[bytes], received_ns: int) -> None:
+        self._pass_trail(number)
+        self._plan.on_read(number, self._read_ns(received_ns))
+        self._plan.on_pong(number, ping_number, received_ns, self._clock.monotonic_ns())
+
+    def _on_ended(self, text: str, number: int, _data: list[bytes], _received_ns: int) -> None:
+        self._pass_trail(number)
+        self._execute(self._plan.on_closed(number, self._clock.monotonic_ns(), text))
+
+    def _set_reading(self, is_on: bool) -> None:
+        self._counters.add(f"{self._prefix}.backlog.full", int(not is_on))
+        for socket in tuple(self._sockets.values()):
+            socket.set_reading(is_on)
+
+    async def _turn(self) -> None:
+        while True:
+            try:
+                self._on_timer()
+            except Exception:  # noqa: BLE001 - the next turn may do better; ending here would silence the exchange
+                self._counters.add(f"{self._prefix}.turns.failed")
+                _LOG.exception("live_turn_failed", exchange=self._exchange)
+            await self._clock.sleep_ns(_TURN_NS)
+
+    def _on_timer(self) -> None:
+        while self.lanes is not None and self.lanes.newest:
+            self._plan.on_delivered(*self.lanes.newest.popitem(), self._clock.monotonic_ns())
+        waited_ns = self._backlog.age_ns(self._clock.wall_ns())
+        is_behind = self._backlog.is_full or waited_ns > _BEHIND_NS
+        now_ns = self._clock.monotonic_ns()
+        self._pauses.on_running(now_ns)
+        is_behind |= self._pauses.recent(now_ns) is not None
+        self._execute(self._plan.on_timer(now_ns, is_behind=is_behind, waited_ns=waited_ns))
+        self._follow_trails(self._clock.monotonic_ns() - waited_ns)
+        self._counters.set(f"{self._prefix}.backlog.bytes", self._backlog.size_bytes)
+        self._counters.set(f"{self._prefix}.connections", self._plan.open_connections)
+
+    def _execute(self, commands: Iterable[PlanCommand]) -> None:
+        for command in commands:
+            if isinstance(command, SocketEvent):
+                if type(command) is not Trades and type(command) is not BookChange:
+                    self._count(command)
+                if (consumer := self._consumers.get(command.ticker)) is not None:
+                    consumer(command)
+            elif isinstance(command, RequestRejected):
+                self._counters.add(f"{self._prefix}.requests.rejected")
+                _LOG.warning("socket_request_rejected", exchange=self._exchange, reason=command.text[:200])
+            elif isinstance(command, OpenSocket):
+                task = asyncio.get_running_loop().create_task(self._open(command))
+                self._opening[command.connection] = task
+            elif isinstance(command, CloseSocket):
+                self._close(command)
+            elif isinstance(command, PollLatest):
+                self._poll(command)
+            elif (socket := self._sockets.get(command.connection)) is not None:
+                if isinstance(command, SendText):
+                    if (kept := self._kept.get(command.connection)) is not None:
+                        kept.sent(command.data)
+                    socket.send_text(command.data)
+                else:
+                    socket.send_ping(command.number)
+
+    def _count(self, event: SocketEvent) -> None:
+        if type(event) is BadMessage:
+            self._counters.add(f"{self._prefix}.{'trades.bad' if event.ticker else 'messages.unreadable'}")
+        elif type(event) is Stalled or type(event) is Disconnected:
+            self._counters.add(f"{self._prefix}.{'stalled' if type(event) is Stalled else 'disconnected'}")
+
+    async def _open(self, command: OpenSocket) -> None:
+        number = command.connection
+        self._paths[number] = command.path
+        socket = LiveSocket(number, self, wall_ns=self._clock.wall_ns, bounds=self._bounds)
+        try:
+            outcome = await open_socket(
+                socket,
+                self._base_url + command.path,
+                wall_ns=self._clock.wall_ns(),
+                bounds=self._bounds,
+                headers=self._headers,
+                proxy_url=self._proxy_url,
+            )
+        except asyncio.CancelledError:
+            socket.close()
+            raise
+        except Exception as error:  # noqa: BLE001 - whatever the library raises, the plan must hear of it
+            outcome = CallOutcome(OutcomeKind.UNKNOWN, without_credentials(f"{type(error).__name__} {error}"))
+        finally:
+            self._opening.pop(number, None)
+            del self._paths[number]
+        if outcome is None:
+            return
+        self._unexplained = self._unexplained + 1 if outcome.is_unexplained_403 else 0
+        if outcome.kind is OutcomeKind.BLOCKED or self._unexplained > UNEXPLAINED_403_MAX:
+            outcome = blocked(outcome, host=self._host, setting=self._setting, advice=self._advice)
+        self._counters.add(f"{self._prefix}.connects.failed")
+        # An outage is probed every second.
+        if not outcome.is_unreachable or outcome.message != self._address.gate.failure:
+            _LOG.warning("socket_refused", exchange=self._exchange, kind=str(outcome.kind), reason=outcome.message)
+        self._execute(self._plan.on_open_failed(number, outcome, self._clock.monotonic_ns()))
+
+    def _close(self, command: CloseSocket) -> None:
+        self._note_end(command.connection, command.text)
+        socket = self._sockets.pop(command.connection, None)
+        opening = self._opening.pop(command.connection, None)
+        if socket is not None:
+            _LOG.info("socket_closed", exchange=self._exchange, connection=command.connection, reason=command.text)
+            socket.close()
+        elif opening is not None:
+            opening.cancel()
+
+    def _poll(self, poll: PollLatest) -> None:
+        """Ask one market after another, so that many silent ones take little of the REST budget at a time."""
+        if self._fetch_latest is None:
+            return
+        self._to_poll[str(poll.listing.ticker)] = poll
+        if self._polling is None or self._polling.done():
+            self._polling = asyncio.get_running_loop().create_task(self._poll_all(self._fetch_latest))
+
+    async def _poll_all(self, fetch_latest: FetchLatestId) -> None:
+        while self._to_poll:
+            now_ns = self._clock.monotonic_ns()
+            if wait_ns := self._poll_budget.wait_ns(1, now_ns):
+                await self._clock.sleep_ns(wait_ns)
+                continue
+            self._poll_budget.take(1, now_ns)
+            ticker = min(self._to_poll, key=lambda one: self._to_poll[one].polls)
+            listing = self._to_poll.pop(ticker).listing
+            self._counters.add(f"{self._prefix}.polls")
+            try:
+                number = await fetch_latest(listing)
+            except (RelayError, LookupError, TypeError):
+                self._counters.add(f"{self._prefix}.polls.failed")
+                self._plan.on_poll_failed(ticker)
+            else:
+                reached = self._reached.get(ticker)
+                self._plan.on_poll(ticker, number, self._clock.monotonic_ns(), reached() if reached else None)

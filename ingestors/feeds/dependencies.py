@@ -1,0 +1,45 @@
+"""What all feeds of a process share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from ingestors.engine.pauses import PauseWatch
+from ingestors.feeds.feed_log import FeedLog
+from ingestors.feeds.forwarder import LogForwarder
+from relay.model.scaled import INT64_MAX
+from relay.observability import Counters
+from relay.protocol.stamps import Stamper
+from relay.transport.sinks import TickSink
+
+__all__ = ["FeedDependencies", "for_ever"]
+
+
+def for_ever() -> int:
+    """Return the end of a lease that never ends."""
+    return INT64_MAX
+
+
+@dataclass(frozen=True, slots=True)
+class FeedDependencies:
+    """The outputs and clocks of a process.
+
+    Attributes:
+        sink: fast path.
+        topic_prefix: of the event log's topics.
+        lagging_after_ns: a feed that is further behind reports it in its heartbeats.
+        is_batched: the log gets tick batches instead of one record for each tick.
+    """
+
+    sink: TickSink
+    stamper: Stamper
+    forwarder: LogForwarder
+    topic_prefix: str
+    wall_ns: Callable[[], int]
+    monotonic_ns: Callable[[], int]
+    counters: Counters
+    lagging_after_ns: int = 5_000_000_000
+    is_batched: bool = False
+    warnings: FeedLog = field(default_factory=FeedLog)
+    pauses: PauseWatch = field(default_factory=PauseWatch)

@@ -1,0 +1,436 @@
+"""Keeps one book equal to the exchange's, or unavailable: sequence rules, checksums and resynchronization.
+
+::
+
+    syncing ──(a snapshot that the deltas join)──► valid ──(hole, checksum, unreadable, disconnect)──► syncing
+
+The snapshot comes on the stream after each subscription, or is fetched while the deltas are buffered. A valid book is
+withheld from subscribers while its connection is not proved.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from ingestors.feeds.engine.books.buffer import DeltaBuffer
+from ingestors.feeds.engine.books.replacement import ReplacementMessages
+from ingestors.feeds.engine.books.schedule import SNAPSHOT_NS, BookAction, SnapshotSchedule
+from ingestors.feeds.engine.clock_steps import ForwardSteps
+from ingestors.feeds.engine.proof import ConnectionProof
+from ingestors.feeds.engine.values import BookChange
+from relay.model.books.journal import BookJournal, RunState
+from relay.model.books.levels import UNBOUNDED, Bounds, PriceLevels, narrowed
+from relay.model.books.validity import CROSSED
+from relay.model.periods import SECOND_NS
+from relay.model.scaled import INT64_MAX
+from relay.protocol.deadlines import QUIET_MARGIN_NS, REPLACED_NS
+
+__all__ = ["BookEngine"]
+
+_STALE_NS = 2 * SECOND_NS
+"""How much older than its request a snapshot may be."""
+_JOIN_NS = SECOND_NS
+_UNASKED_NS = 10 * SECOND_NS
+"""How much older than its arrival a snapshot may be that comes unasked."""
+
+
+class BookEngine:
+    """State of one book. Its results go to the journal; times named ``now_ns`` are the wall clock.
+
+    Args:
+        decimals: of prices and amounts, at least.
+        is_fetched: snapshots come by REST.
+        is_recorded: they may come unasked, so the recent deltas are kept for them.
+        count: called with the name of a counter.
+
+    Attributes:
+        safe: the lowest best bid and the highest best ask that need no new snapshot.
+        limit: the most levels that the last snapshot could have on a side.
+        breaks: rises with each doubt, and each message that does not prove that none was missed before it.
+    """
+
+    def __init__(
+        self,
+        journal: BookJournal,
+        decimals: tuple[int, int],
+        *,
+        is_fetched: bool = False,
+        is_recorded: bool = False,
+        count: Callable[[str], None] = lambda _: None,
+    ) -> None:
+        self.journal = journal
+        self._decimals = decimals
+        self._is_fetched = is_fetched
+        self._is_recorded = is_recorded
+        self.limit = 0
+        self.breaks = 0
+        self._count = count
+        self._buffer = DeltaBuffer()
+        self._replacement = ReplacementMessages()
+        self._schedule = SnapshotSchedule(is_fetched=is_fetched)
+        self._fetched: BookChange | None = None
+        self._connection = 0
+        self._proof: ConnectionProof | None = None
+        self._ended = ""
+        self._steps = ForwardSteps()
+        journal.may_cross = False
+        self._first_sequence: int | None = None
+        self.safe = 0, INT64_MAX
+
+    @property
+    def has_deadline(self) -> bool:
+        """Whether :meth:`on_timer` may have something to do."""
+        return self.journal.levels is None or self._schedule.wants_refresh or self.journal.crossed_ns > 0
+
+    @property
+    def is_fetching(self) -> bool:
+        """Whether it waits for the answer to :attr:`BookAction.FETCH`."""
+        return self._schedule.is_fetching
+
+    @property
+    def exchange_ns(self) -> int:
+        """The exchange's present time as far as the connection shows it; 0 if it does not."""
+        return 0 if self._proof is None else self._proof.exchange_ns
+
+    @property
+    def expected(self) -> RunState | None:
+        """The state from which a lane may apply the connection's deltas; None if the engine must take the next."""
+        if self.has_deadline or self._schedule.is_fetching or self._fetched is not None or self._first_sequence is None:
+            return None
+        if self._proof is None or self._proof.connection != self._connection or self._replacement:
+            return None
+        return self.journal.run_state
+
+    def advance(self, state: RunState, received_ns: int) -> None:
+        """Account for deltas that were as :attr:`expected`. Only the last may have left :attr:`safe`, or crossed."""
+        self.journal.follow(state, received_ns)
+        if self.journal.levels is not None:
+            self._watch(self.journal.levels, was_crossed=False)
+
+    def on_carried(self, proof: ConnectionProof, *, is_continued: bool = False) -> None:
+        """The book follows this connection from now on."""
+        if self.journal.doubt and self.journal.levels is not None and proof is not self._proof and not is_continued:
+            self.fail(self.journal.doubt, self.journal.received_ns)
+        self._proof = proof
+        self.journal.withhold(proof.doubt)
+
+    def check(self, monotonic_ns: int, now_ns: int, ended: str = "") -> None:
+        """Withhold the book while its connection is in doubt, else release it. Call it often, and before publishing.
+
+        Args:
+            ended: why the market no longer exists, if so.
+        """
+        if ended and not self._ended:
+            self._forget_deltas()
+            self.fail(ended, now_ns)
+        self._ended = ended
+        self._steps.take(monotonic_ns, now_ns)
+        if self._proof is not None:
+            self.journal.withhold(self._proof.check(monotonic_ns))
+            self.breaks += bool(self.journal.doubt)
+            self.journal.on_lead(self._proof.lead_ns(monotonic_ns, now_ns))
+
+    def prove_quiet(self, now_ns: int) -> None:
+        """Store how far the connection proves that the book has not changed. That needs the exchange's clock."""
+        if self._proof is None or not (exchange_ns := self._proof.exchange_ns):
+            return
+        age_ns = now_ns - self._steps.total_ns - self.journal.received_ns - QUIET_MARGIN_NS
+        self.journal.quiet(exchange_ns - QUIET_MARGIN_NS, age_ns=age_ns - self._proof.uncertainty_ns)
+
+    def on_connected(self, now_ns: int) -> None:
+        """The ticker is subscribed."""
+        self._schedule.on_connected(now_ns)
+
+    def on_disconnected(self, reason: str, now_ns: int) -> None:
+        """Messages are missed until :meth:`on_connected`."""
+        self._schedule.on_disconnected()
+        self._forget_deltas()
+        if self.journal.levels is not None:
+            self.fail(reason, now_ns)
+
+    def fail(self, reason: str, now_ns: int) -> None:
+        """Make the book unavailable, and resynchronize it."""
+        was_valid = self.journal.levels is not None
+        self.journal.invalidate(self._ended or reason, now_ns)
+        self._on_invalid(now_ns, was_valid=was_valid)
+
+    def on_change(self, change: BookChange) -> None:
+        """Take a message of the stream."""
+        if self._ended:
+            return
+        if self._proof is not None and self._proof.doubt:
+            self.journal.withhold(self._proof.doubt)
+            self.breaks += 1
+        if self._trails(change):
+            return
+        if change.is_snapshot:
+            # While a connection is replaced, the book follows the newer one from its snapshot on.
+            if change.connection >= self._connection or self.journal.levels is None:
+                self._steps.reset()
+                self._start(change)
+            return
+        journal = self.journal
+        if journal.levels is not None and (self._is_fetched or change.connection == self._connection):
+            self._on_delta(journal.levels, change)
+            self._catch_up(change.received_ns)
+        if self._is_fetched and (self._schedule.wants_refresh or journal.levels is None):
+            self._keep(change)
+        elif self._is_fetched and self._is_recorded:
+            self._keep(change)
+            self._buffer.drop_older(change.received_ns - _UNASKED_NS)
+
+    def begin_refresh(self) -> bool:
+        """Fetch a snapshot for a book that needs none, as after :attr:`BookAction.FETCH`; return whether it may."""
+        if self.has_deadline or self._schedule.is_fetching or self._ended:
+            return False
+        self._schedule.wants_refresh = True
+        self._schedule.begin_fetch()
+        return True
+
+    def on_fetched(self, snapshot: BookChange) -> None:
+        """Take a snapshot from REST. It is used once the stream has reached it."""
+        self._schedule.is_fetching = False
+        if self._ended:
+            return
+        self._steps.reset()
+        self._fetched = snapshot
+        self._join(snapshot)
+
+    def restore(
+        self, levels: PriceLevels, time_ns: int, received_ns: int, sequence: int | None, bounds: Bounds, *, depth: int
+    ) -> None:
+        """Go on from a stored book that the next deltas of the stream follow."""
+        self._forget_deltas()
+        self._first_sequence = None
+        self.journal.snapshot(levels, time_ns, received_ns, sequence, bounds, depth=depth)
+        self._set_safe(levels)
+
+    def on_fetch_failed(self, reason: str, now_ns: int) -> None:
+        """The snapshot could not be had. A valid book stays."""
+        self._schedule.is_fetching = False
+        self._reject(reason, now_ns)
+
+    def on_unrequested(self, now_ns: int) -> None:
+        """Drop stale buffered deltas while no snapshot request runs."""
+        self._buffer.drop_older(now_ns - _STALE_NS)
+
+    def on_timer(self, now_ns: int, *, is_trading: bool = True) -> BookAction | None:
+        """Do what is due. The book of a market that is not trading may be crossed."""
+        if self._ended:
+            return None
+        self.journal.may_cross = not is_trading
+        if self.journal.has_stayed_crossed(now_ns):
+            self.fail(CROSSED, now_ns)
+        is_valid = self.journal.levels is not None
+        fetched = self._fetched
+        if (
+            not self._schedule.is_connected
+            or self._schedule.is_fetching
+            or (is_valid and not self._schedule.wants_refresh)
+        ):
+            return None
+        if fetched is not None:
+            # The stream has sent nothing newer for a while, so the snapshot is current, unless it may be older than the
+            # subscription. Another one is fetched then.
+            if not is_valid and now_ns - fetched.received_ns >= _JOIN_NS:
+                self._fetched = None
+                if not self._schedule.is_fetch_interrupted:
+                    # Otherwise a hole before the first delta would be taken for a second connection that is ahead.
+                    fetched.connection = 0 if self._proof is None else self._proof.connection
+                    self._start(fetched)
+            return None
+        return self._schedule.take_action(now_ns, is_valid=is_valid)
+
+    def _on_invalid(self, now_ns: int, *, was_valid: bool) -> None:
+        if was_valid:
+            self._count("invalidated")
+        self._replacement.clear()
+        self._fetched = None
+        self._schedule.on_invalid(now_ns, was_valid=was_valid)
+
+    def _keep(self, change: BookChange) -> None:
+        self._buffer.add(change)
+        if self._fetched is not None and (change.sequence or 0) >= (self._fetched.sequence or 0):
+            self._join(self._fetched)
+
+    def _on_delta(self, levels: PriceLevels, change: BookChange) -> None:
+        journal = self.journal
+        if change.previous is not None and change.previous != journal.sequence and not self._overlaps(change):
+            return
+        journal.advance(change.time_ns, change.received_ns)
+        if fault := _applied(levels, change):
+            self.fail(fault, change.received_ns)
+            return
+        self._connection = change.connection
+        if change.previous is None and change.verify is None:
+            self.breaks += 1
+        if self._first_sequence is None:
+            self._first_sequence = change.sequence
+        bounds = journal.bounds
+        was_crossed = journal.crossed_ns > 0
+        journal.delta(levels, change.time_ns, change.received_ns, change.sequence)
+        if journal.levels is None:
+            self._on_invalid(change.received_ns, was_valid=True)
+            return
+        if journal.bounds is not bounds:
+            self._set_safe(levels)
+        self._watch(levels, was_crossed=was_crossed)
+
+    def _trails(self, change: BookChange) -> bool:
+        """Hold a message of a newer connection that is late, lest the book go back. Return whether it is taken."""
+        journal = self.journal
+        if journal.levels is None or change.connection <= self._connection or self._is_fetched:
+            return False
+        is_taken, book = self._replacement.trail(change, journal)
+        if book:
+            self._start(book[0], book[1:])
+        return is_taken
+
+    def _catch_up(self, received_ns: int) -> None:
+        """Go over to a connection that is ahead. Otherwise its lead would be a hole when the other one is closed."""
+        journal = self.journal
+        while journal.levels is not None and (change := self._replacement.take_reached(journal.sequence or 0)):
+            change.received_ns = received_ns
+            self._on_delta(journal.levels, change)
+
+    def _overlaps(self, change: BookChange) -> bool:
+        """Return whether a delta that does not follow the book applies anyway. A hole makes the book unavailable."""
+        journal = self.journal
+        current = journal.sequence or 0
+        previous = change.previous or 0
+        sequence = change.sequence or 0
+        if previous < current < sequence:
+            return True
+        if sequence <= current:
+            is_new = change.time_ns > journal.time_ns + SECOND_NS or sequence < (self._first_sequence or 0)
+            if is_new and self._first_sequence is not None and change.connection >= self._connection:
+                self._forget_deltas()
+                self.fail(f"the exchange's sequence fell from {current} to {sequence}", change.received_ns)
+            elif is_new and change.received_ns - journal.received_ns > SNAPSHOT_NS:
+                self.fail(f"the stream stays behind the snapshot at {current}", change.received_ns)
+        elif change.connection == self._connection or change.received_ns - journal.received_ns > REPLACED_NS:
+            self.fail(f"updates are missing between sequence {current} and {sequence}", change.received_ns)
+        else:
+            self._replacement.add_ahead(change)
+        return False
+
+    def _join(self, snapshot: BookChange) -> None:
+        journal = self.journal
+        number = snapshot.sequence or 0
+        later = self._buffer.after(number)
+        if journal.levels is not None:
+            if number <= (journal.sequence or 0):
+                self._refresh(snapshot, later)
+        elif later and min(change.previous or 0 for change in later) > number:
+            self._reject("the exchange's snapshot is older than its stream", snapshot.received_ns)
+        elif later:
+            self._forget_deltas()
+            snapshot.connection = later[0].connection
+            self._start(snapshot)
+            for change in later:
+                self.on_change(change)
+
+    def _refresh(self, snapshot: BookChange, later: list[BookChange]) -> None:
+        """Bring a snapshot up to the book's sequence and replace the book with it, without a gap."""
+        journal = self.journal
+        levels = PriceLevels(*self._decimals)
+        number = snapshot.sequence or 0
+        fault = _applied(levels, snapshot)
+        bounds = narrowed(levels, UNBOUNDED, snapshot.limit)
+        decimals = levels.decimals
+        for change in later:
+            if (change.previous or 0) <= number < (change.sequence or 0) <= (journal.sequence or 0):
+                fault = fault or _applied(levels, change)
+                number = change.sequence or 0
+        if fault or number != journal.sequence or levels.decimals[0] != decimals[0]:
+            self._reject(fault, snapshot.received_ns)
+            return
+        self._count("refreshed")
+        self.limit = snapshot.limit
+        self._forget_deltas()
+        journal.snapshot(levels, journal.time_ns if journal.is_dated else 0, journal.received_ns, number, bounds)
+        self._schedule.on_refreshed(snapshot.received_ns)
+        self._set_safe(levels)
+
+    def _reject(self, reason: str, now_ns: int) -> None:
+        self._count("snapshots.failed")
+        self._fetched = None
+        if self.journal.levels is None:
+            self._schedule.on_failed()
+            self.fail(reason, now_ns)
+        else:
+            self._schedule.on_refresh_failed(now_ns)
+
+    def _start(self, snapshot: BookChange, deltas: Sequence[BookChange] = ()) -> None:
+        levels = PriceLevels(*self._decimals)
+        journal = self.journal
+        fault = _applied(levels, snapshot)
+        bounds = UNBOUNDED if fault else narrowed(levels, UNBOUNDED, snapshot.limit)
+        if fault := fault or _followed(levels, snapshot, deltas):
+            if journal.levels is None:
+                self._schedule.on_failed()
+            self.fail(fault, snapshot.received_ns)
+            return
+        levels.take_changes()
+        was_valid = journal.levels is not None
+        self._connection = snapshot.connection or self._connection
+        self._first_sequence = None
+        self.breaks += 1
+        self._count("snapshots")
+        self.limit = snapshot.limit
+        was_crossed = journal.crossed_ns > 0
+        sequence = deltas[-1].sequence if deltas else snapshot.sequence
+        journal.snapshot(levels, snapshot.time_ns, snapshot.received_ns, sequence, bounds, depth=snapshot.depth)
+        if journal.levels is None:
+            if not was_valid:
+                self._schedule.on_failed()
+            self._on_invalid(snapshot.received_ns, was_valid=was_valid)
+            return
+        if not was_valid:
+            self._schedule.on_valid(snapshot.received_ns)
+        self._set_safe(levels)
+        self._watch(levels, was_crossed=was_crossed)
+
+    def _set_safe(self, levels: PriceLevels) -> None:
+        """A new snapshot is due when a best price has used up half of its distance to the snapshot's edge."""
+        (bid, _, ask, _) = levels.best()
+        (low, high) = self.journal.bounds
+        self.safe = 0 if low is None else (bid + low) // 2, INT64_MAX if high is None else (ask + high + 1) // 2
+
+    def _watch(self, levels: PriceLevels, *, was_crossed: bool) -> None:
+        bid, _, ask, ask_amount = levels.best()
+        if not ask_amount:
+            ask = INT64_MAX
+        if self.journal.crossed_ns and not was_crossed:
+            self._count("crossed")
+        if bid < self.safe[0] or ask > self.safe[1]:
+            self._schedule.wants_refresh = self._is_fetched
+
+    def _forget_deltas(self) -> None:
+        self._buffer.clear()
+        self._fetched = None
+
+
+def _followed(levels: PriceLevels, snapshot: BookChange, deltas: Sequence[BookChange]) -> str:
+    """Apply the deltas that came after a snapshot; return what is wrong with them, or an empty text."""
+    sequence = snapshot.sequence
+    decimals = levels.decimals[0]
+    for change in deltas:
+        if change.previous not in (None, sequence):
+            return f"updates are missing between sequence {sequence} and {change.sequence}"
+        if fault := _applied(levels, change):
+            return fault
+        sequence = change.sequence
+    # The range of a limited snapshot is in units of its prices.
+    return "the prices' decimals have changed" if snapshot.limit and levels.decimals[0] != decimals else ""
+
+
+def _applied(levels: PriceLevels, change: BookChange) -> str:
+    """Apply a change; return what is wrong with it, or an empty text."""
+    try:
+        levels.apply_json(change.bids, change.asks, change.depth)
+    except ValueError as error:
+        return f"unreadable book message: {error}"
+    if change.verify is not None and not change.verify(levels, change.checksum):
+        return f"the book differs from the exchange's checksum {change.checksum}"
+    return ""

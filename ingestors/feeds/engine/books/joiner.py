@@ -1,0 +1,217 @@
+"""The joiner of a book: holds its rows until they can follow the predecessor's last row (decision 0085).
+
+The two books are never mixed: a whole book of the successor's, as it was at that row's time, stands between them.
+
+For a whole cut at number 50 and time 10, the successor's rows are stored like this::
+
+    held, by time   stored
+    8, 10           nothing yet, because another row of time 10 may follow
+    8, 10, 12       51: the whole book as of time 10; 52: the row of time 12
+
+So a joiner holds until it has a cut, then joins until it has a later row, and from then on passes rows straight on. Its
+attempt publishes while it joins.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sequence
+
+from relay.model.books.journal import CHECKPOINT_NS, BookJournal
+from relay.model.books.levels import PriceLevels
+from relay.protocol.deadlines import HOLD_NS
+from relay.protocol.v1.book_pb2 import BookUpdate
+from relay.protocol.v1.work_pb2 import FeedCut
+
+__all__ = ["BookJoiner", "state_name"]
+
+_WHOLE = (BookUpdate.SNAPSHOT, BookUpdate.CHECKPOINT)
+_ROWS_AFTER_MARK_MAX = 1_000_000
+"""More than an attempt stores within its lease."""
+
+
+def state_name(sequence: int | None, levels: PriceLevels | None) -> bytes:
+    """Return what identifies a book's state in a cut. The best levels guard against sequences that are not shared."""
+    if sequence is None or levels is None:
+        return b""
+    return " ".join(map(str, (sequence, *levels.best()))).encode()
+
+
+class BookJoiner:
+    """Stands between a journal and the log.
+
+    Args:
+        store: takes the rows that are not held.
+
+    Attributes:
+        cut: the predecessor's, kept until the held rows after it are stored.
+    """
+
+    def __init__(self, store: Callable[[bytes], None]) -> None:
+        self._store = store
+        self._held: _HeldBook | None = None
+        self.cut: FeedCut | None = None
+
+    @property
+    def is_holding(self) -> bool:
+        """Whether rows wait for a cut, or for a row after it."""
+        return self._held is not None
+
+    @property
+    def holds_from(self) -> int | None:
+        """The time from which the held rows show the book; None if they do not."""
+        return None if self._held is None else self._held.from_ns
+
+    def hold(self, *, attempt: int, amount_unit: str) -> None:
+        """Hold rows from now on. The arguments are named in snapshots."""
+        self._held = _HeldBook(attempt=attempt, amount_unit=amount_unit)
+
+    def add(self, body: bytes) -> None:
+        """Take a serialized row of the journal."""
+        if self._held is None:
+            self._store(body)
+        else:
+            self._held.add(body)
+
+    def take_over(self, cut: FeedCut, journal: BookJournal, wall_ns: int) -> None:
+        """Go on from a cut."""
+        if cut.is_mark:
+            # The predecessor may have stored other rows after the mark, so skip the numbers that it may have used.
+            cut.number = max(cut.number + _ROWS_AFTER_MARK_MAX, wall_ns // 1000)
+        self.cut = cut
+        if self._held is not None and journal.is_settled:
+            journal.renumber(self._held.align(cut))
+        self.follow(journal)
+
+    def follow(self, journal: BookJournal) -> bool:
+        """Store the held rows as soon as they reach past the cut. Return whether that has just happened."""
+        if self.cut is None or self._held is None or not journal.is_settled:
+            return False
+        if (found := self._held.after(self.cut)) is None:
+            return False
+        bodies, offset = found
+        self._held = None
+        self.cut = None
+        for body in bodies:
+            self._store(body)
+        journal.renumber(offset)
+        return True
+
+
+class _HeldBook:
+    """Takes a journal's rows in place of the log, back to a whole book that is at least :data:`HOLD_NS` old.
+
+    Args:
+        attempt, amount_unit: named in snapshots.
+
+    Attributes:
+        from_ns: the time from which the present run shows the book; None while there is none.
+    """
+
+    def __init__(self, *, attempt: int, amount_unit: str) -> None:
+        self._attempt = attempt
+        self._amount_unit = amount_unit
+        self._rows: deque[BookUpdate] = deque()
+        self._wholes: deque[BookUpdate] = deque()
+        self.from_ns: int | None = None
+
+    def add(self, body: bytes) -> None:
+        """Take a serialized row."""
+        row = BookUpdate.FromString(body)
+        if row.kind == BookUpdate.INVALID or not self._rows or row.number != self._rows[-1].number + 1:
+            self.from_ns = None
+        self._rows.append(row)
+        if not _begins_whole(row):
+            return
+        self.from_ns = self.from_ns or row.timestamp
+        self._wholes.append(row)
+        while len(self._wholes) > 1 and row.timestamp - self._wholes[1].timestamp > HOLD_NS:
+            self._wholes.popleft()
+        while self._rows[0] is not self._wholes[0]:
+            self._rows.popleft()
+
+    def align(self, cut: FeedCut) -> int:
+        """Renumber the rows so that the last one up to the cut has the cut's number. Return the offset.
+
+        Each attempt counts its own rows, and readers of the table take a jump in the numbers for a loss.
+        """
+        before = [row for row in self._rows if row.timestamp <= cut.time]
+        offset = cut.number - before[-1].number if before and cut.is_whole else 0
+        for row in self._rows:
+            row.number += offset
+        return offset
+
+    def after(self, cut: FeedCut) -> tuple[list[bytes], int] | None:
+        """Return the rows to store, and by how much their numbers have moved.
+
+        Only a later row shows that no more updates of the cut's time will come; until then the answer is None.
+        The numbers go on from the cut's if both books are whole at its time, and leave a hole otherwise.
+        """
+        if not self._rows or self._rows[-1].timestamp <= cut.time:
+            return None
+        held = list(self._rows)
+        start = next(index for index, row in enumerate(held) if row.timestamp > cut.time)
+        whole = self._whole_at(held[:start], held[start], cut.time) if start else self._unchanged_since(cut, held)
+        rows = [*whole, *held[start:]]
+        offset = cut.number + 1 - rows[0].number
+        if not (whole and cut.is_whole):
+            offset = max(0, offset + 1)
+        for row in rows:
+            row.number += offset
+        return [row.SerializeToString() for row in rows], offset
+
+    def _whole_at(self, before: Sequence[BookUpdate], following: BookUpdate, time_ns: int) -> list[BookUpdate]:
+        """Return the book after ``before`` as snapshot rows that precede ``following``; empty if the run is broken."""
+        first = max((index for index, row in enumerate(before) if _begins_whole(row)), default=None)
+        if first is None:
+            return []
+        run = before[first:]
+        if following.number != run[0].number + len(run) or any(row.kind == BookUpdate.INVALID for row in run):
+            return []
+        return self._snapshot(run, following, time_ns)
+
+    def _unchanged_since(self, cut: FeedCut, held: Sequence[BookUpdate]) -> list[BookUpdate]:
+        """Return the first held book as of an earlier cut, if the predecessor had that very state then."""
+        first = held[0]
+        if not _begins_whole(first) or not first.HasField("sequence") or first.timestamp - cut.time > CHECKPOINT_NS:
+            return []
+        last = next(index for index, row in enumerate(held) if not row.more)
+        parts = held[: last + 1]
+        is_same = state_name(first.sequence, _levels_after(parts)) == cut.last
+        return self._snapshot(parts, first, cut.time) if is_same else []
+
+    def _snapshot(self, run: Sequence[BookUpdate], following: BookUpdate, time_ns: int) -> list[BookUpdate]:
+        levels = _levels_after(run)
+        head = BookUpdate(
+            ticker=following.ticker,
+            kind=BookUpdate.SNAPSHOT,
+            timestamp=time_ns,
+            received_at=run[-1].received_at,
+            attempt=self._attempt,
+            amount_unit=self._amount_unit,
+        )
+        for name, source in (
+            ("sequence", run[-1]),
+            ("complete_from", run[0]),
+            ("complete_to", run[0]),
+            ("depth", run[0]),
+        ):
+            if source.HasField(name):
+                setattr(head, name, getattr(source, name))
+        parts = [BookUpdate.FromString(head.SerializeToString() + part) for part in levels.encode(0)]
+        for index, part in enumerate(parts):
+            part.part = index
+            part.more = index + 1 < len(parts)
+            part.number = following.number - len(parts) + index
+        return parts
+
+
+def _levels_after(run: Sequence[BookUpdate]) -> PriceLevels:
+    levels = PriceLevels(run[0].price_decimals, run[0].amount_decimals)
+    for row in run:
+        levels.apply_message(row.SerializeToString())
+    return levels
+
+
+def _begins_whole(row: BookUpdate) -> bool:
+    return row.kind in _WHOLE and not row.part

@@ -1,0 +1,49 @@
+"""Quotes of an exchange that has no channel for them."""
+
+from __future__ import annotations
+
+from relay.model.books.journal import BookJournal
+from relay.model.books.levels import is_within
+from relay.protocol.v1.book_pb2 import Quote
+
+__all__ = ["BookQuotes"]
+
+
+class BookQuotes:
+    """Follows the best levels of a book."""
+
+    def __init__(self, ticker: str, journal: BookJournal) -> None:
+        self._ticker = ticker
+        self._journal = journal
+        self._shown: object = None
+
+    @property
+    def is_known(self) -> bool:
+        """Whether the book's best levels are certainly the exchange's."""
+        levels = self._journal.levels
+        return levels is not None and is_within(levels.best(), self._journal.bounds)
+
+    def take(self) -> Quote | None:
+        """Return a quote if the best levels have changed since the last call."""
+        journal = self._journal
+        before = self._shown
+        levels = journal.levels
+        self._shown = None
+        if levels is not None and self.is_known:
+            # The quote of an undated snapshot is repeated with the exchange's time, because only that one is stored.
+            self._shown = levels.best(), levels.decimals, journal.is_dated
+        if levels is None or self._shown is None or self._shown == before:
+            return None
+        bid_price, bid_amount, ask_price, ask_amount = levels.best()
+        return Quote(
+            ticker=self._ticker,
+            timestamp=journal.time_ns,
+            received_at=journal.received_ns,
+            sequence=journal.sequence,
+            price_decimals=levels.decimals[0],
+            amount_decimals=levels.decimals[1],
+            bid_price=bid_price,
+            bid_amount=bid_amount,
+            ask_price=ask_price,
+            ask_amount=ask_amount,
+        )

@@ -1,0 +1,79 @@
+"""Lets a book go over to the connection that replaces its own, whichever of the two is ahead."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import NamedTuple
+
+from ingestors.feeds.engine.books.buffer import BUFFERED_MAX
+from ingestors.feeds.engine.values import BookChange
+from relay.model.books.journal import BookJournal
+from relay.protocol.deadlines import REPLACED_NS
+
+__all__ = ["ReplacementMessages", "Trailed"]
+
+
+class Trailed(NamedTuple):
+    """What follows from a message of a newer connection.
+
+    Attributes:
+        is_taken: the message needs no more handling.
+        book: a snapshot and its deltas, which replace the book now; else empty.
+    """
+
+    is_taken: bool
+    book: tuple[BookChange, ...] = ()
+
+
+class ReplacementMessages:
+    """The messages of a second connection that cannot be applied yet.
+
+    With snapshots by REST, both connections share one sequence, and deltas that are ahead wait for the book. Otherwise
+    the new one begins with a snapshot, which waits while it is older than the book, lest that go back.
+    """
+
+    def __init__(self) -> None:
+        self._waiting: deque[BookChange] = deque()
+
+    def __bool__(self) -> bool:
+        return bool(self._waiting)
+
+    def clear(self) -> None:
+        """Drop all."""
+        self._waiting.clear()
+
+    def add_ahead(self, delta: BookChange) -> None:
+        """Keep a delta that the book has not reached yet."""
+        self._waiting.append(delta)
+        if len(self._waiting) > BUFFERED_MAX:
+            self._waiting.popleft()
+
+    def take_reached(self, sequence: int) -> BookChange | None:
+        """Return the next delta that was ahead, if a book at this sequence has reached it."""
+        if not self._waiting or self._waiting[0].is_snapshot or (self._waiting[0].previous or 0) > sequence:
+            return None
+        return self._waiting.popleft()
+
+    def trail(self, change: BookChange, journal: BookJournal) -> Trailed:
+        """Take a message of a connection that is newer than the book's, and begins with a snapshot."""
+        waiting = self._waiting
+        waited_ns = max(0, journal.received_ns - change.received_ns)
+        is_older = 0 < journal.time_ns - change.time_ns <= REPLACED_NS + waited_ns
+        is_late = is_older and journal.is_dated and change.received_ns - journal.received_ns <= REPLACED_NS
+        if change.is_snapshot:
+            waiting.clear()
+            if is_late:
+                waiting.append(change)
+            return Trailed(is_late)
+        if not waiting or change.connection != waiting[0].connection:
+            return Trailed(is_taken=False)
+        is_taken = change.time_ns <= journal.time_ns
+        if is_taken:
+            waiting.append(change)
+        if is_late and len(waiting) <= BUFFERED_MAX:
+            return Trailed(is_taken)
+        book = tuple(waiting)
+        waiting.clear()
+        book[0].time_ns = journal.time_ns
+        book[0].received_ns = journal.received_ns
+        return Trailed(is_taken, book)

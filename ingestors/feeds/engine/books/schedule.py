@@ -1,0 +1,106 @@
+"""When a book asks for its next snapshot. Times are by the wall clock."""
+
+from __future__ import annotations
+
+from enum import Enum
+
+from relay.model.periods import SECOND_NS
+from relay.protocol.backoff import backoff_ns
+
+__all__ = ["SNAPSHOT_NS", "BookAction", "SnapshotSchedule"]
+
+SNAPSHOT_NS = 10 * SECOND_NS
+"""How long a subscription may take to send its snapshot."""
+_RETRY_MAX_NS = 60 * SECOND_NS
+_SETTLED_NS = 5 * SECOND_NS
+"""A book that was valid for this long is resynchronized at once."""
+_REFRESH_NS = 5 * SECOND_NS
+
+
+class BookAction(Enum):
+    """What the engine asks of its driver."""
+
+    RESUBSCRIBE = "resubscribe"
+    FETCH = "fetch"
+    """Get a snapshot, for the engine's ``on_fetched`` or ``on_fetch_failed``."""
+
+
+class SnapshotSchedule:
+    """Spaces the attempts out after failures.
+
+    Args:
+        is_fetched: snapshots come by REST, and not on the stream after each subscription.
+
+    Attributes:
+        wants_refresh: a valid book nears the edge of its snapshot.
+        is_fetching: the answer to :attr:`BookAction.FETCH` is awaited.
+        is_fetch_interrupted: the last answer may be older than the subscription.
+    """
+
+    def __init__(self, *, is_fetched: bool) -> None:
+        self._is_fetched = is_fetched
+        self._failures = 0
+        self._due_ns = 0
+        self._valid_ns = 0
+        self.is_connected = False
+        self.wants_refresh = False
+        self.is_fetching = False
+        self.is_fetch_interrupted = False
+
+    def on_connected(self, now_ns: int) -> None:
+        """The ticker is subscribed."""
+        self.is_connected = True
+        self._due_ns = now_ns if self._is_fetched else now_ns + max(SNAPSHOT_NS, self._pause_ns())
+
+    def on_disconnected(self) -> None:
+        """Messages are missed until :meth:`on_connected`."""
+        self.is_connected = False
+        self.is_fetch_interrupted = self.is_fetching
+
+    def on_valid(self, now_ns: int) -> None:
+        """A book that was unavailable has its snapshot."""
+        self._valid_ns = now_ns
+        self._due_ns = now_ns
+
+    def on_invalid(self, now_ns: int, *, was_valid: bool) -> None:
+        """The book is unavailable."""
+        if was_valid and now_ns - self._valid_ns >= _SETTLED_NS:
+            self._failures = 0
+        self.wants_refresh = False
+        due_ns = now_ns + self._pause_ns()
+        self._due_ns = due_ns if was_valid or self._is_fetched else min(due_ns, self._due_ns)
+        self._failures += was_valid
+
+    def on_failed(self) -> None:
+        """An unavailable book could not get or use a snapshot. :meth:`on_invalid` follows."""
+        self._failures += 1
+
+    def on_refreshed(self, now_ns: int) -> None:
+        """A valid book has a new snapshot."""
+        self.wants_refresh = False
+        self._due_ns = now_ns + _REFRESH_NS
+        self._failures = 0
+
+    def on_refresh_failed(self, now_ns: int) -> None:
+        """A valid book could not get or use a snapshot."""
+        self._failures += 1
+        self._due_ns = now_ns + max(_REFRESH_NS, self._pause_ns())
+
+    def begin_fetch(self) -> None:
+        """A snapshot is being fetched."""
+        self.is_fetching = True
+        self.is_fetch_interrupted = False
+
+    def take_action(self, now_ns: int, *, is_valid: bool) -> BookAction | None:
+        """Return how a book that needs a snapshot asks for it now. After three failed fetches it subscribes again."""
+        if now_ns < self._due_ns:
+            return None
+        if self._is_fetched and (is_valid or self._failures % 4 != 3):
+            self.begin_fetch()
+            return BookAction.FETCH
+        self._failures += 1
+        self._due_ns = now_ns + max(SNAPSHOT_NS, self._pause_ns())
+        return BookAction.RESUBSCRIBE
+
+    def _pause_ns(self) -> int:
+        return backoff_ns(SECOND_NS // 8, self._failures, max_ns=_RETRY_MAX_NS) if self._failures else 0

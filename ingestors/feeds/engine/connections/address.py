@@ -1,0 +1,236 @@
+"""What an exchange counts for each address, over the connections of all kinds and segments."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Hashable, Sequence
+from typing import NamedTuple
+
+from ingestors.feeds.engine.connections.lifetime import Lifetime
+from ingestors.feeds.engine.connections.reconnect import ConnectGate, Rank
+from ingestors.feeds.engine.values import LiveLimits
+from relay.model.periods import MINUTE_NS, SECOND_NS
+
+__all__ = ["AddressBudget", "AddressUse"]
+
+_REPORTS_UNTIL_KNOWN = 3
+"""After so many exchanges of reports, the other processes have seen that this one has begun to subscribe."""
+
+
+class AddressUse(NamedTuple):
+    """What one process holds, and what it has lately used.
+
+    Attributes:
+        connects_ns: the times of its attempts to connect.
+        paused_until_ns: the end of a pause or a ban that it was told of.
+        messages: for each second of the last minute, its end and how many were sent in it.
+    """
+
+    connections: int = 0
+    subscriptions: int = 0
+    connects_ns: tuple[int, ...] = ()
+    paused_until_ns: int = 0
+    messages: tuple[tuple[int, int], ...] = ()
+
+    def ended(self, shift_ns: int = 0) -> AddressUse:
+        """Return what still counts after the process has ended, with its times moved."""
+        return AddressUse(
+            connects_ns=tuple(time_ns + shift_ns for time_ns in self.connects_ns),
+            paused_until_ns=self.paused_until_ns and self.paused_until_ns + shift_ns,
+            messages=tuple((time_ns + shift_ns, count) for time_ns, count in self.messages),
+        )
+
+
+class AddressBudget:
+    """Connections, messages and subscriptions to one host. A key is unique in the process."""
+
+    def __init__(self, limits: LiveLimits) -> None:
+        self._limits = limits
+        self.gate = ConnectGate(limits)
+        self.lifetime = Lifetime(limits.lifetime_ns)
+        self._connections: set[Hashable] = set()
+        self._subscriptions: set[Hashable] = set()
+        self._overlaps: dict[Hashable, int] = {}
+        """The subscriptions that a successor holds beside those of the connection that it replaces."""
+        self._unsubscribed: list[Hashable] = []
+        """The open connections that have sent nothing yet, oldest first, where the exchange closes such."""
+        self._starting: set[Hashable] = set()
+        """Those, and the ones that are being opened."""
+        self._texts: deque[int] = deque()
+        self._pings: deque[int] = deque()
+        self._by_second: dict[int, int] = {}
+        self._others = AddressUse()
+        self._sharers = 1
+        self._has_neighbors = False
+        self._reports = 0
+        self._shares = 0
+
+    @property
+    def use(self) -> AddressUse:
+        """What this process takes of the limits."""
+        return AddressUse(
+            len(self._connections),
+            len(self._subscriptions) + sum(self._overlaps.values()),
+            self.gate.attempts_ns,
+            self.gate.paused_until_ns,
+            tuple(self._by_second.items()),
+        )
+
+    def share(self, running: Sequence[AddressUse], ended: Sequence[AddressUse] = ()) -> None:
+        """Record what the other processes at this address use. Their reports lag, so rates are split evenly."""
+        others = [*running, *ended]
+        self._sharers = 1 + sum(one.subscriptions > 0 for one in running)
+        self._shares += 1
+        # One that starts at the same time shows only later.
+        self._has_neighbors = bool(running) or self._shares <= _REPORTS_UNTIL_KNOWN
+        self._reports = self._reports + 1 if self._subscriptions else 0
+        self._others = AddressUse(
+            sum(one.connections for one in running),
+            sum(one.subscriptions for one in running),
+            messages=tuple(second for one in others for second in one.messages),
+        )
+        self.gate.share(
+            [time_ns for one in others for time_ns in one.connects_ns],
+            sharers=self._sharers,
+            paused_until_ns=max((one.paused_until_ns for one in others), default=0),
+        )
+
+    def send(self, now_ns: int, *, is_ping: bool, key: Hashable = None) -> bool:
+        """Return whether a connection may send a message now, and count it if so.
+
+        Pings and other messages each leave a quarter of the rate to the other. Otherwise many subscriptions of one
+        kind would hold back the pings that prove another kind's books current, or the reverse.
+        """
+        if self._limits.is_rate_shared:
+            if not self._has_rate(now_ns, key, is_ping=is_ping):
+                return False
+            (self._pings if is_ping else self._texts).append(now_ns)
+            if self._limits.messages_per_minute_max is not None:
+                second_ns = now_ns - now_ns % SECOND_NS + SECOND_NS
+                self._by_second[second_ns] = self._by_second.get(second_ns, 0) + 1
+        if not is_ping:
+            self._started(key)
+        return True
+
+    def connect(self, key: Hashable, rank: Rank, now_ns: int, *, overlap: int = 0, endpoint: Hashable = None) -> bool:
+        """Return whether a connection may be opened now, and count it if so. Ask at every tick until it may.
+
+        Args:
+            overlap: how many subscriptions it repeats of a connection that it replaces.
+            endpoint: the same for the connections of one kind and segment.
+        """
+        if not self._has_subscriptions(overlap) or (self._has_neighbors and self._reports < _REPORTS_UNTIL_KNOWN):
+            return False
+        room = self._connection_room()
+        if self._limits.subscribe_within_ns is not None and self._limits.is_rate_shared:
+            # What is opened now can subscribe within half of the time.
+            in_time = _larger_part(self._rate()) * self._limits.subscribe_within_ns // (2 * SECOND_NS)
+            room = min(room, max(1, in_time) - len(self._starting))
+        if not self.gate.admits(key, rank, now_ns, room=room, endpoint=endpoint):
+            return False
+        self._connections.add(key)
+        self._starting.add(key)
+        self._overlaps[key] = overlap
+        return True
+
+    def obstacle(self, now_ns: int) -> str:
+        """Return why connections wait, unless they only take turns."""
+        limits = self._limits
+        if self._connection_room() <= 0:
+            return (
+                f"the exchange allows an address {limits.connections_max} connections, and all are in use; raise "
+                "ingestor.socket_tickers_max, or run another ingestor from another address"
+            )
+        if self.gate.failure:
+            return self.gate.failure
+        if now_ns < self.gate.paused_until_ns:
+            return "the exchange has refused this address; waiting for the end of its pause"
+        if limits.connects_window_ns > SECOND_NS and self.gate.window_room(now_ns) <= 0:
+            return (
+                f"the exchange allows an address {limits.connects_max} new connections in "
+                f"{limits.connects_window_ns // SECOND_NS} s; waiting for the next"
+            )
+        return ""
+
+    def has_spare_attempts(self, now_ns: int) -> bool:
+        """Return whether connections that are not needed can be opened, and leave half of the attempts free."""
+        is_refused = bool(self.gate.failure) or now_ns < self.gate.paused_until_ns
+        return not is_refused and self.gate.window_room(now_ns) >= self._limits.connects_max // 2 // self._sharers
+
+    def opened(self, key: Hashable, now_ns: int) -> None:
+        """A connection is up."""
+        self.gate.succeeded(key, now_ns)
+        if self._limits.subscribe_within_ns is not None:
+            self._unsubscribed.append(key)
+
+    def end_overlap(self, key: Hashable) -> None:
+        """The connection that this one replaces has ended."""
+        self._overlaps.pop(key, None)
+
+    def disconnect(self, key: Hashable, now_ns: int) -> None:
+        """A connection has ended, did not come up, or is no longer wanted."""
+        self.gate.finished(key, now_ns)
+        self._connections.discard(key)
+        self._started(key)
+        self.end_overlap(key)
+
+    def subscribe(self, key: Hashable) -> str:
+        """Count a subscription, or return why there is no room for it."""
+        most = self._limits.subscriptions_max
+        used = len(self._subscriptions) + self._others.subscriptions
+        if most is not None and key not in self._subscriptions and used >= most:
+            return (
+                f"the exchange allows an address {most} subscriptions, and all are in use; follow fewer feeds, or run "
+                "another ingestor from another address"
+            )
+        self._subscriptions.add(key)
+        return ""
+
+    def unsubscribe(self, key: Hashable) -> None:
+        """A subscription has ended."""
+        self._subscriptions.discard(key)
+
+    def _started(self, key: Hashable) -> None:
+        self._starting.discard(key)
+        if key in self._unsubscribed:
+            self._unsubscribed.remove(key)
+
+    def _connection_room(self) -> int:
+        most = self._limits.connections_max
+        return self._limits.connects_max if most is None else most - len(self._connections) - self._others.connections
+
+    def _has_subscriptions(self, count: int) -> bool:
+        most = self._limits.subscriptions_max
+        return not count or most is None or self.use.subscriptions + self._others.subscriptions + count <= most
+
+    def _rate(self) -> int:
+        return max(1, self._limits.messages_per_second_max // self._sharers)
+
+    def _has_rate(self, now_ns: int, key: Hashable, *, is_ping: bool) -> bool:
+        for sent in (self._texts, self._pings):
+            while sent and sent[0] <= now_ns - SECOND_NS:
+                sent.popleft()
+        most = self._rate()
+        room = most - len(self._texts) - len(self._pings)
+        if room <= 0 or not self._has_minute(now_ns, is_ping=is_ping):
+            return False
+        waiting = self._unsubscribed
+        if is_ping:
+            return len(self._pings) < (most // 4 if waiting else _larger_part(most))
+        ahead = waiting.index(key) if key in waiting else len(waiting)
+        return ahead < min(room, _larger_part(most) - len(self._texts))
+
+    def _has_minute(self, now_ns: int, *, is_ping: bool) -> bool:
+        if (most := self._limits.messages_per_minute_max) is None:
+            return True
+        since_ns = now_ns - MINUTE_NS
+        self._by_second = {end_ns: count for end_ns, count in self._by_second.items() if end_ns > since_ns}
+        own = sum(self._by_second.values())
+        others = sum(count for end_ns, count in self._others.messages if end_ns > since_ns)
+        # An exchange of this kind allows few connections, whose pings fit into the rest.
+        allowed = most if is_ping else _larger_part(most)
+        return own + others < allowed and own < allowed // self._sharers
+
+
+def _larger_part(count: int) -> int:
+    return count - count // 4

@@ -1,0 +1,134 @@
+"""What the connection plan asks its driver to do, and its bounds."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+from ingestors.engine.values import Listing
+from ingestors.feeds.engine.values import FeedEvent, LiveLimits, RequestRejected, SocketEvent
+from relay.model.periods import SECOND_NS
+
+__all__ = [
+    "CloseSocket",
+    "LiveProtocol",
+    "OpenSocket",
+    "PlanCommand",
+    "PlanRules",
+    "PollLatest",
+    "SendPing",
+    "SendText",
+]
+
+
+class LiveProtocol(Protocol):
+    """One connection's side of an exchange's protocol: messages and time in, events and messages out; no socket.
+
+    Whatever the bytes, nothing is raised: a trade that is invalid is a ``BadMessage`` of its ticker, a message that
+    cannot be read a ``BadMessage`` of the ticker "", and kinds of messages that were not asked for are ignored.
+    """
+
+    @property
+    def limits(self) -> LiveLimits:
+        """The exchange's bounds."""
+
+    def endpoint(self, listings: Sequence[Listing]) -> str:
+        """Return path and query below the base URL."""
+
+    def subscribe(self, listings: Sequence[Listing]) -> list[bytes]:
+        """Return the messages that subscribe markets."""
+
+    def unsubscribe(self, listings: Sequence[Listing]) -> list[bytes]:
+        """Return the messages that end subscriptions."""
+
+    def on_message(self, data: bytes, received_ns: int) -> Sequence[FeedEvent]:
+        """Read a message; ``received_ns`` is the wall clock when it came."""
+
+    def on_timer(self, now_ns: int) -> list[bytes]:
+        """Return the messages that are due; ``now_ns`` is monotonic."""
+
+
+@dataclass(frozen=True, slots=True)
+class PlanRules:
+    """Bounds of the plan; times in nanoseconds.
+
+    Attributes:
+        tickers_max: subscriptions on one connection, when the exchange allows more.
+        retry_first_ns: the first retry comes within this.
+        retry_ns, retry_max_ns: wait before the second retry, doubled up to the bound.
+        settled_ns: a connection that lived so long had nothing to do with earlier failures.
+        refused_ns: pause of all connections when the exchange refused one and named no time, doubled up to
+            ``retry_max_ns``.
+        open_ns: an attempt to connect is given up after this. The driver's own timeout is shorter, and says more.
+        overlap_ns: how long both connections of a hand-over run after the new one has confirmed everything.
+        confirm_ns: a subscription that is not confirmed within this is stalled.
+        stall_ns: silence of a ticker after evidence of newer trades that makes it stalled.
+        poll_ns, poll_max_ns: silence of a ticker after which the exchange is asked, doubled up to the bound.
+        sweep_ns: how often tickers are checked.
+        needs_proof: the connections carry a state, such as books, which is valid only while they are proved.
+        has_local_numbers: they carry trades without consecutive ids, so no id shows a loss.
+        has_books: they carry the kind "book".
+    """
+
+    tickers_max: int = 200
+    retry_first_ns: int = SECOND_NS // 10
+    retry_ns: int = SECOND_NS
+    retry_max_ns: int = 60 * SECOND_NS
+    settled_ns: int = 60 * SECOND_NS
+    refused_ns: int = 5 * SECOND_NS
+    open_ns: int = 90 * SECOND_NS
+    overlap_ns: int = 2 * SECOND_NS
+    confirm_ns: int = 10 * SECOND_NS
+    stall_ns: int = 10 * SECOND_NS
+    poll_ns: int = 60 * SECOND_NS
+    poll_max_ns: int = 600 * SECOND_NS
+    sweep_ns: int = SECOND_NS // 2
+    needs_proof: bool = False
+    has_local_numbers: bool = False
+    has_books: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class OpenSocket:
+    """Connect; then ``on_opened`` or ``on_open_failed``."""
+
+    connection: int
+    path: str
+
+
+@dataclass(frozen=True, slots=True)
+class CloseSocket:
+    """Close a connection, or stop connecting; no further event follows."""
+
+    connection: int
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class SendText:
+    """Send a text message."""
+
+    connection: int
+    data: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class SendPing:
+    """Send a ping frame; then ``on_pong`` with its number."""
+
+    connection: int
+    number: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class PollLatest:
+    """Ask the exchange which trade is a silent market's newest; then ``on_poll``."""
+
+    listing: Listing
+    polls: int = 0
+    """How often it was polled since its last trade; a market that has just fallen silent goes first."""
+
+
+PlanCommand = OpenSocket | CloseSocket | SendText | SendPing | PollLatest | RequestRejected | SocketEvent
+"""An event stands for its delivery to the ticker's feed."""

@@ -1,0 +1,46 @@
+"""Keeps a busy successor just behind the connection that it replaces (decision 0088).
+
+Both deliver each message, and a successor's messages cannot enter the lanes. Once the old connection has delivered
+them too, the lanes know them as repeats, and Python need not parse them.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from relay.protocol.deadlines import TRAIL_NS
+
+__all__ = ["DelayedReads", "WaitingRead"]
+
+_PASSED_MESSAGES = 200
+"""So many cost little, so the successor of a calm connection never waits."""
+
+
+class WaitingRead(NamedTuple):
+    """The messages of one read, and its time by the wall clock and by the monotonic one."""
+
+    messages: list[bytes]
+    received_ns: int
+    read_ns: int
+
+
+class DelayedReads:
+    """The waiting reads of one successor, in their order."""
+
+    def __init__(self) -> None:
+        self._reads: deque[WaitingRead] = deque()
+        self._messages = 0
+
+    def keeps(self, read: WaitingRead) -> bool:
+        """Return whether a read has to wait, and keep it if so."""
+        self._messages += len(read.messages)
+        if is_busy := self._messages > _PASSED_MESSAGES:
+            self._reads.append(read)
+        return is_busy
+
+    def due(self, processed_ns: int) -> Iterator[WaitingRead]:
+        """Give up the reads that have waited enough, when all others up to a monotonic time have been processed."""
+        while self._reads and self._reads[0].read_ns + TRAIL_NS <= processed_ns:
+            yield self._reads.popleft()

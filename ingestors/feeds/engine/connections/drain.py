@@ -1,0 +1,136 @@
+"""Waits until a connection that is being replaced has delivered all that it was sent before its successor joined.
+
+Until then an event may be on its way on the old connection alone. The successor's events wait, or they would be
+numbered as if nothing lay between (decision 0081). A connection that is late is read on for as long as it delivers.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+
+from ingestors.feeds.engine.connections.commands import PlanCommand
+from ingestors.feeds.engine.values import BadMessage, BookChange, Carried, LatestTrade, Messages, Replaced, Trades
+from relay.protocol.deadlines import DRAIN_MAX_NS, REPLACED_NS
+
+__all__ = ["Drain"]
+
+_HELD_MAX = 100_000
+_LEVEL_BYTES = 1_000
+"""So many bytes of a book's levels take the memory of one event."""
+_HELD = (Trades, BookChange, Messages, LatestTrade, BadMessage, Replaced, Carried)
+
+
+class Drain:
+    """State of the old connection; times are monotonic.
+
+    Attributes:
+        joined_ns: the tickers that wait, and when the successor confirmed each.
+        owed: the sequence of each one's first state on the successor, until the old connection has reached it.
+        late_ns: when the old connection has last delivered late frames; None if it never has.
+    """
+
+    def __init__(self) -> None:
+        self.joined_ns: dict[str, int] = {}
+        self._held: dict[str, list[PlanCommand]] = {}
+        self.owed: dict[str, int] = {}
+        self._reached: set[str] = set()
+        self._sizes: Counter[str] = Counter()
+        self.late_ns: int | None = None
+        self._reached_ns = 0
+        self._pinged_ns = 0
+        self._answered_ns = 0
+
+    @property
+    def is_ping_due(self) -> bool:
+        """Whether a ticker has joined since the last ping, and that ping is answered."""
+        return self._answered_ns == self._pinged_ns < max(self.joined_ns.values(), default=0)
+
+    @property
+    def is_full(self) -> bool:
+        """Whether no more events may wait. An ingestor that is behind has no deadline that would bound them."""
+        return self._sizes.total() >= _HELD_MAX
+
+    def on_ping(self, now_ns: int) -> int:
+        """A ping is sent; return its number. That is its time, which no other ping has."""
+        self._pinged_ns = now_ns
+        return now_ns
+
+    def on_pong(self, number: int) -> None:
+        """A ping is answered. No other frame is evidence, because it may have been sent long ago."""
+        if number == self._pinged_ns:
+            self._answered_ns = number
+
+    def hold(self, commands: Iterable[PlanCommand], *, are_timely: bool = False) -> list[PlanCommand]:
+        """Keep the successor's events of waiting tickers; return the other commands."""
+        passed: list[PlanCommand] = []
+        for command in commands:
+            if isinstance(command, _HELD) and command.ticker in self.joined_ns:
+                self._held.setdefault(command.ticker, []).append(_as_held(command, are_timely=are_timely))
+                self._sizes[command.ticker] += _size(command)
+                if isinstance(command, Messages) and command.ticker not in self._reached:
+                    self._owe(command)
+            else:
+                passed.append(command)
+        return passed
+
+    def compare(self, sequence_of: Callable[[str], int | None]) -> None:
+        """Take how far the old connection has come. Nothing else shows that it is mute, or later than its pongs."""
+        for ticker, first in tuple(self.owed.items()):
+            sequence = sequence_of(ticker)
+            if sequence is None or sequence >= first:
+                del self.owed[ticker]
+                self._reached.add(ticker)
+                self._reached_ns = max(self._reached_ns, self.joined_ns[ticker])
+
+    def drained(self, now_ns: int, lag_ns: int) -> list[str]:
+        """Return the tickers that need wait no longer.
+
+        Args:
+            lag_ns: how much later trades come than they should. A pong can overtake them in the exchange's queue.
+        """
+        until_ns = min(self._answered_ns, now_ns - lag_ns)
+        if self.owed:
+            # The tickers of which the successor has had nothing yet may be just as late.
+            until_ns = min(until_ns, self._reached_ns)
+        return [ticker for ticker, ns in self.joined_ns.items() if ns <= until_ns and ticker not in self.owed]
+
+    def overdue(self, now_ns: int) -> list[str]:
+        """Return the tickers that have waited too long."""
+        is_delivering = self.late_ns is not None and now_ns - self.late_ns < REPLACED_NS
+        wait_ns = DRAIN_MAX_NS if is_delivering else REPLACED_NS
+        return [ticker for ticker, joined_ns in self.joined_ns.items() if now_ns - joined_ns >= wait_ns]
+
+    def release(self, ticker: str) -> list[PlanCommand]:
+        """End a ticker's wait, and return its events."""
+        self.joined_ns.pop(ticker, None)
+        self.owed.pop(ticker, None)
+        self._reached.discard(ticker)
+        del self._sizes[ticker]
+        events = self._held.pop(ticker, [])
+        if self.late_ns is None:
+            return events
+        # They have waited too long to be current, so the successor's proof counts only after them.
+        carried = [replace(event, is_continued=True) for event in events if isinstance(event, Carried)]
+        return [*(event for event in events if not isinstance(event, Carried)), *carried]
+
+    def _owe(self, event: Messages) -> None:
+        if self.late_ns is not None and self.late_ns - self.joined_ns[event.ticker] > REPLACED_NS:
+            # A late connection need only reach its successor's start, which this message is far beyond.
+            return
+        for message in event.messages:
+            if sequence := getattr(message, "sequence", 0):
+                self.owed.setdefault(event.ticker, sequence)
+
+
+def _as_held(event: PlanCommand, *, are_timely: bool) -> PlanCommand:
+    if isinstance(event, Messages):
+        return Messages(event.ticker, event.messages, was_held=True, are_timely=are_timely)
+    return event
+
+
+def _size(event: PlanCommand) -> int:
+    if isinstance(event, BookChange):
+        return 1 + (len(event.bids) + len(event.asks or b"")) // _LEVEL_BYTES
+    return 1

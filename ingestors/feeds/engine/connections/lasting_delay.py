@@ -1,0 +1,56 @@
+"""Decides when a connection that stays far behind is replaced (decision 0091)."""
+
+from __future__ import annotations
+
+from relay.model.periods import SECOND_NS
+from relay.protocol.backoff import backoff_ns
+from relay.protocol.deadlines import FAR_BEHIND_NS
+
+__all__ = ["LastingDelay"]
+
+_WATCHED_NS = 10 * SECOND_NS
+_WATCHED_MAX_NS = 900 * SECOND_NS
+_CURED_NS = 60 * SECOND_NS
+
+
+class LastingDelay:
+    """Times are monotonic.
+
+    Args:
+        replacements: how many in a row have not helped, as when the exchange is slow. Each doubles the wait.
+
+    Attributes:
+        is_replaced: :meth:`is_due` has said so.
+    """
+
+    def __init__(self, replacements: int = 0) -> None:
+        self._replacements = replacements
+        self._since_ns: int | None = None
+        self._first_delay_ns = 0
+        self._behind_ns: int | None = None
+        self.is_replaced = False
+
+    def of_successor(self) -> LastingDelay:
+        """Return the state with which the connection's successor begins."""
+        return LastingDelay(self._replacements + self.is_replaced)
+
+    def on_own_backlog(self) -> None:
+        """The ingestor itself is behind, and another connection would only add to its work."""
+        self._since_ns = None
+
+    def is_due(self, delay_ns: int, now_ns: int) -> bool:
+        """Take the present delay; return whether it has lasted, and would not end sooner than a replacement."""
+        if delay_ns >= FAR_BEHIND_NS or self._behind_ns is None:
+            self._behind_ns = now_ns
+        if delay_ns < FAR_BEHIND_NS:
+            self._since_ns = None
+            if now_ns - self._behind_ns >= _CURED_NS:
+                self._replacements = 0
+            return False
+        if self._since_ns is None or delay_ns < self._first_delay_ns // 2:
+            self._since_ns = now_ns
+            self._first_delay_ns = delay_ns
+        self.is_replaced = now_ns - self._since_ns >= backoff_ns(
+            _WATCHED_NS, self._replacements, max_ns=_WATCHED_MAX_NS
+        )
+        return self.is_replaced

@@ -1,0 +1,734 @@
+"""Which tickers share which connection of an exchange, and what happens to them when connections end.
+
+::
+
+    connection   waiting ──(due, admitted)──► opening ──► open ──(lost)──► a new one, waiting
+    ticker       asked for ──(confirmed on one)──► Connected ──(confirmed on none)──► Disconnected
+                 silent although newer trades exist ──► Stalled, subscribed again; the second time on a new connection
+
+A connection that is to end while it still works is replaced first: its successor confirms everything, both run for a
+while, then the old one is closed; the tickers are not interrupted. They are if the old one is stalled, because
+the trades that it holds back are on neither. One that stays far behind is replaced in the same way, and read up to its
+successor's start. Busy markets are parted by two successors.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+
+from ingestors.engine.budget import Jitter
+from ingestors.engine.outcomes import CallOutcome, OutcomeKind
+from ingestors.engine.values import Listing
+from ingestors.feeds.engine.connections.address import AddressBudget
+from ingestors.feeds.engine.connections.commands import (
+    CloseSocket,
+    LiveProtocol,
+    OpenSocket,
+    PlanCommand,
+    PlanRules,
+    PollLatest,
+)
+from ingestors.feeds.engine.connections.drain import Drain
+from ingestors.feeds.engine.connections.reconnect import Rank, retry_wait_ns
+from ingestors.feeds.engine.connections.state import ConnectionPhase, ConnectionState, SendWindow
+from ingestors.feeds.engine.connections.ticker_watch import TickerWatch
+from ingestors.feeds.engine.connections.traffic import BUSY_MESSAGES, WINDOW_NS
+from ingestors.feeds.engine.proof import ConnectionProof
+from ingestors.feeds.engine.values import (
+    BadMessage,
+    BookChange,
+    Carried,
+    Connected,
+    Disconnected,
+    FeedEvent,
+    LatestTrade,
+    Leave,
+    LostCause,
+    Messages,
+    Refused,
+    Replaced,
+    RequestRejected,
+    Stalled,
+    Subscribed,
+    Trades,
+)
+from relay.model.scaled import INT64_MAX
+from relay.protocol.deadlines import DOUBT_NS, SKEW_NS
+
+__all__ = ["ConnectionPlan"]
+
+_REJECTIONS_MAX = 6
+_MARGIN_MAX_NS = 600_000_000_000
+_LATE_NS = 1_000_000_000
+_PARTED_MAX = 4
+"""Parting busy markets takes at most so many connections beyond those that the markets need."""
+
+_SWEPT_TICKERS = 250
+_SWEEP_FACTOR_MAX = 4
+"""Many tickers are checked less often, but still well within the deadlines that a sweep watches."""
+
+
+class ConnectionPlan:
+    """State of one exchange's connections; one call for each event or tick, with the monotonic time.
+
+    Args:
+        make_protocol: makes one connection's protocol.
+        jitter: returns a whole number of [0, n).
+        address: shared with the other kinds and segments on this host.
+    """
+
+    def __init__(
+        self,
+        make_protocol: Callable[[], LiveProtocol],
+        *,
+        rules: PlanRules,
+        jitter: Jitter,
+        address: AddressBudget | None = None,
+    ) -> None:
+        self._make_protocol = make_protocol
+        self._rules = rules
+        self._jitter = jitter
+        self._limits = make_protocol().limits
+        self._tickers_max = min(self._limits.tickers_max, rules.tickers_max)
+        self._connections: dict[int, ConnectionState] = {}
+        self._watches: dict[str, TickerWatch] = {}
+        self._address = address or AddressBudget(self._limits)
+        self._shared_window = self._new_window()
+        self._made = 0
+        self._swept_ns = 0
+        self._now_ns = 0
+        self._behind_ns: int | None = None
+
+    @property
+    def open_connections(self) -> int:
+        """How many connections are open."""
+        return sum(connection.phase is ConnectionPhase.OPEN for connection in self._connections.values())
+
+    def alive_ns(self, ticker: str, offset_ns: int = INT64_MAX) -> int:
+        """Return the wall time of the newest frame on a ticker's connection, 0 when it has none.
+
+        Args:
+            offset_ns: the wall clock minus the monotonic one. It has fallen if the clock was set back since the frame.
+        """
+        serving = self._serving(ticker)
+        if len(serving) > 1:
+            serving = [one for one in serving if ticker in one.drain.joined_ns] or serving
+        alive_ns = 0
+        for connection in serving:
+            alive_ns = max(alive_ns, min(connection.alive_wall_ns, connection.active_ns + offset_ns))
+        return alive_ns
+
+    def numbers_of(self, ticker: str) -> list[int]:
+        """Return the connections on which a ticker is subscribed."""
+        return [connection.number for connection in self._serving(ticker)]
+
+    def delay_ns(self, ticker: str, now_ns: int) -> int:
+        """Return how late messages arrive on a ticker's connection."""
+        delay_ns = 0
+        for connection in self._serving(ticker):
+            delay_ns = max(delay_ns, connection.delay_ns(now_ns))
+        return delay_ns
+
+    def is_in_doubt(self, ticker: str, now_ns: int) -> bool:
+        """Return whether all of a ticker's connections are silent or late."""
+        doubts = [proof.check(now_ns) for proof in self._proofs(ticker, now_ns)]
+        return bool(doubts) and all(doubts)
+
+    def lateness_ns(self, ticker: str, now_ns: int) -> int:
+        """Return how late a ticker's frames may be. Unlike :meth:`delay_ns`, it needs no timestamps."""
+        return max((proof.lateness_ns(now_ns) for proof in self._proofs(ticker, now_ns)), default=0)
+
+    def has_ended(self, number: int) -> bool:
+        """Return whether a connection's further messages count for nothing."""
+        return number not in self._connections
+
+    def is_held(self, number: int) -> bool:
+        """Return whether a connection's events may have to wait for the connection that it replaces."""
+        connection = self._connections.get(number)
+        if connection is None or connection.replaces is None:
+            return False
+        # Trades count even before their subscription is confirmed, and states do not.
+        return not self._rules.needs_proof or bool(self._connections[connection.replaces].drain.joined_ns)
+
+    def is_repeating(self, number: int) -> bool:
+        """Return whether a connection repeats the one that it replaces, and its feeds have no use for repeats."""
+        connection = self._connections.get(number)
+        if connection is None or connection.replaces is None:
+            return False
+        return connection.is_complete and not (self._rules.has_books or self._rules.has_local_numbers)
+
+    def speaks_for_successors(self, number: int) -> bool:
+        """Return whether all states on a connection count, also in the feeds that follow its successors by now."""
+        old = self._connections.get(number)
+        if old is None or not (old.successors and old.has_states and old.is_complete):
+            return False
+        is_doubted = any(one.proof is not None and one.proof.doubt for one in self._successors(old))
+        return not is_doubted and self._watches.keys().isdisjoint(old.unsubscribed)
+
+    def fault(self, ticker: str) -> str:
+        """Return why a ticker cannot be subscribed; empty while it is, and during a reconnect that has not failed."""
+        return "" if (watch := self._watches.get(ticker)) is None else watch.fault
+
+    def add(
+        self,
+        listing: Listing,
+        now_ns: int,
+        count: Callable[[], int] = int,
+        sequence: Callable[[], int | None] = lambda: None,
+    ) -> None:
+        """Add a market to the least busy connection that has room. The next tick subscribes it.
+
+        Args:
+            count: returns how many messages its feed has had. The plan does not see those that lanes take.
+            sequence: returns that of its feed's newest state, if they have one.
+        """
+        ticker = str(listing.ticker)
+        if ticker in self._watches:
+            return
+        self._watches[ticker] = TickerWatch(listing, count, sequence, active_ns=now_ns)
+        roomy = (one for one in self._connections.values() if one.has_room(self._tickers_max))
+        calmest = min(roomy, key=lambda one: one.activity, default=None)
+        # Where connections are scarce, each is filled.
+        if calmest is None or (calmest.activity >= BUSY_MESSAGES and self._limits.connections_max is None):
+            self._new_connection({ticker: listing}, due_ns=now_ns)
+        else:
+            calmest.put(listing)
+            calmest.obstacle = ""
+
+    def remove(self, ticker: str) -> list[PlanCommand]:
+        """Remove a market."""
+        return self._drop(ticker, is_refused=False)
+
+    def resubscribe(self, ticker: str, now_ns: int) -> list[PlanCommand]:
+        """Subscribe a market again, as after a stall, unless that is under way."""
+        if not (serving := self._serving(ticker)):
+            return []
+        watch = self._watches[ticker]
+        if now_ns - watch.trade_ns >= self._rules.settled_ns:
+            watch.stalls = 0
+        watch.trade_ns = now_ns
+        return self._stall(watch, serving, now_ns)
+
+    def on_opened(self, number: int, received_ns: int, now_ns: int) -> list[PlanCommand]:
+        """A connection is up: subscribe what belongs on it."""
+        connection = self._connections.get(number)
+        if connection is None:
+            return []
+        self._address.opened(connection.key, now_ns)
+        connection.opened(now_ns, needs_proof=self._rules.needs_proof)
+        old = self._connections.get(connection.replaces or 0)
+        if connection.proof is not None and old is not None and old.proof is not None and old.delay.is_replaced:
+            connection.proof.inherit(old.proof)
+        connection.on_frame(received_ns, now_ns)
+        life_ns = self._address.lifetime.ns
+        if life_ns is not None:
+            margin_ns = min(life_ns // 10, _MARGIN_MAX_NS)
+            connection.end_ns = now_ns + life_ns - margin_ns - self._jitter(margin_ns + 1)
+        return connection.send_due(now_ns)
+
+    def on_open_failed(self, number: int, outcome: CallOutcome, now_ns: int) -> list[PlanCommand]:
+        """A connection did not come up. The others of the address wait until one has."""
+        connection = self._connections.get(number)
+        if connection is None:
+            return []
+        self._address.gate.failed(connection.key, outcome, now_ns, rules=self._rules, jitter=self._jitter)
+        if outcome.is_unreachable or outcome.kind is OutcomeKind.MAINTENANCE:
+            # It is not this connection's fault, and the gate spaces the probes.
+            connection.failures = 0
+        commands = self._lost(connection, LostCause.DISCONNECT, outcome.message, now_ns, wait_ns=outcome.wait_ns or 0)
+        if outcome.kind is OutcomeKind.BLOCKED:
+            for ticker in [one for one in connection.listings if not self._serving(one)]:
+                commands += [Refused(ticker, outcome.code, outcome.message), *self._drop(ticker, is_refused=True)]
+        return commands
+
+    def on_read(self, number: int, read_ns: int, messages: int = 0) -> bool:
+        """The next frames were read at this time. Return whether that was on time, however long they waited since."""
+        connection = self._connections.get(number)
+        if connection is None:
+            return False
+        connection.traffic.messages += messages
+        if connection.proof is None:
+            return False
+        connection.proof.on_read(read_ns)
+        return connection.proof.is_read_promptly
+
+    def on_alive(self, number: int, received_ns: int, now_ns: int) -> int:
+        """A frame came. Return the earliest exchange time at which a state in it is current; 0 if none is proved."""
+        connection = self._connections.get(number)
+        if connection is None:
+            return INT64_MAX
+        connection.on_frame(received_ns, now_ns)
+        return 0 if connection.proof is None else connection.proof.current_from_ns(now_ns)
+
+    def on_taken(self, number: int, time_ns: int, received_ns: int, now_ns: int) -> None:
+        """Lanes have taken messages after :meth:`on_alive`. ``time_ns`` is their newest exchange time, or 0."""
+        connection = self._connections.get(number)
+        if connection is None:
+            return
+        if connection.proof is not None:
+            connection.proof.on_data(time_ns, received_ns, now_ns)
+        if time_ns and not connection.has_states:
+            connection.on_trade(time_ns, received_ns, now_ns)
+
+    def on_pong(self, number: int, ping_number: int, received_ns: int, now_ns: int) -> None:
+        """The answer to a ping came."""
+        connection = self._connections.get(number)
+        if connection is None:
+            return
+        connection.drain.on_pong(ping_number)
+        if connection.proof is not None:
+            connection.proof.on_pong(ping_number, now_ns)
+        self.on_alive(number, received_ns, now_ns)
+
+    def on_delivered(self, ticker: str, last_number: int, now_ns: int) -> None:
+        """A lane has taken a ticker's trades up to this id."""
+        if (watch := self._watches.get(ticker)) is not None:
+            watch.on_trades(last_number, now_ns)
+
+    def on_message(self, number: int, data: bytes, received_ns: int, now_ns: int) -> list[PlanCommand]:
+        """A message came."""
+        connection = self._connections.get(number)
+        if connection is None:
+            return []
+        connection.on_frame(received_ns, now_ns)
+        commands: list[PlanCommand] = []
+        for event in connection.protocol.on_message(data, received_ns):
+            if number not in self._connections:
+                # An earlier event of the message ended it.
+                break
+            if type(event) is BookChange:
+                if event.ticker in connection.listings:
+                    commands += self._confirm(connection, event.ticker) if event.is_snapshot else ()
+                    commands.append(connection.on_book(event, now_ns))
+            elif type(event) is not Trades:
+                commands += self._on_event(connection, event, now_ns)
+            elif event.ticker in connection.listings:
+                commands += self._on_trades(connection, event, received_ns, now_ns)
+            if connection.replaces is not None and (old := self._connections.get(connection.replaces)):
+                is_current = connection.proof is not None and not connection.proof.doubt
+                commands = old.drain.hold(commands, are_timely=is_current)
+        return commands
+
+    def on_closed(self, number: int, now_ns: int, text: str = "the connection ended") -> list[PlanCommand]:
+        """A connection has ended, whoever ended it and however."""
+        connection = self._connections.get(number)
+        if connection is None:
+            return []
+        if connection.phase is ConnectionPhase.OPEN:
+            self._address.lifetime.on_closed(now_ns - connection.opened_ns, now_ns)
+        return self._lost(connection, LostCause.DISCONNECT, text, now_ns)
+
+    def on_poll(self, ticker: str, last_number: int | None, now_ns: int, reached: int | None = None) -> None:
+        """The exchange reported which trade is a silent market's newest; None if it has none."""
+        watch = self._watches.get(ticker)
+        if watch is not None and last_number is not None:
+            watch.on_poll(last_number, now_ns, reached)
+
+    def on_poll_failed(self, ticker: str) -> None:
+        """The exchange could not be asked for a silent market's newest trade."""
+        if (watch := self._watches.get(ticker)) is not None:
+            watch.on_poll_failed()
+
+    def on_timer(self, now_ns: int, *, is_behind: bool = False, waited_ns: int = 0) -> list[PlanCommand]:
+        """Do what is due.
+
+        Args:
+            is_behind: messages wait to be processed, so silence proves nothing.
+            waited_ns: how long the oldest of them has waited.
+        """
+        self._now_ns = now_ns
+        if is_behind:
+            self._behind_ns = now_ns
+        commands: list[PlanCommand] = []
+        for connection in tuple(self._connections.values()):
+            if connection.number not in self._connections:
+                continue
+            if connection.proof is not None:
+                # Feeds at rest look only at the result.
+                connection.proof.check(now_ns)
+            if connection.drain.joined_ns:
+                commands += self._drain(connection, now_ns, is_behind=is_behind)
+            # Also while it is behind: an overlap costs more, and could keep it behind for good.
+            if connection.is_replaced(now_ns - waited_ns):
+                commands += self._retire(connection)
+            elif connection.phase is ConnectionPhase.OPEN:
+                self._plan_retirement(connection, now_ns - waited_ns)
+                commands += self._maintain(connection, now_ns, is_behind=is_behind)
+            elif connection.due_ns <= now_ns:
+                commands += self._connect(connection, now_ns)
+        sweep_ns = self._rules.sweep_ns * min(1 + len(self._watches) // _SWEPT_TICKERS, _SWEEP_FACTOR_MAX)
+        if not is_behind and now_ns - self._swept_ns >= sweep_ns:
+            self._swept_ns = now_ns
+            for ticker, connections in self._due_tickers(now_ns).items():
+                commands += self._sweep(ticker, connections, now_ns)
+        return commands
+
+    def close(self) -> list[PlanCommand]:
+        """End everything."""
+        numbers = list(self._connections)
+        for connection in self._connections.values():
+            self._address.disconnect(connection.key, self._now_ns)
+        self._connections.clear()
+        self._watches.clear()
+        return [CloseSocket(number, "closed") for number in numbers]
+
+    def _serving(self, ticker: str) -> list[ConnectionState]:
+        watch = self._watches.get(ticker)
+        return [] if watch is None else [self._connections[number] for number in watch.serving]
+
+    def _proofs(self, ticker: str, now_ns: int) -> list[ConnectionProof]:
+        """A connection without a state gets its proof, and the pings for it, only when that is first asked for."""
+        proofs = []
+        for connection in self._serving(ticker):
+            connection.proof = connection.proof or ConnectionProof(now_ns, connection.number)
+            proofs.append(connection.proof)
+        return proofs
+
+    def _connect(self, connection: ConnectionState, now_ns: int) -> list[PlanCommand]:
+        """Begin an attempt that is due, or give up one that has had no result by its deadline."""
+        if connection.phase is ConnectionPhase.OPENING:
+            return self._leave(connection, Leave(LostCause.DISCONNECT, "the attempt to connect did not end"), now_ns)
+        if connection.window.is_paused(now_ns) and self._limits.subscribe_within_ns is not None:
+            return []
+        rank = Rank(connection.replaces is None, not self._rules.has_books, connection.activity)
+        overlap = 0 if connection.replaces is None else len(connection.listings)
+        if not self._address.connect(connection.key, rank, now_ns, overlap=overlap, endpoint=self):
+            self._explain_wait(connection, now_ns)
+            return []
+        connection.phase = ConnectionPhase.OPENING
+        connection.due_ns = now_ns + self._rules.open_ns
+        return [OpenSocket(connection.number, connection.protocol.endpoint(tuple(connection.listings.values())))]
+
+    def _explain_wait(self, connection: ConnectionState, now_ns: int) -> None:
+        obstacle = self._address.obstacle(now_ns)
+        if obstacle and obstacle != connection.obstacle:
+            connection.obstacle = obstacle
+            for ticker in connection.listings:
+                self._watches[ticker].on_failed(obstacle)
+
+    def _maintain(self, connection: ConnectionState, now_ns: int, *, is_behind: bool) -> list[PlanCommand]:
+        if not is_behind and connection.is_silent(now_ns):
+            return self._leave(connection, Leave(LostCause.SILENCE, "the connection is silent"), now_ns)
+        if connection.end_ns is not None and connection.end_ns <= now_ns:
+            self._hand_over(connection, due_ns=now_ns)
+        if is_behind:
+            connection.delay.on_own_backlog()
+            return [*connection.send_due(now_ns), *connection.ping_due(now_ns)]
+        if not connection.is_in_handover and connection.delay.is_due(connection.backlog_ns(now_ns), now_ns):
+            self._replace_late(connection, now_ns)
+        if connection.traffic.is_due(now_ns):
+            self._measure(connection, now_ns)
+        return [*connection.send_due(now_ns), *connection.ping_due(now_ns)]
+
+    def _plan_retirement(self, successor: ConnectionState, processed_ns: int) -> None:
+        """Begin the overlap of the connection that one replaces, once all its successors have confirmed everything."""
+        old = self._connections.get(successor.replaces) if successor.replaces is not None else None
+        if old is not None and old.retire_ns is None and all(one.is_complete for one in self._successors(old)):
+            overlap_ns = self._rules.overlap_ns
+            old.retire_ns = processed_ns + (min(overlap_ns, SKEW_NS) if old.traffic.is_busy else overlap_ns)
+
+    def _measure(self, connection: ConnectionState, now_ns: int) -> None:
+        """Take a connection's traffic, and part its markets if they delay each other."""
+        traffic = connection.traffic
+        traffic.measure({ticker: self._watches[ticker].count() for ticker in connection.listings}, now_ns)
+        if traffic.may_be_parted and len(connection.listings) > 1 and self._may_part(connection, now_ns):
+            for tickers in traffic.halves(list(connection.listings)):
+                self._add_successor(connection, tickers, due_ns=now_ns)
+
+    def _replace_late(self, connection: ConnectionState, now_ns: int) -> None:
+        """Replace a connection that stays far behind; a busy one by two, because its throughput may be the cause."""
+        groups: Iterable[Sequence[str]] = [list(connection.listings)]
+        if connection.traffic.is_busy and len(connection.listings) > 1 and self._has_room_to_part():
+            groups = connection.traffic.halves(list(connection.listings))
+        for tickers in groups:
+            self._add_successor(connection, tickers, due_ns=now_ns)
+
+    def _has_room_to_part(self) -> bool:
+        needed = -(-len(self._watches) // self._tickers_max)
+        return self._limits.connections_max is None and len(self._connections) < needed + _PARTED_MAX
+
+    def _may_part(self, connection: ConnectionState, now_ns: int) -> bool:
+        """Return whether one more connection fits the limits, and a replacement is unlikely to cost a hole now."""
+        if not self._has_room_to_part():
+            return False
+        if self._behind_ns is not None and now_ns - self._behind_ns < WINDOW_NS:
+            return False
+        if not connection.is_complete or connection.lag_ns(now_ns) >= _LATE_NS:
+            return False
+        is_replacing = any(one.is_in_handover for one in self._connections.values())
+        return not is_replacing and self._address.has_spare_attempts(now_ns)
+
+    def _successors(self, old: ConnectionState) -> list[ConnectionState]:
+        return [self._connections[number] for number in old.successors]
+
+    def _drain(self, old: ConnectionState, now_ns: int, *, is_behind: bool) -> list[PlanCommand]:
+        """Pass on the events that need not wait for a replaced connection any longer."""
+        # Only a successor shows that a connection has been late from its start.
+        leads_ns = [old.delay_ns(now_ns) - one.delay_ns(now_ns) for one in self._successors(old)]
+        lag_ns = max(old.lag_ns(now_ns), old.backlog_ns(now_ns), max(leads_ns, default=0))
+        self._note_backlog(old, now_ns)
+        commands: list[PlanCommand] = []
+        old.drain.compare(lambda ticker: self._watches[ticker].sequence())
+        for ticker in old.drain.drained(now_ns, lag_ns):
+            commands += old.drain.release(ticker)
+            if old.drain.late_ns is not None:
+                self._stop_serving(old, ticker)
+        given_up = old.drain.overdue(now_ns)
+        if old.drain.is_full:
+            given_up = list(old.drain.joined_ns)
+        elif is_behind:
+            return commands
+        elif self._rules.needs_proof and old.proof is not None and old.drain.late_ns is None:
+            if old.proof.doubt:
+                given_up = list(old.drain.joined_ns)
+            else:
+                # It would be in doubt by now if it held back a dated state of that age.
+                level = [ticker for ticker in given_up if ticker not in old.drain.owed]
+                given_up = [ticker for ticker in given_up if ticker in old.drain.owed]
+                commands += [event for ticker in level for event in old.drain.release(ticker)]
+        for ticker in given_up:
+            commands += self._abandon(old, ticker, LostCause.SILENCE)
+        return commands
+
+    def _abandon(self, old: ConnectionState, ticker: str, cause: LostCause) -> list[PlanCommand]:
+        """Go on with the successor alone, after a gap for what the old connection has not delivered."""
+        self._stop_serving(old, ticker)
+        return [Disconnected(ticker, cause), Connected(ticker), *old.drain.release(ticker)]
+
+    def _stop_serving(self, old: ConnectionState, ticker: str) -> None:
+        old.confirmed.discard(ticker)
+        self._watches[ticker].serving.discard(old.number)
+
+    def _note_backlog(self, old: ConnectionState, now_ns: int) -> bool:
+        """Return whether a replaced connection is late and still delivers, which is worth waiting for."""
+        if old.backlog_ns(now_ns) < DOUBT_NS:
+            return False
+        old.drain.late_ns = now_ns
+        return True
+
+    def _due_tickers(self, now_ns: int) -> dict[str, list[ConnectionState]]:
+        """Return the tickers of which a deadline may have passed, each with its open connections."""
+        connections = [one for one in self._connections.values() if one.phase is ConnectionPhase.OPEN]
+        awaiting = {ticker for one in connections for ticker in one.awaiting}
+        due = [ticker for ticker, watch in self._watches.items() if watch.rests_ns <= now_ns or ticker in awaiting]
+        return {ticker: [one for one in connections if ticker in one.listings] for ticker in due}
+
+    def _sweep(self, ticker: str, connections: Sequence[ConnectionState], now_ns: int) -> list[PlanCommand]:
+        if not connections:
+            return []
+        watch = self._watches[ticker]
+        rules = self._rules
+        since_ns = connections[-1].awaiting.get(ticker)
+        is_unconfirmed = since_ns is not None and now_ns - since_ns >= watch.patience_ns(rules.confirm_ns)
+        if is_unconfirmed := is_unconfirmed and not watch.serving:
+            watch.fault = watch.fault or "the exchange does not confirm the subscription"
+        if is_unconfirmed or watch.is_stalled(now_ns, rules):
+            return self._stall(watch, connections, now_ns)
+        poll_ns = watch.next_poll_ns(rules)
+        watch.rests_ns = poll_ns if watch.behind_ns is None else 0
+        if watch.serving and poll_ns <= now_ns:
+            watch.polled(now_ns)
+            is_urgent = watch.is_busy and watch.polls == 1
+            return [PollLatest(watch.listing, 0 if is_urgent else watch.polls)]
+        return []
+
+    def _stall(self, watch: TickerWatch, connections: Sequence[ConnectionState], now_ns: int) -> list[PlanCommand]:
+        """Report a stalled ticker and resubscribe it, on a new connection if that has failed before."""
+        ticker = str(watch.listing.ticker)
+        # The newest, because it is the one that stays.
+        connection = max(connections, key=lambda one: one.number)
+        watch.stalled(now_ns)
+        held: list[PlanCommand] = []
+        for each in connections:
+            each.confirmed.discard(ticker)
+            if ticker in each.drain.joined_ns:
+                held += self._abandon(each, ticker, LostCause.SILENCE)
+        connection.subscribe_again(ticker, now_ns)
+        if watch.stalls > 1:
+            self._hand_over(connection, due_ns=now_ns)
+        return [*held, Stalled(ticker), *connection.send_due(now_ns)]
+
+    def _on_trades(
+        self, connection: ConnectionState, event: Trades, received_ns: int, now_ns: int
+    ) -> list[PlanCommand]:
+        if self._rules.has_local_numbers and event.ticker in connection.unsubscribed:
+            # No id would show what is lost between the two subscriptions.
+            return []
+        commands = [] if event.ticker in connection.confirmed else self._confirm(connection, event.ticker)
+        if not event.is_snapshot:
+            connection.on_trade(event.trades[-1].time_ns, received_ns, now_ns)
+        if event.ticker in connection.confirmed:
+            newest = max(event.trades[0].number, event.trades[-1].number)
+            self._watches[event.ticker].on_trades(newest, now_ns, is_snapshot=event.is_snapshot)
+            commands.append(event)
+        return commands
+
+    def _on_event(self, connection: ConnectionState, event: FeedEvent, now_ns: int) -> list[PlanCommand]:
+        if isinstance(event, Leave):
+            return self._leave(connection, event, now_ns)
+        if isinstance(event, RequestRejected):
+            return self._rejected(connection, event, now_ns)
+        if event.ticker and event.ticker not in connection.listings:
+            return []
+        if isinstance(event, Subscribed):
+            return self._confirm(connection, event.ticker)
+        if isinstance(event, Refused):
+            return [event, *self._drop(event.ticker, is_refused=True)]
+        if isinstance(event, LatestTrade):
+            watch = self._watches[event.ticker]
+            watch.active_ns = now_ns
+            watch.on_evidence(event.last_number, now_ns)
+        return self._on_messages(connection, event, now_ns) if isinstance(event, Messages) else [event]
+
+    def _on_messages(self, connection: ConnectionState, event: Messages, now_ns: int) -> list[PlanCommand]:
+        connection.on_messages(event, now_ns)
+        if event.ticker not in connection.confirmed:
+            # Until a new subscription is confirmed, messages may be those of the old one.
+            return []
+        return [event if connection.may_repeat(now_ns) else Messages(event.ticker, event.messages, are_new=True)]
+
+    def _rejected(self, connection: ConnectionState, event: RequestRejected, now_ns: int) -> list[PlanCommand]:
+        """Keep a connection that serves tickers; replace one on which nothing succeeds."""
+        connection.on_rejected(now_ns)
+        for ticker in connection.awaiting:
+            self._watches[ticker].on_failed(event.text)
+        if connection.confirmed or connection.window.rejections < _REJECTIONS_MAX:
+            return [event]
+        return self._leave(
+            connection, Leave(LostCause.DISCONNECT, event.text, wait_ns=self._rules.retry_max_ns), now_ns
+        )
+
+    def _leave(self, connection: ConnectionState, leave: Leave, now_ns: int) -> list[PlanCommand]:
+        if leave.is_planned:
+            self._hand_over(connection, due_ns=now_ns + leave.wait_ns)
+            return []
+        lost = self._lost(connection, leave.cause, leave.text, now_ns, wait_ns=leave.wait_ns)
+        return [CloseSocket(connection.number, leave.text), *lost]
+
+    def _confirm(self, connection: ConnectionState, ticker: str) -> list[PlanCommand]:
+        connection.awaiting.pop(ticker, None)
+        connection.unsubscribed.discard(ticker)
+        if not connection.awaiting:
+            connection.window.rejections = 0
+        watch = self._watches[ticker]
+        if not connection.successors.isdisjoint(watch.serving):
+            # What comes here now may be older than the successor's subscription, with a hole between.
+            return []
+        connection.confirmed.add(ticker)
+        is_new = connection.number not in watch.serving
+        for old in self._serving(ticker) if is_new else ():
+            self._join(old, ticker, connection.active_ns)
+        watch.serving.add(connection.number)
+        watch.fault = ""
+        commands: list[PlanCommand] = []
+        if self._rules.needs_proof and is_new and connection.proof is not None:
+            commands.append(Carried(ticker, connection.proof))
+        if not watch.is_connected:
+            watch.is_connected = True
+            commands.append(Connected(ticker))
+        elif is_new and self._rules.has_local_numbers:
+            commands.append(Replaced(ticker))
+        return commands
+
+    def _join(self, old: ConnectionState, ticker: str, now_ns: int) -> None:
+        """A successor begins to serve a ticker beside the old connection."""
+        if self._note_backlog(old, now_ns):
+            old.drain.joined_ns[ticker] = now_ns
+        elif self._rules.needs_proof and old.proof is not None and old.proof.check(now_ns):
+            # The feed follows the successor's proof from here on, under which a late state would pass for current.
+            old.confirmed.discard(ticker)
+        elif old.has_states or not self._rules.needs_proof:
+            # Books need no wait: their sequence numbers or snapshots show what is missing.
+            old.drain.joined_ns[ticker] = now_ns
+
+    def _drop(self, ticker: str, *, is_refused: bool) -> list[PlanCommand]:
+        self._watches.pop(ticker, None)
+        commands: list[PlanCommand] = []
+        for connection in tuple(self._connections.values()):
+            connection.drop(ticker, is_refused=is_refused)
+            if not connection.listings:
+                commands += self._retire(connection)
+        return commands
+
+    def _hand_over(self, connection: ConnectionState, *, due_ns: int) -> None:
+        connection.end_ns = None
+        # One that is itself still taking over is left to its end.
+        if not connection.is_in_handover:
+            self._add_successor(connection, list(connection.listings), due_ns=due_ns)
+
+    def _add_successor(self, old: ConnectionState, tickers: Sequence[str], *, due_ns: int) -> None:
+        successor = self._new_connection({ticker: old.listings[ticker] for ticker in tickers}, due_ns=due_ns)
+        successor.replaces = old.number
+        successor.usual_activity = old.activity
+        successor.delay = old.delay.of_successor()
+        old.successors.add(successor.number)
+
+    def _retire(self, connection: ConnectionState) -> list[PlanCommand]:
+        """Close a connection that is not needed any more."""
+        self._forget(connection, self._now_ns)
+        for ticker in connection.listings:
+            self._watches[ticker].serving.discard(connection.number)
+        is_waiting = connection.phase is ConnectionPhase.WAITING
+        return [] if is_waiting else [CloseSocket(connection.number, "not needed any more")]
+
+    def _lost(
+        self, connection: ConnectionState, cause: LostCause, text: str, now_ns: int, *, wait_ns: int = 0
+    ) -> list[PlanCommand]:
+        """Handle a lost connection: its tickers use another one, or get a new one after the retry wait."""
+        old = self._forget(connection, now_ns)
+        followed = connection.books | connection.confirmed if self._rules.needs_proof else connection.books
+        commands: list[PlanCommand] = []
+        for ticker in connection.listings:
+            watch = self._watches[ticker]
+            watch.on_failed(text)
+            watch.serving.discard(connection.number)
+            if ticker in connection.drain.joined_ns:
+                commands += self._abandon(connection, ticker, cause)
+            elif watch.is_connected and not watch.serving:
+                watch.is_connected = False
+                commands.append(Disconnected(ticker, cause))
+            elif old is not None and ticker in followed:
+                commands.append(BadMessage(ticker, f"the new connection ended while it took over: {text}"))
+        if connection.successors:
+            return commands
+        has_lived = connection.phase is ConnectionPhase.OPEN and now_ns - connection.opened_ns >= self._rules.settled_ns
+        failures = 1 if has_lived else connection.failures + 1
+        due_ns = now_ns + max(retry_wait_ns(failures, self._rules, self._jitter), wait_ns)
+        again = self._new_connection(connection.listings, due_ns=due_ns)
+        again.failures = failures
+        again.usual_activity = connection.activity
+        if old is not None:
+            again.replaces = old.number
+            old.successors.add(again.number)
+            old.retire_ns = None
+        return commands
+
+    def _forget(self, connection: ConnectionState, now_ns: int) -> ConnectionState | None:
+        """Remove a connection, also from its handover; return its predecessor."""
+        del self._connections[connection.number]
+        if connection.phase is ConnectionPhase.OPEN:
+            self._address.lifetime.on_lived(now_ns - connection.opened_ns)
+        self._address.disconnect(connection.key, now_ns)
+        old = self._connections.get(connection.replaces) if connection.replaces is not None else None
+        if old is not None:
+            old.successors.discard(connection.number)
+            for ticker in connection.listings:
+                old.drain.release(ticker)
+            if not old.successors:
+                old.drain = Drain()
+        for successor in self._successors(connection):
+            successor.replaces = None
+            successor.repeats_until_ns = now_ns + DOUBT_NS
+            self._address.end_overlap(successor.key)
+        return old
+
+    def _new_connection(self, listings: dict[str, Listing], *, due_ns: int) -> ConnectionState:
+        self._made += 1
+        window = self._shared_window if self._limits.is_rate_shared else self._new_window()
+        connection = self._connections[self._made] = ConnectionState(
+            self._made, self._make_protocol(), listings, window, (self, self._made), due_ns=due_ns
+        )
+        return connection
+
+    def _new_window(self) -> SendWindow:
+        return SendWindow(self._limits.messages_per_second_max, self._address)

@@ -1,0 +1,220 @@
+"""When an address may connect: waits with jitter, one probe during an outage, and the exchange's window of attempts."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import deque
+from collections.abc import Hashable, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from ingestors.engine.budget import Jitter
+from ingestors.engine.outcomes import CallOutcome, OutcomeKind
+from ingestors.feeds.engine.connections.commands import PlanRules
+from ingestors.feeds.engine.values import LiveLimits
+from relay.model.periods import SECOND_NS
+from relay.protocol.backoff import backoff_ns
+
+__all__ = ["ConnectGate", "Rank", "retry_wait_ns"]
+
+_REFUSALS = (OutcomeKind.THROTTLED, OutcomeKind.BANNED, OutcomeKind.BLOCKED, OutcomeKind.MAINTENANCE)
+_MARGIN_SHARE = 10
+"""1/N of the attempts in a window is left to other programs at the address."""
+_PROBE_SHARE = 4
+"""Probes that reach the exchange take 1/N of its window at most."""
+_PROBE_NS = 5 * SECOND_NS
+"""An attempt that has no result after this holds up no other."""
+_LOST_PROBE_NS = SECOND_NS
+"""The same while the exchange is out of reach, where it has most likely been lost on the way."""
+_ASKING_NS = SECOND_NS // 2
+"""A connection that has not asked for so long has given up its place."""
+
+
+def retry_wait_ns(failures: int, rules: PlanRules, jitter: Jitter) -> int:
+    """Return the wait before the next attempt: almost none at first, then doubling, with half of it random."""
+    if failures <= 1:
+        return jitter(rules.retry_first_ns + 1)
+    return _drawn(backoff_ns(rules.retry_ns, failures - 2, max_ns=rules.retry_max_ns), jitter)
+
+
+class Rank(NamedTuple):
+    """A connection's place among those that wait; the highest goes first.
+
+    Attributes:
+        is_missed: it replaces no connection that still works.
+        has_no_books: books need the most connections, and a snapshot besides.
+        activity: messages a second on the connection that it follows.
+    """
+
+    is_missed: bool = True
+    has_no_books: bool = True
+    activity: int = 0
+
+
+class _Asking(NamedTuple):
+    endpoint: Hashable
+    rank: Rank
+    asked_ns: int
+
+
+@dataclass(slots=True)
+class _Failing:
+    """An endpoint whose last attempt has failed.
+
+    Attributes:
+        is_alone: it has failed both before and after another's success.
+        closed_until_ns: the end of the maintenance that it has announced.
+        resting_until_ns: the end of our own wait, after a maintenance without an announced end.
+    """
+
+    first_ns: int
+    last_ns: int
+    is_alone: bool = False
+    closed_until_ns: int = 0
+    resting_until_ns: int = 0
+
+
+class ConnectGate:
+    """Admits the attempts of all kinds and segments to one host. After a failure one probes, until one succeeds.
+
+    One endpoint of a host can fail by itself, so the endpoints take turns to probe.
+
+    Attributes:
+        failure: why the last attempt has failed; empty after a success.
+        paused_until_ns: the end of a pause that the exchange has imposed.
+    """
+
+    def __init__(self, limits: LiveLimits) -> None:
+        self._limits = limits
+        self._reached: deque[int] = deque()
+        self._trying: dict[Hashable, int] = {}
+        self._asking: dict[Hashable, _Asking] = {}
+        self._endpoints: dict[Hashable, Hashable] = {}
+        """Those of the attempts under way."""
+        self._failing: dict[Hashable, _Failing] = {}
+        self._others_ns: Sequence[int] = ()
+        self._sharers = 1
+        self._failures = 0
+        self._refusals = 0
+        self._failed_ns: int | None = None
+        self._succeeded_ns = 0
+        self._probe_ns = 0
+        self._patience_ns = _PROBE_NS
+        self.failure = ""
+        self.paused_until_ns = 0
+
+    @property
+    def attempts_ns(self) -> tuple[int, ...]:
+        """The times of the recent attempts that the exchange has counted, or may yet count."""
+        return (*self._reached, *self._trying.values())
+
+    def share(self, others_ns: Sequence[int], *, sharers: int, paused_until_ns: int) -> None:
+        """Take the attempts and pauses of the other processes at this address, also of those that have ended."""
+        self._others_ns = sorted(others_ns)
+        self._sharers = sharers
+        self.paused_until_ns = max(self.paused_until_ns, paused_until_ns)
+
+    def admits(self, key: Hashable, rank: Rank, now_ns: int, *, room: int, endpoint: Hashable = None) -> bool:
+        """Return whether an attempt may go now. Ask at every tick until it may; then :meth:`finished` must follow.
+
+        Args:
+            room: for how many attempts the address's other limits have room.
+            endpoint: the same for the connections of one kind and segment.
+        """
+        failing = self._failing.get(endpoint)
+        if failing is not None and now_ns < max(failing.closed_until_ns, failing.resting_until_ns):
+            return False
+        self._asking[key] = _Asking(endpoint, rank, now_ns)
+        room = min(room, self.window_room(now_ns))
+        if self._failures:
+            is_probing = any(now_ns - began_ns < self._patience_ns for began_ns in self._trying.values())
+            room = min(room, 0 if is_probing or now_ns < self._probe_ns else 1)
+        if room <= 0 or now_ns < self.paused_until_ns:
+            return False
+        place = self._place(self._asking[key])
+        ahead = sum(
+            now_ns - other.asked_ns < _ASKING_NS and self._place(other) > place for other in self._asking.values()
+        )
+        if ahead >= room:
+            return False
+        del self._asking[key]
+        self._trying[key] = now_ns
+        self._endpoints[key] = endpoint
+        return True
+
+    def window_room(self, now_ns: int) -> int:
+        """Return how many attempts the exchange's window has room for."""
+        since_ns = now_ns - self._limits.connects_window_ns
+        while self._reached and self._reached[0] <= since_ns:
+            self._reached.popleft()
+        own = len(self._reached) + sum(began_ns > since_ns for began_ns in self._trying.values())
+        others = len(self._others_ns) - bisect_right(self._others_ns, since_ns)
+        most = self._limits.connects_max - self._limits.connects_max // _MARGIN_SHARE
+        # The reports of the others lag, so each keeps to its part as well.
+        return min(most - own - others, max(1, most // self._sharers) - own)
+
+    def finished(self, key: Hashable, now_ns: int) -> None:
+        """An attempt is over, or no longer wanted. It counts from now: the exchange may only just have seen it."""
+        self._asking.pop(key, None)
+        self._endpoints.pop(key, None)
+        if self._trying.pop(key, None) is not None:
+            self._reached.append(now_ns)
+
+    def succeeded(self, key: Hashable, now_ns: int) -> None:
+        """A connection is up, so the others may follow."""
+        self._failing.pop(self._endpoints.get(key), None)
+        for other in self._failing.values():
+            if not other.is_alone:
+                other.resting_until_ns = 0
+        self.finished(key, now_ns)
+        self._failures = 0
+        self._refusals = 0
+        self._succeeded_ns = now_ns
+        self.failure = ""
+
+    def failed(self, key: Hashable, outcome: CallOutcome, now_ns: int, *, rules: PlanRules, jitter: Jitter) -> None:
+        """An attempt has failed. One that has not reached the exchange costs nothing, and is soon repeated."""
+        began_ns = self._trying.pop(key, now_ns)
+        if not outcome.is_unreachable:
+            self._reached.append(now_ns)
+        elif began_ns < self._succeeded_ns:
+            # The outage that it shows is over.
+            return
+        self.failure = outcome.message
+        failing = self._failing.setdefault(self._endpoints.get(key), _Failing(now_ns, now_ns))
+        failing.last_ns = now_ns
+        failing.is_alone = failing.first_ns < self._succeeded_ns
+        # Attempts that were under way together are one failure, not many.
+        is_new = not self._failures or self._failed_ns is None or began_ns > self._failed_ns
+        self._failed_ns = now_ns
+        self._failures += is_new
+        if outcome.kind in _REFUSALS:
+            self._refusals += is_new or not self._refusals
+            longest_ns = backoff_ns(rules.refused_ns, self._refusals - 1, max_ns=rules.retry_max_ns)
+            wait_ns = _drawn(longest_ns, jitter) if outcome.wait_ns is None else outcome.wait_ns
+            if outcome.kind is not OutcomeKind.MAINTENANCE:
+                self.paused_until_ns = max(self.paused_until_ns, now_ns + wait_ns)
+            elif outcome.wait_ns is None:
+                failing.resting_until_ns = now_ns + wait_ns
+            else:
+                failing.closed_until_ns = now_ns + wait_ns
+        retry_ns = retry_wait_ns(self._failures, rules, jitter)
+        if outcome.is_unreachable:
+            self._patience_ns = _LOST_PROBE_NS
+            self._probe_ns = began_ns + min(retry_ns, rules.retry_ns)
+        else:
+            sustained_ns = _PROBE_SHARE * self._limits.connects_window_ns // self._limits.connects_max
+            self._patience_ns = _PROBE_NS
+            self._probe_ns = now_ns + min(retry_ns, sustained_ns)
+
+    def _place(self, asking: _Asking) -> tuple[int, Rank]:
+        """Return what orders the waiting connections; the highest goes first."""
+        failing = self._failing.get(asking.endpoint)
+        if failing is not None and (failing.is_alone or self._failures):
+            return -1 - failing.last_ns, asking.rank
+        return 0, asking.rank
+
+
+def _drawn(wait_ns: int, jitter: Jitter) -> int:
+    half = wait_ns // 2
+    return half + jitter(half + 1)

@@ -1,0 +1,326 @@
+"""One connection of the plan: what is subscribed on it, what is waiting to be sent, and when it was last active."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Hashable
+from dataclasses import dataclass, field
+from enum import Enum
+
+from ingestors.engine.values import Listing
+from ingestors.feeds.engine.connections.address import AddressBudget
+from ingestors.feeds.engine.connections.commands import LiveProtocol, PlanCommand, SendPing, SendText
+from ingestors.feeds.engine.connections.drain import Drain
+from ingestors.feeds.engine.connections.lasting_delay import LastingDelay
+from ingestors.feeds.engine.connections.traffic import Traffic
+from ingestors.feeds.engine.proof import ConnectionProof, Transits
+from ingestors.feeds.engine.values import BookChange, Messages
+from relay.model.periods import SECOND_NS
+from relay.protocol.backoff import backoff_ns
+from relay.protocol.deadlines import DOUBT_NS
+
+__all__ = ["ConnectionPhase", "ConnectionState", "SendWindow"]
+
+
+_PAUSE_MAX_NS = 30 * SECOND_NS
+_MEASURED_NS = 10 * SECOND_NS
+_DRAINED_NS = 2 * SECOND_NS
+"""A connection without a trade for this long has no backlog on the way."""
+_LAG_KEPT_NS = 30 * SECOND_NS
+"""A connection whose last event was late is presumed to be so for this long."""
+_REPLAY_NS = 6 * 3_600 * SECOND_NS
+"""Trades that are older on arrival come from a replayed recording, not from a backlog."""
+
+
+class SendWindow:
+    """Limits the messages a second of one connection, or of all that share it.
+
+    Args:
+        address: also counts those of other kinds. A rejection does not pause them, because it may have another cause.
+    """
+
+    def __init__(self, per_second: int, address: AddressBudget) -> None:
+        self._per_second = per_second
+        self._address = address
+        self._sent: deque[int] = deque()
+        self._paused_until_ns = 0
+        self.rejections = 0
+        """Since subscriptions were last all confirmed; each halves the rate and doubles the pause."""
+
+    def take(self, key: Hashable, now_ns: int, *, is_ping: bool = False) -> bool:
+        """Return whether a connection may send a message now, and count it if so."""
+        while self._sent and self._sent[0] <= now_ns - SECOND_NS:
+            self._sent.popleft()
+        if self.is_paused(now_ns) or len(self._sent) >= max(1, self._per_second >> self.rejections):
+            return False
+        if not self._address.send(now_ns, is_ping=is_ping, key=key):
+            return False
+        self._sent.append(now_ns)
+        return True
+
+    def is_paused(self, now_ns: int) -> bool:
+        """Return whether the pause after a rejection is in force."""
+        return now_ns < self._paused_until_ns
+
+    def reject(self, now_ns: int) -> None:
+        """Slow down; the rejections of one burst count once."""
+        if not self.is_paused(now_ns):
+            self._paused_until_ns = now_ns + backoff_ns(SECOND_NS, self.rejections, max_ns=_PAUSE_MAX_NS)
+            self.rejections += 1
+
+
+class ConnectionPhase(Enum):
+    """Life of a connection; a lost one is replaced by another with a new number."""
+
+    WAITING = "waiting"
+    OPENING = "opening"
+    OPEN = "open"
+
+
+@dataclass(slots=True)
+class ConnectionState:
+    """State of one connection; times monotonic, nanoseconds.
+
+    Attributes:
+        number: never used again.
+        protocol: its side of the exchange's protocol.
+        listings: subscribed or to be, by ticker.
+        key: names it to the address's budget.
+        failures: attempts in a row that did not live long.
+        due_ns: connect no earlier.
+        obstacle: why it waits, as its tickers were last told.
+        traffic: how busy it is.
+        usual_activity: messages a second of the connection that it follows.
+        replaces: the connection that is closed when everything is confirmed here.
+        successors: the connections that will replace this one, each with its own tickers.
+        fresh: listings to subscribe at the next tick.
+        awaiting: since when subscriptions wait for their confirmation.
+        confirmed: tickers whose subscription is confirmed.
+        unsubscribed: tickers whose earlier subscription may still send, until a new one is confirmed.
+        books: tickers whose books follow this connection, because it has sent their snapshots.
+        opened_ns, active_ns: when it opened, and when the newest frame came.
+        alive_wall_ns: wall clock of the newest frame.
+        trade_ns, transit_ns: when the newest trade was processed, and how old it was on arrival.
+        end_ns: replaced from then on.
+        retire_ns: closed from then on.
+        drain: what waits for it while it is being replaced.
+        proof: that its messages are current, if it carries a state.
+        has_states: it has delivered quotes or the like, whose time may be that of a change long ago.
+        delay: whether it is to be replaced for staying far behind.
+        repeats_until_ns: until when it may repeat a connection that has ended.
+    """
+
+    number: int
+    protocol: LiveProtocol
+    listings: dict[str, Listing]
+    window: SendWindow
+    key: Hashable
+    failures: int = 0
+    due_ns: int = 0
+    obstacle: str = ""
+    traffic: Traffic = field(default_factory=Traffic)
+    usual_activity: int = 0
+    replaces: int | None = None
+    successors: set[int] = field(default_factory=set)
+    phase: ConnectionPhase = ConnectionPhase.WAITING
+    fresh: list[Listing] = field(default_factory=list)
+    awaiting: dict[str, int] = field(default_factory=dict)
+    confirmed: set[str] = field(default_factory=set)
+    unsubscribed: set[str] = field(default_factory=set)
+    books: set[str] = field(default_factory=set)
+    opened_ns: int = 0
+    active_ns: int = 0
+    alive_wall_ns: int = 0
+    trade_ns: int = 0
+    transit_ns: int = 0
+    end_ns: int | None = None
+    retire_ns: int | None = None
+    drain: Drain = field(default_factory=Drain)
+    proof: ConnectionProof | None = None
+    has_states: bool = False
+    delay: LastingDelay = field(default_factory=LastingDelay)
+    repeats_until_ns: int = 0
+    _outbox: deque[bytes] = field(default_factory=deque)
+    _transits: Transits = field(default_factory=Transits)
+    _is_rejected: bool = False
+    _is_pinged: bool = False
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether every subscription is confirmed."""
+        return self.phase is ConnectionPhase.OPEN and len(self.confirmed) == len(self.listings)
+
+    @property
+    def is_in_handover(self) -> bool:
+        """Whether it is being replaced, or is still taking over."""
+        return bool(self.successors) or self.retire_ns is not None or self.replaces is not None
+
+    @property
+    def activity(self) -> int:
+        """Its messages a second, or those of its predecessor until it has lived long enough to tell."""
+        lived_ns = self.active_ns - self.opened_ns
+        return self.usual_activity if lived_ns < _MEASURED_NS else self.traffic.messages * SECOND_NS // lived_ns
+
+    def is_replaced(self, processed_ns: int) -> bool:
+        """Return whether it may be closed, once all that was read until a time has been processed."""
+        return self.retire_ns is not None and self.retire_ns <= processed_ns and not self.drain.joined_ns
+
+    def opened(self, now_ns: int, *, needs_proof: bool = False) -> None:
+        """It is connected: everything is to be subscribed."""
+        self.phase = ConnectionPhase.OPEN
+        self.opened_ns = self.active_ns = now_ns
+        self.fresh = list(self.listings.values())
+        self.proof = ConnectionProof(now_ns, self.number) if needs_proof else None
+
+    def on_frame(self, received_ns: int, now_ns: int) -> None:
+        """A frame came."""
+        self.active_ns = now_ns
+        self.alive_wall_ns = received_ns
+        self._is_pinged = False
+        if self.proof is not None:
+            self.proof.on_frame(now_ns)
+
+    def delay_ns(self, now_ns: int) -> int:
+        """Return how late messages arrive on it, judged by the newest trade."""
+        is_recent = now_ns - self.trade_ns < _DRAINED_NS
+        return self.transit_ns if is_recent and 0 < self.transit_ns < _REPLAY_NS else 0
+
+    def lag_ns(self, now_ns: int) -> int:
+        """Return how much later than usual its events arrive. Unlike :meth:`delay_ns`, it needs no right clock."""
+        if self.has_states and self.proof is not None:
+            return self.proof.lateness_ns(now_ns)
+        is_recent = now_ns - (self._transits.measured_ns or 0) < _LAG_KEPT_NS
+        return self._transits.delay_ns if is_recent else 0
+
+    def backlog_ns(self, now_ns: int) -> int:
+        """Return how late the frames are that it is delivering; 0 if it is silent."""
+        if now_ns - self.active_ns >= DOUBT_NS:
+            return 0
+        of_trades_ns = self._transits.delay_ns if now_ns - (self._transits.measured_ns or 0) < DOUBT_NS else 0
+        return of_trades_ns if self.proof is None else self.proof.delay_ns
+
+    def may_repeat(self, now_ns: int) -> bool:
+        """Return whether another connection may have delivered its next message."""
+        return self.is_in_handover or now_ns - self.backlog_ns(now_ns) < self.repeats_until_ns
+
+    def on_trade(self, time_ns: int, received_ns: int, now_ns: int) -> None:
+        """A live trade came."""
+        self.trade_ns = now_ns
+        self.transit_ns = received_ns - time_ns
+        self._transits.take(time_ns, now_ns, is_fresh=self.transit_ns < _REPLAY_NS)
+
+    def on_book(self, change: BookChange, now_ns: int) -> BookChange:
+        """Return a book's message, marked as this connection's."""
+        change.connection = self.number
+        if self.proof is not None:
+            is_first = change.is_snapshot and change.ticker not in self.proof.begun
+            self.proof.on_data(change.time_ns, change.received_ns, now_ns, is_first=is_first)
+            if is_first:
+                self.proof.begun.add(change.ticker)
+        if change.is_snapshot:
+            self.books.add(change.ticker)
+        else:
+            self.trade_ns = now_ns
+            self.transit_ns = change.received_ns - change.time_ns
+        return change
+
+    def on_messages(self, event: Messages, now_ns: int) -> None:
+        """Quotes, liquidations or the like came. One that the exchange has not dated has its time of receipt."""
+        if self.proof is None:
+            for message in event.messages:
+                is_live = message.received_at - message.timestamp < _REPLAY_NS
+                self._transits.take(message.timestamp, now_ns, is_fresh=is_live)
+            return
+        self.has_states = True
+        for message in event.messages:
+            time_ns = 0 if message.timestamp == message.received_at else message.timestamp
+            self.proof.on_data(time_ns, message.received_at, now_ns, is_first=event.ticker not in self.proof.begun)
+            self.proof.begun.add(event.ticker)
+
+    def on_rejected(self, now_ns: int) -> None:
+        """A message was rejected: pause, then ask again for whatever is still unconfirmed."""
+        self._is_rejected = True
+        self.window.reject(now_ns)
+
+    def has_room(self, tickers_max: int) -> bool:
+        """Return whether a market may be added."""
+        # A successor may have to wait until the old connection has ended.
+        is_held_up = self.replaces is not None and self.phase is ConnectionPhase.WAITING
+        is_leaving = bool(self.successors) or self.retire_ns is not None
+        return not is_held_up and not is_leaving and len(self.listings) < tickers_max
+
+    def put(self, listing: Listing) -> None:
+        """Add a market."""
+        self.listings[str(listing.ticker)] = listing
+        if self.phase is ConnectionPhase.OPEN:
+            self.fresh.append(listing)
+
+    def drop(self, ticker: str, *, is_refused: bool = False) -> None:
+        """Remove a market. One that the exchange refused needs no unsubscription."""
+        listing = self.listings.pop(ticker, None)
+        self.confirmed.discard(ticker)
+        self.drain.release(ticker)
+        if self.proof is not None:
+            self.proof.begun.discard(ticker)
+        self.awaiting.pop(ticker, None)
+        if listing is None or self.phase is not ConnectionPhase.OPEN:
+            return
+        if listing in self.fresh:
+            self.fresh.remove(listing)
+        elif not is_refused and self.listings:
+            self.unsubscribed.add(ticker)
+            self._outbox.extend(self.protocol.unsubscribe([listing]))
+
+    def subscribe_again(self, ticker: str, now_ns: int) -> None:
+        """End a subscription and begin it again."""
+        listings = [self.listings[ticker]]
+        self.confirmed.discard(ticker)
+        if self.proof is not None:
+            self.proof.begun.discard(ticker)
+        self.awaiting[ticker] = now_ns
+        self.unsubscribed.add(ticker)
+        self._outbox.extend([*self.protocol.unsubscribe(listings), *self.protocol.subscribe(listings)])
+
+    def send_due(self, now_ns: int) -> list[PlanCommand]:
+        """Return what may be sent now, within the exchange's messages a second."""
+        if self.window.is_paused(now_ns):
+            self.awaiting = dict.fromkeys(self.awaiting, now_ns)
+            return []
+        if self._is_rejected and not self._outbox:
+            self._is_rejected = False
+            self.fresh += [self.listings[ticker] for ticker in self.awaiting]
+        if self.fresh:
+            fresh = self.fresh
+            self.fresh = []
+            self.awaiting.update((str(listing.ticker), now_ns) for listing in fresh)
+            self._outbox.extend(self.protocol.subscribe(fresh))
+        self._outbox.extend(self.protocol.on_timer(now_ns))
+        commands: list[PlanCommand] = []
+        if self.proof is not None and self.proof.is_ping_due(now_ns) and self._may_ping(now_ns):
+            commands.append(SendPing(self.number, self.proof.on_ping(now_ns)))
+        if self.drain.joined_ns and self.drain.is_ping_due and self._may_ping(now_ns):
+            commands.append(SendPing(self.number, self.drain.on_ping(now_ns)))
+        while self._outbox and self.window.take(self.key, now_ns):
+            commands.append(SendText(self.number, self._outbox.popleft()))
+        if self._outbox:
+            # Nothing that waits here can be confirmed yet.
+            self.awaiting = dict.fromkeys(self.awaiting, now_ns)
+        return commands
+
+    def ping_due(self, now_ns: int) -> list[PlanCommand]:
+        """Return a ping once the connection has been silent for half of the silence limit."""
+        is_due = now_ns - self.active_ns >= self.protocol.limits.silence_ns // 2
+        # A server may answer only the newest ping, and a replaced connection waits for the answer to its own.
+        if self._is_pinged or self.drain.joined_ns or not is_due or not self._may_ping(now_ns):
+            return []
+        self._is_pinged = True
+        return [SendPing(self.number)]
+
+    def is_silent(self, now_ns: int) -> bool:
+        """Return whether no frame of any kind has come for too long."""
+        if self.proof is not None and self.proof.is_dead(now_ns):
+            return True
+        return now_ns - self.active_ns >= self.protocol.limits.silence_ns
+
+    def _may_ping(self, now_ns: int) -> bool:
+        return self.window.take(self.key, now_ns, is_ping=True)

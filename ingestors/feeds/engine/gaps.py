@@ -1,0 +1,69 @@
+"""The declared gaps of one ticker: which ids are missing, and how far fetching them has come."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from ingestors.feeds.engine.values import LiveTrade, LostCause
+from relay.model.id_series import is_restart
+from relay.model.intervals import IntervalSet
+
+__all__ = ["TradeGap"]
+
+
+@dataclass(slots=True, eq=False)
+class TradeGap:
+    """A declared range of ids; ``missing`` shrinks as they come.
+
+    Attributes:
+        after_ns: exchange time of the trade before the first missing one.
+        failures, failing_ns: failed fetches since a missing trade last came, and when the first of them failed.
+        earliest_ns: an earlier trade with one of these ids is of an older series.
+        previous_until_ns: after an interruption, the latest time that the trade before the gap can have.
+        is_severed: the ids have restarted, so the first missing trade does not follow the last emitted one.
+    """
+
+    first: int
+    last: int
+    from_ns: int
+    to_ns: int
+    cause: LostCause
+    after_ns: int = field(init=False)
+    missing: IntervalSet = field(init=False)
+    is_filling: bool = False
+    failures: int = 0
+    failing_ns: int = 0
+    retry_ns: int = 0
+    earliest_ns: int = 0
+    previous_until_ns: int = 0
+    is_severed: bool = False
+
+    def __post_init__(self) -> None:
+        self.missing = IntervalSet([(self.first, self.last)])
+        self.after_ns = self.from_ns
+
+    def check_previous(self, trade: LiveTrade) -> bool:
+        """Take the exchange's trade before the gap; return whether it shows that the ids have started again.
+
+        The new ids have then passed the old ones, and trades after the gap are published already. So there is no room
+        for a new series. The first id stays missing instead, because it would prove the time since the last old trade.
+        """
+        was_severed = self.is_severed
+        self.is_severed |= is_restart((trade.number, self.previous_until_ns), (trade.number, trade.time_ns))
+        return self.is_severed and not was_severed
+
+    def take(self, trade: LiveTrade) -> bool:
+        """Remove a trade from the missing ids; return whether it was missing."""
+        if trade.time_ns < self.earliest_ns or (self.is_severed and trade.number == self.first):
+            return False
+        if not self.missing.remove(trade.number):
+            return False
+        self.failures = 0
+        if not self.missing.count(self.first, trade.number):
+            self.after_ns = trade.time_ns
+        return True
+
+    @property
+    def count(self) -> int:
+        """How many ids are still missing."""
+        return self.missing.count(self.first, self.last)

@@ -1,0 +1,210 @@
+"""Numbers the trades of an exchange whose ids do not count up (decision 0081).
+
+A run of numbers starts at its first trade's time in microseconds and rises by one for as long as no trade can have been
+missed. After an interruption it goes on only if the exchange's recent trades bridge the time; otherwise a new run
+starts, and the skipped numbers are a gap.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Iterable, Sequence
+from enum import Enum
+from itertools import islice
+from operator import attrgetter
+
+from msgspec.structs import replace
+
+from ingestors.feeds.engine.joining import JoinPoint
+from ingestors.feeds.engine.values import LiveTrade
+
+__all__ = ["Bridge", "LocalNumbering"]
+
+_REMEMBERED_MAX = 5_000
+"""More than any exchange repeats or returns as recent trades."""
+_PASSED_ON_MAX = 200
+"""How many recent ids a successor gets. REST may order the newest trades differently than the stream."""
+
+
+class Bridge(Enum):
+    """What a page of recent trades says about an interruption."""
+
+    COMPLETE = "complete"
+    BEHIND = "behind"
+    """It ends before the stream resumed. A later page may be complete."""
+    TOO_SHORT = "too short"
+    """It begins after the last numbered trade."""
+
+
+class LocalNumbering:
+    """State of one attempt. Trades are told apart by ``native_id``.
+
+    Args:
+        resume_after, resumed_ns: number and time of the last trade that earlier attempts settled.
+
+    Attributes:
+        seen_until_ns: the highest time of a trade that it has seen. A later trade is no repeat.
+    """
+
+    def __init__(self, resume_after: int | None = None, resumed_ns: int = 0) -> None:
+        self._number = resume_after or 0
+        self._floor_ns = resumed_ns
+        self._last: LiveTrade | None = None
+        self._began_ns = 0
+        self._seen: OrderedDict[str, None] = OrderedDict()
+        self._held: list[LiveTrade] = []
+        self._join_point: JoinPoint | None = None
+        self._behind: list[LiveTrade] = []
+        self._is_replaced = False
+        self.is_interrupted = False
+        self.seen_until_ns = 0
+
+    @property
+    def next_number(self) -> int:
+        """The number of the next live trade; -1 if that trade would begin a run or be held."""
+        return -1 if self._last is None or self.is_interrupted or self._join_point is not None else self._number + 1
+
+    @property
+    def is_holding(self) -> bool:
+        """Whether live trades wait for :meth:`resume` or :meth:`restart`."""
+        return bool(self._held)
+
+    @property
+    def last_ids(self) -> list[str]:
+        """The ids of the run's last trades, for a successor. The last is that of the last number."""
+        if self._last is None:
+            return []
+        return [*islice(reversed(self._seen), _PASSED_ON_MAX), self._last.native_id]
+
+    def succeed(self, number: int, time_ns: int, until_ns: int, ids: Sequence[str], *, has_all: bool = False) -> None:
+        """Before the first trade: go on after another attempt.
+
+        Its run goes on only once its last trade is found: in this attempt's stream, or else by a bridge.
+
+        Args:
+            has_all: the stream is known to have every later trade, so that no bridge is needed.
+        """
+        self._number = number
+        self._floor_ns = self.seen_until_ns = until_ns
+        if not ids:
+            return
+        self._seen.update(dict.fromkeys(ids))
+        self._last = LiveTrade(number, time_ns, 0, 0, 0, 0, False, 0, native_id=ids[-1])
+        self._began_ns = time_ns
+        self._join_point = JoinPoint(until_ns, ids[-1])
+        self.is_interrupted = not has_all
+
+    def on_live(self, trades: Sequence[LiveTrade]) -> list[LiveTrade]:
+        """Return the new trades with their numbers, or hold them during an interruption."""
+        if self._join_point is not None:
+            trades = self._after_join_point(self._join_point, trades)
+        if not self.is_interrupted:
+            return self._numbered(trades)
+        if self._is_replaced and self._has_repeat(trades):
+            return self._numbered(sorted([*self._release(), *trades], key=attrgetter("time_ns")))
+        self._held += [trade for trade in trades if trade.native_id not in self._seen]
+        return []
+
+    def advance(self, ids: Sequence[str], last_ns: int) -> None:
+        """Account for new trades that were numbered from :attr:`next_number` on, the last of them at this time."""
+        if self._last is None:
+            raise ValueError("expected a run to continue")
+        self._number += len(ids)
+        self._last = replace(self._last, number=self._number, time_ns=last_ns, native_id=ids[-1])
+        self.seen_until_ns = last_ns
+        self._seen.update(dict.fromkeys(ids[-_REMEMBERED_MAX:]))
+        for _ in range(len(self._seen) - _REMEMBERED_MAX):
+            self._seen.popitem(last=False)
+
+    def on_repeated(self, trades: Sequence[LiveTrade]) -> list[LiveTrade]:
+        """Take trades that a subscription begins with. Before a run, an earlier attempt may have published them."""
+        if (last := self._last) is None:
+            self._remember(trades)
+            return []
+        return [] if self.is_interrupted else self._numbered(one for one in trades if one.time_ns >= last.time_ns)
+
+    def interrupt(self) -> list[LiveTrade]:
+        """Trades may be missed from here on. Return those that still wait, as a run of their own."""
+        released = self.restart() if self._held else []
+        self.is_interrupted = self._last is not None
+        self._is_replaced = False
+        return released
+
+    def on_replaced(self) -> None:
+        """A second connection takes over. The run goes on once a trade has come on both, or else by a bridge."""
+        if self._last is not None and not self.is_interrupted:
+            self.is_interrupted = True
+            self._is_replaced = True
+
+    def bridge(self, recent: Sequence[LiveTrade]) -> Bridge:
+        """Return whether the exchange's recent trades, which are ordered and complete, span the interruption."""
+        ids = {trade.native_id for trade in recent}
+        if self._last is None or self._last.native_id not in ids:
+            is_behind = self._last is not None and (not recent or recent[-1].time_ns < self._last.time_ns)
+            return Bridge.BEHIND if is_behind else Bridge.TOO_SHORT
+        return Bridge.COMPLETE if not self._held or self._held[0].native_id in ids else Bridge.BEHIND
+
+    def resume(self, recent: Sequence[LiveTrade]) -> tuple[list[LiveTrade], list[LiveTrade]]:
+        """Go on with the run after a complete bridge. Return the missed trades, and those that were held."""
+        self._join_point = None
+        held = self._release()
+        last_ns = self._last.time_ns if self._last else 0
+        first = held[0] if held else None
+        ids = [trade.native_id for trade in recent]
+        until = ids.index(first.native_id) if first else len(recent)
+        # REST may order the trades of one time differently than the stream, so both edges go by time.
+        after = ids.index(self._last.native_id if self._last else "")
+        level_before = [one for one in recent[:after] if self._began_ns < one.time_ns == last_ns]
+        missed = [*level_before, *recent[after + 1 : until]]
+        level = [one for one in recent[until:] if first and one.time_ns == first.time_ns]
+        return self._numbered(missed), self._numbered([*held, *level])
+
+    def restart(self) -> list[LiveTrade]:
+        """End the run. Return the held trades as the start of the next."""
+        self._last = None
+        return self._numbered(self._release())
+
+    def _release(self) -> list[LiveTrade]:
+        """End the interruption, and return the held trades."""
+        held = self._held
+        self._held = []
+        self.is_interrupted = False
+        self._is_replaced = False
+        return held
+
+    def _has_repeat(self, trades: Sequence[LiveTrade]) -> bool:
+        held = {trade.native_id for trade in self._held}
+        return any(trade.native_id in held or trade.native_id in self._seen for trade in trades)
+
+    def _after_join_point(self, seam: JoinPoint, trades: Sequence[LiveTrade]) -> list[LiveTrade]:
+        new: list[LiveTrade] = []
+        for trade in trades:
+            is_behind = not seam.is_passed and seam.is_behind(trade.time_ns, trade.native_id)
+            (self._behind if is_behind else new).append(trade)
+        if seam.is_matched:
+            self._remember(self._behind)
+            self.is_interrupted = False
+        if seam.is_passed:
+            self._join_point = None
+            self._behind = []
+        return new
+
+    def _numbered(self, trades: Iterable[LiveTrade]) -> list[LiveTrade]:
+        numbered = []
+        for trade in trades:
+            if trade.native_id in self._seen or (self._last is None and trade.time_ns <= self._floor_ns):
+                continue
+            # At least one number is skipped between runs: consecutive numbers prove that nothing is missing.
+            self._number = self._number + 1 if self._last else max(trade.time_ns // 1_000, self._number + 2)
+            self._began_ns = self._began_ns if self._last else trade.time_ns
+            self._last = replace(trade, number=self._number)
+            numbered.append(self._last)
+            self._remember((trade,))
+        return numbered
+
+    def _remember(self, trades: Iterable[LiveTrade]) -> None:
+        for trade in trades:
+            self._seen[trade.native_id] = None
+            self.seen_until_ns = max(self.seen_until_ns, trade.time_ns)
+            if len(self._seen) > _REMEMBERED_MAX:
+                self._seen.popitem(last=False)

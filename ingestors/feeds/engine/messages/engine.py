@@ -1,0 +1,370 @@
+"""The feed of a kind without consecutive ids, as a pipeline.
+
+::
+
+    message ─► MessageOrder ─► MessageJoiner ─► Numbering ─► rows to store
+                                                    └─► StateDoubt ─► messages to publish
+
+A state, such as a quote, is published only while its connection is proved. A late one stays in its run if the exchange
+has dated it, or if it was read on time and has waited only here. Any other ends the run, and is stored as a late state.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from itertools import groupby
+from operator import attrgetter
+from typing import Any, NamedTuple
+
+from ingestors.feeds.engine.commands import FeedPhase
+from ingestors.feeds.engine.messages.doubt import StateDoubt
+from ingestors.feeds.engine.messages.joiner import MessageJoiner
+from ingestors.feeds.engine.messages.numbering import Numbering
+from ingestors.feeds.engine.messages.order import MessageOrder, is_dated
+from ingestors.feeds.engine.ordering import OutOfSequence, Sequencer
+from ingestors.feeds.engine.proof import ConnectionProof
+from ingestors.feeds.engine.quiet import QuietTime
+from relay.model.books.validity import TimestampCheck
+from relay.model.scaled import INT64_MAX
+
+__all__ = ["MessageEngine", "NextState"]
+
+_STALE_NS = 10**9
+"""How much older than its request a witness's answer may be."""
+_WAITING = "waiting for the exchange's first message since the subscription"
+
+
+class NextState(NamedTuple):
+    """The conditions under which a lane may number and store the next message.
+
+    Attributes:
+        number: of the last message; 0 if its run has ended.
+        after_sequence, after_ns: the message's sequence and time must exceed these, unless they are None.
+        leads: see :attr:`~relay.model.books.validity.TimestampCheck.leads`.
+    """
+
+    number: int
+    after_sequence: int | None
+    after_ns: int | None
+    newest_ns: int
+    leads: tuple[int, int] | None
+
+
+class MessageEngine:
+    """Connects the stages of one feed, and keeps the state of its subscription.
+
+    Args:
+        sends_changes_only: the exchange answers a subscription with no present state.
+
+    Attributes:
+        present: the subscription's newest message, whether it was published or not.
+    """
+
+    def __init__(
+        self, make_sequencer: Callable[[], Sequencer], *, quiet_ns: int, sends_changes_only: bool = False
+    ) -> None:
+        self._sends_changes_only = sends_changes_only
+        self._margin_ns = quiet_ns
+        self._quiet = QuietTime()
+        self.order = MessageOrder(make_sequencer)
+        self.joiner = MessageJoiner(self.order)
+        self.numbering = Numbering(self.order, self._quiet)
+        self.doubt = StateDoubt()
+        self._phase = FeedPhase.CONNECTING
+        self._heard = 0
+        self._witnessed_ns = INT64_MAX
+        self._is_unproved = False
+        self._may_be_proved = False
+        self._is_at_first_state = False
+        self.present: Any = None
+
+    @property
+    def state(self) -> FeedPhase:
+        """The phase that heartbeats report."""
+        return FeedPhase.MUTE if self._phase is FeedPhase.UP and self.reason else self._phase
+
+    @property
+    def health(self) -> FeedPhase:
+        """The phase on the status page. A feed that only waits for its market's next change counts as working."""
+        return self._phase if self._sends_changes_only and not self.doubt.reason else self.state
+
+    @property
+    def is_subscribed(self) -> bool:
+        """Whether the exchange has confirmed the subscription."""
+        return self._phase is FeedPhase.UP
+
+    @property
+    def heard(self) -> int | None:
+        """A count that rises with the channel's messages, repeats included; None if none can be expected."""
+        return self._heard if self._phase is FeedPhase.UP and not self.doubt.ended else None
+
+    @property
+    def reason(self) -> str:
+        """Why a subscribed feed has no present state. Some exchanges send none until it changes."""
+        return self.doubt.reason or (_WAITING if self.joiner.is_waiting else "")
+
+    @property
+    def gap_count(self) -> int:
+        """Runs that have ended."""
+        return self.numbering.gap_count
+
+    @property
+    def quiet_until_ns(self) -> int:
+        """No message after the last numbered one has a time before this; 0 if that is not known."""
+        return self._quiet.until_ns
+
+    @property
+    def exchange_ns(self) -> int:
+        """The exchange's present time as far as the connection shows it; 0 if it does not."""
+        return 0 if self.doubt.proof is None else self.doubt.proof.exchange_ns
+
+    @property
+    def expected(self) -> NextState | None:
+        """The conditions for a lane to take messages; None if the engine must handle the next one."""
+        numbering = self.numbering
+        timestamps = self.order.timestamps
+        if timestamps is None or (after := self.order.after) is None or self.heard is None:
+            return None
+        is_joining = self.joiner.is_at_join_point or self.joiner.is_waiting
+        if is_joining or self._is_unproved or numbering.is_undecided or timestamps.is_suspect:
+            return None
+        number = (numbering.last_number or 0) if numbering.is_unbroken else 0
+        return NextState(number, *after, numbering.newest_ns, timestamps.leads)
+
+    def advance(self, last: Any, newest_ns: int, leads: tuple[int, int] | None, late: Iterable[Any] = ()) -> None:
+        """Account for messages that were as :attr:`expected`.
+
+        Args:
+            last: is without an amount unit.
+            late: those before it that have no number.
+        """
+        for state in late:
+            self._withhold(state)
+        self.order.follow(last, leads)
+        self._heard += 1
+        self._is_at_first_state = False
+        self.present = last
+        if last.number:
+            self.numbering.follow(last, newest_ns)
+            self._quiet.on_live(last.timestamp, last.received_at)
+        else:
+            self.numbering.break_run()
+        if self.doubt.reason:
+            self._withhold(last)
+
+    def follow_state(self) -> None:
+        """Treat messages as states: each replaces the one before, so their timestamps must be in order."""
+        self.order.timestamps = TimestampCheck()
+        self.joiner.is_waiting = True
+
+    def on_messages(
+        self, messages: Sequence[Any], wall_ns: int, *, are_new: bool = False, are_timely: bool = False
+    ) -> tuple[list[Any], str]:
+        """Return the numbered messages to publish, and the reason to subscribe again if there is one.
+
+        Args:
+            are_new, are_timely: see :class:`~ingestors.feeds.engine.values.Messages`.
+        """
+        self.doubt.notice()
+        self._heard += 1
+        silent_state = self.present if self._is_unproved else None
+        if self._is_unproved:
+            self._end_unproved_silence()
+        ready: list[Any] = []
+        frame: list[Any] = []
+        for message in messages:
+            try:
+                ordered = self._ordered(message, is_new=are_new)
+            except OutOfSequence as error:
+                self.on_interrupted()
+                return ready, str(error) or "a message was out of sequence"
+            if self.joiner.held is not None:
+                self._hold(ordered)
+            elif self.joiner.is_at_join_point and not self.order.is_of_states:
+                frame += ordered
+            else:
+                ready += self._accepted(ordered, wall_ns, are_timely=are_timely)
+        if silent_state is not None and self.present is silent_state:
+            # The exchange has repeated the state, as on a new connection, and no update of the book will follow.
+            self.numbering.settle(is_proved=True)
+        return self._accepted_events(frame, wall_ns) if frame else ready, ""
+
+    def is_passed(self, message: Any) -> bool:
+        """Return whether a state would begin a run before the last numbered one."""
+        order = self.order
+        last = self.numbering.last
+        if not self.joiner.is_waiting or last is None or not order.is_placed(message):
+            return False
+        return order.after is not None and order.position(message) < order.position(last)
+
+    def succeed(self, last: Any, until_ns: int, wall_ns: int, *, is_whole: bool) -> list[Any]:
+        """Go on after another attempt's last message, which may be None. Return the held messages that follow it.
+
+        Args:
+            until_ns: the highest timestamp of that attempt.
+            is_whole: that attempt missed nothing until this one was subscribed, so its run may continue.
+        """
+        is_continued = is_whole and last is not None and self.joiner.holds_all_after(last, until_ns)
+        held = self.joiner.release(last, until_ns)
+        if last is None:
+            return self._accepted(held, wall_ns)
+        self.numbering.follow(last, until_ns)
+        self.numbering.is_unbroken = is_continued
+        if is_continued:
+            self.joiner.is_waiting = False
+            self._is_at_first_state |= not held
+            self.present = self.present or last
+            newest = held[-1] if held else last
+            self._quiet.on_live(newest.timestamp, newest.received_at)
+        if self.order.is_of_states:
+            return self._states_after(last, held, wall_ns)
+        frames = groupby(held, key=attrgetter("received_at"))
+        return [one for _, frame in frames for one in self._accepted_events(list(frame), wall_ns)]
+
+    def take_rows(self) -> list[Any]:
+        """Return the messages to store since the last call."""
+        return self.numbering.take_rows()
+
+    def on_connected(self) -> None:
+        """The ticker is subscribed."""
+        self._phase = FeedPhase.UP
+
+    def on_carried(self, proof: ConnectionProof, *, is_continued: bool = False) -> bool:
+        """Follow this connection from now on. Return whether that discards the last state, which was in doubt."""
+        self.doubt.notice()
+        if is_continued and self.doubt.reason:
+            # The next check ends the doubt, and publishes the state that was withheld.
+            self.doubt.proof = proof
+            return False
+        is_lost = bool(self.doubt.reason) and proof is not self.doubt.proof
+        if is_lost:
+            self.on_interrupted(self._phase)
+        self.doubt.follow(proof)
+        return is_lost
+
+    def check(self, monotonic_ns: int, wall_ns: int, ended: str = "") -> list[Any]:
+        """Update the doubt. Once it has ended, return the newest state that was withheld.
+
+        Args:
+            ended: why the market no longer exists, if so.
+        """
+        self._quiet.on_clocks(monotonic_ns, wall_ns)
+        state = self.doubt.check(monotonic_ns, ended)
+        if self.doubt.proof is not None and self.order.timestamps is not None:
+            self.order.timestamps.shown_lead_ns = self.doubt.proof.lead_ns(monotonic_ns, wall_ns)
+        if state is None:
+            return []
+        if not state.number:
+            self.numbering.number(state, wall_ns)
+        return [state]
+
+    def on_interrupted(self, state: FeedPhase = FeedPhase.CONNECTING) -> None:
+        """Messages may be missed from here on."""
+        self._phase = state
+        self.present = None
+        self.order.restart(has_passed_on=self.joiner.held is None)
+        self.joiner.discard()
+        self.joiner.is_waiting = self.order.is_of_states
+        self._withhold(None)
+        self.numbering.on_interrupted()
+        self._quiet.on_interrupted()
+
+    def end_late(self) -> None:
+        """Store the newest late state too, because this attempt will begin no run with it."""
+        if self.doubt.withheld is not None and not self.doubt.withheld.number:
+            self._withhold(None)
+
+    def break_run(self) -> None:
+        """See :meth:`Numbering.break_run`."""
+        self.numbering.break_run()
+
+    def on_alive(self, wall_ns: int) -> None:
+        """The connection has delivered everything that was sent before this local time."""
+        if wall_ns > 0 and self.numbering.is_unbroken and not self.doubt.reason:
+            wall_ns = min(wall_ns, self._witnessed_ns + self._margin_ns - _STALE_NS)
+            self._quiet.on_alive(wall_ns, margin_ns=self._margin_ns, newest_ns=self.numbering.newest_ns)
+
+    def on_witnessed(
+        self, wall_ns: int, *, is_recent: bool, lead_ns: int = INT64_MAX, may_be_proved: bool = False
+    ) -> None:
+        """The channel was not mute until this local time. Unless that is recent, the next message begins a new run.
+
+        Args:
+            lead_ns: the wall clock is ahead of the exchange's by at most this.
+            may_be_proved: a witness may follow the next message, so :meth:`Numbering.settle` decides on its run.
+        """
+        if self._is_at_first_state:
+            # Its time may be that of a change long ago, which says nothing about the clocks.
+            self._quiet.limit_offset(lead_ns)
+        self._witnessed_ns = wall_ns
+        self._is_unproved = not is_recent
+        self._may_be_proved = may_be_proved
+
+    def _end_unproved_silence(self) -> None:
+        """This is no interruption for a standby, which knows no more about that time."""
+        numbering = self.numbering
+        self._is_unproved = False
+        numbering.settle(is_proved=False)
+        if self._may_be_proved and numbering.is_unbroken:
+            numbering.await_witness()
+        else:
+            numbering.is_unbroken = False
+
+    def _withhold(self, state: Any) -> None:
+        """Replace the withheld state. A late one is stored only now, because the newest begins the next run."""
+        replaced = self.doubt.withheld
+        if replaced is not None and not replaced.number:
+            self.numbering.keep_late(replaced)
+        self.doubt.withheld = state
+
+    def _ordered(self, message: Any, *, is_new: bool) -> Sequence[Any]:
+        if (is_confirmed := self.order.check_time(message)) is not None:
+            self.numbering.decide(is_confirmed=is_confirmed)
+        ordered = self.order.take(message, self.numbering.newest_ns, is_new=is_new)
+        if ordered:
+            self._is_at_first_state = self.present is None
+            self.present = ordered[-1]
+        return ordered
+
+    def _hold(self, ordered: Sequence[Any]) -> None:
+        for message in ordered:
+            self.joiner.is_waiting = False
+            has_wrong_time = self.order.is_suspect if is_dated(message) else bool(self.doubt.reason)
+            if has_wrong_time:
+                self.joiner.discard()
+            else:
+                self.joiner.add(message)
+                self.numbering.newest_ns = max(self.numbering.newest_ns, message.timestamp)
+
+    def _accepted(self, ordered: Sequence[Any], wall_ns: int, *, are_timely: bool = False) -> list[Any]:
+        """Pass messages through the joiner and the numbering; return those to publish."""
+        numbering = self.numbering
+        doubt = self.doubt
+        ready = []
+        for message in ordered:
+            if not self.joiner.admits(message, numbering.last, is_unbroken=numbering.is_unbroken):
+                continue
+            if not doubt.reason:
+                numbering.number(message, wall_ns)
+                ready.append(message)
+                continue
+            self._withhold(message)
+            if is_dated(message) or are_timely or (numbering.is_unbroken and doubt.is_only_backlog):
+                numbering.number(message, wall_ns)
+            else:
+                numbering.break_run()
+        return ready
+
+    def _accepted_events(self, frame: Sequence[Any], wall_ns: int) -> list[Any]:
+        events, may_have_lost = self.joiner.new_events(frame)
+        if may_have_lost:
+            self.numbering.break_run()
+        return self._accepted(events, wall_ns)
+
+    def _states_after(self, last: Any, held: Sequence[Any], wall_ns: int) -> list[Any]:
+        ready = self._accepted(self.joiner.states_from(last, held), wall_ns)
+        if not held:
+            return ready
+        # A new run begins with the present state, as that of any new attempt does.
+        self.joiner.is_waiting = self.numbering.last is last and not self.numbering.is_unbroken
+        return self._accepted(held[-1:], wall_ns) if self.joiner.is_waiting else ready

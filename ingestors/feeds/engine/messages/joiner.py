@@ -1,0 +1,131 @@
+"""The second stage of a feed of messages: lets a stream continue a predecessor's, or its own earlier subscription."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+from ingestors.feeds.engine.joining import Held, JoinPoint
+from ingestors.feeds.engine.messages.order import MessageOrder, is_dated
+from ingestors.feeds.engine.positions import is_shared
+
+__all__ = ["MessageJoiner", "NewEvents"]
+
+_OVERLAP_NS = 10 * 10**9
+
+
+class NewEvents(NamedTuple):
+    """The events of a frame that the predecessor has not had, and whether a skipped one may have been new too."""
+
+    events: Sequence[Any]
+    may_have_lost: bool = False
+
+
+class MessageJoiner:
+    """Holds ordered messages until the predecessor's cut is known, and then skips those that it has had.
+
+    Attributes:
+        held: None unless it waits for a cut.
+        is_waiting: a subscription to states has not sent its first one yet.
+    """
+
+    def __init__(self, order: MessageOrder) -> None:
+        self._order = order
+        self._join_point: JoinPoint | None = None
+        self.held: Held[Any] | None = None
+        self.is_waiting = False
+
+    @property
+    def is_at_join_point(self) -> bool:
+        """Whether the next message may be one that the predecessor has had."""
+        return self._join_point is not None
+
+    def hold(self) -> None:
+        """Hold messages from now on."""
+        self.held = Held()
+
+    def add(self, message: Any) -> None:
+        """Hold a message."""
+        if self.held is not None:
+            self.held.add(message, message.received_at)
+
+    def discard(self) -> None:
+        """A message is missing, or cannot be stored. The held ones before it cannot continue a run."""
+        if self.held is not None:
+            self.held.clear()
+
+    def holds_all_after(self, last: Any, newest_ns: int) -> bool:
+        """Return whether another attempt's last message can be found, and none after it was evicted."""
+        order = self._order
+        dropped = None if self.held is None else self.held.dropped
+        if not order.is_placed(last):
+            return False
+        return dropped is None or order.position(dropped) <= order.highest_position(last, newest_ns)
+
+    def release(self, last: Any, newest_ns: int) -> list[Any]:
+        """Return the held messages. From now on, skip those up to the predecessor's last one, which may be None."""
+        held = self.held or Held()
+        self.held = None
+        if last is not None:
+            self._join_point = JoinPoint(self._order.highest_position(last, newest_ns), _identity(last))
+        return held.take()
+
+    def states_from(self, last: Any, held: Sequence[Any]) -> Sequence[Any]:
+        """Return the released states that may follow the predecessor's last. Comparing them all would take long."""
+        position = self._order.position
+        if not self._order.has_positions:
+            return [one for one in held if position(one) >= position(last)]
+        for index in reversed(range(len(held))):
+            one = held[index]
+            may_match = one.position == last.position or not is_shared(one.position) or one is held[-1]
+            if may_match and _identity(one) == _identity(last):
+                self._join_point = None
+                return held[index + 1 :]
+        return [one for one in held if one.position >= last.position]
+
+    def admits(self, message: Any, last: Any, *, is_unbroken: bool) -> bool:
+        """Return whether a message follows ``last``, the one that was numbered last, whose run may have ended."""
+        if self.is_waiting:
+            if self._is_outdated(message, last):
+                return False
+            self.is_waiting = False
+            if not is_unbroken:
+                # A subscription's first state begins a run, also where it is still the predecessor's last.
+                self._join_point = None
+        if self._join_point is not None and self._join_point.is_behind(
+            self._order.position(message), _identity(message)
+        ):
+            return False
+        self._join_point = None
+        return True
+
+    def new_events(self, frame: Sequence[Any]) -> NewEvents:
+        """Take a whole frame, because events may be equal, or out of the order of their times."""
+        if (seam := self._join_point) is None:
+            return NewEvents(frame)
+        indexes = seam.events_after([(self._order.position(one), _identity(one)) for one in frame])
+        if not seam.is_passed:
+            return NewEvents(())
+        self._join_point = None
+        return NewEvents([frame[index] for index in indexes], seam.may_have_lost)
+
+    def _is_outdated(self, state: Any, last: Any) -> bool:
+        """Return whether a replaced connection or a predecessor has delivered a newer state."""
+        order = self._order
+        if last is None or not order.is_placed(state) or order.has_positions:
+            return False
+        lead_ns = last.received_at - state.received_at
+        has_waited = 0 <= lead_ns < _OVERLAP_NS
+        # A later time shows that the exchange has restarted its sequence.
+        is_newer = is_dated(state) and state.timestamp > last.timestamp
+        may_be_late = self._join_point is not None or not is_dated(state)
+        # A state from REST has no sequence, and so cannot be behind.
+        is_behind = may_be_late and order.position(state) > 0 and not is_newer
+        is_late = is_behind and -_OVERLAP_NS < lead_ns < 0
+        return (has_waited or is_late) and order.position(state) < order.position(last)
+
+
+def _identity(message: Any) -> list[tuple[str, Any]]:
+    """Return the fields of a message that are the same on every connection."""
+    own = ("number", "received_at", "amount_unit", "position", "" if is_dated(message) else "timestamp")
+    return [(field.name, value) for field, value in message.ListFields() if field.name not in own]

@@ -1,0 +1,166 @@
+"""The third stage of a feed of messages: numbers them, and decides which are stored.
+
+A run of numbers starts at the wall clock in microseconds and counts up by one. Every interruption starts a new run. So
+consecutive numbers prove that nothing was missed, as trade ids do, and the evidence rule applies unchanged. A message
+that is not stored leaves a hole in the numbers, so the time around it is missing.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from ingestors.feeds.engine.messages.order import MessageOrder, is_dated
+from ingestors.feeds.engine.quiet import QuietTime
+from relay.model.books.validity import STEP_NS
+
+__all__ = ["Numbering"]
+
+
+class Numbering:
+    """The runs of one attempt.
+
+    Attributes:
+        last, last_number: the message that was numbered last.
+        newest_ns: the highest time of a stored message.
+        is_unbroken: the next message continues the run.
+        gap_count: runs that have ended.
+        breaks: how often a run was interrupted, also where no other has begun yet.
+    """
+
+    def __init__(self, order: MessageOrder, quiet: QuietTime) -> None:
+        self._order = order
+        self._quiet = quiet
+        self._rows: list[Any] = []
+        self._suspects: list[Any] = []
+        self._unwitnessed: list[Any] | None = None
+        self._late: list[Any] = []
+        self._late_number = 0
+        self._is_late_unbroken = False
+        self.last: Any = None
+        self.last_number: int | None = None
+        self.newest_ns = 0
+        self.is_unbroken = False
+        self.gap_count = 0
+        self.breaks = 0
+
+    @property
+    def is_undecided(self) -> bool:
+        """Whether the last message waits for the next to confirm its timestamp, or for a witness."""
+        return bool(self._suspects) or self.awaits_witness
+
+    @property
+    def awaits_witness(self) -> bool:
+        """Whether rows wait for :meth:`settle`."""
+        return self._unwitnessed is not None
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether the next message would continue the run, and all of it has been stored."""
+        return self.is_unbroken and not self.is_undecided
+
+    def number(self, message: Any, wall_ns: int) -> None:
+        """Give a message the next number."""
+        number = (self.last_number or 0) + 1
+        is_continued = self.is_unbroken
+        if not is_continued:
+            number = self._first_number(wall_ns)
+            self._is_late_unbroken = False
+            self.gap_count += self.last is not None
+        message.number = number
+        self.last = message
+        self.last_number = number
+        self.is_unbroken = True
+        if self._unwitnessed is not None:
+            self._unwitnessed.append(message)
+        if not self._order.is_of_states:
+            self._keep(message)
+        elif self._order.is_suspect and is_dated(message):
+            self._suspects.append(message)
+        elif is_continued and self._steps_back(message, wall_ns):
+            self.gap_count += 1
+            self.newest_ns = message.timestamp
+            if not is_dated(message):
+                # The local clock was set back, so it has no usable time.
+                self._late.append(message)
+        else:
+            if is_continued and not is_dated(message) and message.timestamp < self.newest_ns:
+                # It came on a faster connection than the one before it, and readers sort by time.
+                message.timestamp = self.newest_ns
+                message.received_at = self.newest_ns
+            self._keep(message)
+
+    def keep_late(self, state: Any) -> None:
+        """Number a state that came late and has no exchange time. Such states have runs of their own."""
+        self._late_number = self._late_number + 1 if self._is_late_unbroken else self._first_number(state.received_at)
+        self._is_late_unbroken = True
+        state.number = self._late_number
+        self._late.append(state)
+
+    def decide(self, *, is_confirmed: bool) -> None:
+        """A message has confirmed the suspect time before it, or refuted it."""
+        if is_confirmed:
+            for suspect in self._suspects:
+                self._keep(suspect)
+        elif self._suspects:
+            self.gap_count += 1
+        self._suspects.clear()
+
+    def await_witness(self) -> None:
+        """Continue the run after an unproved silence, but store nothing before :meth:`settle`."""
+        self._unwitnessed = []
+
+    def settle(self, *, is_proved: bool) -> None:
+        """Release the rows that wait for a witness. Unless their silence is proved, they become a new run."""
+        messages = self._unwitnessed
+        self._unwitnessed = None
+        if not messages or is_proved:
+            return
+        for number, message in enumerate(messages, self._first_number(messages[0].received_at)):
+            message.number = number
+        self.last_number = messages[-1].number
+        self.gap_count += 1
+
+    def follow(self, last: Any, newest_ns: int) -> None:
+        """Go on after messages that a lane or another attempt has numbered."""
+        self.last = last
+        self.last_number = last.number
+        self.newest_ns = newest_ns
+
+    def break_run(self) -> None:
+        """End the run, so that the time up to the next message counts as unknown even if no message is missed."""
+        self.settle(is_proved=False)
+        self.is_unbroken = False
+        self.breaks += 1
+
+    def on_interrupted(self) -> None:
+        """Messages may be missed from here on, so none can confirm a suspect time."""
+        self.break_run()
+        self._is_late_unbroken = False
+        self._suspects.clear()
+
+    def take_rows(self) -> list[Any]:
+        """Return the messages to store since the last call."""
+        if self.awaits_witness:
+            return []
+        rows = self._rows
+        self._rows = []
+        return rows
+
+    def take_late(self) -> list[Any]:
+        """Return the late states to store since the last call."""
+        late = self._late
+        self._late = []
+        return late
+
+    def _steps_back(self, state: Any, wall_ns: int) -> bool:
+        """An earlier time of receipt alone is no step: the state may have waited in a shadow."""
+        time_ns: int = state.timestamp if is_dated(state) else max(state.timestamp, wall_ns)
+        return time_ns < self.newest_ns - STEP_NS
+
+    def _first_number(self, wall_ns: int) -> int:
+        return max((self.last_number or 0) + 2, self._late_number + 2, wall_ns // 1000)
+
+    def _keep(self, message: Any) -> None:
+        self._rows.append(message)
+        self.newest_ns = max(self.newest_ns, message.timestamp)
+        self._quiet.on_live(message.timestamp, message.received_at)

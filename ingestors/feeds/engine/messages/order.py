@@ -1,0 +1,103 @@
+"""The first stage of a feed of messages: drops repeats by the adapter's strategy, and checks the times of states."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from ingestors.feeds.engine.ordering import DistinctEvents, Latest, Merged, Rising, Sequencer
+from ingestors.feeds.engine.positions import Positioned
+from relay.model.books.validity import TimestampCheck
+
+__all__ = ["MessageOrder", "is_dated"]
+
+
+def is_dated(message: Any) -> bool:
+    """Return whether a message has an exchange time. Otherwise its timestamp equals its time of receipt."""
+    return bool(message.timestamp != message.received_at)
+
+
+class MessageOrder:
+    """The order of one subscription at a time.
+
+    Attributes:
+        timestamps: checks the times of states, each of which replaces the one before; None for events.
+        has_positions: see :mod:`ingestors.feeds.engine.positions`.
+    """
+
+    def __init__(self, make_sequencer: Callable[[], Sequencer]) -> None:
+        self._make_sequencer = make_sequencer
+        self._sequencer = make_sequencer()
+        self._has_sequences = isinstance(self._sequencer, Rising)
+        self.has_positions = isinstance(self._sequencer, Positioned)
+        self.timestamps: TimestampCheck | None = None
+
+    @property
+    def is_of_states(self) -> bool:
+        """Whether the messages are states, and not events."""
+        return self.timestamps is not None
+
+    @property
+    def is_suspect(self) -> bool:
+        """Whether the last dated state lies so far in the future that the next one must confirm it."""
+        return self.timestamps is not None and self.timestamps.is_suspect
+
+    @property
+    def after(self) -> tuple[int | None, int | None] | None:
+        """The sequence and the time above which a message is new; None if the strategy needs more than that."""
+        return self._sequencer.after if isinstance(self._sequencer, Latest | Rising) else None
+
+    def check_time(self, message: Any) -> bool | None:
+        """Take a message's time. Return whether it confirms that of the one before; None if it says nothing."""
+        if self.timestamps is None or not is_dated(message):
+            return None
+        return self.timestamps.take(message.timestamp, message.received_at)
+
+    def take(self, message: Any, newest_ns: int, *, is_new: bool = False) -> Sequence[Any]:
+        """Return what follows from a message, after :meth:`check_time`.
+
+        Args:
+            is_new: no other connection has delivered it, whatever its time.
+
+        Raises:
+            OutOfSequence: the feed must subscribe again.
+        """
+        if not (self.is_suspect and is_dated(message)):
+            if is_new and isinstance(self._sequencer, Latest | Merged):
+                return self._sequencer.take_new(message)
+            return self._sequencer.take(message)
+        # The strategy must not see a suspect time, or it would drop all messages until then.
+        time_ns = message.timestamp
+        message.timestamp = newest_ns
+        ordered = self._sequencer.take(message)
+        for one in ordered:
+            one.timestamp = time_ns
+        return ordered
+
+    def follow(self, last: Any, leads: tuple[int, int] | None) -> None:
+        """Account for messages that a lane has ordered."""
+        number = last.number
+        last.number = 0
+        self._sequencer.take(last)
+        last.number = number
+        if self.timestamps is not None and leads is not None:
+            self.timestamps.follow(leads)
+
+    def restart(self, *, has_passed_on: bool) -> None:
+        """A new subscription begins. It may repeat events, which must be dropped if they were passed on."""
+        if not (has_passed_on and isinstance(self._sequencer, DistinctEvents)):
+            self._sequencer = self._make_sequencer()
+
+    def is_placed(self, message: Any) -> bool:
+        """Return whether a message can be found on another connection, by its sequence, position or time."""
+        return self._has_sequences or self.has_positions or is_dated(message)
+
+    def position(self, message: Any) -> int:
+        """Return a message's sequence, or its time where the exchange sends none."""
+        if self.has_positions:
+            return int(message.position)
+        return int(message.sequence if self._has_sequences else message.timestamp)
+
+    def highest_position(self, last: Any, newest_ns: int) -> int:
+        """Return the highest position of a stream, from its last message and its highest time."""
+        return self.position(last) if self._has_sequences or self.has_positions else newest_ns

@@ -1,0 +1,270 @@
+"""Whether what a connection has delivered is the exchange's present state (decision 0076).
+
+::
+
+    current ──(no frame for 2.75 s, or one that late)──► in doubt ──(prompt frames for 0.3 s)──► current
+
+A frame's delay is the longest of three: how much later than usual the exchange's timestamps arrive, the round trip of
+the last ping, and the wait for a ping that is still unanswered. Times are monotonic and taken when a frame is
+processed, so a backlog in the ingestor counts like one in the network, and the host's clock does not matter.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+
+from relay.model.periods import SECOND_NS
+from relay.model.scaled import INT64_MAX
+from relay.protocol.deadlines import DOUBT_NS, PING_AFTER_NS, PROMPT_NS
+from relay.protocol.reasons import LATE
+
+__all__ = ["LATE", "SILENT", "ConnectionProof", "Transits"]
+
+_SETTLE_NS = 300_000_000
+"""A pong can overtake messages that wait in the exchange's own queue."""
+_UNWATCHED_NS = 2 * SECOND_NS
+_PINGS_MAX = 3
+"""Pings in a row without a frame. After a stall they arrive together, and Binance allows five messages a second."""
+_FIRST_PONG_NS = 5 * SECOND_NS
+"""After this, the server is taken for one that answers no pings."""
+_DEAD_NS = 9 * SECOND_NS
+_DRAINED_NS = 2 * SECOND_NS
+_NEW_CLOCK_NS = 600 * SECOND_NS
+"""A delay that lasts so long although pings are answered at once is taken for a difference of the clocks."""
+_STEPPED_BACK_COUNT = 5
+_REPLAY_NS = 600 * SECOND_NS
+"""Messages that are older on arrival come from a recording, which may be played at any pace."""
+
+SILENT = "the connection to the exchange has been silent for 3 s"
+
+
+class Transits:
+    """Measures by the exchange's timestamps how late its messages are. A transit is local time minus timestamp."""
+
+    def __init__(self) -> None:
+        self._usual_ns: int | None = None
+        self._last_two: deque[int] = deque(maxlen=2)
+        self._newest_ns = 0
+        self._last_ns = 0
+        self._older_count = 0
+        self.delay_ns = 0
+        self.measured_ns: int | None = None
+
+    @property
+    def usual_ns(self) -> int | None:
+        """The transit without a delay, once it is known."""
+        return self._usual_ns
+
+    @property
+    def recent_ns(self) -> int | None:
+        """The longer of the last two transits, so that a single future timestamp has no effect."""
+        return max(self._last_two, default=None)
+
+    @property
+    def spread_ns(self) -> int:
+        """By how much :attr:`recent_ns` exceeds the shortest transit that is known."""
+        transits = [*self._last_two, *([] if self._usual_ns is None else [self._usual_ns])]
+        return max(self._last_two, default=0) - min(transits, default=0)
+
+    def take(self, time_ns: int, now_ns: int, *, is_fresh: bool) -> None:
+        """Take a timestamp. Unless ``is_fresh``, it may be that of a change long ago."""
+        transit_ns = now_ns - time_ns
+        self._last_two.append(transit_ns)
+        has_risen = time_ns > self._last_ns
+        self._last_ns = time_ns
+        if time_ns <= self._newest_ns:
+            # A backlog keeps its order. This is a slower channel, a wrong timestamp, or a clock that was set back.
+            self._older_count += has_risen and self._newest_ns - time_ns > DOUBT_NS
+            if self._older_count < _STEPPED_BACK_COUNT:
+                return
+            self.forget()
+        self._older_count = 0
+        if not is_fresh:
+            return
+        usual_ns = self._usual_ns
+        if usual_ns is None:
+            usual_ns = self._usual_ns = transit_ns
+        elif transit_ns < usual_ns:
+            usual_ns = self._usual_ns = min(usual_ns, max(self._last_two))
+        if transit_ns > usual_ns - SECOND_NS:
+            self._newest_ns = time_ns
+        self.delay_ns = transit_ns - usual_ns
+        self.measured_ns = now_ns
+
+    def inherit(self, other: Transits) -> None:
+        """Take the baseline of a late connection to the same exchange, because this one may be just as late."""
+        self._usual_ns = other.usual_ns
+
+    def forget(self) -> None:
+        """Reset the baseline: the next transit becomes the usual one."""
+        self._usual_ns = None
+        self.delay_ns = 0
+
+
+class ConnectionProof:
+    """The evidence for one connection. The feeds of its tickers read it.
+
+    Attributes:
+        doubt: why its messages may not be the present state; empty while they are.
+        connection: its number.
+        begun: the tickers whose subscription has sent its first state, which may be that of a change long ago.
+        is_read_promptly: the frames were read on time, so that a doubt is due to the ingestor's own backlog alone.
+    """
+
+    def __init__(self, now_ns: int, connection: int = 0) -> None:
+        self.connection = connection
+        self.begun: set[str] = set()
+        self.doubt = ""
+        self._transits = Transits()
+        self._began_ns = now_ns
+        self._frame_ns = now_ns
+        self._delay_ns = 0
+        self._prompt_since_ns: int | None = None
+        self._late_since_ns: int | None = None
+        self._has_data = False
+        self._unanswered: deque[tuple[int, int]] = deque(maxlen=64)
+        self._ping_number = 0
+        self._pinged_ns: int | None = None
+        self._pings_in_silence = 0
+        self._round_trip_ns: int | None = None
+        self._answered_ping_ns: int | None = None
+        self._read_ns = now_ns
+        self.is_read_promptly = False
+
+    @property
+    def exchange_ns(self) -> int:
+        """The exchange's time up to which everything was delivered; 0 in doubt, and before its first timestamp."""
+        transit_ns = self._transits.recent_ns
+        if self.doubt or transit_ns is None:
+            return 0
+        return self._frame_ns - self._delay_ns - transit_ns
+
+    @property
+    def uncertainty_ns(self) -> int:
+        """How far :attr:`exchange_ns` may be behind the exchange's time of the last frame."""
+        return self._delay_ns + self._transits.spread_ns
+
+    @property
+    def delay_ns(self) -> int:
+        """How late its last frame is known to have been."""
+        return self._delay_ns
+
+    def lead_ns(self, now_ns: int, wall_ns: int) -> int | None:
+        """Return how far its timestamps are ahead of the wall clock on arrival; None before the first one."""
+        transit_ns = self._transits.recent_ns
+        return None if transit_ns is None else now_ns - transit_ns - wall_ns
+
+    def current_from_ns(self, now_ns: int) -> int:
+        """Return the earliest exchange time that would not count as late now; ``INT64_MAX`` while in doubt."""
+        if self.doubt:
+            return INT64_MAX
+        usual_ns = self._transits.usual_ns
+        return 0 if usual_ns is None else now_ns - usual_ns - DOUBT_NS + 1
+
+    def inherit(self, other: ConnectionProof) -> None:
+        """Judge timestamps as a late connection did, which this one replaces."""
+        self._transits.inherit(other._transits)
+        self._late_since_ns = other._late_since_ns
+
+    def on_read(self, read_ns: int) -> None:
+        """The next frames were read at this time. The exchange sent them after the last ping that it has answered."""
+        since_ns = min(self._read_ns, self._answered_ping_ns) if self._answered_ping_ns is not None else None
+        is_prompt = since_ns is not None and read_ns - since_ns < DOUBT_NS
+        # After late frames a pong may overtake data, so the flag is set again only once the doubt has ended.
+        self.is_read_promptly = is_prompt and (self.is_read_promptly or not self.doubt)
+        self._read_ns = read_ns
+
+    def on_frame(self, now_ns: int) -> None:
+        """A frame of any kind is being processed."""
+        self._allow_for_pause(now_ns)
+        self.check(now_ns)
+        self._frame_ns = now_ns
+        self._pings_in_silence = 0
+        self._judge(now_ns)
+
+    def on_data(self, time_ns: int, received_ns: int, now_ns: int, *, is_first: bool = False) -> None:
+        """The frame holds market data. ``time_ns`` is the exchange's or 0, and ``received_ns`` the wall clock."""
+        self._has_data = True
+        if time_ns:
+            self._transits.take(time_ns, now_ns, is_fresh=not is_first and received_ns - time_ns < _REPLAY_NS)
+            self._judge(now_ns)
+
+    def on_pong(self, number: int, now_ns: int) -> None:
+        """The ping of this number is answered, and with it the earlier ones. Call it before :meth:`on_frame`."""
+        while self._unanswered and self._unanswered[0][0] <= number <= self._ping_number:
+            self._answered_ping_ns = self._unanswered.popleft()[1]
+            self._round_trip_ns = now_ns - self._answered_ping_ns
+
+    def check(self, now_ns: int) -> str:
+        """Return :attr:`doubt` as of now."""
+        if now_ns - self._frame_ns >= DOUBT_NS:
+            self.doubt = SILENT
+            self._prompt_since_ns = None
+        elif self.doubt and self._prompt_since_ns is not None and now_ns - self._prompt_since_ns >= _SETTLE_NS:
+            self.doubt = ""
+        return self.doubt
+
+    def lateness_ns(self, now_ns: int) -> int:
+        """Return how late its frames may be. Before the first pong, that is not known to be short."""
+        is_measuring = self._round_trip_ns is None and now_ns - self._began_ns < _FIRST_PONG_NS
+        return max(self._delay_ns, _FIRST_PONG_NS) if is_measuring else self._delay_ns
+
+    def is_ping_due(self, now_ns: int) -> bool:
+        """Return whether a ping is needed to show that the connection is current."""
+        if self._pinged_ns is None:
+            return True
+        if now_ns - self._pinged_ns < SECOND_NS or self._pings_in_silence >= _PINGS_MAX:
+            return False
+        measured_ns = self._transits.measured_ns
+        is_undated = self._has_data and (measured_ns is None or now_ns - measured_ns > SECOND_NS)
+        is_slow = self._delay_ns > SECOND_NS or bool(self._unanswered)
+        return is_undated or is_slow or now_ns - self._frame_ns >= PING_AFTER_NS
+
+    def on_ping(self, now_ns: int) -> int:
+        """A ping is sent; return its number."""
+        self._allow_for_pause(now_ns)
+        self._ping_number += 1
+        self._unanswered.append((self._ping_number, now_ns))
+        self._pinged_ns = now_ns
+        self._pings_in_silence += 1
+        self._has_data = False
+        return self._ping_number
+
+    def is_dead(self, now_ns: int) -> bool:
+        """Return whether an exchange that answers pings has left them unanswered for too long."""
+        if self._round_trip_ns is None or self._pinged_ns is None or self._pings_in_silence < _PINGS_MAX:
+            return False
+        return now_ns - self._pinged_ns >= _DEAD_NS
+
+    def _allow_for_pause(self, now_ns: int) -> None:
+        """A paused ingestor has sent no ping, so what it reads before the next pong may have waited all that time."""
+        if now_ns - self._frame_ns > _UNWATCHED_NS and not self._unanswered:
+            self._ping_number += 1
+            self._unanswered.append((self._ping_number, self._frame_ns))
+
+    def _judge(self, now_ns: int) -> None:
+        delay_ns = self._delay_ns = max(self._ping_delay_ns(now_ns), self._timestamp_delay_ns(now_ns))
+        if delay_ns >= DOUBT_NS:
+            self.doubt = LATE
+        if delay_ns >= PROMPT_NS:
+            self._prompt_since_ns = None
+        elif self._prompt_since_ns is None:
+            self._prompt_since_ns = now_ns
+
+    def _ping_delay_ns(self, now_ns: int) -> int:
+        if self._round_trip_ns is None:
+            # A server that has never answered a ping is judged by its other frames.
+            return 0
+        waited_ns = now_ns - self._unanswered[0][1] if self._unanswered else 0
+        return max(self._round_trip_ns, waited_ns)
+
+    def _timestamp_delay_ns(self, now_ns: int) -> int:
+        transits = self._transits
+        if transits.delay_ns < SECOND_NS:
+            self._late_since_ns = None
+            return transits.delay_ns
+        if self._late_since_ns is None:
+            self._late_since_ns = now_ns
+        if now_ns - self._late_since_ns >= _NEW_CLOCK_NS and self._ping_delay_ns(now_ns) < SECOND_NS:
+            transits.forget()
+        return transits.delay_ns if now_ns - (transits.measured_ns or 0) < _DRAINED_NS else 0

@@ -1,0 +1,138 @@
+"""Puts the live side of a process together: fast path, forwarder, spill, sockets of every exchange."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, cast
+
+from ingestors.clock import Clock
+from ingestors.engine.budget import Jitter
+from ingestors.exchanges.ccxt.own_markets import OwnMarketsAdapter
+from ingestors.exchanges.definition import AdapterContext, LocalNumbers
+from ingestors.exchanges.exchange import Exchange
+from ingestors.exchanges.registry import definition_of
+from ingestors.feeds.aliases import AliasedConnections
+from ingestors.feeds.connections import LiveConnections
+from ingestors.feeds.dependencies import FeedDependencies
+from ingestors.feeds.engine.commands import GapFillRules
+from ingestors.feeds.forwarder import LogForwarder
+from ingestors.feeds.live_market import LiveMarket
+from ingestors.feeds.markets import open_live
+from ingestors.feeds.service import LiveService
+from ingestors.feeds.spill import LogEntry, Spill
+from ingestors.settings import IngestorSettings
+from relay.eventlog import EventLog
+from relay.observability import Counters
+from relay.observability.shared_counters import SHARED_MEMORY_OFF
+from relay.protocol.stamps import Stamper
+from relay.protocol.topics import feed_name
+from relay.transport import Context
+from relay.transport.sinks import PublisherSink
+
+if TYPE_CHECKING:
+    from ingestors.captures.keeper import RawKeeper
+
+__all__ = ["live_slots", "open_live_service"]
+
+
+def live_slots(settings: IngestorSettings, exchange: str) -> int:
+    """Return how many tickers of an exchange this process takes; none where there is no live feed."""
+    definition = definition_of(exchange)
+    return (
+        settings.realtime_slots_of(exchange) if definition.live or definition.segments or definition.open_stream else 0
+    )
+
+
+def open_live_service(
+    settings: IngestorSettings,
+    exchanges: Mapping[str, Exchange],
+    *,
+    context: Context,
+    log: EventLog,
+    source_id: str,
+    epoch: int,
+    clock: Clock,
+    jitter: Jitter,
+    counters: Counters,
+    raw: RawKeeper | None = None,
+) -> LiveService:
+    """Open the live side; nothing connects to an exchange before a ticker is wanted.
+
+    Args:
+        exchanges: REST sides by name.
+        source_id: name of this ingestor in heartbeats.
+        epoch: of its publisher, random for each start.
+        jitter: randomness of back-off.
+        raw: keeps the traffic.
+
+    Raises:
+        SettingsError: the spill folder is in use or cannot be made, or a relay's address does not fit.
+    """
+
+    def acknowledged(entry: LogEntry) -> None:
+        live.acknowledged(entry)
+
+    spill = Spill(settings.spill_path, bytes_max=settings.spill_bytes_max)
+    try:
+        shared = FeedDependencies(
+            sink=PublisherSink(
+                context,
+                settings.relay_endpoints,
+                queue_max=settings.fast_path_queue_max,
+                counters=counters,
+                epoch=epoch,
+                shared_memory=None if settings.shared_memory == SHARED_MEMORY_OFF else settings.shared_memory,
+            ),
+            stamper=Stamper(epoch),
+            forwarder=LogForwarder(
+                log, spill, acknowledged=acknowledged, counters=counters, monotonic_ns=clock.monotonic_ns
+            ),
+            topic_prefix=settings.topic_prefix,
+            wall_ns=clock.wall_ns,
+            monotonic_ns=clock.monotonic_ns,
+            counters=counters,
+            lagging_after_ns=settings.lagging_after_ms * 1_000_000,
+            is_batched=settings.tick_records == "batched",
+        )
+        opening = partial(
+            open_live, settings=settings, clock=clock, counters=counters, jitter=jitter, shared=shared, raw=raw
+        )
+        markets = {
+            feed_name(f"{name}:{segment}" if segment else name, kind): _with_aliases(
+                partial(opening, name, exchange=exchange, segment=segment, kind=kind), exchange
+            )
+            for name, exchange in exchanges.items()
+            if live_slots(settings, name)
+            for segment in ("", *definition_of(name).segments)
+            for kind in definition_of(name).of_segment(segment).live
+        }
+        for name, exchange in exchanges.items():
+            if (open_stream := definition_of(name).open_stream) is not None and live_slots(settings, name):
+                stream = open_stream(
+                    AdapterContext(settings.config_of(name), clock, jitter, counters), exchange.adapter
+                )
+                markets[name] = LiveMarket(stream, LocalNumbers(stream.recent), exchange.markets.find, "ccxt trade")
+    except BaseException:
+        spill.close()
+        raise
+    live = LiveService(
+        shared=shared,
+        log=log,
+        markets=markets,
+        source_id=source_id,
+        ended_epoch=spill.claim(epoch),
+        rules=GapFillRules(hold_ns=settings.gap_wait_ms * 1_000_000, fill_trades_max=settings.fill_trades_max),
+        clock=clock,
+    )
+    return live
+
+
+def _with_aliases(open_market: Callable[[], LiveMarket], exchange: Exchange) -> LiveMarket:
+    market = open_market()
+    if not isinstance(exchange.adapter, OwnMarketsAdapter):
+        return market
+    first = cast("LiveConnections", market.connections)
+    aliased = AliasedConnections(first, lambda: cast("LiveConnections", open_market().connections))
+    return replace(market, connections=aliased)

@@ -1,0 +1,126 @@
+"""When each feed of a process sends its heartbeat (decision 0070)."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Any, NamedTuple
+
+import structlog
+
+from ingestors.engine.timetable import Timetable
+from ingestors.feeds.dependencies import FeedDependencies
+from relay.model.kinds.registry import KINDS, TICK
+from relay.model.periods import MINUTE_NS, SECOND_NS
+from relay.model.scaled import INT64_MAX
+from relay.protocol.deadlines import AWAITED_REST_NS
+from relay.protocol.topics import split_feed
+
+__all__ = ["Heartbeats", "bar_wait_ns"]
+
+_LOG = structlog.get_logger(__name__)
+_AT_ONCE = 32
+_FEEDS_WITHOUT_REST = 200
+_PHASES_S = {name: index for index, name in enumerate(sorted(KINDS, key=lambda name: name != TICK.name))}
+"""The feeds of a kind have their turn together, and so share requests to the log. That of trades ends bars."""
+
+
+def bar_wait_ns(due_ns: int, *, told_ns: int, traded_ns: int) -> int:
+    """Return how long it is until a heartbeat may end a bar of one second, or of a multiple of five seconds.
+
+    Args:
+        due_ns: the exchange time that it would report if its connection had just had a frame.
+        told_ns: what the last one has reported.
+        traded_ns: the time of the newest trade.
+    """
+    step_ns = AWAITED_REST_NS if due_ns - traded_ns <= MINUTE_NS else MINUTE_NS
+    step_end_ns = due_ns - due_ns % step_ns
+    second_end_ns = traded_ns - traded_ns % SECOND_NS + SECOND_NS
+    # The last bound lets a feed whose time stands still return to the slower rate.
+    for end_ns in (step_end_ns, second_end_ns):
+        if told_ns < end_ns <= due_ns < end_ns + AWAITED_REST_NS:
+            return 0
+    wait_ns = step_end_ns + step_ns - due_ns
+    return min(wait_ns, second_end_ns - due_ns) if second_end_ns > due_ns else wait_ns
+
+
+class _Entry(NamedTuple):
+    send: Callable[[], None]
+    awaited_from_ns: Callable[[], int]
+    rest_ns: Callable[[], int]
+    phase_s: int
+
+    def turn_after(self, second: int) -> int:
+        """Return the next second in which it has a heartbeat even at rest."""
+        rest_s = self.rest_ns() // SECOND_NS
+        return second + rest_s - (second - self.phase_s) % rest_s
+
+
+class Heartbeats:
+    """Sends a heartbeat a second for each feed. With many feeds, those that nobody waits for are sent less often.
+
+    Args:
+        order: returns a feed's sort key among the heartbeats of one second.
+    """
+
+    def __init__(self, shared: FeedDependencies, order: Callable[[str], Any] = str) -> None:
+        self._order = order
+        self._shared = shared
+        self._entries: dict[str, _Entry] = {}
+        self._timetable = Timetable()
+
+    @property
+    def are_many(self) -> bool:
+        """Whether there are so many feeds that they rest."""
+        return len(self._entries) > _FEEDS_WITHOUT_REST
+
+    def add(
+        self, name: str, send: Callable[[], None], awaited_from_ns: Callable[[], int], rest_ns: Callable[[], int]
+    ) -> None:
+        """Register a feed. See :meth:`Feed.awaited_from_ns` and :meth:`Feed.rest_ns`."""
+        self.activate(name)
+        _, kind = split_feed(name)
+        self._entries[name] = _Entry(send, awaited_from_ns, rest_ns, _PHASES_S[kind])
+
+    def activate(self, name: str) -> None:
+        """Something has happened to a feed, so its next heartbeat may be awaited sooner than it has said."""
+        self._timetable.put(name)
+
+    def remove(self, name: str) -> None:
+        """Unregister a feed."""
+        self._entries.pop(name, None)
+
+    def send(self, name: str) -> None:
+        """Send a feed's heartbeat now, unless it has ended."""
+        if (entry := self._entries.get(name)) is None:
+            return
+        try:
+            entry.send()
+        except Exception:  # noqa: BLE001 - the other feeds need theirs
+            self._shared.counters.add("live.turns.failed")
+            _LOG.exception("live_turn_failed")
+
+    async def send_due(self, since_s: int, now_s: int) -> None:
+        """Send the heartbeats due since the wall-clock second ``since_s``, yielding to the loop between batches."""
+        may_rest = self.are_many and now_s > since_s
+        names = self._timetable.take(now_s if may_rest else INT64_MAX)
+        if not may_rest:
+            names = list(self._entries)
+        due = []
+        for name in filter(self._entries.__contains__, names):
+            entry = self._entries[name]
+            if not may_rest or entry.turn_after(since_s) <= now_s or not entry.awaited_from_ns():
+                due.append(name)
+            else:
+                self._plan(name, now_s)
+        due.sort(key=self._order)
+        for start in range(0, len(due), _AT_ONCE):
+            with self._shared.sink.batched():
+                for name in due[start : start + _AT_ONCE]:
+                    self.send(name)
+                    self._plan(name, now_s)
+            await asyncio.sleep(0)
+
+    def _plan(self, name: str, now_s: int) -> None:
+        if (entry := self._entries.get(name)) is not None:
+            self._timetable.put(name, min(entry.turn_after(now_s), entry.awaited_from_ns() // SECOND_NS))

@@ -1,0 +1,267 @@
+"""The feed of an order book (proto/spec/0032).
+
+::
+
+    event ─► BookDriver, BookEngine ─► BookJournal ─► BookJoiner ─► rows to store
+                                            ├─► changes to publish
+                                            └─► BookTopics
+
+While updates come in order, its lane applies and publishes them instead, and ``_drain`` collects their rows. The lane
+opens whenever a ``gate.closed()`` block is left.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import structlog
+
+from ingestors.engine.values import Listing
+from ingestors.exchanges.definition import BookSync
+from ingestors.feeds.dependencies import FeedDependencies
+from ingestors.feeds.engine.books.joiner import BookJoiner, state_name
+from ingestors.feeds.engine.commands import FeedPhase
+from ingestors.feeds.engine.records import FeedRecords
+from ingestors.feeds.engine.values import Carried, SocketEvent
+from ingestors.feeds.engine.witness import Best
+from ingestors.feeds.kinds.book_driver import BookDriver
+from ingestors.feeds.kinds.book_topics import BookTopics
+from ingestors.feeds.kinds.feed import Feed
+from ingestors.feeds.lanes import Lane
+from relay.model.books.journal import BookJournal, RunState
+from relay.model.books.levels import is_within
+from relay.model.books.validity import MUTE, is_crossed
+from relay.model.kinds.registry import BOOK
+from relay.protocol.v1.work_pb2 import FeedCut
+
+__all__ = ["BookFeed"]
+
+_LOG = structlog.get_logger(__name__)
+_TYPE_ID = bytes([BOOK.type_id])
+
+
+class BookFeed(Feed):
+    """Publishes and logs one book. Its heartbeats are not logged, because its rows prove quiet time themselves."""
+
+    def __init__(
+        self,
+        listing: Listing,
+        sync: BookSync,
+        records: FeedRecords,
+        shared: FeedDependencies,
+        resubscribe: Callable[[], None],
+        *,
+        lane: Lane | None = None,
+    ) -> None:
+        super().__init__(listing, records, shared, lane=lane)
+        self._joiner = BookJoiner(self.output.store)
+        self._journal = BookJournal(
+            records.ticker,
+            store=self._joiner.add,
+            publish=self._publish,
+            first_number=lambda _: shared.wall_ns() // 1000,
+            attempt=records.attempt,
+            amount_unit=self._amount_unit(),
+        )
+        self._driver = BookDriver(
+            listing,
+            self._journal,
+            sync,
+            shared,
+            resubscribe,
+            self._wake,
+            is_shadow=lambda: not self.output.is_open,
+            lane_closed=self.gate.closed,
+        )
+        self._topics = BookTopics(self._journal, self.output, shared)
+        self._counted = 0
+        self._is_stopped = False
+
+    def on_event(self, event: SocketEvent) -> None:
+        with self.gate.closed():
+            if type(event) is Carried:
+                self.proof = event.proof
+            self._driver.on_event(event)
+            self._follow_cut()
+            if self._topics.has_depths:
+                self._topics.send_depths(self._shared.monotonic_ns())
+            self._wake()
+
+    def on_timer(self, now_ns: int) -> None:
+        engine = self._driver.engine
+        with self.gate.closed():
+            self._check(now_ns)
+            self._driver.on_timer(self.market.listing.status)
+            self._topics.on_timer(now_ns)
+        # A book that waits for a fetch needs no timer: there may be thousands, and the heartbeat checks them.
+        is_due = (engine.has_deadline and not engine.is_fetching) or self._topics.has_deadline
+        self.rests_while = None if is_due else self.proof.doubt
+
+    def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
+        with self.gate.closed():
+            if self._driver.is_due:
+                self._wake()
+            self._check(self._shared.monotonic_ns())
+            if wall_ns:
+                self._driver.engine.prove_quiet(wall_ns)
+        super().on_alive(wall_ns, lag_ns=lag_ns)
+
+    def heartbeat(self) -> None:
+        journal = self._journal
+        output = self.output
+        sink = self._shared.sink
+        with self.gate.closed():
+            self._follow_cut()
+            output.batch.flush()
+            if (not self._shared.forwarder.is_crowded and output.count_dropped()) or output.take_recovery():
+                # Without a whole book after the hole, no later row could be read.
+                journal.checkpoint()
+        self._shared.counters.add("live.book.messages", output.emitted - self._counted)
+        self._counted = output.emitted
+        output.newest_ns = journal.time_ns
+        if sink.is_read(output.heartbeat_topic) or not sink.knows_readers:
+            self._publish_heartbeat(
+                self.phase,
+                last_number=journal.published or None,
+                reached_ns=journal.time_ns,
+                gap_count=max(0, journal.runs - 1),
+            )
+
+    def stop(self) -> None:
+        with self.gate.closed():
+            self._driver.stop()
+        self._is_stopped = True
+        self._topics.send_depths(self._shared.monotonic_ns())
+        self.heartbeat()
+
+    def awaited_from_ns(self) -> int:
+        """After records were dropped, the heartbeat stores the whole book again."""
+        return 0 if self.output.batch.dropped else super().awaited_from_ns()
+
+    def on_subscription(self, topic: bytes, *, is_on: bool) -> None:
+        with self.gate.closed():
+            self._topics.on_subscription(topic, is_on=is_on)
+        self._wake()
+
+    def flush(self) -> bool:
+        self.gate.collect()
+        return self.output.batch.flush()
+
+    def may_hold_back(self, *, are_many: bool) -> bool:  # noqa: ARG002 - only the sink reads them
+        return True
+
+    @property
+    def phase(self) -> FeedPhase:
+        if self._is_stopped:
+            return FeedPhase.DOWN
+        if self._journal.levels is None:
+            return FeedPhase.CONNECTING
+        return FeedPhase.MUTE if self._journal.doubt else FeedPhase.UP
+
+    def reason(self, phase: FeedPhase) -> str:
+        return "" if phase is FeedPhase.UP else self.fault or self._journal.reason or self._journal.doubt
+
+    @property
+    def best(self) -> Best | None:
+        if (levels := self._journal.levels) is None:
+            return None
+        best = levels.best()
+        is_known = is_within(best, self._journal.bounds) and not is_crossed(best)
+        return Best.of(best, levels.decimals) if is_known else None
+
+    @property
+    def chain(self) -> int | None:
+        return self._driver.engine.breaks if self.phase is FeedPhase.UP else None
+
+    def on_mute(self) -> None:
+        with self.gate.closed():
+            self._driver.engine.fail(MUTE, self._shared.wall_ns())
+
+    @property
+    def holds_from(self) -> int | None:
+        return self._joiner.holds_from if self.phase is FeedPhase.UP else None
+
+    @property
+    def interruptions(self) -> int:
+        return self._journal.runs + (self._journal.levels is None)
+
+    @property
+    def is_in_doubt(self) -> bool:
+        return bool(self._journal.doubt)
+
+    def has_reached(self, from_ns: int) -> bool:
+        return not self._joiner.is_holding and self._journal.is_settled and self._journal.last_row[1] >= from_ns
+
+    def _hold(self) -> None:
+        self._joiner.hold(attempt=self._records.attempt, amount_unit=self._amount_unit())
+
+    def _join(self, cut: FeedCut) -> None:
+        self._joiner.take_over(cut, self._journal, self._shared.wall_ns())
+        self._journal.announce()
+        self._wake()
+
+    def _follow_cut(self) -> None:
+        journal = self._journal
+        if self._joiner.follow(journal) and journal.last_row[0] < journal.published:
+            # Subscribers compare their last number with that of heartbeats, until a snapshot.
+            journal.announce()
+
+    def _position(self, *, is_proved: bool) -> FeedCut:  # noqa: ARG002 - its rows prove their own time
+        self.output.batch.flush()
+        journal = self._journal
+        if self._joiner.cut is not None:
+            return self._joiner.cut
+        number, time_ns = journal.last_row
+        if not journal.is_settled:
+            return FeedCut(number=number, time=journal.received_ns)
+        last = state_name(journal.sequence, journal.levels)
+        return FeedCut(is_whole=journal.levels is not None, number=number, time=time_ns, last=last)
+
+    def _open(self, lane: Lane) -> bool:
+        engine = self._driver.engine
+        levels = self._journal.levels
+        if levels is None or self._topics.has_depths or self._joiner.is_holding:
+            return False
+        if (expected := engine.expected) is None:
+            return False
+        terms = self._terms(is_withheld=bool(self._journal.doubt))
+        stamp = self.output.next_stamp
+        return lane.native.open_book(lane.symbol, self._records.ticker, levels, engine.safe, stamp, terms, expected)
+
+    def _drain(self, lane: Lane) -> bool:
+        if (run := lane.native.drain_book(lane.symbol)) is None:
+            return False
+        records, state, received_ns = run
+        taken = 0
+        for messages, count in records:
+            self.output.batch.add_framed(messages, count)
+            taken += count
+        self._driver.on_taken(taken)
+        self._driver.engine.advance(RunState._make(state), received_ns)
+        if self._driver.engine.has_deadline:
+            self._wake()
+        if not self._journal.doubt:
+            self._shared.stamper.skip(self.output.topic, taken)
+            self._shared.counters.add("live.book.native", taken)
+            self.output.emitted += taken
+        return True
+
+    def _heard(self) -> int | None:
+        return None if self._journal.levels is None else self._journal.received_ns
+
+    def _check(self, now_ns: int) -> None:
+        engine = self._driver.engine
+        wall_ns = self._shared.wall_ns()
+        engine.check(now_ns, wall_ns, self.market.end(engine.exchange_ns, wall_ns))
+
+    def _publish(self, body: bytes) -> None:
+        output = self.output
+        if not output.is_open:
+            return
+        output.emitted += 1
+        output.publish(output.topic, _TYPE_ID + body)
+        if self._journal.levels is None:
+            _LOG.warning("book_invalidated", ticker=self._records.ticker, reason=self._journal.reason)
+        elif self._journal.doubt:
+            self._shared.counters.add("live.book.withheld")
+            self._shared.warnings.warn("book_withheld", ticker=self._records.ticker, reason=self._journal.doubt)

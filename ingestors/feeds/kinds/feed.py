@@ -1,0 +1,367 @@
+"""What the feeds of all data kinds share, and what an attempt asks of them.
+
+::
+
+    source ─► ordering ─► joiner ─► output
+      └──────── lane ────────────────┘
+
+Trades are held before their ordering, because that finds the cut by the ids. Of a book, only the rows to store pass
+the joiner: its readers start again from a whole book.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from typing import Any
+
+import structlog
+
+from ingestors.engine.values import Listing, ListingStatus
+from ingestors.feeds.dependencies import FeedDependencies, for_ever
+from ingestors.feeds.engine.commands import FeedPhase
+from ingestors.feeds.engine.lag import FeedLag
+from ingestors.feeds.engine.market_end import MarketWatch
+from ingestors.feeds.engine.proof import ConnectionProof
+from ingestors.feeds.engine.records import FeedRecords
+from ingestors.feeds.engine.values import BadMessage, SocketEvent
+from ingestors.feeds.engine.witness import Best
+from ingestors.feeds.kinds.lane_gate import LaneGate
+from ingestors.feeds.kinds.output import Output
+from ingestors.feeds.lanes import Lane, Terms
+from ingestors.feeds.spill import LogEntry
+from ingestors.slots.engine.log_watermark import NOT_LOGGED, Logged
+from relay.model.contracts import is_contract
+from relay.model.scaled import INT64_MAX
+from relay.protocol.deadlines import REST_NS, SKEW_NS
+from relay.protocol.v1.work_pb2 import FeedCut
+
+__all__ = ["Feed"]
+
+_LOG = structlog.get_logger(__name__)
+_NO_PROOF = ConnectionProof(0)
+
+
+class Feed(ABC):
+    """The stages of one attempt. Every method runs on the event loop and returns at once.
+
+    It is a :class:`~ingestors.feeds.engine.standby.TransferableFeed`, which describes the methods for handovers.
+
+    Args:
+        lease_end_ns: returns when the attempt's lease ends by the monotonic clock, for a feed that must end with it.
+
+    Attributes:
+        proof: of the connection that carries its state, if it has a state.
+        rests_while: :meth:`on_timer` is skipped while ``proof.doubt`` equals this; None to always call it.
+        on_activated: called when its timer or a heartbeat may be due, or it has had messages outside its lane.
+        passed_ns: returns the wall time before which all that the exchange has sent on its connection has come.
+        is_log_awaited: whether bars, triggers or repairs may wait for its log records, and not only the sink.
+        fault: why the ticker cannot be subscribed, for heartbeats and the status page.
+        is_connection_in_doubt: for a kind without a state. It is known only while a handover depends on it.
+        is_overtaken: another attempt has the feed, and this one only reads what has waited in its connection.
+        witnessed_ns: the wall time until which its channel is known not to have been mute.
+    """
+
+    def __init__(
+        self,
+        listing: Listing,
+        records: FeedRecords,
+        shared: FeedDependencies,
+        *,
+        output: Output | None = None,
+        lane: Lane | None = None,
+        lease_end_ns: Callable[[], int] = for_ever,
+    ) -> None:
+        self._records = records
+        self._shared = shared
+        self._lease_end_ns = lease_end_ns
+        self.output = output or Output(records, shared)
+        self.gate = LaneGate(lane, open_lane=self._open_if_active, drain=self._drain, on_drained=self._activate)
+        self.market = MarketWatch(listing, shared.wall_ns())
+        self.lag = FeedLag(shared.lagging_after_ns, shared.monotonic_ns())
+        self.proof = _NO_PROOF
+        self.rests_while: str | None = None
+        self.on_activated: Callable[[], None] = lambda: None
+        self.passed_ns: Callable[[], int] = int
+        self.is_log_awaited = True
+        self.fault = ""
+        self.is_connection_in_doubt = False
+        self.is_overtaken = False
+        self.witnessed_ns = INT64_MAX
+
+    # Its life
+
+    def start(self) -> None:  # noqa: B027
+        """Begin, before the first heartbeat."""
+
+    @abstractmethod
+    def on_event(self, event: SocketEvent) -> None:
+        """Take what the ticker's socket delivered."""
+
+    @abstractmethod
+    def on_timer(self, now_ns: int) -> None:
+        """Do what is due."""
+
+    def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
+        """Take how far the ticker's connection has been processed (0 without one), and how far behind it is."""
+        lag = self.lag
+        if lag.take(lag_ns, self._shared.monotonic_ns(), is_connected=wall_ns > 0):
+            self._shared.counters.add("live.lagging", int(lag.is_lagging))
+            event = "feed_lagging" if lag.is_lagging else "feed_caught_up"
+            self._shared.warnings.warn(event, ticker=self._records.ticker, age_ms=lag.age_ms)
+
+    @abstractmethod
+    def heartbeat(self) -> None:
+        """Publish and log a heartbeat."""
+
+    @abstractmethod
+    def stop(self) -> None:
+        """End with a heartbeat that says DOWN."""
+
+    # Its readers, and the log
+
+    def awaited_from_ns(self) -> int:
+        """Return 0 if anybody waits for its next heartbeat.
+
+        Otherwise return the wall time before which nobody will, unless the feed is stirred.
+        """
+        return 0 if self._shared.sink.is_read(self.output.heartbeat_topic) else INT64_MAX
+
+    def rest_ns(self) -> int:
+        """Return the longest time between two heartbeats."""
+        return REST_NS
+
+    def on_subscription(self, topic: bytes, *, is_on: bool) -> None:  # noqa: B027
+        """One of the feed's depth or snapshot topics has gained its first subscriber, or lost its last."""
+
+    def on_readers(self) -> None:
+        """The subscribers of its topic may have changed, which a lane learns when it opens."""
+        with self.gate.closed():
+            self.on_activated()
+
+    @abstractmethod
+    def flush(self) -> bool:
+        """Append the published messages that wait for the log; return whether there were any."""
+
+    def may_hold_back(self, *, are_many: bool) -> bool:
+        """Return whether one :meth:`flush` a second is enough, in a process with many feeds or with few."""
+        return are_many and not self.is_log_awaited
+
+    def on_acknowledged(self, entry: LogEntry) -> None:  # noqa: B027
+        """The log has a record of this feed."""
+
+    @property
+    def logged(self) -> Logged:
+        """Where the next attempt resumes, if the kind can be fetched afterwards."""
+        return NOT_LOGGED
+
+    @property
+    def is_logged(self) -> bool:
+        """Whether the log is known to have all that it has published."""
+        return False
+
+    # Its health
+
+    @property
+    @abstractmethod
+    def phase(self) -> FeedPhase:
+        """The phase on the status page."""
+
+    def reason(self, phase: FeedPhase) -> str:
+        """Return why it is in a phase; empty if it works, or if no more is known."""
+        return self.fault if phase in (FeedPhase.CONNECTING, FeedPhase.MUTE) else ""
+
+    def status(self) -> dict[str, Any]:
+        """Return the feed's entry of the status page."""
+        phase = self.phase
+        is_halted = phase is FeedPhase.UP and self._market_status() is not ListingStatus.ACTIVE
+        return {
+            "state": "HALTED" if is_halted else phase.value,
+            "data_age_ms": self.lag.age_ms,
+            "lagging": self.lag.is_lagging,
+            "open_gaps": 0,
+            "reason": self.reason(phase),
+        }
+
+    # Its witnesses
+
+    @property
+    def best(self) -> Best | None:
+        """The best levels that the channel of a book or of quotes has sent; None if they are not known."""
+        return None
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether a subscription to quotes has sent nothing yet."""
+        return False
+
+    def newest_sequence(self) -> int | None:
+        """Return the exchange's sequence of its newest state; None if it does not order states by one."""
+        return None
+
+    def heard(self, before: int | None) -> int | None:
+        """Return a number that changes with each message of the channel; None if no message can be expected.
+
+        Args:
+            before: the last result. The lane is only asked if the engine has nothing newer.
+        """
+        if self._heard() == before and self.gate.collect():
+            self.on_activated()
+        return self._heard()
+
+    def on_witnessed(self, wall_ns: int, *, is_recent: bool, lead_ns: int, may_be_proved: bool = False) -> None:  # noqa: B027
+        """Take until when the channel is known not to have been mute, and how far the clock may be ahead."""
+
+    @property
+    def awaits_witness(self) -> bool:
+        """Whether messages have ended an unproved silence, and wait for :meth:`settle` to be stored."""
+        return False
+
+    def settle(self, *, is_proved: bool) -> None:  # noqa: B027
+        """Store the messages that wait for a witness: in their run if the silence is proved, or else in a new one."""
+
+    @property
+    def chain(self) -> int | None:
+        """A number that stays while each update comes promptly and proves that none was missed; None if none does."""
+        return None
+
+    def on_mute(self) -> None:  # noqa: B027
+        """The channel has left out a change. A ``Stalled`` event follows."""
+
+    # Handovers
+
+    @property
+    @abstractmethod
+    def holds_from(self) -> int | None: ...
+
+    @property
+    @abstractmethod
+    def interruptions(self) -> int: ...
+
+    @property
+    def is_in_doubt(self) -> bool:
+        return self.is_connection_in_doubt
+
+    @property
+    def is_interrupted(self) -> bool:
+        return self.phase is FeedPhase.CONNECTING
+
+    def has_passed(self, wall_ns: int, subscribed_ns: int) -> bool:
+        return self.passed_ns() >= wall_ns + SKEW_NS and self.witnessed_ns >= subscribed_ns + SKEW_NS
+
+    @abstractmethod
+    def has_reached(self, from_ns: int) -> bool: ...
+
+    def can_repeat(self, mark: FeedCut) -> bool:  # noqa: ARG002
+        return True
+
+    def place(self) -> FeedCut | None:
+        with self.gate.closed():
+            self.flush()
+            place = self._position(is_proved=True)
+        return place if place.is_whole and place.HasField("number") else None
+
+    def cut(self, *, is_proved: bool) -> FeedCut | None:
+        if not self._is_leased():
+            return None
+        with self.gate.closed():
+            self.flush()
+            self.output.is_open = False
+            return self._position(is_proved=is_proved)
+
+    def silence(self) -> None:
+        self.cut(is_proved=False)
+        self.output.is_open = False
+
+    def hold(self) -> None:
+        """Begin as a shadow: the joiner keeps the recent messages, and the output is closed."""
+        self.output.is_open = False
+        self._hold()
+
+    def take_over(self, cut: FeedCut) -> None:
+        self.output.is_open = True
+        self._join(cut)
+
+    # What each kind supplies
+
+    @abstractmethod
+    def _hold(self) -> None:
+        """Let the joiner hold messages."""
+
+    @abstractmethod
+    def _join(self, cut: FeedCut) -> None:
+        """Let the joiner pass on what follows a cut."""
+
+    @abstractmethod
+    def _position(self, *, is_proved: bool) -> FeedCut:
+        """Return the result of :meth:`cut`."""
+
+    @abstractmethod
+    def _open(self, lane: Lane) -> bool:
+        """Open the lane where the engine stands; return whether it is open."""
+
+    @abstractmethod
+    def _drain(self, lane: Lane) -> bool:
+        """Account for what the lane has taken since the last call; return whether there was any."""
+
+    def _heard(self) -> int | None:
+        return None
+
+    # What the kinds share
+
+    def _activate(self) -> None:
+        self.on_activated()
+
+    def _wake(self) -> None:
+        self.rests_while = None
+        self.on_activated()
+
+    def _is_leased(self) -> bool:
+        return self._shared.monotonic_ns() < self._lease_end_ns()
+
+    def _open_if_active(self, lane: Lane) -> bool:
+        """A lane publishes by itself, past the output."""
+        return self.output.is_open and self._open(lane)
+
+    def _terms(self, *, is_withheld: bool = False) -> Terms:
+        is_read = self._shared.sink.is_read(self.output.topic)
+        return Terms(is_read, self.proof.connection, self._lease_end_ns(), is_withheld)
+
+    def _amount_unit(self) -> str:
+        """Return the unit as messages name it; empty for a spot market."""
+        ticker = self._records.ticker
+        return str(self.market.listing.unit.named(ticker)) if is_contract(ticker) else ""
+
+    def _market_status(self) -> ListingStatus:
+        return self.market.status(self.output.newest_ns, self._shared.wall_ns())
+
+    def _publish_heartbeat(
+        self,
+        phase: FeedPhase,
+        *,
+        last_number: int | None,
+        reached_ns: int,
+        quiet_until_ns: int = 0,
+        gap_count: int,
+        gap_sequence: int = 0,
+    ) -> bytes:
+        """Publish a heartbeat, and return it with its stamp."""
+        body = self._records.heartbeat(
+            phase,
+            reached_ns=reached_ns,
+            last_number=last_number,
+            last_ns=self.output.newest_ns,
+            quiet_until_ns=quiet_until_ns,
+            gap_count=gap_count,
+            gap_sequence=gap_sequence,
+            market_status=self._market_status(),
+            reason=self.reason(phase),
+            lag_ms=max(1, self.lag.age_ms) if self.lag.is_lagging else 0,
+            now_ns=self._shared.wall_ns(),
+            is_witnessed=self.witnessed_ns != INT64_MAX,
+        )
+        return self.output.publish(self.output.heartbeat_topic, body)
+
+    def _note_unreadable(self, event: BadMessage) -> None:
+        self._shared.counters.add("live.trades.bad")
+        _LOG.warning("trade_refused", ticker=self._records.ticker, reason=event.text)

@@ -1,0 +1,57 @@
+"""The one place at which a feed's messages pass from its engine to its lane and back (decision 0070)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Self
+
+from ingestors.feeds.lanes import Lane
+
+__all__ = ["LaneGate"]
+
+
+class LaneGate:
+    """An open lane owns the feed's next number and stamp, so the engine may be changed only inside :meth:`closed`.
+
+    Args:
+        lane: None where the accelerator does not read these messages.
+        open_lane: opens it where the engine stands, if its state allows that; returns whether it is open.
+        drain: accounts for what the lane has taken since the last call; returns whether there was any.
+        on_drained: called when closing it has brought messages.
+    """
+
+    def __init__(
+        self,
+        lane: Lane | None,
+        *,
+        open_lane: Callable[[Lane], bool],
+        drain: Callable[[Lane], bool],
+        on_drained: Callable[[], None],
+    ) -> None:
+        self.lane = lane
+        self._open_lane = open_lane
+        self._drain = drain
+        self._on_drained = on_drained
+        self._open: Lane | None = None
+        self._depth = 0
+
+    def closed(self) -> Self:
+        """Return a context in which the engine is up to date, and in charge of the next message. It may be nested."""
+        return self
+
+    def collect(self) -> bool:
+        """Bring the engine up to date, and leave the lane open. Return whether that has brought messages."""
+        return self._open is not None and self._drain(self._open)
+
+    def __enter__(self) -> None:
+        if (lane := self._open) is not None:
+            if self._drain(lane):
+                self._on_drained()
+            lane.native.close(lane.symbol)
+            self._open = None
+        self._depth += 1
+
+    def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
+        self._depth -= 1
+        if self.lane is not None and not self._depth and error_type is None and self._open_lane(self.lane):
+            self._open = self.lane

@@ -1,0 +1,353 @@
+"""The feed of a kind without consecutive ids, such as quotes."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import structlog
+
+from ingestors.engine.pauses import PAUSE_NS
+from ingestors.engine.values import Listing
+from ingestors.exchanges.quotes import best_of
+from ingestors.feeds.dependencies import FeedDependencies, for_ever
+from ingestors.feeds.engine.commands import FeedPhase
+from ingestors.feeds.engine.messages.engine import MessageEngine
+from ingestors.feeds.engine.records import FeedRecords
+from ingestors.feeds.engine.values import BadMessage, Carried, Connected, Disconnected, Messages, SocketEvent, Stalled
+from ingestors.feeds.engine.witness import Best
+from ingestors.feeds.kinds.feed import Feed
+from ingestors.feeds.lanes import Lane
+from relay.model.kinds.registry import KINDS, QUOTE
+from relay.protocol.deadlines import LEASE_NS, WORK_HEARTBEAT_NS
+from relay.protocol.topics import SNAPSHOT_MARK
+from relay.protocol.v1.book_pb2 import Quote
+from relay.protocol.v1.work_pb2 import FeedCut
+
+__all__ = ["MessageFeed"]
+
+_LOG = structlog.get_logger(__name__)
+
+
+class MessageFeed(Feed):
+    """Drives a :class:`MessageEngine`; ``resubscribe`` makes the exchange start the ticker again.
+
+    Nothing is published once the lease has ended, because the next attempt may publish the same messages.
+    """
+
+    def __init__(
+        self,
+        listing: Listing,
+        engine: MessageEngine,
+        records: FeedRecords,
+        shared: FeedDependencies,
+        resubscribe: Callable[[], None],
+        *,
+        lane: Lane | None = None,
+        lease_end_ns: Callable[[], int] = for_ever,
+    ) -> None:
+        super().__init__(listing, records, shared, lane=lane, lease_end_ns=lease_end_ns)
+        self._engine = engine
+        self._resubscribe = resubscribe
+        self._kind = KINDS[records.kind]
+        self._type_id = bytes([self._kind.type_id])
+        self._unit = self._amount_unit() if self._kind is QUOTE else ""
+        self._current = b""
+        """The present state with its stamp, for a new subscriber."""
+        self._told = engine.state
+        self._is_resubscribing = False
+        if self._kind.has_state:
+            engine.follow_state()
+
+    def on_event(self, event: SocketEvent) -> None:
+        with self.gate.closed():
+            match event:
+                case Messages() if not self._is_leased():
+                    self._interrupt()
+                case Messages():
+                    self._on_messages(event)
+                case Connected():
+                    self._on_connected()
+                case Carried(_, proof, is_continued):
+                    self.proof = proof
+                    if self._engine.on_carried(proof, is_continued=is_continued):
+                        self._send(())
+                        self._current = b""
+                case Disconnected():
+                    self._interrupt()
+                case Stalled():
+                    self._interrupt(FeedPhase.MUTE)
+                case BadMessage():
+                    # The message that could not be read is missing from the run.
+                    self._note_unreadable(event)
+                    self._interrupt()
+                    self._subscribe_again()
+            self._wake()
+
+    def on_timer(self, now_ns: int) -> None:
+        self._check(now_ns)
+        self.rests_while = None if self._may_be_overtaken(now_ns) else self.proof.doubt
+
+    def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
+        self._check(self._shared.monotonic_ns())
+        self._engine.on_alive(wall_ns)
+        super().on_alive(wall_ns, lag_ns=lag_ns)
+
+    def heartbeat(self) -> None:
+        self.flush()
+        engine = self._engine
+        self._told = engine.state
+        stamped = self._publish_heartbeat(
+            self._told,
+            last_number=engine.numbering.last_number,
+            reached_ns=max(engine.numbering.newest_ns, engine.quiet_until_ns),
+            quiet_until_ns=engine.quiet_until_ns,
+            gap_count=engine.gap_count,
+        )
+        # In the log, it would overtake the rows that wait.
+        if not self.awaits_witness:
+            self.output.log_heartbeat(stamped)
+
+    def stop(self) -> None:
+        self._interrupt(FeedPhase.DOWN)
+        self.heartbeat()
+
+    def awaited_from_ns(self) -> int:
+        """A trigger evaluates a state only once a heartbeat that says UP has passed its time."""
+        if self.is_log_awaited and self._kind.has_state and self._engine.state is FeedPhase.UP:
+            return 0
+        return super().awaited_from_ns()
+
+    def on_subscription(self, topic: bytes, *, is_on: bool) -> None:
+        if not is_on or SNAPSHOT_MARK not in topic:
+            return
+        self._check(self._shared.monotonic_ns())
+        if self._current and not self._engine.doubt.reason:
+            self.output.repeat(topic, self._current)
+
+    def flush(self) -> bool:
+        self.gate.collect()
+        self._store_late()
+        was_waiting = self.output.flush()
+        self.output.count_dropped()
+        return was_waiting
+
+    @property
+    def phase(self) -> FeedPhase:
+        return self._engine.health
+
+    def reason(self, phase: FeedPhase) -> str:
+        return super().reason(phase) or (self._engine.reason if phase is FeedPhase.MUTE else "")
+
+    @property
+    def best(self) -> Best | None:
+        return None if (state := self._engine.present) is None else best_of(state)
+
+    @property
+    def is_waiting(self) -> bool:
+        return self._engine.present is None
+
+    def newest_sequence(self) -> int | None:
+        if self.gate.collect():
+            self.on_activated()
+        after = self._engine.order.after
+        return None if after is None else after[0]
+
+    def on_witnessed(self, wall_ns: int, *, is_recent: bool, lead_ns: int, may_be_proved: bool = False) -> None:
+        self.witnessed_ns = wall_ns
+        if is_recent:
+            self._engine.on_witnessed(wall_ns, is_recent=True, lead_ns=lead_ns)
+            return
+        # The next message may begin a new run, which a lane cannot do.
+        with self.gate.closed():
+            self._engine.on_witnessed(wall_ns, is_recent=False, lead_ns=lead_ns, may_be_proved=may_be_proved)
+
+    @property
+    def awaits_witness(self) -> bool:
+        return self._engine.numbering.awaits_witness
+
+    def settle(self, *, is_proved: bool) -> None:
+        if not self.awaits_witness:
+            return
+        with self.gate.closed():
+            self._engine.numbering.settle(is_proved=is_proved)
+            self._send(())
+
+    @property
+    def holds_from(self) -> int | None:
+        return 0 if self._engine.health is FeedPhase.UP else None
+
+    @property
+    def interruptions(self) -> int:
+        held = self._engine.joiner.held
+        return self._engine.numbering.breaks if held is None else held.interruptions
+
+    @property
+    def is_in_doubt(self) -> bool:
+        return bool(self._engine.doubt.reason) or self.is_connection_in_doubt
+
+    def has_reached(self, from_ns: int) -> bool:  # noqa: ARG002 - the successor finds its place by the last message
+        return not self._engine.numbering.is_undecided and not self._engine.doubt.reason
+
+    def can_repeat(self, mark: FeedCut) -> bool:
+        return self._engine.joiner.holds_all_after(self._kind.message.FromString(mark.last), mark.until)
+
+    def place(self) -> FeedCut | None:
+        place = super().place()
+        return place if place is not None and self._engine.order.is_placed(self._engine.numbering.last) else None
+
+    def cut(self, *, is_proved: bool) -> FeedCut | None:
+        self.settle(is_proved=False)
+        with self.gate.closed():
+            self._engine.end_late()
+        return super().cut(is_proved=is_proved)
+
+    def _hold(self) -> None:
+        self._engine.joiner.hold()
+
+    def _join(self, cut: FeedCut) -> None:
+        last = self._kind.message.FromString(cut.last) if cut.last else None
+        ready = self._engine.succeed(last, cut.until, self._shared.wall_ns(), is_whole=cut.is_whole)
+        # Subscribers may have had newer states than those that follow a mark.
+        is_outdated = cut.is_mark and self._kind.has_state and not self._kind.is_repaired
+        self._send(ready[-1:] if is_outdated else ready)
+        if self._kind.has_state and not self._current and self._engine.numbering.is_whole:
+            self._current = self._type_id + cut.last
+        self._wake()
+
+    def _position(self, *, is_proved: bool) -> FeedCut:
+        numbering = self._engine.numbering
+        if numbering.last is None:
+            return FeedCut()
+        last = copy.copy(numbering.last)
+        if self._unit:
+            last.amount_unit = self._unit
+        return FeedCut(
+            is_whole=is_proved and numbering.is_whole,
+            number=last.number,
+            time=last.timestamp,
+            until=numbering.newest_ns,
+            last=last.SerializeToString(),
+        )
+
+    def _open(self, lane: Lane) -> bool:
+        ticker = self._records.ticker
+        if (expected := self._engine.expected) is None:
+            return False
+        if self.proof.connection and str(self.market.listing.ticker) not in self.proof.begun:
+            # The connection must see the first state, or it would take a later one for it and excuse its delay.
+            return False
+        terms = self._terms(is_withheld=bool(self._engine.doubt.reason))
+        stamp = self.output.next_stamp
+        return lane.native.open_quotes(lane.symbol, ticker, lane.decimals, self._unit, stamp, terms, expected)
+
+    def _drain(self, lane: Lane) -> bool:
+        if (run := lane.native.drain_quotes(lane.symbol)) is None:
+            return False
+        output = self.output
+        records, published, body, published_ns, newest_ns, leads, late = run
+        for messages, count in records:
+            output.batch.add_framed(messages, count)
+        last = Quote.FromString(body)
+        last.amount_unit = ""
+        self._engine.advance(last, newest_ns, leads, map(Quote.FromString, late))
+        self._store_late()
+        output.newest_ns = self._engine.numbering.newest_ns
+        if published:
+            stamper = self._shared.stamper
+            stamper.skip(output.topic, published - 1)
+            self._current = stamper.stamp(output.topic, self._type_id + body, now_ns=published_ns)
+            self._shared.counters.add("live.quote.messages", published)
+            self._shared.counters.add("live.quote.native", published)
+            output.emitted += published
+        return True
+
+    def _heard(self) -> int | None:
+        return self._engine.heard
+
+    def _check(self, now_ns: int) -> None:
+        """Update the feed's doubt, and send a heartbeat at once if its phase has changed."""
+        engine = self._engine
+        if not self._kind.has_state or engine.state is FeedPhase.DOWN:
+            return
+        if engine.doubt.reason and self._may_be_overtaken(now_ns):
+            # The end of the doubt could begin a run, which would displace that of the other attempt.
+            return
+        with self.gate.closed():
+            wall_ns = self._shared.wall_ns()
+            self._send(engine.check(now_ns, wall_ns, self.market.end(engine.exchange_ns, wall_ns)))
+        if engine.state is not self._told:
+            self.heartbeat()
+
+    def _may_be_overtaken(self, now_ns: int) -> bool:
+        """After a pause that may have ended its lease, the manager needs a moment to say so."""
+        pause = self._shared.pauses.recent(now_ns, PAUSE_NS)
+        was_long = pause is not None and pause.end_ns - pause.start_ns >= LEASE_NS - WORK_HEARTBEAT_NS
+        return self.is_overtaken or was_long
+
+    def _on_connected(self) -> None:
+        if self._is_resubscribing and self._engine.present is not None:
+            # Messages of the ended subscription have begun a run, and those up to the new one are lost.
+            self._interrupt()
+        self._is_resubscribing = False
+        self._engine.on_connected()
+
+    def _on_messages(self, event: Messages, *, is_stored: bool = True) -> None:
+        if event.was_held and all(map(self._engine.is_passed, event.messages)):
+            # A run from here on would lack the repeats that were dropped, and replace the one that has them.
+            return
+        ready, fault = self._engine.on_messages(
+            event.messages, self._shared.wall_ns(), are_new=event.are_new, are_timely=event.are_timely
+        )
+        self._send(ready, is_stored=is_stored)
+        if not is_stored:
+            self._engine.joiner.discard()
+        if fault:
+            self._current = b""
+            self._shared.counters.add(f"live.{self._kind.name}.resynchronized")
+            _LOG.warning("feed_out_of_sequence", ticker=event.ticker, kind=self._kind.name, reason=fault)
+            self._subscribe_again()
+
+    def _interrupt(self, phase: FeedPhase = FeedPhase.CONNECTING) -> None:
+        self.settle(is_proved=False)
+        with self.gate.closed():
+            self._engine.on_interrupted(phase)
+        self._current = b""
+
+    def _send(self, ready: Sequence[Any], *, is_stored: bool = True) -> None:
+        """Publish messages, and log what the engine has to store."""
+        output = self.output
+        counters = self._shared.counters
+        for message in ready:
+            if self._unit:
+                message.amount_unit = self._unit
+            self._current = output.publish(output.topic, self._type_id + message.SerializeToString())
+            # The manager repairs a client's loss from single, stamped records only.
+            if self._kind.is_repaired and not output.log(self._current):
+                counters.add(f"live.{self._kind.name}.dropped")
+        self._store_late()
+        rows = self._engine.take_rows()
+        if rows and is_stored and not self._kind.is_repaired:
+            for row in rows:
+                output.store(row.SerializeToString())
+            self.on_activated()
+        if ready:
+            counters.add(f"live.{self._kind.name}.messages", len(ready))
+        output.emitted += len(ready)
+        output.newest_ns = self._engine.numbering.newest_ns
+
+    def _store_late(self) -> None:
+        if not (late := self._engine.numbering.take_late()):
+            return
+        if self._kind.late is None:
+            self._shared.counters.add(f"live.{self._kind.name}.dropped", len(late))
+            return
+        for state in late:
+            self.output.store_late(state.SerializeToString())
+        self._shared.counters.add(f"live.{self._kind.name}.late", len(late))
+        self.on_activated()
+
+    def _subscribe_again(self) -> None:
+        self._is_resubscribing = True
+        self._resubscribe()

@@ -1,0 +1,204 @@
+"""The feed of trades without consecutive ids: numbers them, and bridges interruptions with the recent trades."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import Any
+
+import structlog
+
+from ingestors.engine.outcomes import ExchangeError
+from ingestors.engine.request_plan import Need
+from ingestors.exchanges.definition import LocalNumbers
+from ingestors.exchanges.host_gate import needed_as
+from ingestors.feeds.engine.commands import FeedPhase
+from ingestors.feeds.engine.local_numbers import Bridge, LocalNumbering
+from ingestors.feeds.engine.resumption import last_ids_of
+from ingestors.feeds.engine.values import (
+    BadMessage,
+    Connected,
+    Disconnected,
+    LatestTrade,
+    LiveTrade,
+    LostCause,
+    Replaced,
+    SocketEvent,
+    Stalled,
+    TradeMark,
+    Trades,
+)
+from ingestors.feeds.kinds.trades import TradeFeed
+from ingestors.feeds.lanes import Lane
+from relay.model.periods import SECOND_NS
+from relay.protocol.backoff import backoff_ns
+from relay.protocol.v1.work_pb2 import FeedCut
+
+__all__ = ["NumberedTradeFeed"]
+
+_LOG = structlog.get_logger(__name__)
+_RETRY_NS = SECOND_NS // 2
+_RETRY_MAX_NS = 32 * SECOND_NS
+_HOLD_MAX_NS = 5 * SECOND_NS
+
+
+class NumberedTradeFeed(TradeFeed):
+    """Puts the numbering before the engine, which must be set to fill no gap. See :class:`TradeFeed` for the arguments.
+
+    The next attempt gives the same trades other numbers, so nothing is published once this one has ended.
+    """
+
+    def __init__(self, ordering: LocalNumbers, numbering: LocalNumbering, **arguments: Any) -> None:
+        super().__init__(filler=None, **arguments)
+        self._ordering = ordering
+        self._numbering = numbering
+        self._fetch: asyncio.Task[None] | None = None
+        self._due_ns = 0
+        self._held_ns = 0
+        self._failures = 0
+
+    @property
+    def published(self) -> TradeMark | None:
+        """The number and the time of the newest trade that this attempt has published."""
+        number = self._engine.last_number
+        return (number, self.output.newest_ns) if self.output.emitted and number is not None else None
+
+    def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
+        # The frames that carried discarded or held trades prove nothing.
+        is_published = self._is_leased() and not self._numbering.is_holding
+        super().on_alive(wall_ns if is_published else 0, lag_ns=lag_ns)
+
+    def on_timer(self, now_ns: int) -> None:
+        if self._numbering.is_holding and now_ns - self._held_ns >= _HOLD_MAX_NS:
+            self._restart()
+        # REST may lag by any time, so only a trade that the stream has delivered shows how far it must reach.
+        is_due = self._numbering.is_holding and self._engine.state is FeedPhase.UP and now_ns >= self._due_ns
+        if is_due and self._fetch is None:
+            self._fetch = asyncio.get_running_loop().create_task(self._fetch_recent())
+        super().on_timer(now_ns)
+        if self._numbering.is_holding:
+            self._wake()
+
+    def stop(self) -> None:
+        self._cancel_fetch()
+        super().stop()
+
+    def reached_id(self) -> int | None:
+        """REST names the newest trade by its time in microseconds."""
+        time_ns, _ = self._engine.times_ns
+        return time_ns // 1_000 if time_ns and self._engine.expected is not None else None
+
+    def has_reached(self, from_ns: int) -> bool:
+        return super().has_reached(from_ns) and not self._numbering.is_holding
+
+    def can_repeat(self, mark: FeedCut) -> bool:
+        """The same trades get the same numbers only if none of them has been dropped."""
+        return self._joiner.holds_all_after(mark.time, last_ids_of(mark))
+
+    def _join(self, cut: FeedCut) -> None:
+        self._numbering.succeed(cut.number, cut.time, cut.until, last_ids_of(cut), has_all=cut.is_mark and cut.is_whole)
+        super()._join(cut)
+
+    def _position(self, *, is_proved: bool) -> FeedCut:
+        """Return the cut at the last published trade. From an earlier one, the successor would renumber trades."""
+        self._cancel_fetch()
+        engine = self._engine
+        return FeedCut(
+            is_whole=is_proved and engine.state is FeedPhase.UP and not engine.open_gaps,
+            number=engine.last_number,
+            time=engine.times_ns[0],
+            until=max(engine.times_ns[0], self._numbering.seen_until_ns),
+            last="\n".join(self._numbering.last_ids).encode(),
+        )
+
+    def _open(self, lane: Lane) -> bool:
+        if self._numbering.next_number != self._engine.expected:
+            return False
+        return self._open_after(lane, self._numbering.seen_until_ns)
+
+    def _drain(self, lane: Lane) -> bool:
+        ids = lane.native.trade_ids(lane.symbol)
+        if not super()._drain(lane):
+            return False
+        self._numbering.advance(ids, self.output.newest_ns)
+        # REST names the newest trade of a silent market by its time.
+        lane.newest[self._records.ticker] = self.output.newest_ns // 1_000
+        return True
+
+    def _order(self, event: SocketEvent) -> None:
+        with self.gate.closed():
+            if isinstance(event, Trades):
+                self._number(event)
+            else:
+                self._follow_connection(event)
+        self._wake()
+
+    def _number(self, event: Trades) -> None:
+        numbering = self._numbering
+        if event.is_snapshot:
+            if not (numbering.is_interrupted and self._bridged(event.trades) is Bridge.COMPLETE):
+                self._pass_on(numbering.on_repeated(event.trades))
+            return
+        was_holding = numbering.is_holding
+        self._pass_on(numbering.on_live(event.trades))
+        if numbering.is_holding and not was_holding:
+            self._held_ns = self._shared.monotonic_ns()
+            self._due_ns = self._held_ns
+        elif was_holding and not numbering.is_holding:
+            self._cancel_fetch()
+
+    def _follow_connection(self, event: SocketEvent) -> None:
+        if isinstance(event, Replaced):
+            self._numbering.on_replaced()
+        elif isinstance(event, Disconnected | Stalled | BadMessage):
+            self._cancel_fetch()
+            self._pass_on(self._numbering.interrupt())
+        super()._order(event)
+        if isinstance(event, BadMessage) and self._engine.state is FeedPhase.UP:
+            # Without consecutive ids, an unreadable message must count as an interruption.
+            super()._order(Disconnected(event.ticker, LostCause.SEQUENCE))
+            super()._order(Connected(event.ticker))
+        self._failures = 0
+
+    async def _fetch_recent(self) -> None:
+        try:
+            with needed_as(Need.FEED):
+                recent = await self._ordering.recent(self.market.listing)
+            with self.gate.closed():
+                bridge = self._bridged(recent)
+        except ExchangeError as error:
+            self._shared.counters.add("live.fills.failed")
+            _LOG.warning("recent_trades_failed", ticker=self._records.ticker, reason=str(error))
+            bridge = Bridge.BEHIND
+        self._fetch = None
+        if bridge is Bridge.TOO_SHORT:
+            self._restart()
+        self._due_ns = self._shared.monotonic_ns() + backoff_ns(_RETRY_NS, self._failures, max_ns=_RETRY_MAX_NS)
+        self._failures += 1
+
+    def _bridged(self, recent: Sequence[LiveTrade]) -> Bridge:
+        if (bridge := self._numbering.bridge(recent)) is Bridge.COMPLETE:
+            self._cancel_fetch()
+            missed, held = self._numbering.resume(recent)
+            self._shared.counters.add("feed.backfilled", len(missed))
+            self._pass_on(missed, is_past=True)
+            self._pass_on(held)
+            if self._is_leased():
+                super()._order(LatestTrade(self._records.ticker, self._engine.last_number or 0, recent[-1].time_ns))
+        return bridge
+
+    def _restart(self) -> None:
+        self._cancel_fetch()
+        with self.gate.closed():
+            self._pass_on(self._numbering.restart())
+
+    def _pass_on(self, trades: Sequence[LiveTrade], *, is_past: bool = False) -> None:
+        # Trades after the cut are the successor's, and counting them would shift this ingestor's later numbers.
+        if trades and self.output.is_open and self._is_leased():
+            super()._order(Trades(self._records.ticker, trades, is_past))
+
+    def _cancel_fetch(self) -> None:
+        fetch = self._fetch
+        self._fetch = None
+        if fetch is not None and fetch is not asyncio.current_task():
+            fetch.cancel()

@@ -1,0 +1,264 @@
+"""The feed of trades with consecutive ids."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import Any
+
+from ingestors.engine.values import Listing
+from ingestors.exchanges.trade_paging import LiveFiller
+from ingestors.feeds.dependencies import FeedDependencies, for_ever
+from ingestors.feeds.engine.commands import Emit, EmitGap, FeedCommand, FeedPhase
+from ingestors.feeds.engine.joining import TradeJoiner
+from ingestors.feeds.engine.records import FeedRecords
+from ingestors.feeds.engine.tick_batcher import TradeRecord
+from ingestors.feeds.engine.trades import TradeEngine
+from ingestors.feeds.engine.values import (
+    BadMessage,
+    Connected,
+    Disconnected,
+    LatestTrade,
+    LostCause,
+    SocketEvent,
+    Stalled,
+    TradeMark,
+    Trades,
+)
+from ingestors.feeds.heartbeats import bar_wait_ns
+from ingestors.feeds.kinds.feed import Feed
+from ingestors.feeds.kinds.trade_fills import EngineStep, TradeFills
+from ingestors.feeds.kinds.trade_output import TradeOutput
+from ingestors.feeds.lanes import Lane
+from ingestors.feeds.spill import LogEntry
+from ingestors.slots.engine.log_watermark import Logged, LogWatermark
+from relay.model.scaled import INT64_MAX
+from relay.protocol.deadlines import AWAITED_REST_NS
+from relay.protocol.v1.work_pb2 import FeedCut
+
+__all__ = ["TradeFeed"]
+
+
+class TradeFeed(Feed):
+    """Executes its engine's commands on the output and on REST.
+
+    Args:
+        filler: fetches the trades of a gap. Without one, the engine's requests stay unanswered.
+        watermark: see :class:`TradeOutput`.
+        settling_ns: see :class:`TradeFills`.
+    """
+
+    output: TradeOutput
+
+    def __init__(
+        self,
+        *,
+        listing: Listing,
+        engine: TradeEngine,
+        records: FeedRecords,
+        shared: FeedDependencies,
+        filler: LiveFiller | None,
+        watermark: LogWatermark,
+        settling_ns: int = 0,
+        lane: Lane | None = None,
+        lease_end_ns: Callable[[], int] = for_ever,
+    ) -> None:
+        output = TradeOutput(records, shared, watermark)
+        super().__init__(listing, records, shared, output=output, lane=lane, lease_end_ns=lease_end_ns)
+        output.on_dropped = self._wake
+        self._joiner = TradeJoiner()
+        self._engine = engine
+        self._fills = None
+        if filler is not None:
+            self._fills = TradeFills(filler, engine, shared, apply=self._apply, settling_ns=settling_ns)
+        self._contract = None if records.unit is None else (*records.unit.scaled_size, records.unit.is_inverse)
+        self._told_ns = 0
+
+    def start(self) -> None:
+        self._apply(self._engine.start)
+
+    def on_event(self, event: SocketEvent) -> None:
+        if not self._joiner.takes(event, self._shared.monotonic_ns()):
+            self._order(event)
+
+    def on_timer(self, now_ns: int) -> None:
+        output = self.output
+        if not (self._engine.has_deadline or output.dropped) or self._engine.state is FeedPhase.DOWN:
+            self.rests_while = ""
+            return
+        if (dropped := output.dropped) is not None and self._shared.forwarder.is_straight:
+            # The log takes records again, so it can be told which trades it lacks.
+            output.dropped = None
+            self._apply(partial(self._engine.on_dropped, *dropped))
+        self._apply(partial(self._engine.on_timer, now_ns))
+
+    def on_alive(self, wall_ns: int, *, lag_ns: int = 0) -> None:
+        self.gate.collect()
+        now_ns = self._shared.monotonic_ns()
+        self._engine.on_clocks(now_ns, self._shared.wall_ns())
+        self._engine.on_alive(wall_ns, now_ns)
+        super().on_alive(wall_ns, lag_ns=lag_ns)
+
+    def heartbeat(self) -> None:
+        """Publish a heartbeat, and log it unless the log lacks trades for which no gap is declared yet."""
+        self.flush()
+        engine = self._engine
+        self._told_ns = engine.exchange_time_reached_ns
+        stamped = self._publish_heartbeat(
+            engine.state,
+            last_number=engine.last_number,
+            reached_ns=self._told_ns,
+            quiet_until_ns=engine.quiet_until_ns,
+            gap_count=engine.gap_count,
+            gap_sequence=self._shared.stamper.sequence(self.output.gap_topic),
+        )
+        if self.output.dropped is None:
+            self.output.log(stamped)
+
+    def stop(self) -> None:
+        """End: no more fetching, a gap from here on, and a last heartbeat that says DOWN."""
+        if self._fills is not None:
+            self._fills.cancel()
+        self._apply(partial(self._engine.stop, self._shared.monotonic_ns()))
+        self.heartbeat()
+
+    def refetch(self, first: TradeMark, last: TradeMark) -> None:
+        """Open a gap for trades that the log has lost."""
+        self._apply(partial(self._engine.on_lost, first, last))
+
+    def reached_id(self) -> int | None:
+        """Return the exchange's id of the last trade; None before the first one, and during an interruption."""
+        expected = self._engine.expected
+        return None if expected is None else self._engine.exchange_id(expected - 1)
+
+    def awaited_from_ns(self) -> int:
+        """Bars and triggers also wait for heartbeats that follow a change or end a bar."""
+        if self._shared.monotonic_ns() < self.output.awaited_until_ns or not super().awaited_from_ns():
+            return 0
+        if not self.is_log_awaited:
+            return INT64_MAX
+        wall_ns = self._shared.wall_ns()
+        wait_ns = bar_wait_ns(wall_ns - self._engine.silence_ns, told_ns=self._told_ns, traded_ns=self.output.newest_ns)
+        return wall_ns + wait_ns if wait_ns else 0
+
+    def rest_ns(self) -> int:
+        return AWAITED_REST_NS if self.is_log_awaited else super().rest_ns()
+
+    def flush(self) -> bool:
+        return self.gate.collect() or self.output.flush()
+
+    def on_acknowledged(self, entry: LogEntry) -> None:
+        self.output.watermark.settle(entry.first, entry.last)
+
+    @property
+    def logged(self) -> Logged:
+        """Up to where everything is in the log or given up."""
+        return self.output.watermark.logged
+
+    @property
+    def is_logged(self) -> bool:
+        return self.output.watermark.number == self._engine.last_number
+
+    @property
+    def phase(self) -> FeedPhase:
+        return self._engine.state
+
+    def status(self) -> dict[str, Any]:
+        return super().status() | {"open_gaps": self._engine.open_gaps}
+
+    @property
+    def holds_from(self) -> int | None:
+        return 0 if self._engine.state is FeedPhase.UP else None
+
+    @property
+    def interruptions(self) -> int:
+        return self._joiner.interruptions
+
+    def has_reached(self, from_ns: int) -> bool:  # noqa: ARG002 - the successor finds its place by the ids
+        return not self._engine.is_filling and self.output.dropped is None
+
+    def _hold(self) -> None:
+        self._joiner.hold()
+
+    def _join(self, cut: FeedCut) -> None:
+        held = self._joiner.release()
+        if cut.HasField("number"):
+            self.output.watermark = LogWatermark(cut.number, cut.time, cut.until)
+            now_ns = self._shared.monotonic_ns()
+            self._apply(partial(self._engine.succeed, cut.number, cut.time, cut.until, now_ns, is_whole=cut.is_whole))
+        for event in held:
+            self._order(event)
+
+    def _position(self, *, is_proved: bool) -> FeedCut:
+        engine = self._engine
+        time_ns, until_ns = engine.times_ns
+        if not self.has_reached(0) and (logged := self.logged).trade_id:
+            # The successor fetches what is open, and repeats the trades behind that under the same ids.
+            return FeedCut(number=int(logged.trade_id), time=logged.time_ns, until=until_ns)
+        is_whole = is_proved and engine.state is FeedPhase.UP and not engine.open_gaps
+        return FeedCut(is_whole=is_whole, number=engine.last_number, time=time_ns, until=until_ns)
+
+    def _open(self, lane: Lane) -> bool:
+        return self._open_after(lane, None)
+
+    def _open_after(self, lane: Lane, seen_until_ns: int | None) -> bool:
+        """Open the lane. With ``seen_until_ns``, it numbers the trades after that time itself and ignores their ids."""
+        if self._engine.state is not FeedPhase.UP or not (number := self._engine.expected):
+            return False
+        if self._contract is not None and self._contract[0] > INT64_MAX:
+            return False
+        start = lane.symbol, self._records.ticker, lane.decimals, number, self.output.next_stamp
+        return lane.native.open(*start, self._terms(), seen_until_ns, self._contract)
+
+    def _drain(self, lane: Lane) -> bool:
+        if not (drained := lane.native.drain(lane.symbol, self._shared.is_batched)):
+            return False
+        records = list(map(TradeRecord._make, drained))
+        received_ns = 0 if self.is_log_awaited else records[-1].received_ns
+        for record in records:
+            self._engine.advance(record.last[0], record.newest_ns, received_ns)
+        self.output.log_published(records)
+        if not received_ns:
+            # Somebody waits for the next heartbeat, or the engine needs it to compare the clocks.
+            self.output.note_change()
+        lane.newest[self._records.ticker] = records[-1].last[0]
+        return True
+
+    def _order(self, event: SocketEvent) -> None:
+        """Pass an event to the engine."""
+        engine = self._engine
+        now_ns = self._shared.monotonic_ns()
+        if isinstance(event, Trades):
+            with self.gate.closed():
+                self._execute(engine.on_trades(event.trades, now_ns, is_snapshot=event.is_snapshot))
+            return
+        if isinstance(event, Connected | Disconnected | Stalled):
+            # Before a feed's first trade, only its heartbeats tell triggers of an outage.
+            self.output.note_change()
+        match event:
+            case LatestTrade():
+                self._apply(partial(engine.on_latest, event, now_ns))
+            case BadMessage():
+                self._note_unreadable(event)
+            case Connected():
+                self._apply(partial(engine.on_connected, now_ns))
+            case Disconnected(_, cause):
+                self._apply(partial(engine.on_interrupted, cause, now_ns))
+            case Stalled():
+                self._apply(partial(engine.on_interrupted, LostCause.SILENCE, now_ns))
+
+    def _apply(self, step: EngineStep) -> None:
+        with self.gate.closed():
+            self._execute(step())
+
+    def _execute(self, commands: Iterable[FeedCommand]) -> None:
+        if not self.output.is_open:
+            return
+        for command in commands:
+            if isinstance(command, Emit):
+                self.output.emit(command, self._engine.last_number)
+            elif isinstance(command, EmitGap):
+                self.output.emit_gap(command)
+            elif self._fills is not None:
+                self._fills.start(command, self.market.listing)
+        self._wake()

@@ -1,0 +1,112 @@
+"""Hands messages that arrive in order to the accelerator, which takes a whole socket read at once (decision 0070)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, NamedTuple
+
+import structlog
+
+from ingestors.engine.values import Listing
+from ingestors.exchanges.trade_parsing import Scale
+from relay.observability import Counters
+from relay.transport.sinks import TickSink
+
+if TYPE_CHECKING:
+    from relay_accel._ticks import IngestLanes
+
+__all__ = ["ANY_CONNECTION", "ExchangeLanes", "Lane", "SocketRead", "Terms"]
+
+_LOG = structlog.get_logger(__name__)
+ANY_CONNECTION = 2**64 - 1
+"""As the connection of a read: it counts for a lane whichever connection that follows."""
+
+
+class Terms(NamedTuple):
+    """The conditions under which a lane takes messages.
+
+    Attributes:
+        is_read: its topic has a subscriber.
+        connection: the number of the only connection that counts; 0 for all.
+        lease_end_ns: by the monotonic clock.
+        is_withheld: the feed's state is in doubt, so its messages are not published.
+    """
+
+    is_read: bool
+    connection: int
+    lease_end_ns: int
+    is_withheld: bool
+
+
+class SocketRead(NamedTuple):
+    """What holds for the messages of one read.
+
+    Attributes:
+        received_ns, published_ns: by the wall clock.
+        now_ns: by the monotonic clock.
+        current_from_ns: see :meth:`~ingestors.feeds.engine.proof.ConnectionProof.current_from_ns`.
+        is_prompt: they were read on time.
+    """
+
+    received_ns: int
+    published_ns: int
+    now_ns: int = 0
+    connection: int = 0
+    current_from_ns: int = 0
+    is_prompt: bool = False
+
+
+class Lane(NamedTuple):
+    """One feed's lane. While it is open, it owns the feed's next number and its next stamp.
+
+    Attributes:
+        decimals: the minimum decimals of prices and of amounts.
+        newest: the last drained trade id of each ticker, until the connections' watchdog collects it.
+    """
+
+    native: IngestLanes
+    symbol: str
+    decimals: tuple[int, int]
+    newest: dict[str, int]
+
+
+class ExchangeLanes:
+    """The lanes of one exchange and kind.
+
+    Attributes:
+        newest: see :class:`Lane`.
+
+    Raises:
+        ImportError: the accelerator is not installed.
+    """
+
+    def __init__(
+        self, dialect: str, symbol_of: Callable[[Listing], str], *, epoch: int, sink: TickSink, counters: Counters
+    ) -> None:
+        from relay_accel._ticks import IngestLanes
+
+        self._native = IngestLanes(dialect, epoch)
+        self._symbol_of = symbol_of
+        self._sink = sink
+        self._counters = counters
+        self.newest: dict[str, int] = {}
+
+    def of(self, listing: Listing) -> Lane:
+        """Return a market's lane, closed."""
+        scale = Scale.of(listing)
+        return Lane(self._native, self._symbol_of(listing), (scale.price_decimals, scale.amount_decimals), self.newest)
+
+    def without_repeats(self, messages: list[bytes]) -> list[bytes]:
+        """Drop the messages that are older than the newest of their open lane, as their feed would."""
+        return self._native.without_repeats(messages)
+
+    def publish(self, messages: list[bytes], start: int, read: SocketRead) -> tuple[int, int]:
+        """Take messages up to the first that needs Python; return its index, and the newest exchange time or 0."""
+        end, records, time_ns = self._native.take(messages, start, *read, not self._sink.knows_readers)
+        if count := len(records):
+            try:
+                self._sink.publish_records(records)
+            except Exception:  # noqa: BLE001 - the lanes keep these messages for the log
+                self._counters.add("live.publish.dropped", count)
+                _LOG.exception("live_publish_failed", messages=count)
+        return end, time_ns

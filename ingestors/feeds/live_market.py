@@ -1,0 +1,42 @@
+"""One exchange's live side for one data kind, as the live service uses it."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+
+from ingestors.engine.request_plan import Need
+from ingestors.engine.values import Listing
+from ingestors.exchanges.definition import BestPrices, Ordering, TradeStream
+from ingestors.feeds.aliases import AliasedConnections
+from ingestors.feeds.connections import LiveConnections
+from relay.model.scaled import INT64_MAX
+
+__all__ = ["LiveMarket"]
+
+
+@dataclass(frozen=True, slots=True)
+class LiveMarket:
+    """The source of its feeds, and how they are ordered.
+
+    Attributes:
+        find: looks a listing up by ticker; raises ``RelayError`` when it is unknown or the exchange is unreachable.
+        feed: how trades come and whose ids they have, such as ``sbe trade`` or ``json aggTrade``.
+        weight_per_minute: returns how much of the host's budget a class of requests gets.
+        clock_lead_ns: returns by how much the wall clock is ahead of the exchange's at most.
+    """
+
+    connections: LiveConnections | AliasedConnections | TradeStream
+    ordering: Ordering
+    find: Callable[[str], Awaitable[Listing]]
+    feed: str = "json trade"
+    settling_ns: int = 0
+    sends_changes_only: bool = False
+    weight_per_minute: Callable[[Need], int] = lambda _: 1
+    best_prices: BestPrices | None = None
+    clock_lead_ns: Callable[[], int] = lambda: INT64_MAX
+
+    @property
+    def own_connections(self) -> LiveConnections | AliasedConnections | None:
+        """Its connections, unless a library keeps them. Only our own have lanes, proofs and polls."""
+        return self.connections if isinstance(self.connections, LiveConnections | AliasedConnections) else None

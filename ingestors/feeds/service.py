@@ -1,0 +1,416 @@
+"""All live jobs of a process: one attempt for each ticker and kind, and the turns that they share."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import Counter
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any, cast
+
+import structlog
+
+from ingestors.clock import Clock
+from ingestors.engine.request_plan import Need
+from ingestors.exchanges.definition import BookSync, LocalNumbers
+from ingestors.exchanges.registry import segment_name
+from ingestors.feeds.attempt import Attempt, LiveProgress
+from ingestors.feeds.dependencies import FeedDependencies, for_ever
+from ingestors.feeds.engine.commands import GapFillRules
+from ingestors.feeds.engine.resumption import takeover_wait_ns
+from ingestors.feeds.engine.roles import Behind
+from ingestors.feeds.heartbeats import Heartbeats
+from ingestors.feeds.kinds.builder import FeedBuilder
+from ingestors.feeds.kinds.feed import Feed
+from ingestors.feeds.kinds.trades import TradeFeed
+from ingestors.feeds.live_market import LiveMarket
+from ingestors.feeds.scheduler import FeedScheduler
+from ingestors.feeds.spill import LogEntry
+from ingestors.feeds.witnesses import Witnesses
+from ingestors.slots.engine.job_state import JobKey, JobResult
+from relay.errors import RelayError
+from relay.eventlog import EventLog
+from relay.model.kinds.feeds import feed_fault
+from relay.model.kinds.registry import BOOK, KINDS, LIQUIDATION, LOG_TOPICS, TICK
+from relay.model.periods import MINUTE_NS
+from relay.protocol.codes import ErrorCode
+from relay.protocol.deadlines import RELEASE_NS
+from relay.protocol.recordings import FEED_STARTING
+from relay.protocol.topics import feed_name, feed_type_id
+from relay.protocol.v1 import market_pb2, work_pb2
+
+__all__ = ["LiveService"]
+
+_LOG = structlog.get_logger(__name__)
+_TURN_NS = 50_000_000
+_BUSY_TURN_NS = 10_000_000
+_FLUSH_EVERY_NS = 250_000_000
+_FLUSH_PHASE_NS = 200_000_000
+"""Tick batches reach the log just before the micro-batches of bars and triggers, which start on the quarter second."""
+_FLUSHED_TICKERS_MAX = 250
+"""With more busy tickers, flushes are skipped, so that the log gets about a thousand part-filled records a second."""
+_HEARTBEAT_NS = 1_000_000_000
+_HEARTBEAT_PHASE_NS = 100_000_000
+"""Offset of heartbeats from the full second: a bar is finalised by the first heartbeat after its end."""
+_EARLY_NS = 5_000_000
+_FLUSH_NS = 2_000_000_000
+_CUT_FLUSH_NS = 500_000_000
+"""After a cut, subscribers wait for the successor, which starts only once the attempt has ended."""
+_FAILURE_SHOWN_NS = 90_000_000_000
+"""The manager tries a failed feed again within about a minute, for as long as it is wanted."""
+
+
+class LiveService:
+    """Runs live jobs until they are cancelled.
+
+    Args:
+        markets: by ``EXCHANGE|kind``; for ticks, by the exchange alone. A segment is named ``EXCHANGE:segment``.
+        ended_epoch: of an earlier process that is known to have ended.
+    """
+
+    def __init__(
+        self,
+        *,
+        shared: FeedDependencies,
+        log: EventLog,
+        markets: Mapping[str, LiveMarket],
+        source_id: str,
+        rules: GapFillRules,
+        clock: Clock,
+        ended_epoch: int = 0,
+    ) -> None:
+        self._shared = shared
+        self._log = log
+        self._markets = markets
+        self._ended_epoch = ended_epoch
+        self._clock = clock
+        self._builder = FeedBuilder(shared, source_id, rules)
+        self._attempts: dict[str, Attempt] = {}
+        self._by_key: dict[JobKey, Attempt] = {}
+        self._tasks: dict[str, asyncio.Task[Any]] = {}
+        self._failures: dict[str, tuple[str, int]] = {}
+        self._scheduler = FeedScheduler()
+        self._heartbeats = Heartbeats(shared, lambda name: self._attempts[name].feed.output.log_order())
+        self._witnesses = Witnesses(self._feed_of, clock, shared.counters)
+        self._subscribed: dict[str, set[bytes]] = {}
+        self._ages_ms: dict[str, int] = {}
+        self._flush_due_ns = 0
+        self._held_until_ns = 0
+        self._pump: asyncio.Task[None] | None = None
+
+    @property
+    def attempts(self) -> Mapping[str, Attempt]:
+        """The attempts whose feed has started, by the feed's name."""
+        return self._attempts
+
+    @property
+    def feeds(self) -> Mapping[str, str]:
+        """How the trades of each exchange come and whose ids they have."""
+        return {name: market.feed for name, market in self._markets.items()}
+
+    def tickers(self) -> dict[str, dict[str, Any]]:
+        """Return the state and data age of each live ticker; safe to call from another thread."""
+        found: dict[str, dict[str, Any]] = {
+            name: {"state": "DOWN", "data_age_ms": 0, "lagging": False, "open_gaps": 0, "reason": text}
+            for name, (text, _) in self._recent_failures().items()
+        }
+        found |= {name: attempt.status() for name, attempt in self._attempts.copy().items()}
+        return dict(sorted(found.items()))
+
+    def start(self) -> None:
+        """Begin to forward what waits for the log, also from before a restart; inside the running loop."""
+        self._pump = asyncio.get_running_loop().create_task(self._turns())
+
+    def acknowledged(self, entry: LogEntry) -> None:
+        """Take an acknowledgement of the log."""
+        feed = self._feed_of(entry.key.decode())
+        if feed is not None:
+            feed.on_acknowledged(entry)
+
+    def refetch(self, lost: market_pb2.Gap) -> None:
+        """Have a ticker's feed fetch trades again that the log has lost."""
+        feed = self._feed_of(lost.ticker)
+        ids = (lost.from_trade_id, lost.to_trade_id)
+        if isinstance(feed, TradeFeed) and all(text.isascii() and text.isdigit() and len(text) <= 20 for text in ids):
+            feed.refetch((int(ids[0]), lost.from_time), (int(ids[1]), lost.to_time))
+
+    def snapshots_ns(self) -> int:
+        """Return how long another ingestor needs for the snapshots of all books; hosts work side by side."""
+        counts = Counter(id(attempt.market) for attempt in self._attempts.values())
+        return max((counts[id(one)] * _spare_snapshot_ns(one) for one in self._markets.values()), default=0)
+
+    def attempt_of(self, key: JobKey) -> Attempt | None:
+        """Return an attempt; None before its feed has started, and after it has stopped."""
+        return self._by_key.get(key)
+
+    def take_over(self, key: JobKey, name: str, cut: work_pb2.FeedCut) -> None:
+        """Let the shadow of a feed go on from its predecessor's cut."""
+        attempt = self._by_key.get(key)
+        if attempt is None or not attempt.take_over(cut):
+            return
+        self._shared.counters.add("live.handovers.whole" if cut.is_whole else "live.handovers.broken")
+        _LOG.info("feed_taken_over", feed=name, is_whole=cut.is_whole, from_mark=cut.is_mark)
+        for topic in self._subscribed.get(name, ()):
+            attempt.on_subscription(topic, is_on=True)
+        # A subscriber drops its book at a heartbeat of a publisher whose snapshot it has not had.
+        attempt.feed.on_timer(self._clock.monotonic_ns())
+        self._heartbeats.send(name)
+
+    @property
+    def has_unlogged(self) -> bool:
+        """Whether records wait for the log."""
+        forwarder = self._shared.forwarder
+        return not forwarder.is_straight or forwarder.outstanding > 0
+
+    def problem(self, request: work_pb2.DataRequest) -> str:
+        """Return why a job's feed receives nothing; empty if it is connected."""
+        attempt = self._attempts.get(feed_name(request.ticker, request.realtime.kind or TICK.name))
+        return FEED_STARTING if attempt is None else attempt.problem()
+
+    def log_error(self, request: work_pb2.DataRequest) -> str:
+        """Return why the event log refuses the records of a job's feed; empty if it takes them."""
+        kind = KINDS.get(request.realtime.kind or TICK.name)
+        if kind is None:
+            return ""
+        return self._shared.forwarder.refusal_of(self._shared.topic_prefix + kind.log_topic, request.ticker.encode())
+
+    async def run(
+        self,
+        request: work_pb2.DataRequest,
+        progress: LiveProgress,
+        lease_end_ns: Callable[[], int] = for_ever,
+        is_confirmed: Callable[[], bool] = lambda: True,
+    ) -> JobResult:
+        """Run one live attempt until it is cancelled or the exchange refuses the ticker.
+
+        Args:
+            lease_end_ns, is_confirmed: of the attempt's lease. Messages without ids of their own wait for both.
+
+        Raises:
+            RelayError: the ticker is unknown, or the exchange cannot be asked.
+            asyncio.CancelledError: after the feed has published its end.
+        """
+        ticker = request.ticker
+        exchange = segment_name(request.ticker)
+        kind = request.realtime.kind or TICK.name
+        name = feed_name(ticker, kind)
+        market = self._markets.get(feed_name(exchange, kind))
+        if fault := feed_fault(ticker, kind):
+            raise RelayError(fault, code=ErrorCode.UNKNOWN_SYMBOL)
+        if market is None:
+            what = "a live feed" if kind == TICK.name else f"a live feed of the kind {kind}"
+            raise RelayError(f"expected an exchange with {what}, got {exchange}", code=ErrorCode.UNKNOWN_EXCHANGE)
+        await self._end_earlier(name)
+        self._tasks[name] = cast("asyncio.Task[Any]", asyncio.current_task())
+        try:
+            listing = await market.find(ticker)
+            self._failures.pop(name, None)
+            if isinstance(market.ordering, LocalNumbers) or request.realtime.kind == LIQUIDATION.name:
+                await self._clock.sleep_ns(takeover_wait_ns(request.realtime, ended_epoch=self._ended_epoch))
+                while not is_confirmed():
+                    await self._clock.sleep_ns(_BUSY_TURN_NS)
+            feed = self._builder.build(listing, market, request, lease_end_ns)
+            attempt = Attempt(name, feed, market, self._shared, progress, is_shadow=request.realtime.is_shadow)
+            self._attempts[name] = attempt
+            self._scheduler.add(ticker, feed)
+            result = await self._serve(JobKey(request.job_id, request.attempt), ticker, name, attempt)
+        except RelayError as error:
+            self._note_failure(name, error.code, str(error))
+            raise
+        else:
+            if feed.output.is_open:
+                self._note_failure(name, result.code, result.message)
+            return result
+        finally:
+            # Nothing is awaited here: a repeated cancellation cannot leave the ticker occupied.
+            del self._tasks[name]
+            if name in self._attempts:
+                self._scheduler.remove(ticker, self._attempts.pop(name).feed)
+
+    async def close(self) -> None:
+        """Close the sockets; every job has ended before."""
+        if self._pump is not None:
+            self._pump.cancel()
+            with contextlib.suppress(asyncio.CancelledError):
+                await self._pump
+        self._witnesses.close()
+        for market in self._markets.values():
+            await market.connections.close()
+        self._shared.sink.close()
+        self._shared.forwarder.close()
+
+    async def _end_earlier(self, name: str) -> None:
+        """The manager runs one attempt for a feed, so an earlier one here has lost its lease or is stopping."""
+        while (earlier := self._tasks.get(name)) is not None:
+            if name in self._attempts and isinstance(self._attempts[name].role, Behind):
+                await asyncio.wait([earlier], timeout=RELEASE_NS / 1e9)
+            earlier.cancel()
+            await asyncio.wait([earlier])
+
+    def _feed_of(self, name: str) -> Feed | None:
+        attempt = self._attempts.get(name)
+        return None if attempt is None else attempt.feed
+
+    def _note_failure(self, name: str, code: str, text: str) -> None:
+        """Keep a failed attempt on the status page, unless the subscriber has mistyped a ticker."""
+        if code != ErrorCode.UNKNOWN_SYMBOL:
+            self._failures = self._recent_failures() | {name: (text, self._clock.monotonic_ns())}
+
+    def _recent_failures(self) -> dict[str, tuple[str, int]]:
+        since_ns = self._clock.monotonic_ns() - _FAILURE_SHOWN_NS
+        return {name: failure for name, failure in self._failures.copy().items() if failure[1] > since_ns}
+
+    async def _serve(self, key: JobKey, ticker: str, name: str, attempt: Attempt) -> JobResult:
+        feed = attempt.feed
+        self._by_key[key] = attempt
+        if (channel := attempt.channel()) is not None:
+            self._witnesses.add(channel)
+        try:
+            feed.start()
+            for topic in self._subscribed.get(name, ()):
+                attempt.on_subscription(topic, is_on=True)
+            attempt.subscribe()
+            attempt.heartbeat()
+            self._heartbeats.add(name, partial(self._heartbeat, name, attempt), attempt.awaited_from_ns, feed.rest_ns)
+            return await attempt.wait()
+        finally:
+            del self._by_key[key]
+            self._heartbeats.remove(name)
+            self._ages_ms.pop(name, None)
+            self._witnesses.remove(name)
+            attempt.stop()
+            self._builder.ended(ticker, feed)
+            await self._settle(feed)
+            attempt.report()
+
+    def _heartbeat(self, name: str, attempt: Attempt) -> None:
+        attempt.heartbeat()
+        self._ages_ms[name] = attempt.feed.lag.age_ms
+
+    async def _settle(self, feed: Feed) -> None:
+        """Let the last records reach the log, as far as it takes them, so that the next attempt resumes behind them."""
+        is_cut = not feed.output.is_open
+        deadline_ns = self._clock.monotonic_ns() + (_CUT_FLUSH_NS if is_cut else _FLUSH_NS)
+        while self._clock.monotonic_ns() < deadline_ns:
+            self._shared.forwarder.turn()
+            if not self._shared.forwarder.outstanding or (is_cut and feed.is_logged):
+                break
+            await self._clock.sleep_ns(_BUSY_TURN_NS)
+
+    async def _turns(self) -> None:
+        """Every few milliseconds: acknowledgements, what waits for the log, and what is due in feeds."""
+        preparing = asyncio.create_task(self._prepare())
+        heartbeats = asyncio.create_task(self._send_heartbeats())
+        try:
+            while True:
+                try:
+                    self._turn(self._clock.monotonic_ns())
+                except Exception:  # noqa: BLE001 - ending this task would stop every ticker for good
+                    self._shared.counters.add("live.turns.failed")
+                    _LOG.exception("live_turn_failed")
+                    await self._clock.sleep_ns(_HEARTBEAT_NS)
+                await self._clock.sleep_ns(
+                    self._until_ns(_TURN_NS) if self._shared.forwarder.is_straight else _BUSY_TURN_NS
+                )
+        finally:
+            preparing.cancel()
+            heartbeats.cancel()
+
+    async def _send_heartbeats(self) -> None:
+        now_s = 0
+        while True:
+            await asyncio.sleep(self._until_ns(_HEARTBEAT_NS, _HEARTBEAT_PHASE_NS) / 1e9)
+            since_s = now_s
+            now_s = self._clock.wall_ns() // _HEARTBEAT_NS
+            self._spread_news()
+            await self._heartbeats.send_due(since_s, now_s)
+            self._spread_news()
+            try:
+                await self._witnesses.look()
+            except Exception:  # noqa: BLE001 - ending this task would stop every heartbeat for good
+                self._shared.counters.add("live.turns.failed")
+                _LOG.exception("live_turn_failed")
+            self._shared.counters.set("live.data_age_ms.max", max(self._ages_ms.values(), default=0))
+
+    def _spread_news(self) -> None:
+        for name in self._scheduler.take_news():
+            self._heartbeats.activate(name)
+            self._witnesses.activate(name)
+
+    def _until_ns(self, period_ns: int, phase_ns: int = 0) -> int:
+        """Return the time to the next point of a grid on the wall clock. Timers may fire a little early."""
+        return period_ns + _EARLY_NS - (self._clock.wall_ns() + _EARLY_NS - phase_ns) % period_ns
+
+    def _turn(self, now_ns: int) -> None:
+        self._shared.pauses.on_running(now_ns)
+        self._shared.sink.turn(now_ns)
+        self._shared.warnings.on_timer(now_ns)
+        if changes := self._shared.sink.take_subscriptions():
+            self._on_readers({topic for topic, _ in changes})
+        for topic, is_on in changes:
+            self._on_subscription(topic, is_on=is_on)
+        due = self._scheduler.due()
+        for feed in due:
+            feed.on_timer(now_ns)
+        if any(feed.is_in_doubt for feed in due):
+            for attempt in self._by_key.values():
+                attempt.check_standby()
+        self._flush(now_ns)
+        self._shared.counters.set("live.tickers", len(self._attempts))
+        self._shared.forwarder.turn()
+
+    def _flush(self, now_ns: int) -> None:
+        are_many = self._heartbeats.are_many
+        if now_ns >= self._flush_due_ns or not self._shared.is_batched:
+            flushed = self._scheduler.flush(are_many=are_many)
+            self._flush_due_ns = now_ns + flushed // _FLUSHED_TICKERS_MAX * _FLUSH_EVERY_NS
+            self._flush_due_ns += self._until_ns(_FLUSH_EVERY_NS, _FLUSH_PHASE_NS) - _BUSY_TURN_NS
+        if now_ns >= self._held_until_ns:
+            # Together with the heartbeats, so that they share requests to the log.
+            self._held_until_ns = now_ns + self._until_ns(_HEARTBEAT_NS, _HEARTBEAT_PHASE_NS) - _EARLY_NS
+            self._scheduler.flush_held_back(are_many=are_many)
+
+    def _on_readers(self, topics: set[bytes]) -> None:
+        """Notify the feeds whose topics may start with one of these prefixes that their subscribers have changed."""
+        names = {
+            feed_name(topic.partition(b"|")[0].decode(errors="replace"), kind) for topic in topics for kind in KINDS
+        }
+        if wide := tuple(topic for topic in topics if b"|" not in topic):
+            names.update(name for name in self._attempts if name.encode().startswith(wide))
+        for name in names & self._attempts.keys():
+            self._attempts[name].feed.on_readers()
+
+    def _on_subscription(self, topic: bytes, *, is_on: bool) -> None:
+        """Pass a depth or snapshot subscription to its feed, and remember it for a feed that starts later."""
+        ticker, _, suffix = topic.partition(b"|")
+        if feed_type_id(suffix) is None:
+            return
+        kind = BOOK.name if suffix.startswith(b"depth") else suffix.split(b":")[1].decode()
+        name = feed_name(ticker.decode(errors="replace"), kind)
+        topics = self._subscribed.setdefault(name, set())
+        (topics.add if is_on else topics.discard)(topic)
+        if not topics:
+            del self._subscribed[name]
+        if (attempt := self._attempts.get(name)) is not None:
+            attempt.on_subscription(topic, is_on=is_on)
+
+    async def _prepare(self) -> None:
+        """Learn the log's topics on a thread; until then every record waits on disk, and the fast path continues."""
+        while True:
+            try:
+                for topic in LOG_TOPICS:
+                    name = self._shared.topic_prefix + topic
+                    self._shared.forwarder.partitions[name] = await asyncio.to_thread(self._log.prepare, name)
+            except RelayError as error:
+                self._shared.forwarder.prepare_error = str(error)
+                await self._clock.sleep_ns(_HEARTBEAT_NS)
+            else:
+                self._shared.forwarder.is_prepared = True
+                return
+
+
+def _spare_snapshot_ns(market: LiveMarket) -> int:
+    """Return how long a shadow's snapshot takes, if it gets a third of what is free."""
+    weight = market.ordering.weight if isinstance(market.ordering, BookSync) else 0
+    return 3 * weight * MINUTE_NS // market.weight_per_minute(Need.FEED)

@@ -1,0 +1,244 @@
+"""Decides when a missing row means that nothing was traded: when enough answers to different windows agree.
+
+Only time between two rows of one period can be empty (:class:`RowBounds`). Before the oldest row the exchange may have
+dropped its bars, and after the newest it may be late.
+
+An answer is evidence about an empty bucket only when it has some row of the requested window. A bucket is accepted as
+empty when enough such answers agree.
+Each is asked with another window, so that one fault of the endpoint cannot hide the same bucket twice::
+
+    main      |rrrrr.....rrrrr|            a gap is found
+    fine      |rrrrrrrrrr.....|            it lies at the end of the window
+    fine               |.....rrrrrrrrrr|   it lies at its beginning
+    coarse    |R  R  R  R  .  R  R  R|     a longer period with rows far around: for gaps longer than a window
+
+Where the exchange sends a row for buckets without trades too, a gap is an outage, and one answer more must agree.
+A denied range in which another answer has a row counts for nothing: that is how a page shows that it was cut short.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from ingestors.engine.values import Capabilities
+from relay.model.periods import SECOND_NS, align_down_ns, align_up_ns
+from relay.model.ranges import Range, intersect, union
+
+__all__ = ["AbsenceCounter", "CandleQuery", "RowBounds", "SearchPlan", "pause_ns", "probe_question"]
+
+_ANSWERS = 2
+_DENSE_ANSWERS = 3
+_COARSE_FACTOR_MIN = 8
+_FINE_SHAPES = {1: (2, 0), 4: (0, 2), 7: (1, 1)}
+"""Fine rounds, and how many halves of a window's free room lie before the gap; the other way round behind it.
+
+The first of the two stands for endpoints that take an end, the second for those whose answers go on up to now."""
+_WIDE_SHAPES = {1: (2, 0), 4: (1, 1), 7: (2, 0)}
+"""Likewise for gaps that fill the stretch: of the first and of the second half of it."""
+
+_GAPS_ONE_BY_ONE_MAX = 8
+"""More gaps are asked for as one."""
+_PAUSES_NS = (0, 0, 0, SECOND_NS, 0, 5 * SECOND_NS, 15 * SECOND_NS)
+"""The pause before each round, long enough that a transient fault is over by the last round."""
+
+
+@dataclass(frozen=True, slots=True)
+class CandleQuery:
+    """A window of one period to be asked for."""
+
+    period_seconds: int
+    window: Range
+
+
+class RowBounds:
+    """By period, the oldest and the newest row that an attempt has seen."""
+
+    def __init__(self) -> None:
+        self._hulls: dict[int, Range] = {}
+
+    def note(self, period_seconds: int, starts_ns: Sequence[int]) -> None:
+        """Take the bucket starts of rows."""
+        if starts_ns:
+            first_ns = min(starts_ns)
+            end_ns = max(starts_ns) + period_seconds * SECOND_NS
+            known = self._hulls.get(period_seconds, Range(first_ns, end_ns))
+            self._hulls[period_seconds] = Range(min(known.start_ns, first_ns), max(known.end_ns, end_ns))
+
+    def of(self, period_seconds: int) -> Range:
+        """Return the time from the oldest row to the end of the newest; empty without any."""
+        return self._hulls.get(period_seconds, Range(0, 0))
+
+
+class AbsenceCounter:
+    """Counts how many valid answers had no row for each time.
+
+    Args:
+        is_dense: the exchange sends rows for buckets without trades too.
+    """
+
+    def __init__(self, *, is_dense: bool) -> None:
+        self._levels: list[list[Range]] = [[] for _ in range(_DENSE_ANSWERS if is_dense else _ANSWERS)]
+        self._denials: list[list[Range]] = []
+        self._rows_ns: list[int] = []
+        self._longer: dict[int, list[Range]] = {}
+
+    @property
+    def denied(self) -> list[Range]:
+        """The ranges for which enough answers had no row."""
+        return self._levels[-1]
+
+    def proven(self, period_seconds: int, bounds: RowBounds) -> list[Range]:
+        """Return what is denied, and lies between rows of its period or of a longer one that denied it."""
+        longer = (part for period, empties in self._longer.items() for part in intersect(bounds.of(period), empties))
+        return [
+            part for between in union([bounds.of(period_seconds), *longer]) for part in intersect(between, self.denied)
+        ]
+
+    def note_longer(self, period_seconds: int, empties: Sequence[Range]) -> None:
+        """Remember what an answer of a longer period denied."""
+        kept = (empty for empty in empties if not self._has_row(empty))
+        self._longer[period_seconds] = union([*self._longer.get(period_seconds, ()), *kept])
+
+    def deny(self, empties: Sequence[Range]) -> None:
+        """Count one answer that held rows, but none in these ranges."""
+        if not (empties := [empty for empty in empties if not self._has_row(empty)]):
+            return
+        self._denials.append(empties)
+        for level in range(len(self._levels) - 1, 0, -1):
+            again = [part for empty in empties for part in intersect(empty, self._levels[level - 1])]
+            self._levels[level] = union([*self._levels[level], *again])
+        self._levels[0] = union([*self._levels[0], *empties])
+
+    def note_rows(self, starts_ns: Sequence[int]) -> None:
+        """Take the buckets for which an answer had rows, and withdraw the denials that they refute."""
+        self._rows_ns = sorted({*self._rows_ns, *starts_ns})
+        if any(self._has_row(empty) for empty in self._levels[0]):
+            denials = self._denials
+            self._denials = []
+            self._levels = [[] for _ in self._levels]
+            for empties in denials:
+                self.deny(empties)
+
+    def forget_before(self, time_ns: int) -> None:
+        """Drop what is not asked about any more. The last row stays: it refutes a denial that reaches over it."""
+        rest = Range(time_ns, 2**63)
+        self._levels = [intersect(rest, level) for level in self._levels]
+        self._denials = [kept for empties in self._denials if (kept := intersect(rest, empties))]
+        self._longer = {period: intersect(rest, empties) for period, empties in self._longer.items()}
+        del self._rows_ns[: max(0, bisect_left(self._rows_ns, time_ns) - 1)]
+
+    def _has_row(self, span: Range) -> bool:
+        return bisect_left(self._rows_ns, span.start_ns) < bisect_left(self._rows_ns, span.end_ns)
+
+
+class SearchPlan:
+    """Which windows of which period are asked for in which round; a longer period when a shorter one says nothing.
+
+    Args:
+        period_seconds: of the buckets in question.
+    """
+
+    def __init__(self, period_seconds: int, capabilities: Capabilities) -> None:
+        self._period_seconds = period_seconds
+        self._capabilities = capabilities
+        natives = sorted(capabilities.native_periods)
+        longer = [native for native in natives if native > period_seconds and native % period_seconds == 0]
+        self._coarser = [native for native in longer if native >= _COARSE_FACTOR_MIN * period_seconds] or longer
+        self._index = 0
+        self._is_again = False
+
+    @property
+    def longest(self) -> int | None:
+        """The exchange's longest period whose buckets are made of whole ones of this period."""
+        return self._coarser[-1] if self._coarser else None
+
+    def note(self, period_seconds: int, *, has_rows: bool) -> None:
+        """Record an answer's outcome.
+
+        After an empty one, try a longer period; otherwise the same in the other shape.
+        """
+        if period_seconds == self._period_seconds:
+            return
+        self._is_again = has_rows and not self._is_again
+        self._index += not has_rows
+
+    def questions(self, round_number: int, gaps: Sequence[Range], *, is_silent: bool) -> list[CandleQuery]:
+        """Return what to ask about gaps in a round, counted from 1; nothing when the round does not fit them.
+
+        ``is_silent`` says that an answer of the own period has held no row.
+        """
+        if round_number in _FINE_SHAPES:
+            return _fine_questions(gaps, self._period_seconds, self._capabilities, round_number)
+        # Longer periods only help where shorter windows are in the gap; each is asked in two shapes.
+        if not (is_silent or self._is_again):
+            return []
+        for period_seconds in self._coarser[self._index :]:
+            found = _coarse_questions(gaps, period_seconds, self._capabilities, is_first=not self._is_again)
+            if found:
+                return found
+            self._index += 1
+        return []
+
+
+def pause_ns(round_number: int, *, is_dense: bool) -> int:
+    """Return how long to wait before a round, counted from 1; an outage is looked at over some time."""
+    return max(_PAUSES_NS[min(round_number, len(_PAUSES_NS)) - 1], SECOND_NS if is_dense else 0)
+
+
+def probe_question(start_ns: int, period_seconds: int, capabilities: Capabilities) -> CandleQuery:
+    """Return the largest window of a period from a time on."""
+    start_ns = align_down_ns(start_ns, period_seconds)
+    rows_max = capabilities.window_rows_max or capabilities.page_rows_max
+    return CandleQuery(period_seconds, Range(start_ns, start_ns + rows_max * period_seconds * SECOND_NS))
+
+
+def _fine_questions(
+    gaps: Sequence[Range], period_seconds: int, capabilities: Capabilities, round_number: int
+) -> list[CandleQuery]:
+    """Return windows around gaps, so long that rows beside the gap come along, and smaller than the first one.
+
+    Only where gaps are everywhere (a sparse market) or fill the stretch, they are asked for in two wide windows.
+    """
+    period_ns = period_seconds * SECOND_NS
+    rows_max = capabilities.window_rows_max or capabilities.page_rows_max
+    hull = Range(gaps[0].start_ns, gaps[-1].end_ns)
+    if len(gaps) > _GAPS_ONE_BY_ONE_MAX or any(_rows(gap, period_ns) > rows_max // 2 for gap in gaps):
+        middle_ns = hull.start_ns + (_rows(hull, period_ns) + 1) // 2 * period_ns
+        parts = [Range(hull.start_ns, middle_ns), Range(middle_ns, hull.end_ns)]
+        shapes = zip(parts, _WIDE_SHAPES[round_number], strict=True)
+        windows = [_window(part, rows_max, halves, period_ns) for part, halves in shapes if part]
+    else:
+        halves = _FINE_SHAPES[round_number][0 if capabilities.bounds_end else 1]
+        piece_ns = max(1, rows_max // 6) * period_ns
+        starts = [(ns, gap.end_ns) for gap in gaps for ns in range(gap.start_ns, gap.end_ns, piece_ns)]
+        pieces = [Range(start_ns, min(start_ns + piece_ns, end_ns)) for start_ns, end_ns in starts]
+        windows = [_window(piece, max(1, rows_max // 2), halves, period_ns) for piece in pieces]
+    return [CandleQuery(period_seconds, window) for window in windows]
+
+
+def _rows(span: Range, period_ns: int) -> int:
+    return (span.end_ns - span.start_ns) // period_ns
+
+
+def _window(part: Range, rows: int, halves_before: int, period_ns: int) -> Range:
+    """Return a window of so many rows around a part of the time."""
+    room = max(0, rows - _rows(part, period_ns))
+    start_ns = max(0, part.start_ns - room * halves_before // 2 * period_ns)
+    return Range(start_ns, start_ns + rows * period_ns)
+
+
+def _coarse_questions(
+    gaps: Sequence[Range], period_seconds: int, capabilities: Capabilities, *, is_first: bool
+) -> list[CandleQuery]:
+    """Return one window of a longer period around all gaps, a third or two thirds of it before them."""
+    rows_max = capabilities.window_rows_max or capabilities.page_rows_max
+    period_ns = period_seconds * SECOND_NS
+    hull = Range(align_down_ns(gaps[0].start_ns, period_seconds), align_up_ns(gaps[-1].end_ns, period_seconds))
+    spare = rows_max - (hull.end_ns - hull.start_ns) // period_ns
+    if spare < 2:
+        return []
+    before = spare // 3 if is_first else spare - spare // 3
+    start_ns = max(0, hull.start_ns - before * period_ns)
+    return [CandleQuery(period_seconds, Range(start_ns, start_ns + rows_max * period_ns))]

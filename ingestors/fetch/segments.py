@@ -1,0 +1,60 @@
+"""Queries each host of an exchange, so that a secondary host cannot hold up the main one."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple, TypeVar
+
+import structlog
+
+from ingestors.exchanges.exchange import Exchange
+from ingestors.fetch.statistics import Retrying
+from relay.errors import RelayError
+from relay.protocol.backoff import backoff_ns
+from relay.protocol.codes import ErrorCode
+
+__all__ = ["SegmentFailure", "ask_segments"]
+
+_LOG = structlog.get_logger(__name__)
+_SEGMENT_NS = 5 * 10**9
+_SEGMENT_MAX_NS = 40 * 10**9
+T = TypeVar("T")
+
+
+class SegmentFailure(NamedTuple):
+    """Why a segment gave no answer."""
+
+    code: str
+    notice: str
+
+
+async def ask_segments(
+    exchange: Exchange, ask: Retrying, fetch: Callable[[Exchange, Retrying], Awaitable[T]]
+) -> tuple[list[tuple[Exchange, T]], list[SegmentFailure]]:
+    """Return each segment's answer, and the failures of the secondary segments, which get one short try.
+
+    Raises:
+        RelayError: the main segment failed.
+    """
+    found = [(exchange, await fetch(exchange, ask))]
+    failures = []
+    for name, segment in exchange.separate_segments.items():
+        if not segment.is_listed:
+            continue
+        # A slow link would never finish within the same short time.
+        seconds = backoff_ns(_SEGMENT_NS, segment.timeouts, max_ns=_SEGMENT_MAX_NS) // 10**9
+        try:
+            found.append((segment, await asyncio.wait_for(fetch(segment, _once), seconds)))
+        except TimeoutError:
+            segment.timeouts += 1
+            failures.append(SegmentFailure(ErrorCode.TIMEOUT, f"the segment {name} was left out: no answer"))
+        except RelayError as error:
+            failures.append(SegmentFailure(error.code, f"the segment {name} was left out: {error}"))
+    for failure in failures:
+        _LOG.warning("segment_left_out", exchange=exchange.name, reason=failure.notice)
+    return found, failures
+
+
+def _once(ask: Callable[[], Awaitable[T]]) -> Awaitable[T]:
+    return ask()

@@ -1,1 +1,0 @@
-"""Keeps the raw messages of the live feeds for a while, and parses them again (decision 0086)."""

@@ -1,0 +1,1 @@
+"""The seeded models that generate the simulated exchange's trades."""

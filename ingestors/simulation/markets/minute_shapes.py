@@ -1,0 +1,129 @@
+"""The minutes that a busy market is made of: how its price moves in them, and when and what is traded.
+
+A market has a fixed set of such minutes and plays them in a long, seeded order. So a candle needs no trade, and a
+trade's id is a sum that is looked up. All markets of one asset share the moves and the order, which keeps their prices
+together.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import lru_cache
+from itertools import count
+
+import numpy as np
+
+from ingestors.simulation.listings import ModelMarket
+from ingestors.simulation.week_pattern import Integers, draw, purpose_key
+from relay.model.periods import MINUTE_NS
+
+__all__ = ["CYCLE_MINUTES", "PARTS", "AssetPath", "MinuteTrades", "asset_path", "minute_trades"]
+
+CYCLE_MINUTES = 131_101
+"""About three months, and a prime, so that the order never repeats at the same time of day."""
+PARTS = 100_000_000
+"""The unit of moves: 1/N of the market's middle price."""
+_MOODS = 12
+_SHAPES_EACH = 16
+_SHAPES = _MOODS * _SHAPES_EACH
+_SLOTS = 600
+_SLOT_NS = MINUTE_NS // _SLOTS
+_STEP_PARTS = 330
+"""Gives a typical minute a move of about 0.06 %."""
+_TRADES_A_SECOND = {"BTC": 30, "ETH": 20, "SOL": 10}
+
+
+@dataclass(frozen=True, slots=True)
+class AssetPath:
+    """What the markets of one asset share.
+
+    Attributes:
+        order: the shape of each minute of the cycle.
+        level: the move from the cycle's start to each minute's.
+        moves: by shape, the move from the minute's start to each tenth of a second.
+        activity: by shape, how much is traded in each tenth of a second.
+    """
+
+    order: Integers
+    level: Integers
+    moves: Integers
+    activity: Integers
+
+
+@lru_cache(32)
+def asset_path(seed: int, asset: str) -> AssetPath:
+    """Return the path of an asset. Calm and wild stretches last for hours, and trades come in bursts."""
+    purposes = count()
+
+    def random(shape: tuple[int, ...], bound: int) -> Integers:
+        key = purpose_key(seed, asset, f"path {next(purposes)}")
+        return draw(key, np.arange(int(np.prod(shape)), dtype=np.int64), bound).reshape(shape)
+
+    half = (_SHAPES // 2, _SLOTS)
+    mood = np.repeat(np.arange(_MOODS), _SHAPES_EACH // 2)[:, None]
+    bursts = np.repeat(np.where(random((half[0], _SLOTS // 5), 12) == 0, 7, 1), 5, axis=1)
+    activity = bursts * (1 + random(half, 4))
+    steps = (random(half, 3) + random(half, 3) - 2) * (activity + 3) * _STEP_PARTS * (12 + mood**2 // 3) // 24
+    # Each shape has its mirror image, so that no mood has a drift.
+    moves = np.cumsum(np.stack([steps, -steps], axis=1).reshape(_SHAPES, _SLOTS), axis=1)
+    minutes = np.arange(CYCLE_MINUTES, dtype=np.int64)
+    moods = random((CYCLE_MINUTES,), 3)
+    for length, height in ((20, 5), (240, 6)):
+        knots = random((CYCLE_MINUTES // length + 2,), height)
+        at = minutes // length
+        moods += (knots[at] * (length - minutes % length) + knots[at + 1] * (minutes % length) + length // 2) // length
+    order = moods * _SHAPES_EACH + random((CYCLE_MINUTES,), _SHAPES_EACH)
+    walked = np.concatenate([[0], np.cumsum(moves[order, -1])])
+    # The cycle ends where it began.
+    level = walked[:-1] - walked[-1] * minutes // CYCLE_MINUTES
+    return AssetPath(order, level - int(level.sum()) // CYCLE_MINUTES, moves, np.repeat(activity, 2, axis=0))
+
+
+@dataclass(frozen=True, slots=True)
+class MinuteTrades:
+    """The trades of one market in each shape.
+
+    Attributes:
+        first: where each shape's trades begin in the other columns, with one more entry for the end.
+        offset_ns, price_offset: from the minute's start.
+    """
+
+    first: Integers
+    offset_ns: Integers
+    price_offset: Integers
+    size: Integers
+    taker_buy: Integers
+
+
+def minute_trades(market: ModelMarket, path: AssetPath, *, seed: int, symbol: str) -> MinuteTrades:
+    """Return a market's trades in each shape. Main markets trade more when the price moves more; others stay quiet."""
+
+    def random(purpose: str, numbers: Integers, bound: int) -> Integers:
+        return draw(purpose_key(seed, symbol, f"busy {purpose}"), numbers, bound)
+
+    shapes = np.arange(_SHAPES, dtype=np.int64)
+    rate = _TRADES_A_SECOND.get(market.listing.base, 0)
+    counts = np.where(
+        random("quiet", shapes, 100) < market.quiet_percent, 0, 1 + random("count", shapes, 2 * market.busy - 1)
+    )
+    if rate:
+        counts = rate * (30 + (shapes // _SHAPES_EACH) ** 2 * 3 // 4 + random("count", shapes, 10))
+    first = np.concatenate([[0], np.cumsum(counts)])
+    shape = np.repeat(shapes, counts)
+    trades = np.arange(len(shape), dtype=np.int64)
+    weights = np.concatenate([[0], np.cumsum(path.activity)])
+    low = weights[shape * _SLOTS]
+    high = weights[(shape + 1) * _SLOTS]
+    slots = np.searchsorted(weights, low + random("slot", trades, 2**40) % (high - low), side="right") - 1
+    offset_ns = np.sort(slots * _SLOT_NS + random("time", trades, _SLOT_NS // 1_000) * 1_000) % MINUTE_NS
+    slot = offset_ns // _SLOT_NS
+    move = path.moves[shape, slot]
+    # Takers mostly push the price the way that it moves.
+    push = np.sign(move - path.moves[shape, np.maximum(slot - 1, 0)])
+    taker_buy = (random("side", trades, 10) < 5 + 3 * push).astype(np.int64)
+    size_max = max(1, market.size_units // (12 if rate else 1))
+    size = 1 + random("size", trades, size_max) * random("small", trades, 100) // 100
+    size *= np.where(random("large", trades, 40) == 0, 5 + random("larger", trades, 40), 1)
+    # Buyers pay the ask, a tick higher, unless a tick is a large part of the price.
+    price_offset = (market.price_units * move + PARTS // 2) // PARTS + taker_buy * (market.price_units >= 1_000)
+    return MinuteTrades(first, offset_ns, price_offset, size, taker_buy)

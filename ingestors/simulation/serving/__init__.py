@@ -1,0 +1,1 @@
+"""The HTTP and WebSocket servers of the simulated exchange."""

@@ -1,0 +1,680 @@
+"""Slots and leases of one ingestor: broker messages, job events and ticks in, messages and job starts out.
+
+::
+
+    FREE ──DataRequest──► BUSY ──job ends──► FREE (next offer_sequence)
+      └──── ban ────► PARKED ──ban over──► FREE            any ──fewer slots──► retired
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from copy import copy
+from dataclasses import dataclass
+
+from google.protobuf.message import Message
+
+from ingestors.engine.pauses import PAUSE_NS, PauseWatch
+from ingestors.slots.engine.job_state import (
+    Abandon,
+    CancelJob,
+    ExchangeSlots,
+    Exit,
+    JobKey,
+    JobResult,
+    Release,
+    RunningJob,
+    SendToBroker,
+    SetAwaited,
+    SetRateLimit,
+    SetStandby,
+    SlotCommand,
+    StartJob,
+    TakeOver,
+    WorkerSlot,
+)
+from ingestors.slots.engine.log_watermark import NOT_LOGGED, Logged
+from ingestors.slots.engine.reports import ReportSchedule, heartbeat_of, renewals_of
+from ingestors.slots.engine.table import SlotTable
+from relay.model.kinds.registry import TICK
+from relay.model.periods import MILLISECOND_NS, SECOND_NS
+from relay.model.ranges import Range, to_wire
+from relay.model.scaled import INT64_MAX
+from relay.protocol.codes import ErrorCode
+from relay.protocol.deadlines import LEASE_NS, PULSE_NS, RELEASE_NS, WORK_HEARTBEAT_NS
+from relay.protocol.reasons import says_waiting
+from relay.protocol.recordings import FEED_STARTING
+from relay.protocol.topics import feed_name
+from relay.protocol.v1 import work_pb2
+
+__all__ = ["LIVE_TYPES", "OFFER_INTERVAL_NS", "SlotCounts", "SlotEngine"]
+
+LIVE_TYPES = (work_pb2.DataRequest.REALTIME_TICKS, work_pb2.DataRequest.REALTIME_RECORDS)
+
+OFFER_INTERVAL_NS = 5 * SECOND_NS
+_ENDED_JOBS_MAX = 1_000
+_URGENT_FAULTS = 2
+"""A feed first knows only that its connection has ended. The next handshake tells why."""
+_ANSWER_NS = 5 * SECOND_NS
+"""Without a manager that answers within this time, a handover cannot begin."""
+_AWAY_NS = SECOND_NS
+"""A feed does not wait for a standby's takeover, which needs the manager, once that has not answered for so long."""
+_Control = work_pb2.IngestorControl
+
+
+@dataclass(slots=True)
+class SlotCounts:
+    """What happened on the work channel."""
+
+    started: int = 0
+    repeated_requests: int = 0
+    refused_requests: int = 0
+    leases_lost: int = 0
+    broker_restarts: int = 0
+    handed_over: int = 0
+    handovers_given_up: int = 0
+
+
+@dataclass(slots=True)
+class _Drain:
+    """A shutdown in progress."""
+
+    until_ns: int | None = None
+
+
+@dataclass(slots=True)
+class _Leaving:
+    """The first stage of a shutdown, in which feeds wait for their successors.
+
+    Attributes:
+        within_ns: what the drain gets afterwards.
+        may_stay: at the deadline the shutdown is given up instead.
+        unanswered_ns: when this stage began; None once the manager has answered.
+    """
+
+    until_ns: int
+    within_ns: int
+    may_stay: bool
+    unanswered_ns: int | None
+
+
+class SlotEngine:
+    """State of all slots of one ingestor process.
+
+    Args:
+        ingestor_id: stable name of this ingestor.
+        ingestor_epoch: random for each start.
+        slots: how many of which exchange.
+    """
+
+    def __init__(self, *, ingestor_id: str, ingestor_epoch: int, slots: Iterable[ExchangeSlots]) -> None:
+        self._ingestor_id = ingestor_id
+        self._ingestor_epoch = ingestor_epoch
+        self._slots = SlotTable(slots)
+        self._jobs: dict[JobKey, RunningJob] = {}
+        self._newest: dict[str, JobKey] = {}
+        """Of each live job, the running attempt that was started last."""
+        self._reports = ReportSchedule()
+        self._expiring: dict[JobKey, RunningJob] = {}
+        """The jobs that end with their lease. The others are feeds that the broker has confirmed."""
+        self._watched: dict[JobKey, RunningJob] = {}
+        """The feeds that have a standby, and the shadows that are ready."""
+        self._unanswered: dict[JobKey, RunningJob] = {}
+        self._ended: dict[JobKey, Message] = {}
+        self._broker_epoch: int | None = None
+        self._names_leases = False
+        self._hands_over = False
+        self._renews_many = False
+        self._awaited_ns: int | None = None
+        """Since when a heartbeat waits for an answer."""
+        self._at_cuts: dict[JobKey, tuple[RunningJob, work_pb2.FeedCut]] = {}
+        """The feeds that have ended for their standbys since the broker's last answer."""
+        self._drain: _Drain | None = None
+        self._leaving: _Leaving | None = None
+        self._pauses = PauseWatch()
+        self._pulse_ns = 0
+        self.counts = SlotCounts()
+
+    @property
+    def running(self) -> Mapping[JobKey, RunningJob]:
+        """Jobs in progress."""
+        return self._jobs
+
+    @property
+    def free_slots(self) -> int:
+        """Slots without a job."""
+        return self._slots.free
+
+    @property
+    def broker_epoch(self) -> int | None:
+        """Epoch of the most recent broker, None before the first answer."""
+        return self._broker_epoch
+
+    @property
+    def is_draining(self) -> bool:
+        """Whether no new job is taken."""
+        return self._drain is not None
+
+    def is_broker_away(self, now_ns: int) -> bool:
+        """Return whether the broker has left heartbeats unanswered for the length of a lease."""
+        return self._awaited_ns is not None and now_ns - self._awaited_ns >= LEASE_NS
+
+    def handover(self, now_ns: int) -> tuple[int, int] | None:
+        """Return how many feeds wait for a successor and for how long at most; None if none does."""
+        leaving = self._leaving
+        if leaving is None:
+            return None
+        return sum(job.is_leaving for job in self._jobs.copy().values()), max(0, leaving.until_ns - now_ns)
+
+    def lease_end_ns(self, key: JobKey) -> int:
+        """Return when an attempt ends unless the broker extends that. Once it has ended, none does."""
+        return 0 if (job := self._jobs.get(key)) is None else self._end_ns(job)
+
+    def is_confirmed(self, key: JobKey) -> bool:
+        """Return whether the broker is known to count an attempt's lease at least as long as this process does."""
+        return (job := self._jobs.get(key)) is not None and job.is_confirmed
+
+    def is_awaited(self, key: JobKey) -> bool:
+        """Return whether a subscriber or a trigger may wait for an attempt's feed."""
+        return (job := self._jobs.get(key)) is None or job.is_awaited
+
+    def on_timer(self, now_ns: int) -> list[SlotCommand]:
+        """Do what is due: lost leases, heartbeats, offers, the end of a drain."""
+        self._pauses.on_running(now_ns)
+        commands = self._lose_leases(now_ns)
+        if self._awaited_ns is not None and now_ns - self._awaited_ns >= _AWAY_NS:
+            commands += self._without_standbys(now_ns)
+        commands += self._check_leaving(now_ns)
+        self._pulse(now_ns)
+        commands += self._due_reports(now_ns)
+        commands += self._offers(now_ns, every_ns=OFFER_INTERVAL_NS)
+        return commands + self._drained(now_ns)
+
+    def on_message(self, message: Message, now_ns: int) -> list[SlotCommand]:
+        """Take a message of the broker."""
+        if isinstance(message, work_pb2.DataRequest):
+            return self._on_request(message, now_ns)
+        if isinstance(message, work_pb2.BrokerPing):
+            return self._on_ping(message, now_ns)
+        if isinstance(message, work_pb2.WorkStop):
+            return self._on_stop(message, now_ns)
+        if isinstance(message, work_pb2.IngestorControl):
+            return self._on_control(message, now_ns)
+        return []
+
+    def on_notice(self, key: JobKey, text: str, *, log_error: str = "") -> None:
+        """Set the notice and the log error that a job's next heartbeat reports."""
+        if (job := self._jobs.get(key)) is None:
+            return
+        # The manager counts a feed as starting until it hears that it works, and names a brief fault as a loss's cause.
+        if job.is_realtime and job.notice != text and _is_urgent(job, text):
+            job.faults_told = job.faults_told + 1 if text else 0
+            self._reports.hurry(job)
+        job.has_changed |= (job.notice, job.log_error) != (text, log_error)
+        job.notice = text
+        job.log_error = log_error
+
+    def on_holding(self, key: JobKey, from_ns: int | None) -> None:
+        """Record from when a shadow holds messages; None if it is not ready."""
+        if (job := self._jobs.get(key)) is not None and job.is_shadow and job.holds_from != from_ns:
+            job.holds_from = from_ns
+            self._reports.hurry(job)
+            self._watch(job)
+
+    def on_standby(self, key: JobKey, attempt: int, mark: work_pb2.FeedCut | None) -> None:
+        """Record a feed's standby and mark for the next heartbeat."""
+        if (job := self._jobs.get(key)) is None:
+            return
+        if job.standby != attempt or (job.mark is None and mark is not None):
+            self._reports.hurry(job)
+            job.standby = attempt
+            self._watch(job)
+        job.mark = mark
+
+    def on_progress(
+        self, key: JobKey, *, rows: int, covered: Iterable[Range] = (), last_event_ns: int, logged: Logged = NOT_LOGGED
+    ) -> None:
+        """Take what the log has acknowledged of a job; ``last_event_ns`` is the newest bar's or trade's time."""
+        job = self._jobs.get(key)
+        if job is not None:
+            job.rows = rows
+            job.covered = tuple(covered)
+            job.has_advanced |= (job.last_event_ns, job.logged) != (last_event_ns, logged)
+            job.last_event_ns = last_event_ns
+            # Until the manager has a trade id, a successor would begin afresh and leave the time between unfilled.
+            if logged.trade_id and not job.logged.trade_id:
+                self._reports.hurry(job)
+            job.logged = logged
+
+    def on_finished(self, key: JobKey, result: JobResult, now_ns: int) -> list[SlotCommand]:
+        """Take the end of a job: all its records are acknowledged, or it stopped without writing on."""
+        job = self._jobs.get(key)
+        if (self._drain is not None or result.cut is not None) and job is not None and job.is_realtime:
+            # It continues elsewhere, from where the last heartbeat says that everything is logged.
+            heartbeat = self._heartbeats([job], now_ns)
+            reject = self._reject(key, work_pb2.WorkReject.SHUTTING_DOWN, (), wait_ns=0)
+            if result.cut is not None:
+                reject.cut.CopyFrom(result.cut)
+                self.counts.handed_over += 1
+                self._at_cuts[key] = job, result.cut
+            return [*heartbeat, *self._end(key, reject, now_ns)]
+        message = work_pb2.WorkComplete(
+            job_id=key.job_id,
+            attempt=key.attempt,
+            success=result.success,
+            error_code=result.code,
+            error_message=result.message,
+            rows=result.rows,
+            bar=result.bar,
+            expected_at=result.expected_ns,
+        )
+        return self._end(key, message, now_ns)
+
+    def on_banned(self, key: JobKey, *, exchange: str, duration_ns: int, now_ns: int) -> list[SlotCommand]:
+        """Give a job back because its exchange has banned this address; park all slots of that exchange."""
+        self._slots.park(exchange, now_ns + duration_ns)
+        job = self._jobs.get(key)
+        covered = job.covered if job else ()
+        message = self._reject(key, work_pb2.WorkReject.RATE_LIMITED, covered, wait_ns=duration_ns)
+        return self._end(key, message, now_ns)
+
+    def leave(self, now_ns: int, *, handover_ns: int, within_ns: int, may_stay: bool = False) -> list[SlotCommand]:
+        """Drain, but keep each feed until another ingestor has it, for ``handover_ns`` at most."""
+        kept = [job for job in self._jobs.values() if job.is_realtime and not job.is_shadow]
+        if not (kept and handover_ns and self._hands_over):
+            return self.drain(now_ns, within_ns=within_ns)
+        self._drain = _Drain(now_ns + within_ns)
+        self._leaving = _Leaving(now_ns + handover_ns, within_ns, may_stay, now_ns)
+        for job in kept:
+            job.is_leaving = True
+            self._reports.hurry(job)
+        return [CancelJob(key, ErrorCode.CANCELLED) for key, job in self._jobs.items() if job.is_shadow]
+
+    def drain(self, now_ns: int, *, within_ns: int | None) -> list[SlotCommand]:
+        """Take no more jobs. Stop live jobs now, and give back any other that still runs after ``within_ns``."""
+        self._end_leaving()
+        self._drain = _Drain(None if within_ns is None else now_ns + within_ns)
+        live = [CancelJob(key, ErrorCode.CANCELLED) for key, job in self._jobs.items() if job.is_realtime]
+        return [*live, *self._drained(now_ns)]
+
+    def _check_leaving(self, now_ns: int) -> list[SlotCommand]:
+        leaving = self._leaving
+        if leaving is None:
+            return []
+        is_unanswered = leaving.unanswered_ns is not None and now_ns - leaving.unanswered_ns >= _ANSWER_NS
+        if now_ns < leaving.until_ns and (leaving.may_stay or not is_unanswered):
+            return []
+        if not (leaving.may_stay and any(job.is_leaving for job in self._jobs.values())):
+            return self.drain(now_ns, within_ns=leaving.within_ns)
+        self.counts.handovers_given_up += 1
+        self._drain = None
+        self._slots.forget_offers()
+        return [Release(key) for key in self._end_leaving()]
+
+    def _pulse(self, now_ns: int) -> None:
+        """Where a standby is involved, send one heartbeat early, which shows that the whole process runs."""
+        if 0 <= now_ns - self._pulse_ns < PULSE_NS:
+            return
+        self._pulse_ns = now_ns
+        if self._watched:
+            self._reports.hurry(min(self._watched.values(), key=lambda job: job.heartbeat_ns))
+
+    def _watch(self, job: RunningJob) -> None:
+        if job.standby or job.holds_from is not None:
+            self._watched[job.key] = job
+        else:
+            self._watched.pop(job.key, None)
+
+    def _without_standbys(self, now_ns: int) -> list[SlotCommand]:
+        """Let feeds recover from interruptions by themselves, also those that have just ended for their standbys."""
+        commands: list[SlotCommand] = [SetStandby(key) for key, job in self._watched.items() if job.standby]
+        for key, (job, cut) in self._at_cuts.items():
+            slot = self._slots.get(job.slot_id)
+            if self._drain is None and job.request is not None and slot is not None and slot.job is None:
+                self._ended.pop(key, None)
+                commands += self._start(key, _resumed(job.request, job.logged, cut), slot, now_ns)
+                self._jobs[key].lease_until_ns = now_ns
+                self._jobs[key].is_confirmed = True
+                del self._expiring[key]
+        self._at_cuts.clear()
+        return commands
+
+    def _end_leaving(self) -> list[JobKey]:
+        self._leaving = None
+        keys = [key for key, job in self._jobs.items() if job.is_leaving]
+        for key in keys:
+            self._jobs[key].is_leaving = False
+            self._reports.hurry(self._jobs[key])
+        return keys
+
+    def _on_handover(self, control: work_pb2.IngestorControl) -> list[SlotCommand]:
+        key = JobKey(control.request_id, control.attempt)
+        job = self._jobs.get(key)
+        if job is None:
+            # The attempt has ended. If the manager still addresses it, its cut was lost and is sent again.
+            is_repeated = control.action in (_Control.RELEASE, _Control.STANDBY) and key in self._ended
+            return [SendToBroker(self._ended[key])] if is_repeated else []
+        if control.action == _Control.STANDBY:
+            return [SetStandby(key, control.successor, control.holds_from)]
+        if control.action == _Control.KEEP:
+            return [Release(key), SetStandby(key)]
+        if control.action == _Control.RELEASE:
+            return [Release(key, control.successor, control.holds_from)] if job.is_leaving else []
+        if not job.is_shadow:
+            return []
+        job.is_shadow = False
+        job.holds_from = None
+        self._reports.hurry(job)
+        self._watch(job)
+        return [TakeOver(key, job.feed, control.cut)]
+
+    def _on_stop(self, stop: work_pb2.WorkStop, now_ns: int) -> list[SlotCommand]:
+        key = JobKey(stop.job_id, stop.attempt)
+        if stop.is_replaced and key in self._jobs and self._may_be_behind(now_ns):
+            # Its sockets may hold the time before its successor began. The broker repeats this with each heartbeat.
+            return [Abandon(key, reads_on=True)]
+        silenced = [Abandon(key)] if stop.is_replaced else []
+        return [*silenced, *self._cancel(stop.job_id, attempt_max=stop.attempt)]
+
+    def _may_be_behind(self, now_ns: int) -> bool:
+        """Return whether feeds may still be reading what has arrived during a pause."""
+        return self._pauses.recent(now_ns, RELEASE_NS) is not None
+
+    def _on_request(self, request: work_pb2.DataRequest, now_ns: int) -> list[SlotCommand]:
+        key = JobKey(request.job_id, request.attempt)
+        if key in self._jobs:
+            self.counts.repeated_requests += 1
+            return self._heartbeats([self._jobs[key]], now_ns)
+        if key in self._ended:
+            # The broker has missed the job's result, or repeated the request before the result arrived.
+            self.counts.repeated_requests += 1
+            return [SendToBroker(self._ended[key])]
+        if (kept := self._kept_attempt(request, now_ns)) is not None:
+            # Starting again would leave a hole. The heartbeat makes the broker adopt the attempt, or stop it.
+            reject = self._reject(key, work_pb2.WorkReject.NO_CAPACITY, (), wait_ns=0)
+            return [*self._heartbeats([self._jobs[kept]], now_ns), SendToBroker(reject)]
+        slot = self._slots.takeable(request.slot_id, request.offer_sequence)
+        reason, wait_ns = self._refusal(request, slot, now_ns)
+        if slot is None or reason is not None:
+            self.counts.refused_requests += 1
+            return [
+                SendToBroker(
+                    self._reject(
+                        key, work_pb2.WorkReject.NO_CAPACITY if reason is None else reason, (), wait_ns=wait_ns
+                    )
+                )
+            ]
+        return self._start(key, request, slot, now_ns)
+
+    def _kept_attempt(self, request: work_pb2.DataRequest, now_ns: int) -> JobKey | None:
+        """Return an earlier attempt at the same feed that works and has outlived its lease."""
+        key = self._newest.get(request.job_id)
+        if key is None or (job := self._jobs.get(key)) is None or job.is_shadow:
+            return None
+        if job.notice and not self._may_be_behind(now_ns):
+            return None
+        return key if job.lease_until_ns <= now_ns < self._end_ns(job) else None
+
+    def _start(self, key: JobKey, request: work_pb2.DataRequest, slot: WorkerSlot, now_ns: int) -> list[SlotCommand]:
+        self._slots.take(slot, key)
+        lease_ns = request.lease_ms * MILLISECOND_NS or LEASE_NS
+        since_ns = now_ns
+        if slot.is_realtime:
+            since_ns = max(self._arrived_ns(now_ns), slot.first_offered_ns or 0)
+        job = RunningJob(key, slot.slot_id, slot.offer_sequence, lease_ns, since_ns + lease_ns, since_ns, since_ns)
+        self._reports.add(job)
+        self._expiring[key] = job
+        job.is_realtime = slot.is_realtime
+        if slot.is_realtime:
+            job.feed = feed_name(request.ticker, request.realtime.kind or TICK.name)
+            job.is_shadow = request.realtime.is_shadow
+            job.notice = FEED_STARTING
+            job.is_confirmed = not self._names_leases
+            if self._names_leases:
+                self._reports.hurry(job)
+            job.request = request
+            self._newest[key.job_id] = key
+        asked = request.realtime
+        job.logged = Logged(asked.resume_after_trade_id, asked.resume_after_time, asked.resume_until_time)
+        self._jobs[key] = job
+        self.counts.started += 1
+        return [StartJob(key, request)]
+
+    def _arrived_ns(self, now_ns: int) -> int:
+        """Note that the process runs. Return the earliest time at which a message that is read now may have arrived."""
+        self._pauses.on_running(now_ns)
+        pause = self._pauses.recent(now_ns, PAUSE_NS)
+        return now_ns if pause is None else pause.start_ns
+
+    def _refusal(
+        self, request: work_pb2.DataRequest, slot: WorkerSlot | None, now_ns: int
+    ) -> tuple[work_pb2.WorkReject.Reason | None, int]:
+        if self._drain is not None:
+            return work_pb2.WorkReject.SHUTTING_DOWN, 0
+        is_realtime = request.type in LIVE_TYPES
+        if slot is None or slot.is_realtime != is_realtime:
+            return work_pb2.WorkReject.NO_CAPACITY, 0
+        if _exchange_of(request.ticker) != slot.exchange:
+            return work_pb2.WorkReject.UNSUPPORTED_EXCHANGE, 0
+        parked_ns = self._slots.parked_ns(slot.exchange, now_ns)
+        return (work_pb2.WorkReject.RATE_LIMITED, parked_ns) if parked_ns else (None, 0)
+
+    def _on_ping(self, ping: work_pb2.BrokerPing, now_ns: int) -> list[SlotCommand]:
+        is_restart = self._broker_epoch is not None and ping.broker_epoch != self._broker_epoch
+        self._broker_epoch = ping.broker_epoch
+        self._names_leases = ping.names_leases
+        self._hands_over = ping.hands_over
+        self._renews_many = ping.renews_many
+        self._awaited_ns = None
+        self._at_cuts.clear()
+        if self._leaving is not None:
+            self._leaving.unanswered_ns = None
+        commands: list[SlotCommand] = []
+        if ping.names_leases:
+            self._unanswered.clear()
+            if (job := self._jobs.get(JobKey(ping.renewed.job_id, ping.renewed.attempt))) is not None:
+                self._renew(job, min(ping.renewed.sent_at, now_ns), now_ns)
+                commands += _set_awaited(job, is_awaited=not ping.renewed.is_unawaited)
+        if ping.HasField("renewal"):
+            commands += self._on_renewal(ping, now_ns)
+        while self._unanswered:
+            _, job = self._unanswered.popitem()
+            # A manager before 0.4.0 does not say what it answers. It may be an offer before the newest heartbeat.
+            self._renew(job, job.previous_heartbeat_ns, now_ns)
+        if not is_restart:
+            return commands
+        self.counts.broker_restarts += 1
+        self._slots.forget_offers()
+        # The new manager does not know the successors.
+        kept: list[SlotCommand] = [Release(key) for key, job in self._jobs.items() if job.is_leaving]
+        kept += [SetStandby(key) for key, job in self._watched.items() if job.standby]
+        return [
+            *commands,
+            *kept,
+            *self._heartbeats(list(self._jobs.values()), now_ns),
+            *self._offers(now_ns, every_ns=OFFER_INTERVAL_NS),
+        ]
+
+    def _on_renewal(self, ping: work_pb2.BrokerPing, now_ns: int) -> list[SlotCommand]:
+        commands: list[SlotCommand] = []
+        unawaited = set(ping.unawaited_slots)
+        renewal = ping.renewal
+        sent_ns = min(renewal.sent_at, now_ns)
+        for slot_id, offer_sequence in zip(renewal.slot_ids, renewal.offer_sequences, strict=False):
+            if (job := self._job_on(slot_id)) is not None and job.offer_sequence == offer_sequence:
+                self._renew(job, sent_ns, now_ns)
+                commands += _set_awaited(job, is_awaited=slot_id not in unawaited)
+        for job in filter(None, map(self._job_on, ping.declined_slots)):
+            self._reports.hurry(job)
+        return commands
+
+    def _job_on(self, slot_id: int) -> RunningJob | None:
+        slot = self._slots.get(slot_id)
+        return None if slot is None or slot.job is None else self._jobs.get(slot.job)
+
+    def _renew(self, job: RunningJob, sent_ns: int, now_ns: int) -> None:
+        if now_ns < self._end_ns(job):
+            job.lease_until_ns = max(job.lease_until_ns, sent_ns + job.lease_ns)
+            job.is_confirmed = True
+
+    def _end_ns(self, job: RunningJob) -> int:
+        """Return when writing stops. A feed outlives its lease, so that it does not depend on the manager."""
+        return job.lease_until_ns if job.key in self._expiring else INT64_MAX
+
+    def _on_control(self, control: work_pb2.IngestorControl, now_ns: int) -> list[SlotCommand]:
+        action = control.action
+        if action in (_Control.RELEASE, _Control.KEEP, _Control.TAKE_OVER, _Control.STANDBY):
+            return self._on_handover(control)
+        if action == _Control.AWAIT:
+            job = self._jobs.get(JobKey(control.request_id, control.attempt))
+            return [] if job is None else _set_awaited(job, is_awaited=True)
+        if action == work_pb2.IngestorControl.CANCEL:
+            return self._cancel(control.request_id)
+        if action == work_pb2.IngestorControl.SHUTDOWN:
+            return self.drain(now_ns, within_ns=None)
+        if action == work_pb2.IngestorControl.HEARTBEAT:
+            self._slots.forget_offers()
+            return self._heartbeats(list(self._jobs.values()), now_ns) + self._offers(
+                now_ns, every_ns=OFFER_INTERVAL_NS
+            )
+        for wanted in control.config.slots:
+            self._slots.resize(ExchangeSlots(wanted.exchange, wanted.historical_slots, wanted.realtime_slots))
+        limits = [SetRateLimit(limit.host, limit.weight_per_minute) for limit in control.config.rate_limits]
+        return [*limits, *self._offers(now_ns, every_ns=OFFER_INTERVAL_NS)]
+
+    def _cancel(self, job_id: str, *, attempt_max: int = 0) -> list[SlotCommand]:
+        keys = [key for key in self._jobs if key.job_id == job_id and key.attempt <= (attempt_max or key.attempt)]
+        return [CancelJob(key, ErrorCode.CANCELLED) for key in keys]
+
+    def _end(self, key: JobKey, message: Message, now_ns: int) -> list[SlotCommand]:
+        if key not in self._jobs:
+            return []
+        self._remember(key, message)
+        self._remove(key)
+        return [SendToBroker(message), *self._offers(now_ns, every_ns=OFFER_INTERVAL_NS), *self._drained(now_ns)]
+
+    def _remove(self, key: JobKey) -> None:
+        job = self._jobs.pop(key)
+        self._slots.release(job.slot_id)
+        self._reports.remove(job)
+        self._expiring.pop(key, None)
+        self._watched.pop(key, None)
+        self._unanswered.pop(key, None)
+        if self._newest.get(key.job_id) == key:
+            del self._newest[key.job_id]
+
+    def _remember(self, key: JobKey, message: Message) -> None:
+        self._ended[key] = message
+        if len(self._ended) > _ENDED_JOBS_MAX:
+            del self._ended[next(iter(self._ended))]
+
+    def _lose_leases(self, now_ns: int) -> list[SlotCommand]:
+        """Stop the fetches whose lease could not be renewed, and the feeds whose lease was never confirmed."""
+        lost = [key for key, job in self._expiring.items() if now_ns >= job.lease_until_ns]
+        self._expiring = {key: job for key, job in self._expiring.items() if not (job.is_realtime and job.is_confirmed)}
+        for key in lost:
+            self.counts.leases_lost += 1
+            self._remove(key)
+        return [CancelJob(key, ErrorCode.LEASE_LOST) for key in lost]
+
+    def _due_reports(self, now_ns: int) -> list[SlotCommand]:
+        steady: list[RunningJob] = []
+        others: list[RunningJob] = []
+        for job in self._reports.due(now_ns - WORK_HEARTBEAT_NS):
+            (steady if self._renews_many and job.is_steady else others).append(job)
+        commands = self._heartbeats(others, now_ns)
+        if steady:
+            sender = work_pb2.LeaseRenewal(
+                ingestor_id=self._ingestor_id, ingestor_epoch=self._ingestor_epoch, sent_at=now_ns
+            )
+            commands += map(SendToBroker, renewals_of(steady, sender))
+            self._await_answer(steady, now_ns)
+        return commands
+
+    def _heartbeats(self, jobs: Sequence[RunningJob], now_ns: int) -> list[SlotCommand]:
+        commands: list[SlotCommand] = []
+        for job in jobs:
+            heartbeat = heartbeat_of(job, now_ns)
+            heartbeat.may_stay = job.is_leaving and self._leaving is not None and self._leaving.may_stay
+            if job.is_realtime and (slot := self._slots.get(job.slot_id)) is not None:
+                heartbeat.slot.CopyFrom(self._offer(slot))
+            self._unanswered[job.key] = job
+            commands.append(SendToBroker(heartbeat))
+        self._await_answer(jobs, now_ns)
+        return commands
+
+    def _await_answer(self, jobs: Sequence[RunningJob], now_ns: int) -> None:
+        self._reports.sent(jobs, now_ns)
+        if jobs and self._awaited_ns is None:
+            self._awaited_ns = now_ns
+
+    def _offers(self, now_ns: int, *, every_ns: int) -> list[SlotCommand]:
+        if self._drain is not None:
+            return []
+        return [SendToBroker(self._offer(slot)) for slot in self._slots.due_offers(now_ns, every_ns=every_ns)]
+
+    def _offer(self, slot: WorkerSlot) -> work_pb2.WorkerReady:
+        return work_pb2.WorkerReady(
+            exchange=slot.exchange,
+            slot_type=work_pb2.WorkerReady.REALTIME if slot.is_realtime else work_pb2.WorkerReady.HISTORICAL,
+            takes_over=slot.is_realtime,
+            ingestor_id=self._ingestor_id,
+            ingestor_epoch=self._ingestor_epoch,
+            slot_id=slot.slot_id,
+            offer_sequence=slot.offer_sequence,
+            slot_count=self._slots.count_like(slot),
+        )
+
+    def _reject(
+        self, key: JobKey, reason: work_pb2.WorkReject.Reason, covered: Iterable[Range], *, wait_ns: int
+    ) -> work_pb2.WorkReject:
+        return work_pb2.WorkReject(
+            job_id=key.job_id,
+            attempt=key.attempt,
+            reason=reason,
+            retry_after_ms=min(-(-wait_ns // MILLISECOND_NS), 2**32 - 1),
+            covered=to_wire(covered),
+        )
+
+    def _drained(self, now_ns: int) -> list[SlotCommand]:
+        drain = self._drain
+        if drain is None:
+            return []
+        commands: list[SlotCommand] = []
+        if drain.until_ns is not None and now_ns >= drain.until_ns:
+            drain.until_ns = None
+            for key, job in [one for one in self._jobs.items() if not one[1].is_leaving]:
+                self._remove(key)
+                reject = self._reject(key, work_pb2.WorkReject.SHUTTING_DOWN, job.covered, wait_ns=0)
+                commands += [CancelJob(key, ErrorCode.UNAVAILABLE), SendToBroker(reject)]
+        return commands if self._jobs else [*commands, Exit()]
+
+
+def _set_awaited(job: RunningJob, *, is_awaited: bool) -> list[SlotCommand]:
+    if job.is_awaited == is_awaited:
+        return []
+    job.is_awaited = is_awaited
+    return [SetAwaited(job.key, is_awaited)]
+
+
+def _resumed(request: work_pb2.DataRequest, logged: Logged, cut: work_pb2.FeedCut) -> work_pb2.DataRequest:
+    """Return the request with which an attempt goes on from its own cut."""
+    again = copy(request)
+    again.realtime.CopyFrom(work_pb2.RealtimeParams(kind=request.realtime.kind, cut=cut))
+    if logged.trade_id:
+        again.realtime.resume_after_trade_id = logged.trade_id
+        again.realtime.resume_after_time = logged.time_ns
+        again.realtime.resume_until_time = logged.until_ns
+    return again
+
+
+def _exchange_of(ticker: str) -> str:
+    """Return the exchange of a ticker, or of a bare exchange name (symbol jobs)."""
+    return ticker.rpartition(".")[2]
+
+
+def _is_urgent(job: RunningJob, notice: str) -> bool:
+    """Return whether a feed's new notice says that it works again, or is among the first to name a fault."""
+    if not notice:
+        return True
+    return not says_waiting(notice) and (job.faults_told < _URGENT_FAULTS or says_waiting(job.notice))

@@ -1,0 +1,157 @@
+"""The slots of one ingestor: which are free, on offer, parked or retired."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from itertools import islice
+
+from ingestors.slots.engine.job_state import ExchangeSlots, JobKey, WorkerSlot
+
+__all__ = ["LIVE_OFFERS_MAX", "OFFERS_MAX", "SlotTable"]
+
+OFFERS_MAX = 50
+LIVE_OFFERS_MAX = 8
+"""Free live slots of an exchange that are kept on offer. Each that is taken makes room for the next."""
+
+
+@dataclass(slots=True)
+class _Alike:
+    """The slots of one exchange and type, by number."""
+
+    wanted: int = 0
+    free: dict[int, WorkerSlot] = field(default_factory=dict)
+    busy: dict[int, WorkerSlot] = field(default_factory=dict)
+
+
+class SlotTable:
+    """Slots by number; a number is never used for another exchange.
+
+    Live slots are made as they are needed, so that thousands of free ones cost nothing.
+
+    Args:
+        slots: how many of which exchange.
+    """
+
+    def __init__(self, slots: Iterable[ExchangeSlots]) -> None:
+        self._slots: dict[int, WorkerSlot] = {}
+        self._kinds: dict[tuple[str, bool], _Alike] = {}
+        self._released: dict[int, WorkerSlot] = {}
+        self._next_slot_id = 0
+        self._parked_until_ns: dict[str, int] = {}
+        for wanted in slots:
+            self.resize(wanted)
+
+    @property
+    def free(self) -> int:
+        """The number of slots without a job."""
+        return sum(alike.wanted - len(alike.busy) for alike in self._kinds.values())
+
+    def count_like(self, slot: WorkerSlot) -> int:
+        """Return how many slots of this one's exchange and type there are, busy or free."""
+        return self._alike(slot).wanted
+
+    def get(self, slot_id: int) -> WorkerSlot | None:
+        """Return a slot by its number."""
+        return self._slots.get(slot_id)
+
+    def takeable(self, slot_id: int, offer_sequence: int) -> WorkerSlot | None:
+        """Return the free slot that made this very offer, or None."""
+        slot = self._slots.get(slot_id)
+        if slot is None or slot.job is not None or slot.offer_sequence != offer_sequence:
+            return None
+        return slot
+
+    def take(self, slot: WorkerSlot, job: JobKey) -> None:
+        """Give a job to a free slot."""
+        slot.job = job
+        alike = self._alike(slot)
+        alike.busy[slot.slot_id] = alike.free.pop(slot.slot_id)
+        self._released.pop(slot.slot_id, None)
+
+    def release(self, slot_id: int) -> None:
+        """Free a slot under its next offer, or drop it when there are to be fewer."""
+        slot = self._slots.get(slot_id)
+        if slot is None:
+            return
+        if slot.is_retired:
+            del self._slots[slot_id]
+            return
+        slot.renew()
+        alike = self._alike(slot)
+        alike.busy.pop(slot_id, None)
+        alike.free[slot_id] = slot
+        self._released[slot_id] = slot
+
+    def park(self, exchange: str, until_ns: int) -> None:
+        """Offer no slot of an exchange before this time."""
+        self._parked_until_ns[exchange] = max(self._parked_until_ns.get(exchange, 0), until_ns)
+
+    def parked_ns(self, exchange: str, now_ns: int) -> int:
+        """Return how long an exchange stays parked, 0 when it is not."""
+        return max(0, self._parked_until_ns.get(exchange, 0) - now_ns)
+
+    def forget_offers(self) -> None:
+        """Let every free slot be offered again: the broker has forgotten the offers."""
+        for slot in self._slots.values():
+            slot.offered_ns = None
+
+    def due_offers(self, now_ns: int, *, every_ns: int) -> list[WorkerSlot]:
+        """Return free slots whose offer is to go out, and note that it goes.
+
+        At most ``OFFERS_MAX`` at once, historical slots before live ones; the rest is due at the next call. A released
+        slot is always offered once, which tells the broker that its job has ended.
+        """
+        for exchange in [name for name in self._parked_until_ns if not self.parked_ns(name, now_ns)]:
+            del self._parked_until_ns[exchange]
+            for slot in self._slots.values():
+                if slot.exchange == exchange and slot.job is None:
+                    slot.renew()
+        offered = dict(self._released)
+        for (exchange, is_realtime), alike in self._kinds.items():
+            self._make_slots(exchange, is_realtime=is_realtime)
+            offered.update(islice(alike.free.items(), LIVE_OFFERS_MAX if is_realtime else None))
+        due = [
+            slot
+            for slot in offered.values()
+            if slot.exchange not in self._parked_until_ns
+            and (slot.offered_ns is None or now_ns - slot.offered_ns >= every_ns)
+        ]
+        due.sort(key=lambda slot: (slot.is_realtime, slot.offered_ns or 0))
+        for slot in due[:OFFERS_MAX]:
+            slot.offered_ns = now_ns
+            if slot.first_offered_ns is None:
+                slot.first_offered_ns = now_ns
+            self._released.pop(slot.slot_id, None)
+        return due[:OFFERS_MAX]
+
+    def resize(self, wanted: ExchangeSlots) -> None:
+        """Make as many slots of an exchange as wanted; a running job is never taken away."""
+        self._resize(wanted.exchange, wanted.historical_slots, is_realtime=False)
+        self._resize(wanted.exchange, wanted.realtime_slots, is_realtime=True)
+
+    def _alike(self, slot: WorkerSlot) -> _Alike:
+        return self._kinds[slot.exchange, slot.is_realtime]
+
+    def _resize(self, exchange: str, count: int, *, is_realtime: bool) -> None:
+        alike = self._kinds.setdefault((exchange, is_realtime), _Alike())
+        alike.wanted = count
+        self._make_slots(exchange, is_realtime=is_realtime)
+        slots = [*alike.free.values(), *alike.busy.values()]
+        for slot in slots[: max(0, len(slots) - count)]:
+            if slot.job is None:
+                del alike.free[slot.slot_id]
+                del self._slots[slot.slot_id]
+                self._released.pop(slot.slot_id, None)
+            else:
+                del alike.busy[slot.slot_id]
+                slot.is_retired = True
+
+    def _make_slots(self, exchange: str, *, is_realtime: bool) -> None:
+        alike = self._kinds[exchange, is_realtime]
+        free = alike.wanted - len(alike.busy)
+        for _ in range((min(free, LIVE_OFFERS_MAX) if is_realtime else free) - len(alike.free)):
+            slot = WorkerSlot(self._next_slot_id, exchange, is_realtime)
+            self._slots[slot.slot_id] = slot
+            alike.free[slot.slot_id] = slot
+            self._next_slot_id += 1

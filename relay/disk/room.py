@@ -1,0 +1,174 @@
+"""Who may still write on a disk that is nearly full, and the reserve file.
+
+Every limit is a number of steps, and a step is 1/64 of the disk, at most 64 MiB. Inodes are counted too::
+
+    free steps   below them
+    7            the spill keeps records in memory; no compaction
+    6            ingestors write nothing to the log; the jobs still store what it holds
+    3            an ingestor that stops gives up the records in its memory
+    2            no log server is started
+    1            Kafka is ended
+
+The reserve is four steps, and is given up only below two. So it lets the log, the jobs and a deletion work, but never
+the feeds. Only an operator's command gives it up: whatever has filled the disk would take it too.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import time
+from contextlib import suppress
+from enum import IntEnum
+from pathlib import Path
+
+from rich.filesize import decimal
+
+__all__ = [
+    "FREE_BY_HAND",
+    "RESERVE_FILE",
+    "RoomWatch",
+    "SpaceNeed",
+    "floor_bytes",
+    "give_up_reserve",
+    "has_room",
+    "keep_reserve",
+    "lack_of_room",
+    "remove_reserve",
+    "write_padded",
+]
+
+FREE_BY_HAND = "remove other files from that disk first (docs/operations.md#a-full-disk)"
+_STEPS_A_DISK = 64
+_STEP_BYTES_MAX = 64 * 2**20
+_STEP_INODES_MAX = 256
+_RESERVE_STEPS = 4
+RESERVE_FILE = "reserve"
+_LOOK_EVERY_S = 0.05
+_FLOOR_SHARE = 0.1
+_FLOOR_BYTES_MAX = 10 * 2**30
+
+
+class SpaceNeed(IntEnum):
+    """The free steps that an activity needs."""
+
+    LOG_RUNNING = 1
+    LOG_START = 2
+    LAST_SPILL = 3
+    FEEDS = 6
+    SPILL = 7
+    NEW_RESERVE = 12
+
+    def bytes_on(self, total_bytes: int) -> int:
+        """Return the free bytes that it needs on a disk of this size."""
+        return self * _step_bytes(total_bytes)
+
+
+class RoomWatch:
+    """:func:`has_room` for a caller that asks with every record."""
+
+    def __init__(self, folder: Path, need: SpaceNeed) -> None:
+        self._folder = folder
+        self._need = need
+        self._look_at_s = float("-inf")
+        self._has_room = True
+
+    def __call__(self) -> bool:
+        if (now_s := time.monotonic()) >= self._look_at_s:
+            self._look_at_s = now_s + _LOOK_EVERY_S
+            self._has_room = has_room(self._folder, self._need)
+        return self._has_room
+
+
+def has_room(folder: Path, need: SpaceNeed) -> bool:
+    """Return whether the disk of a folder, which need not exist yet, has room for an activity."""
+    return not lack_of_room(folder, need)
+
+
+def lack_of_room(folder: Path, need: SpaceNeed) -> str:
+    """Return how much room is expected and how much there is; empty if it suffices."""
+    free_bytes, total_bytes = _usage(folder)
+    needed_bytes = need.bytes_on(total_bytes)
+    if free_bytes < needed_bytes:
+        return f"expected {decimal(needed_bytes)} free on the disk of {folder}, found {decimal(free_bytes)}"
+    free_inodes, total_inodes = _inodes(folder)
+    needed_inodes = need * min(total_inodes // _STEPS_A_DISK, _STEP_INODES_MAX)
+    if free_inodes < needed_inodes:
+        return f"expected room for {needed_inodes:,} more files on the disk of {folder}, found {free_inodes:,} inodes"
+    return ""
+
+
+def floor_bytes(total_bytes: int) -> int:
+    """Return the free bytes below which raw messages and stored log records give way."""
+    return max(min(int(total_bytes * _FLOOR_SHARE), _FLOOR_BYTES_MAX), SpaceNeed.NEW_RESERVE.bytes_on(total_bytes))
+
+
+def write_padded(path: Path, text: str, size_bytes: int) -> None:
+    """Replace a file by a text that is padded to a size, so that a full disk has the blocks for every later one.
+
+    Raises:
+        OSError: the disk is broken, or has been full since the first try.
+    """
+    text = text.ljust(size_bytes)
+    draft = path.with_suffix(".draft")
+    try:
+        draft.write_text(text)
+        draft.replace(path)
+    except OSError:
+        draft.unlink(missing_ok=True)
+        if not path.exists():
+            raise
+        with path.open("r+") as file:
+            file.write(text)
+            file.truncate()
+
+
+def keep_reserve(folder: Path) -> None:
+    """Create the reserve, if it is missing and the feeds would still have room."""
+    path = folder / RESERVE_FILE
+    size_bytes = _RESERVE_STEPS * _step_bytes(_usage(folder)[1])
+    with suppress(OSError):
+        is_whole = path.exists() and path.stat().st_size >= size_bytes
+        if is_whole or not has_room(folder, SpaceNeed.NEW_RESERVE):
+            return
+        with path.open("wb") as file:
+            if hasattr(os, "posix_fallocate"):
+                os.posix_fallocate(file.fileno(), 0, size_bytes)
+            else:
+                file.write(os.urandom(size_bytes))
+
+
+def give_up_reserve(folder: Path) -> None:
+    """Free the reserve if the disk is full."""
+    if not has_room(folder, SpaceNeed.LOG_START):
+        remove_reserve(folder)
+
+
+def remove_reserve(folder: Path) -> None:
+    """Free the reserve."""
+    with suppress(OSError):
+        (folder / RESERVE_FILE).unlink()
+
+
+def _step_bytes(total_bytes: int) -> int:
+    return min(total_bytes // _STEPS_A_DISK, _STEP_BYTES_MAX)
+
+
+def _usage(folder: Path) -> tuple[int, int]:
+    """Return the free and the total bytes. A disk that cannot be measured sets no limit."""
+    for place in (folder, *folder.parents):
+        with suppress(OSError):
+            usage = shutil.disk_usage(place)
+            return usage.free, usage.total
+    return 0, 0
+
+
+def _inodes(folder: Path) -> tuple[int, int]:
+    """Return the free and the total inodes; 0 of 0 where they are not limited."""
+    if not hasattr(os, "statvfs"):
+        return 0, 0
+    for place in (folder, *folder.parents):
+        with suppress(OSError):
+            state = os.statvfs(place)
+            return state.f_favail, state.f_files
+    return 0, 0

@@ -1,0 +1,1 @@
+"""Converts a file's cells to exact numbers, times and sides."""

@@ -1,0 +1,1 @@
+"""Readers of the file formats: CSV, JSON, Excel, Parquet and Arrow."""

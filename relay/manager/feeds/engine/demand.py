@@ -1,0 +1,108 @@
+"""Which feeds are wanted: read off the exact market topics that relays subscribe."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from itertools import islice
+
+from relay.model.periods import WANTED_PERIODS_MAX
+from relay.protocol.topics import parse_demand, parse_holder_topic
+
+__all__ = ["DemandTracker", "PeriodGrace"]
+
+
+class DemandTracker:
+    """Topics held by at least one relay, by feed; prefixes and private topics make no demand.
+
+    Each period costs work at every trade of its ticker, so their number is limited and the others wait.
+
+    Args:
+        periods_max: wanted periods of one ticker; the earliest asked for stay.
+    """
+
+    def __init__(self, *, periods_max: int = WANTED_PERIODS_MAX) -> None:
+        self._periods_max = periods_max
+        self._topics: dict[str, set[bytes]] = {}
+        self._periods: dict[str, dict[int, None]] = {}
+        self._holders: dict[str, set[str]] = {}
+
+    @property
+    def feeds(self) -> frozenset[str]:
+        """The names of the feeds that are wanted now."""
+        return frozenset(self._topics)
+
+    @property
+    def periods(self) -> dict[str, frozenset[int]]:
+        """Periods (seconds) of wanted bars, by ticker; tickers without are left out."""
+        return {ticker: frozenset(islice(asked, self._periods_max)) for ticker, asked in self._periods.items()}
+
+    @property
+    def refused(self) -> dict[str, int]:
+        """How many requested periods exceed the limit, by ticker. They are admitted as others end."""
+        return {
+            t: len(asked) - self._periods_max for t, asked in self._periods.items() if len(asked) > self._periods_max
+        }
+
+    def holders_of(self, feed: str) -> set[str]:
+        """Return the marks of the users who subscribe to a feed, as far as gateways with keys name them."""
+        return self._holders.get(feed, set())
+
+    def changed(self, topic: bytes, *, on: bool) -> bool:
+        """Take a subscription or its end; return whether the wanted feeds, or their holders, have changed."""
+        if holder := parse_holder_topic(topic):
+            return self._holder_changed(*holder, on=on)
+        parsed = parse_demand(topic)
+        if parsed is None:
+            return False
+        # Bars are made from ticks, whose feed has the name of its ticker.
+        feed = parsed.feed
+        period_seconds = parsed.period_seconds
+        before = feed in self._topics
+        if on:
+            self._topics.setdefault(feed, set()).add(topic)
+            if period_seconds:
+                self._periods.setdefault(feed, {}).setdefault(period_seconds)
+        elif before:
+            self._topics[feed].discard(topic)
+            if not self._topics[feed]:
+                del self._topics[feed]
+            if period_seconds and feed in self._periods:
+                self._periods[feed].pop(period_seconds, None)
+                if not self._periods[feed]:
+                    del self._periods[feed]
+        return before != (feed in self._topics)
+
+    def _holder_changed(self, mark: str, feed: str, *, on: bool) -> bool:
+        marks = self._holders.setdefault(feed, set())
+        if on:
+            marks.add(mark)
+        else:
+            marks.discard(mark)
+        if not marks:
+            del self._holders[feed]
+        return feed in self._topics
+
+
+class PeriodGrace:
+    """Keeps periods wanted for a while after their subscribers have gone.
+
+    A gateway that restarts takes all subscriptions with it, and a bar that was not made meanwhile cannot be replayed.
+    """
+
+    def __init__(self, grace_ns: int, *, periods_max: int = WANTED_PERIODS_MAX) -> None:
+        self._grace_ns = grace_ns
+        self._periods_max = periods_max
+        self._seen_ns: dict[str, dict[int, int]] = {}
+
+    def wanted(self, subscribed: Mapping[str, frozenset[int]], now_ns: int) -> dict[str, frozenset[int]]:
+        """Return the subscribed periods and, as far as the bound leaves room, the recently subscribed ones."""
+        before = self._seen_ns
+        self._seen_ns = {}
+        for ticker in before.keys() | subscribed.keys():
+            seen = dict.fromkeys(subscribed.get(ticker, ()), now_ns)
+            for period_seconds, seen_ns in before.get(ticker, {}).items():
+                if abs(now_ns - seen_ns) < self._grace_ns and len(seen) < self._periods_max:
+                    seen.setdefault(period_seconds, seen_ns)
+            if seen:
+                self._seen_ns[ticker] = seen
+        return {ticker: frozenset(seen) for ticker, seen in self._seen_ns.items()}

@@ -1,0 +1,49 @@
+"""How long each ingestor with a standby's feed has been silent. No I/O."""
+
+from __future__ import annotations
+
+from relay.model.periods import SECOND_NS
+from relay.protocol.deadlines import GONE_NS, PRESENT_NS, PULSE_NS
+
+__all__ = ["Silences"]
+
+_STEP_MAX_NS = SECOND_NS // 2
+_FORGOTTEN_NS = 60 * SECOND_NS
+
+
+class Silences:
+    """Counts only time in which the manager runs, so that its own pause makes nobody silent."""
+
+    def __init__(self) -> None:
+        self._silent_ns: dict[str, int] = {}
+        self._asked: set[str] = set()
+        self._advanced_ns = 0
+
+    def heard(self, ingestor_id: str) -> None:
+        """Record a heartbeat of an ingestor."""
+        self._silent_ns[ingestor_id] = 0
+        self._asked.discard(ingestor_id)
+
+    def expect(self, ingestor_id: str) -> None:
+        """Count an ingestor's silence from now, because it has had no reason to be heard."""
+        if ingestor_id not in self._asked:
+            self._silent_ns[ingestor_id] = 0
+
+    def asks(self, ingestor_id: str) -> bool:
+        """Return, once in a silence, whether an ingestor that may send no pulses is to be asked for a heartbeat."""
+        if ingestor_id in self._asked or self._silent_ns.get(ingestor_id, 0) < 2 * PULSE_NS:
+            return False
+        self._asked.add(ingestor_id)
+        return True
+
+    def advance(self, now_ns: int) -> set[str]:
+        """Advance the time, and return the ingestors that are presumed dead."""
+        step_ns = min(max(0, now_ns - self._advanced_ns), _STEP_MAX_NS)
+        self._advanced_ns = now_ns
+        self._silent_ns = {name: one + step_ns for name, one in self._silent_ns.items() if one < _FORGOTTEN_NS}
+        self._asked.intersection_update(self._silent_ns)
+        return {name for name, silent_ns in self._silent_ns.items() if silent_ns >= GONE_NS}
+
+    def is_present(self, ingestor_id: str) -> bool:
+        """Return whether an ingestor was heard within the last second."""
+        return self._silent_ns.get(ingestor_id, GONE_NS) <= PRESENT_NS

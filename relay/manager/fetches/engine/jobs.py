@@ -1,0 +1,409 @@
+"""The job table: every unfinished job with its requests, from CHECKING to its end."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+
+from relay.access.owners import mark_of
+from relay.manager.engine.broker import Broker
+from relay.manager.engine.commands import AddJob, AddRequest, Command, EndJob, PublishOutcome, SaveJob, SendWork
+from relay.manager.engine.evidence import JobDecision, JobEvidence, beginning, judge
+from relay.manager.engine.model import HistoryRequest, Job, JobKind, JobState
+from relay.manager.engine.requests import RequestRules, new_history_job
+from relay.manager.fetches.engine.lookup_schedule import LookupSchedule
+from relay.manager.fetches.engine.outcomes import outcome_of
+from relay.manager.fetches.engine.refetch import next_refetch
+from relay.manager.fetches.engine.unknown_ranges import UnknownRanges
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range, intersect, union
+from relay.protocol.backoff import backoff_ns
+from relay.protocol.codes import ErrorCode
+from relay.protocol.v1 import market_pb2, work_pb2
+
+__all__ = ["JobRules", "JobTable"]
+
+_LOST = "the event log no longer holds records that it acknowledged; check whether its data was deleted"
+
+
+@dataclass(frozen=True, slots=True)
+class JobRules:
+    """Bounds of a job's life; times in nanoseconds.
+
+    Attributes:
+        refusals_max: so many refusals of ingestors do not count as attempts.
+        closing_grace_ns: a job whose last attempt has failed waits so long for that attempt's closing batch.
+    """
+
+    attempts_max: int = 3
+    refusals_max: int = 5
+    closing_grace_ns: int = 60 * SECOND_NS
+    deadline_ns: int = 900 * SECOND_NS
+    backoff_ns: int = SECOND_NS
+    backoff_max_ns: int = 30 * SECOND_NS
+    requests: RequestRules = field(default_factory=RequestRules)
+
+
+_STORE_NS_PER_TRADE = 10_000
+_CHECK_NS_PER_JOB = 10_000
+"""A check visits every job, so checks are spaced by their number."""
+
+
+class JobTable:
+    """The unfinished jobs and their requests. Slots are left to the broker."""
+
+    def __init__(self, broker: Broker, rules: JobRules) -> None:
+        self._broker = broker
+        self._rules = rules
+        self._jobs: dict[str, Job] = {}
+        self._by_key: dict[object, str] = {}
+        self._requests: dict[str, list[HistoryRequest]] = {}
+        self._checked_ns = 0
+        self._by_request: dict[str, HistoryRequest] = {}
+        self._lookups = LookupSchedule()
+        self._unknown = UnknownRanges()
+        self.notices: dict[str, str] = {}
+        """By job, why its ingestor says that it is slow."""
+
+    @property
+    def jobs(self) -> Mapping[str, Job]:
+        """Unfinished jobs by id."""
+        return self._jobs
+
+    @property
+    def refetch_count(self) -> int:
+        """How many of the unfinished jobs are refetches; may be read from any thread."""
+        return sum(job.is_refetch for job in list(self._jobs.values()))
+
+    @property
+    def request_ids(self) -> Iterable[str]:
+        """The ids of the requests that are still running."""
+        return self._by_request.keys()
+
+    def find_request(self, request_id: str) -> HistoryRequest | None:
+        """Return a request that still runs."""
+        return self._by_request.get(request_id)
+
+    def requests_of(self, job_id: str) -> list[HistoryRequest]:
+        """Return the requests that a job answers."""
+        return self._requests.get(job_id, [])
+
+    def restore(self, jobs: Iterable[Job], requests: Iterable[HistoryRequest], *, now_ns: int) -> None:
+        """Take over what was stored: running attempts are trusted for one lease, the rest waits again."""
+        for request in requests:
+            self._requests.setdefault(request.job_id, []).append(request)
+            self._by_request[request.request_id] = request
+        for stored in sorted(jobs, key=lambda j: j.created_ns):
+            job = self._on_present_clock(stored, now_ns)
+            self._add(job)
+            if job.state is JobState.DISPATCHED and job.assignment is not None:
+                self._broker.restore(job.job_id, job.attempt, job.assignment, now_ns=now_ns)
+            elif job.state is JobState.QUEUED:
+                self._enqueue(job)
+        self.mark_all()
+
+    def move_deadlines(self, step_ns: int, *, now_ns: int) -> list[Command]:
+        """After a step of the clock, give each job the time that it had left."""
+        commands: list[Command] = []
+        for job in tuple(self._jobs.values()):
+            if job.deadline_ns is None:
+                continue
+            deadline_ns = job.deadline_ns + step_ns
+            if job.state is JobState.CHECKING and job.not_before_ns > now_ns:
+                # Bars settle by the exchange's clock, which has not moved.
+                deadline_ns = job.not_before_ns + self._rules.deadline_ns
+            commands.append(self.save(replace(job, deadline_ns=deadline_ns)))
+        return commands
+
+    def submit(self, request: HistoryRequest, *, now_ns: int) -> list[Command]:
+        """Attach a new request to the running job that fetches the same, or to a new one."""
+        job = new_history_job(request, rules=self._rules.requests, now_ns=now_ns)
+        running = self._by_key.get(job.join_key)
+        if running is not None:
+            request = replace(request, job_id=running)
+        self._requests.setdefault(request.job_id, []).append(request)
+        self._by_request[request.request_id] = request
+        if running is not None:
+            return [AddRequest(request)]
+        self._add(job)
+        if job.state is JobState.QUEUED:
+            self._enqueue(job)
+        self.mark(job.job_id, is_urgent=True)
+        return [AddJob(job), AddRequest(request)]
+
+    def start_of_exchange(self, kind: JobKind, exchange: str, *, job_id: str, now_ns: int) -> list[Command]:
+        """Fetch the symbols or the statistics of an exchange, unless that runs already."""
+        job = Job(
+            job_id=job_id,
+            kind=kind,
+            ticker=exchange,
+            exchange=exchange,
+            created_ns=now_ns,
+            state=JobState.QUEUED,
+            deadline_ns=now_ns + self._rules.deadline_ns,
+        )
+        if job.join_key in self._by_key:
+            return []
+        self._add(job)
+        self._enqueue(job)
+        return [AddJob(job)]
+
+    def schedule(self, job: Job) -> list[Command]:
+        """Add a refetch, unless the same one is waiting. It is checked against the tables when it is due."""
+        if job.join_key in self._by_key:
+            return []
+        job = replace(job, deadline_ns=job.not_before_ns + self._rules.deadline_ns)
+        self._add(job)
+        return [AddJob(job)]
+
+    def mark(self, job_id: str, *, is_urgent: bool = False) -> None:
+        """Schedule a table read for a job. An urgent one, after a change of the job's state, runs at once."""
+        job = self._jobs.get(job_id)
+        if job is not None and not job.is_of_exchange:
+            self._lookups.mark(job_id, is_urgent=is_urgent)
+
+    def mark_all(self) -> None:
+        """Look at the tables for every unfinished job."""
+        for job_id in self._jobs:
+            self.mark(job_id)
+
+    def waits_for_coverage(self, *, delivered_before_ns: int) -> bool:
+        """Return whether an attempt that was delivered before a time has not been seen in the tables yet."""
+        return any(0 < job.delivered_ns < delivered_before_ns for job in self._jobs.values())
+
+    def take_marked(self, *, now_ns: int) -> list[Job]:
+        """Return the jobs to look at now, and forget their marks."""
+        return self._lookups.take(self._jobs, now_ns=now_ns)
+
+    def save(self, job: Job) -> SaveJob:
+        """Replace a job's state, and return the command that stores it."""
+        self._jobs[job.job_id] = job
+        return SaveJob(job)
+
+    def progressed(self, job: Job, *, rows: int, covered: Iterable[Range], now_ns: int) -> list[Command]:
+        """A worker reported progress: what is in the log need not be fetched again, and the deadline moves."""
+        logged = tuple(intersect(job.fetch, union((*job.logged, *covered))))
+        if rows <= job.progress_rows and logged == job.logged:
+            return []
+        deadline_ns = now_ns + self._rules.deadline_ns
+        return [
+            self.save(replace(job, logged=logged, progress_rows=max(rows, job.progress_rows), deadline_ns=deadline_ns))
+        ]
+
+    def delivered(
+        self, job: Job, *, rows: int = 0, notice: str = "", bar: market_pb2.OHLC | None = None, now_ns: int
+    ) -> list[Command]:
+        """Record that an attempt has logged everything. The deadline is suspended while the history job stores it."""
+        if job.is_of_exchange:
+            job = replace(job, progress_rows=rows, error_message=notice[:500])
+            return self._end(job, JobEvidence(job.job_id, job.attempt, (), bars=rows, bar=bar), now_ns=now_ns)
+        self.mark(job.job_id, is_urgent=True)
+        if job.kind is JobKind.PAST:
+            # Another job stores these rows, so the history job's progress says nothing about them.
+            due_ns = now_ns + self._rules.deadline_ns + rows * _STORE_NS_PER_TRADE
+            return [self.save(replace(job, state=JobState.DELIVERED, deadline_ns=due_ns, assignment=None))]
+        delivered = replace(job, state=JobState.DELIVERED, delivered_ns=now_ns, deadline_ns=None, assignment=None)
+        return [self.save(delivered)]
+
+    def failed_for_good(self, job: Job, *, code: str, text: str, now_ns: int) -> list[Command]:
+        """An attempt failed and there will be no other: its closing batch, once visible, ends the job."""
+        if job.is_of_exchange:
+            job = replace(job, error_code=code, error_message=text)
+            return self._end(job, JobEvidence(job.job_id, job.attempt, ()), now_ns=now_ns)
+        self.mark(job.job_id, is_urgent=True)
+        grace_ns = now_ns + self._rules.closing_grace_ns
+        deadline_ns = grace_ns if job.deadline_ns is None else min(job.deadline_ns, grace_ns)
+        failed = replace(
+            job,
+            state=JobState.DELIVERED,
+            assignment=None,
+            error_code=code,
+            error_message=text,
+            deadline_ns=deadline_ns,
+        )
+        return [self.save(failed)]
+
+    def try_again(
+        self,
+        job: Job,
+        *,
+        code: str,
+        text: str,
+        now_ns: int,
+        is_counted: bool = True,
+        is_reported: bool = False,
+        keeps_reason: bool = False,
+    ) -> list[Command]:
+        """Let a job wait for its next attempt, or let it close when the bound is reached.
+
+        Args:
+            job: whose attempt is over.
+            is_counted: False when the attempt shall not count.
+            is_reported: True when the worker reported its failure: the next attempt waits, longer each time, and
+                the job does not end before the closing batch of the last one is visible.
+            keeps_reason: True when that batch is visible and must not end the job that waits for its next attempt.
+        """
+        counted = job.attempts_counted - (0 if is_counted else 1)
+        if counted >= self._rules.attempts_max:
+            end = self.failed_for_good if is_reported else self.close
+            text = f"{counted} attempts failed, the last one by {code}: {text}"
+            return end(job, code=ErrorCode.ATTEMPTS_EXHAUSTED, text=text, now_ns=now_ns)
+        delay_ns = backoff_ns(self._rules.backoff_ns, counted - 1, max_ns=self._rules.backoff_max_ns)
+        waiting = replace(
+            job,
+            state=JobState.QUEUED,
+            attempts_counted=counted,
+            not_before_ns=now_ns + delay_ns if is_reported else 0,
+            deadline_ns=job.deadline_ns or now_ns + self._rules.deadline_ns,
+            delivered_ns=0,
+            assignment=None,
+            error_code=code if keeps_reason else "",
+            error_message=text if keeps_reason else "",
+        )
+        self._enqueue(waiting)
+        self.mark(job.job_id, is_urgent=True)
+        return [self.save(waiting)]
+
+    def given_back(self, job: Job, *, code: str, is_counted: bool, is_ban: bool, now_ns: int) -> list[Command]:
+        """Requeue a job that an ingestor has rejected. After several refusals, each counts as an attempt."""
+        refusals = job.refusals + (0 if is_ban else 1)
+        return self.try_again(
+            replace(job, refusals=refusals),
+            code=code,
+            text="an ingestor rejected it",
+            now_ns=now_ns,
+            is_counted=is_counted or refusals > self._rules.refusals_max,
+        )
+
+    def evaluate(self, evidence: JobEvidence, *, now_ns: int) -> list[Command]:
+        """End, retry or keep a job, according to the evidence from the tables."""
+        job = self._jobs.get(evidence.job_id)
+        if job is None:
+            return []
+        if evidence.last is not None and evidence.last.attempt != job.attempt:
+            evidence = replace(evidence, last=None)
+        if job.closing and not evidence.is_closing:
+            self.mark(job.job_id, is_urgent=True)
+            return []
+        verdict = judge(job, evidence, attempts_max=self._rules.attempts_max)
+        if verdict is JobDecision.END:
+            return [*self._end(job, evidence, now_ns=now_ns), *self._overtake(job, now_ns=now_ns)]
+        return [] if verdict is JobDecision.WAIT else self._fetch_rest(job, evidence, verdict, now_ns=now_ns)
+
+    def _fetch_rest(self, job: Job, evidence: JobEvidence, verdict: JobDecision, *, now_ns: int) -> list[Command]:
+        if (refusal := self._unknown.refusal(job, evidence, now_ns=now_ns)) is not None:
+            return self.close(job, code=refusal[0], text=refusal[1], now_ns=now_ns)
+        piece = beginning(job, evidence.covered)
+        seen = replace(
+            job, stored=evidence.covered, logged=(), resume_ns=piece.end_ns, bars_before=evidence.bars_before
+        )
+        last = evidence.last
+        if verdict is JobDecision.LOST:
+            return self.try_again(seen, code=ErrorCode.STORAGE, text=_LOST, now_ns=now_ns, keeps_reason=True)
+        return self.try_again(
+            seen,
+            code=last.error_code if last else "",
+            text=last.error_message if last else "",
+            now_ns=now_ns,
+            is_reported=last is not None,
+        )
+
+    def check_deadlines(self, now_ns: int) -> list[Command]:
+        """Close the jobs whose time is over."""
+        if self._checked_ns < now_ns < self._checked_ns + (len(self._jobs) - 1) * _CHECK_NS_PER_JOB:
+            return []
+        self._checked_ns = now_ns
+        late = [j for j in self._jobs.values() if not j.closing and j.deadline_ns and j.deadline_ns <= now_ns]
+        commands: list[Command] = []
+        for job in late:
+            code = job.error_code or ErrorCode.DEADLINE
+            text = job.error_message or "no progress before the deadline; submit the missing ranges again"
+            commands += self.close(job, code=code, text=text, now_ns=now_ns)
+        return commands
+
+    def refuse(self, tickers: frozenset[str], *, text: str, now_ns: int) -> list[Command]:
+        """Close the jobs of tickers that must not be fetched; their requests end with what is stored."""
+        refused = [job for job in self._jobs.values() if job.ticker in tickers and not job.closing] if tickers else []
+        return [c for job in refused for c in self.close(job, code=ErrorCode.NO_DATA, text=text, now_ns=now_ns)]
+
+    def close(self, job: Job, *, code: str, text: str, now_ns: int) -> list[Command]:
+        """Stop further attempts. The next table read ends the job with whatever is stored."""
+        cancel = self._withdraw(job, now_ns=now_ns)
+        self._leave_key(job)
+        closing = replace(
+            job, state=JobState.DELIVERED, closing=True, error_code=code, error_message=text, assignment=None
+        )
+        if job.is_of_exchange:
+            return [*cancel, *self._end(closing, JobEvidence(job.job_id, job.attempt, ()), now_ns=now_ns)]
+        self.mark(job.job_id, is_urgent=True)
+        return [self.save(closing), *cancel]
+
+    def _end(self, job: Job, evidence: JobEvidence, *, now_ns: int) -> list[Command]:
+        cancel = self._withdraw(job, now_ns=now_ns)
+        del self._jobs[job.job_id]
+        self._leave_key(job)
+        self._lookups.forget(job.job_id)
+        self.notices.pop(job.job_id, None)
+        self._unknown.note(job, evidence, now_ns=now_ns)
+        requests = self._requests.pop(job.job_id, [])
+        for request in requests:
+            del self._by_request[request.request_id]
+        outcomes = tuple(outcome_of(job, request, evidence, now_ns=now_ns) for request in requests)
+        # Programs poll for running bars, and nobody asks for an old answer, so those go at the next pruning.
+        ended_ns = 0 if job.kind is JobKind.RUNNING_BAR else now_ns
+        ended = EndJob(replace(job, state=JobState.ENDED, assignment=None), outcomes, ended_ns, evidence)
+        # Committed together with the end, so that a restart cannot lose it.
+        refetch = next_refetch(job, evidence, now_ns=now_ns)
+        return [ended, *(self.schedule(refetch) if refetch else ()), *cancel, *map(PublishOutcome, outcomes)]
+
+    def _overtake(self, ended: Job, *, now_ns: int) -> list[Command]:
+        """Start the deadlines of jobs delivered before one that has ended: the history job should have stored them."""
+        if not ended.delivered_ns or ended.closing:
+            return []
+        older = [
+            j
+            for j in self._jobs.values()
+            if j.state is JobState.DELIVERED and j.deadline_ns is None and j.delivered_ns < ended.delivered_ns
+        ]
+        return [self.save(replace(j, deadline_ns=now_ns + self._rules.deadline_ns)) for j in older]
+
+    def _withdraw(self, job: Job, *, now_ns: int) -> list[Command]:
+        lease = self._broker.withdraw(job.job_id, now_ns=now_ns)
+        if lease is None or not lease.route:
+            return []
+        cancel = work_pb2.IngestorControl(action=work_pb2.IngestorControl.CANCEL, request_id=job.job_id)
+        return [SendWork(lease.route, cancel)]
+
+    def _on_present_clock(self, job: Job, now_ns: int) -> Job:
+        """Shorten the waits of a job that was stored before the clock was set back."""
+        if job.created_ns > now_ns:
+            wait_ns = max(0, job.not_before_ns - job.created_ns)
+            job = replace(job, not_before_ns=min(job.not_before_ns, now_ns + wait_ns))
+            if job.deadline_ns and job.state is not JobState.DELIVERED:
+                job = replace(job, deadline_ns=min(job.deadline_ns, now_ns + wait_ns + self._rules.deadline_ns))
+        if job.state is JobState.QUEUED:
+            return replace(job, not_before_ns=min(job.not_before_ns, now_ns + self._rules.backoff_max_ns))
+        return job
+
+    def _add(self, job: Job) -> None:
+        self._jobs[job.job_id] = job
+        if not job.closing:
+            self._by_key[job.join_key] = job.job_id
+
+    def _leave_key(self, job: Job) -> None:
+        """Stop later identical requests from joining this job."""
+        if self._by_key.get(job.join_key) == job.job_id:
+            del self._by_key[job.join_key]
+
+    def _enqueue(self, job: Job) -> None:
+        self._broker.enqueue(
+            job.job_id,
+            attempt=job.attempt + 1,
+            exchange=job.exchange,
+            slot_type=work_pb2.WorkerReady.HISTORICAL,
+            # With keys, the queue is fair between users, however many clients each has.
+            client_id=mark_of(job.client_id) or job.client_id,
+            created_ns=job.created_ns,
+            not_before_ns=job.not_before_ns,
+            is_background=job.is_refetch,
+        )

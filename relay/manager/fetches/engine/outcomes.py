@@ -1,0 +1,72 @@
+"""The outcome of a request, as sent to its client."""
+
+from __future__ import annotations
+
+from relay.manager.engine.evidence import JobEvidence, conclude, missing_of
+from relay.manager.engine.model import HistoryRequest, Job, JobKind, StoredOutcome
+from relay.manager.engine.requests import notification_topic, wanted_range
+from relay.model.kinds.registry import KINDS
+from relay.model.ranges import intersect, to_wire
+from relay.protocol.codes import ErrorCode
+from relay.protocol.released import answer_as_released
+from relay.protocol.v1 import request_pb2
+from relay.tables.schema import NAMESPACE, OHLC_TABLE
+
+__all__ = ["outcome_of", "pending", "unknown_request"]
+
+_Notification = request_pb2.HistoryReadyNotification
+
+
+def outcome_of(job: Job, request: HistoryRequest, evidence: JobEvidence, *, now_ns: int) -> StoredOutcome:
+    """Return a request's outcome; requests of one job may differ in what of the future they asked for."""
+    status, code, text = conclude(job, evidence)
+    notification = _about(request)
+    notification.status = status
+    notification.error_code = code
+    if job.kind is JobKind.PAST_COST and not code:
+        notification.cost = text
+    else:
+        notification.error_message = text
+    notification.row_count = evidence.bars
+    notification.snapshot_id = evidence.snapshot_id
+    notification.completed_at = now_ns
+    if not job.is_of_exchange:
+        notification.missing.extend(to_wire(missing_of(job, evidence, wanted_range(request))))
+    if evidence.bar is not None:
+        notification.bar.CopyFrom(evidence.bar)
+    notification.provisional.extend(to_wire(intersect(wanted_range(request), evidence.provisional)))
+    answer_as_released(notification, request.released_type)
+    return StoredOutcome(request.request_id, notification_topic(request), notification.SerializeToString(), now_ns)
+
+
+def pending(request: HistoryRequest, notice: str = "") -> _Notification:
+    """Return the answer to a status query while the request runs."""
+    notification = _about(request)
+    notification.status = _Notification.PENDING
+    notification.error_message = notice
+    return notification
+
+
+def unknown_request(request_id: str) -> _Notification:
+    """Return the answer to a status query about a request that was never submitted, or was pruned."""
+    return _Notification(
+        request_id=request_id[:80],
+        status=_Notification.ERROR,
+        error_code=ErrorCode.UNKNOWN_REQUEST,
+        error_message="no such request; finished ones are kept for days only: submit it again with the same request_id",
+    )
+
+
+def _about(request: HistoryRequest) -> _Notification:
+    return _Notification(
+        request_id=request.request_id,
+        client_id=request.client_id or "",
+        ticker=request.ticker,
+        period_seconds=request.period_seconds,
+        start_time=request.start_ns,
+        end_time=request.end_ns,
+        namespace=NAMESPACE,
+        table=KINDS[request.data_kind].storage.table if request.data_kind in KINDS else OHLC_TABLE,
+        kind=request.data_kind,
+        refresh=request.refresh,
+    )

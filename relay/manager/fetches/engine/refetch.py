@@ -1,0 +1,95 @@
+"""Jobs that the manager starts by itself, to replace bars that were fetched within the settling time."""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import islice
+
+from relay.manager.engine.evidence import JobEvidence
+from relay.manager.engine.model import Job, JobKind
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range, subtract, union
+from relay.protocol.codes import ErrorCode
+from relay.tables.port import CoverageRow, PrematureRange
+
+__all__ = ["ROUNDS_MAX", "next_refetch", "provisional_of", "repair_jobs"]
+
+ROUNDS_MAX = 30
+"""About a day. A provisional range that is given up stays uncovered, so the next request for it fetches it."""
+_BACKOFF_MAX_NS = 3_600 * SECOND_NS
+_LATE_NS = 2 * 86_400 * SECOND_NS
+"""No bar comes later than this."""
+_CLOCK_SLACK_NS = SECOND_NS
+_REPAIR_INTERVAL_NS = 2 * SECOND_NS
+_REPAIR_BARS_MAX = 1_000
+"""About one page of candles, so that a repair holds a slot only briefly."""
+_PERMANENT = frozenset({ErrorCode.UNKNOWN_SYMBOL, ErrorCode.UNSUPPORTED_PERIOD, ErrorCode.BEFORE_LISTING})
+
+
+def provisional_of(rows: Sequence[CoverageRow]) -> tuple[tuple[Range, ...], int]:
+    """Return the provisional ranges among a job's coverage rows, and when the last of them settles."""
+    settles = (
+        min(span.end_ns, row.fetched_at_ns) + row.settling_seconds * SECOND_NS
+        for row in rows
+        for span in row.provisional
+    )
+    return tuple(union(span for row in rows for span in row.provisional)), max(settles, default=0)
+
+
+def next_refetch(ended: Job, evidence: JobEvidence, *, now_ns: int) -> Job | None:
+    """Return the job that fetches what an ended job left provisional, or what a refetch failed to get."""
+    if ended.kind is JobKind.PAST:
+        # These rows are never provisional, and a recording asks again by itself.
+        return None
+    left = list(evidence.provisional)
+    code = ended.error_code or (evidence.last.error_code if evidence.last else "")
+    # Otherwise each piece of the years after a delisting would be asked for in every round.
+    is_absent = code == ErrorCode.NO_DATA and not ended.refresh and ended.fetch.end_ns < now_ns - _LATE_NS
+    if ended.is_refetch and code not in _PERMANENT and not is_absent:
+        left = union([*left, *subtract(ended.fetch, evidence.covered)])
+    if not left or ended.refetch_round >= ROUNDS_MAX:
+        return None
+    backoff_ns = min(SECOND_NS * 3**ended.refetch_round, _BACKOFF_MAX_NS)
+    return Job(
+        job_id=str(uuid.uuid5(uuid.NAMESPACE_OID, ended.job_id)),
+        kind=ended.kind,
+        ticker=ended.ticker,
+        exchange=ended.exchange,
+        created_ns=now_ns,
+        period_seconds=ended.period_seconds,
+        fetch=Range(left[0].start_ns, left[-1].end_ns),
+        not_before_ns=max(evidence.settles_ns + _CLOCK_SLACK_NS, now_ns + backoff_ns),
+        refresh=ended.refresh,
+        refetch_round=ended.refetch_round + 1,
+    )
+
+
+def repair_jobs(
+    ranges: Iterable[PrematureRange], *, jobs_max: int, new_id: Callable[[], str], now_ns: int
+) -> list[Job]:
+    """Return jobs that fetch prematurely covered ranges again, spaced out in time."""
+    pieces = ((premature, span) for premature in ranges for span in _pieces(premature))
+    return [
+        Job(
+            job_id=new_id(),
+            kind=JobKind.HISTORICAL,
+            ticker=premature.ticker,
+            exchange=premature.ticker.rpartition(".")[2],
+            created_ns=now_ns,
+            period_seconds=premature.period_seconds,
+            fetch=span,
+            not_before_ns=max(premature.settles_ns + _CLOCK_SLACK_NS, now_ns + index * _REPAIR_INTERVAL_NS),
+            refresh=True,
+            refetch_round=1,
+        )
+        for index, (premature, span) in enumerate(islice(pieces, jobs_max))
+    ]
+
+
+def _pieces(premature: PrematureRange) -> Iterator[Range]:
+    span = premature.span
+    step_ns = _REPAIR_BARS_MAX * premature.period_seconds * SECOND_NS
+    return (
+        Range(max(span.start_ns, end_ns - step_ns), end_ns) for end_ns in range(span.end_ns, span.start_ns, -step_ns)
+    )

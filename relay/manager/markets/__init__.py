@@ -1,0 +1,1 @@
+"""Market lists and 24 h statistics."""

@@ -1,0 +1,294 @@
+"""What one promised series lacks, what its sources have said about that, and when to ask them again. No I/O.
+
+::
+
+    a fetch leaves time missing, and             the hole is   and is asked for again
+    a source names a time                        WAITING       then, backing off if the time has passed
+    the sources lack it, but it is very recent   WAITING       once it has settled
+    the sources lack it                          LOST          when it is twice as old, after a day at the earliest
+    there is no source for the series            LOST          after a day, with one request for all its holes
+    it has failed                                WAITING       after a minute, doubling to six hours
+    it was refused six times in a row            LOST          as if the sources lacked it
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from relay.manager.engine.evidence import can_pass
+from relay.manager.recordings.engine.answers import Answer, Answers, HoleState
+from relay.manager.recordings.engine.hole_table import LISTED_MAX, Hole, HoleSummary, HoleTable
+from relay.manager.recordings.engine.required_ranges import RecordedSeries, RequiredRange
+from relay.model.periods import DAY_NS, MINUTE_NS, SECOND_NS
+from relay.model.range_array import RangeArray
+from relay.model.ranges import Range, subtract
+from relay.model.times import TIME_NS_MAX
+from relay.protocol.backoff import backoff_ns
+from relay.protocol.codes import ErrorCode
+from relay.protocol.recordings import says_no_past
+
+__all__ = ["LISTED_MAX", "Fetch", "FetchEnd", "Hole", "HoleState", "HoleSummary", "SeriesHoles"]
+
+_TAIL_NS = 15 * MINUTE_NS
+"""The newest missing time is fetched once it is this long, which keeps a pattern within the exchange's rate limit."""
+_SETTLING_NS = 10 * MINUTE_NS
+_WAIT_MAX_NS = 360 * MINUTE_NS
+_PAUSE_MAX_NS = 15 * MINUTE_NS
+_REFUSALS_MAX = 6
+_STRIDE_MAX = 32
+_REASON_MAX = 300
+_ALL_TIME = Range(0, TIME_NS_MAX)
+_LACKS = ("", ErrorCode.NO_DATA, ErrorCode.NOT_CLOSED_YET, ErrorCode.BEFORE_LISTING)
+_PASSING = (ErrorCode.ATTEMPTS_EXHAUSTED, ErrorCode.QUOTA)
+
+
+class Fetch(NamedTuple):
+    """An unfinished job. A job that is not yet due will replace provisional bars, or repeat a fetch of bars."""
+
+    span: Range
+    is_due: bool = True
+
+
+class FetchEnd(NamedTuple):
+    """How a job has ended.
+
+    Attributes:
+        is_empty: the sources were asked, and sent no row.
+        expected_ns: when a source should have more; 0 if none has said so.
+    """
+
+    asked: Range
+    covered: Sequence[Range]
+    code: str = ""
+    text: str = ""
+    is_empty: bool = False
+    expected_ns: int = 0
+
+
+class SeriesHoles:
+    """The holes of one series.
+
+    Attributes:
+        compared_ns: the time before it has been compared with the tables.
+        read_ns: when that was done.
+        stride: how many times the usual range a job may take. It grows while jobs find nothing, as before a listing.
+        is_served: its last job has worked, so several may run at once.
+    """
+
+    def __init__(self, series: RecordedSeries, promise: RequiredRange) -> None:
+        self.series = series
+        self.promise = promise
+        self.compared_ns = 0
+        self.read_ns = 0
+        self.stride = 1
+        self.is_served = False
+        self._missing = RangeArray()
+        self._answers = Answers()
+        self._fetches: dict[str, Fetch] = {}
+        self._pause: Answer | None = None
+        self._summaries: dict[int, Mapping[HoleState, HoleSummary]] = {}
+        self._interruptions: dict[int, tuple[slice, Sequence[Hole]]] = {}
+        self._idle_until_ns = 0
+
+    @property
+    def is_fetching(self) -> bool:
+        return any(one.is_due for one in self._fetches.values())
+
+    @property
+    def failure(self) -> str:
+        """Why something that is missing could not be fetched; empty if the sources have answered."""
+        if self._pause is not None and self._pause.retry_ns:
+            return self._pause.reason
+        return self._answers.failure
+
+    def compare(
+        self, read: Range, stored: Sequence[Range], fetches: Mapping[str, Fetch], *, received_ns: int, now_ns: int
+    ) -> None:
+        """Update the missing time from a read of the promise's newest part. Earlier holes are kept.
+
+        Args:
+            fetches: the unfinished jobs of the series, by id.
+            received_ns: the time of the newest message of its feed.
+        """
+        if fetches != self._fetches:
+            self._fetches = dict(fetches)
+            self._changed()
+        found = RangeArray.of(stored).holes(read)
+        self.compared_ns = read.end_ns
+        if found and found[-1].end_ns == read.end_ns and not self.promise.has_ended:
+            tail = found[-1]
+            self.compared_ns = self._due_end(tail, received_ns=received_ns, now_ns=now_ns)
+            found = found.inside(Range(read.start_ns, self.compared_ns))
+        if self._missing and read.start_ns != self.promise.within.start_ns:
+            found = RangeArray.of(self._missing.inside(Range(0, read.start_ns)), found).united()
+        if found != self._missing:
+            self._set_missing(found)
+
+    def due(self, now_ns: int) -> RangeArray:
+        """Return what is to be fetched now, ascending."""
+        if now_ns < self._idle_until_ns or (self._pause is not None and now_ns < self._pause.retry_ns):
+            return RangeArray()
+        fetched = [one.span for one in self._fetches.values()]
+        due = self._missing.without(RangeArray.of(self._answers.resting(now_ns), fetched))
+        if not due:
+            self._end_pause()
+            self._idle_until_ns = self._answers.next_retry_ns(now_ns, default=TIME_NS_MAX)
+        return due
+
+    def summary(self, start_ns: int) -> Mapping[HoleState, HoleSummary]:
+        """Return the holes from a time on, by state. Another entry may promise the time before."""
+        if start_ns not in self._summaries:
+            self._summaries[start_ns] = self._table(self._missing).summary(start_ns) if self._missing else {}
+        return self._summaries[start_ns]
+
+    def interruptions(self, start_ns: int, *, after_ns: int) -> Sequence[Hole]:
+        """Return the holes that end after a time, and lie between proved time of a feed that was started at another.
+
+        The wait for a feed's first rows is no interruption, and missing time at the end may still be on its way.
+        """
+        missing = self._missing
+        if not missing:
+            return ()
+        first = max(missing.starts.searchsorted(start_ns, "right"), missing.ends.searchsorted(after_ns, "right"))
+        part = slice(first, missing.ends.searchsorted(self.compared_ns))
+        if part.start >= part.stop:
+            return ()
+        known, holes = self._interruptions.get(start_ns, (None, ()))
+        if known != part:
+            holes = self._table(missing[part]).holes()
+            self._interruptions[start_ns] = part, holes
+        return holes[bisect_right(holes, after_ns, key=lambda one: one.span.end_ns) :]
+
+    def started(self, job_id: str, span: Range) -> None:
+        """Record that a job has started."""
+        self._fetches[job_id] = Fetch(span)
+        self._end_pause()
+        self._changed()
+
+    def hold(self, reason: str, *, now_ns: int) -> None:
+        """Start no job for a minute, because of a limit."""
+        self._pause = Answer(_ALL_TIME, HoleState.WAITING, reason, now_ns + MINUTE_NS, tries=0, is_failure=True)
+        self._changed()
+
+    def ended(self, job_id: str, outcome: FetchEnd, *, now_ns: int) -> None:
+        """Record a job's outcome, and when to retry what it left missing."""
+        self._fetches.pop(job_id, None)
+        left = subtract(outcome.asked, outcome.covered)
+        tries = 1 + self._answers.tries(left, with_failures=not outcome.expected_ns)
+        answers = [self._answer(span, outcome, tries, now_ns) for span in left]
+        # An answer about all of a series stands for each range that was left.
+        answers = list({one.span: one for one in answers}.values())
+        self._answers.replace(_ALL_TIME if self._has_no_source else outcome.asked, answers)
+        self._note_health(next((one for one in answers if one.is_failure), None), now_ns)
+        self.is_served = self.is_served and all(one.span != _ALL_TIME for one in answers)
+        is_barren = outcome.is_empty and self.is_served and not outcome.expected_ns
+        self.stride = min(2 * self.stride, _STRIDE_MAX) if is_barren else 1
+        self._set_missing(self._missing.without(outcome.covered))
+
+    def forget_answers(self) -> None:
+        """Ask for everything again."""
+        self._answers = Answers()
+        self._pause = None
+        self._changed()
+
+    def _due_end(self, tail: Range, *, received_ns: int, now_ns: int) -> int:
+        """Return the time up to which the newest missing range counts as a hole."""
+        ends_ns = [one.span.end_ns for one in self._fetches.values()]
+        if not self._has_no_source:
+            ends_ns += self._answers.resting(now_ns).ends[-1:].tolist()
+        asked_ns = min(tail.end_ns, max([tail.start_ns, *ends_ns]))
+        if not self.series.is_live:
+            is_first = asked_ns == self.promise.within.start_ns
+            return tail.end_ns if is_first or tail.end_ns - asked_ns >= self._tail_ns else asked_ns
+        asked_ns = max(asked_ns, min(tail.end_ns, self.promise.added_ns))
+        # What a feed has received is on its way to the tables, and a fetch could double it.
+        if received_ns > asked_ns or tail.end_ns - asked_ns < _TAIL_NS:
+            return asked_ns
+        return tail.end_ns - MINUTE_NS
+
+    @property
+    def _has_no_source(self) -> bool:
+        """Whether one answer stands for all of the series."""
+        return len(self._answers.rows) == 1 and self._answers.spans[0] == _ALL_TIME
+
+    @property
+    def _tail_ns(self) -> int:
+        return _TAIL_NS if self.series.period_seconds else max(_TAIL_NS, self.series.row_seconds * SECOND_NS)
+
+    def _answer(self, span: Range, outcome: FetchEnd, tries: int, now_ns: int) -> Answer:
+        """Classify a range that a fetch left missing, by the table in the module docstring."""
+        code = outcome.code
+        age_ns = now_ns - span.end_ns
+        wait_ns = backoff_ns(MINUTE_NS, tries - 1, max_ns=_WAIT_MAX_NS)
+        if code in _LACKS or says_no_past(outcome.text):
+            reason = outcome.text[:_REASON_MAX] or "no source has it"
+        else:
+            reason = f"{code}: {outcome.text}"[:_REASON_MAX]
+        waiting = Answer(span, HoleState.WAITING, reason, now_ns + wait_ns, tries)
+        lost = Answer(span, HoleState.LOST, reason, now_ns + max(DAY_NS, age_ns), tries=0)
+        if can_pass(code) or code in _PASSING:
+            return replace(waiting, is_failure=True)
+        if outcome.expected_ns:
+            return replace(waiting, retry_ns=outcome.expected_ns, tries=0) if outcome.expected_ns > now_ns else waiting
+        if self._lacks_source(code):
+            return replace(lost, span=_ALL_TIME, retry_ns=now_ns + DAY_NS, is_failure=self._needs_source)
+        if code not in _LACKS:
+            return replace(lost if tries >= _REFUSALS_MAX else waiting, tries=tries, is_failure=True)
+        if code == ErrorCode.BEFORE_LISTING and self.series.period_seconds and span.start_ns == outcome.asked.start_ns:
+            return replace(lost, span=Range(0, span.end_ns))
+        settling_ns = self._settling_ns(age_ns)
+        return replace(waiting, retry_ns=now_ns + settling_ns, tries=0) if settling_ns else lost
+
+    def _settling_ns(self, age_ns: int) -> int:
+        """Return how long to wait for rows that may only be late; 0 if they are too old for that."""
+        if self.series.is_live:
+            return max(MINUTE_NS, age_ns) if age_ns < _SETTLING_NS else 0
+        return self._tail_ns if age_ns < _SETTLING_NS + self._tail_ns else 0
+
+    def _lacks_source(self, code: str) -> bool:
+        if code == ErrorCode.UNKNOWN_SYMBOL:
+            return self.promise.has_ended
+        if code == ErrorCode.UNSUPPORTED_PERIOD:
+            return self.series.period_seconds > 0
+        return code == ErrorCode.NOT_IMPLEMENTED
+
+    @property
+    def _needs_source(self) -> bool:
+        """Whether the series is still growing and gets rows only from fetches."""
+        return not self.series.is_live and not self.promise.has_ended
+
+    def _note_health(self, failure: Answer | None, now_ns: int) -> None:
+        """Pause the series after a failure. The pause ends before the failed range is due, so others get a turn."""
+        self.is_served = failure is None
+        if failure is None or failure.state is HoleState.LOST:
+            self._pause = None
+        elif self._pause is None or self._pause.retry_ns <= now_ns:
+            tries = 1 + (self._pause.tries if self._pause else 0)
+            pause_ns = backoff_ns(MINUTE_NS // 2, tries - 1, max_ns=_PAUSE_MAX_NS)
+            self._pause = replace(failure, span=_ALL_TIME, retry_ns=now_ns + pause_ns, tries=tries)
+
+    def _end_pause(self) -> None:
+        """End the pause but keep its count of tries, so that the next pause is longer."""
+        if self._pause is not None and self._pause.retry_ns:
+            self._pause = replace(self._pause, retry_ns=0)
+            self._changed()
+
+    def _set_missing(self, missing: RangeArray) -> None:
+        self._missing = missing
+        if not self._has_no_source:
+            self._answers.keep(missing)
+        self._changed()
+
+    def _changed(self) -> None:
+        self._summaries.clear()
+        self._interruptions.clear()
+        self._idle_until_ns = 0
+
+    def _table(self, missing: RangeArray) -> HoleTable:
+        running = RangeArray.of([one.span for one in self._fetches.values() if one.is_due]).united()
+        planned = RangeArray.of([one.span for one in self._fetches.values() if not one.is_due]).united()
+        pause = self._pause if self._pause is not None and self._pause.retry_ns else None
+        return HoleTable.of(missing, self._answers, running=running, planned=planned, pause=pause)

@@ -1,0 +1,92 @@
+"""Remembers what recorded feeds have reported, to name the cause of the holes that are found later. No I/O."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict, deque
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from relay.manager.recordings.engine.recording_health import Cause, HealthProblem
+from relay.manager.recordings.engine.required_ranges import RecordedSeries
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range
+from relay.protocol.reasons import general_reason, says_waiting
+from relay.protocol.topics import split_feed
+
+__all__ = ["LossCause", "LossCauses"]
+
+_EPISODES_MAX = 8
+_REASON_MAX = 500
+_REPORT_DELAY_NS = 10 * SECOND_NS
+"""A feed's problem is seen with its next heartbeat, at the next check."""
+_PAUSE_NS = 20 * SECOND_NS
+_NOT_RUNNING = "the platform or its manager was stopped or paused"
+
+
+class LossCause(NamedTuple):
+    """Both are empty if it is unknown. Causes with the same ``key`` are the same."""
+
+    key: str = ""
+    text: str = ""
+
+
+@dataclass(slots=True)
+class _Episode:
+    """A time with one problem. With ``is_indirect``, that is the usual result of another, or seldom loses rows."""
+
+    cause: LossCause
+    start_ns: int
+    end_ns: int
+    is_indirect: bool = False
+
+    def overlap_ns(self, span: Range) -> int:
+        return min(self.end_ns, span.end_ns) - max(self.start_ns, span.start_ns)
+
+
+class LossCauses:
+    """The last few problems of each feed, and the times in which the manager saw nothing."""
+
+    def __init__(self) -> None:
+        self._feeds: defaultdict[RecordedSeries, deque[_Episode]] = defaultdict(lambda: deque(maxlen=_EPISODES_MAX))
+        self._absences: deque[_Episode] = deque(maxlen=_EPISODES_MAX)
+        self._noted_ns = 0
+
+    def note(self, problems: Iterable[HealthProblem], faults: Mapping[str, str], now_ns: int) -> None:
+        """Take the present problems, and by feed the faults since the last call, every few seconds."""
+        if now_ns - self._noted_ns > _PAUSE_NS:
+            self._absences.append(_Episode(LossCause(_NOT_RUNNING, _NOT_RUNNING), self._noted_ns, now_ns))
+        for feed, reason in faults.items():
+            self._extend(RecordedSeries(*split_feed(feed)), reason, now_ns, is_indirect=False)
+        for problem in problems:
+            if problem.cause is not Cause.UNFETCHED:
+                is_indirect = problem.cause is Cause.BEHIND or says_waiting(problem.reason)
+                self._extend(RecordedSeries(*problem.place), problem.reason, now_ns, is_indirect=is_indirect)
+        self._noted_ns = now_ns
+
+    def of(self, spans: Mapping[RecordedSeries, Sequence[Range]]) -> LossCause:
+        """Return the cause that accounts for the most of some lost time."""
+        lengths_ns: Counter[tuple[bool, str]] = Counter()
+        causes: dict[str, LossCause] = {}
+        for series, own in spans.items():
+            for span in own:
+                for episode in self._episodes(series, span):
+                    lengths_ns[not episode.is_indirect, episode.cause.key] += episode.overlap_ns(span)
+                    causes.setdefault(episode.cause.key, episode.cause)
+        if not causes:
+            return LossCause()
+        _, key = max(lengths_ns, key=lambda one: (one[0], lengths_ns[one]))
+        return causes[key]
+
+    def _extend(self, series: RecordedSeries, reason: str, now_ns: int, *, is_indirect: bool) -> None:
+        episodes = self._feeds[series]
+        key = general_reason(reason, series.ticker)
+        if episodes and episodes[-1].cause.key == key and episodes[-1].end_ns >= self._noted_ns:
+            episodes[-1].end_ns = now_ns
+            return
+        episodes.append(_Episode(LossCause(key, reason[:_REASON_MAX]), now_ns - _REPORT_DELAY_NS, now_ns, is_indirect))
+
+    def _episodes(self, series: RecordedSeries, span: Range) -> list[_Episode]:
+        # A feed that came back before the manager did had a fault of its own.
+        absences = [one for one in self._absences if one.end_ns <= span.end_ns + _PAUSE_NS]
+        return [one for one in (*self._feeds.get(series, ()), *absences) if one.overlap_ns(span) > 0]

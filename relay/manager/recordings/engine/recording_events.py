@@ -1,0 +1,84 @@
+"""The user events that tell a recording's owner what has happened to it (spec 0031). No I/O."""
+
+from __future__ import annotations
+
+import json
+import uuid
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from typing import NamedTuple
+
+from relay.manager.recordings.engine.recordings import Entry
+from relay.protocol.user_events import LOCAL_USER
+from relay.protocol.v1.user_event_pb2 import EVENT_ERROR, DeliverySpec, EventType, UserEvent
+
+__all__ = ["RecordingNotice", "by_user", "joint_events", "restart_events"]
+
+_NAMES_MAX = 20
+
+
+class RecordingNotice(NamedTuple):
+    """What has happened to one recording. The inbox stores only the first with the same entry and ``name``."""
+
+    entry: Entry
+    name: str
+    payload: Mapping[str, object]
+
+
+def by_user(entries: Iterable[Entry]) -> dict[str, list[Entry]]:
+    """Return entries by the user who gets their events."""
+    found: defaultdict[str, list[Entry]] = defaultdict(list)
+    for entry in entries:
+        found[entry.recording.notify_user or LOCAL_USER].append(entry)
+    return found
+
+
+def joint_events(
+    news: Sequence[RecordingNotice], now_ns: int, *, kind: EventType = EVENT_ERROR, is_known: bool = False
+) -> list[UserEvent]:
+    """Return the events of one incident for one user.
+
+    Each recording gets one, because a program may watch only that name. The first names the other recordings, and the
+    rest are marked, so that a person gets one notice.
+
+    Args:
+        is_known: an earlier event has told of the incident, so all are marked.
+    """
+    events = []
+    for index, one in enumerate(news):
+        payload = dict(one.payload)
+        if index or is_known:
+            payload["is_repeat"] = True
+        elif others := news[1 : 1 + _NAMES_MAX]:
+            payload["other_recordings"] = [other.entry.recording.name for other in others]
+        events.append(_event(one.entry, one.name, payload, now_ns, kind))
+    return events
+
+
+def restart_events(entries: Iterable[Entry], ticker: str, number: str, now_ns: int) -> list[UserEvent]:
+    """Return the events that say that a market's trade ids have started again."""
+    events = []
+    for own in by_user(entry for entry in entries if ticker in entry.feeds).values():
+        events += joint_events([_restart(entry, ticker, number) for entry in own], now_ns)
+    return events
+
+
+def _event(entry: Entry, name: str, payload: Mapping[str, object], now_ns: int, kind: EventType) -> UserEvent:
+    return UserEvent(
+        user_id=entry.recording.notify_user or LOCAL_USER,
+        event_id=str(uuid.uuid5(uuid.NAMESPACE_OID, f"{entry.key} {name}")),
+        timestamp=now_ns // 1_000_000,
+        event_type=kind,
+        payload=json.dumps(payload).encode(),
+        delivery=DeliverySpec(priority=DeliverySpec.CRITICAL),
+    )
+
+
+def _restart(entry: Entry, ticker: str, number: str) -> RecordingNotice:
+    payload = {
+        "recording": entry.recording.name,
+        "ticker": ticker,
+        "reason": "the exchange's trade ids have started again; the time between the old and the new ones is missing",
+        "trade_number": number,
+    }
+    return RecordingNotice(entry, f"{ticker} {number}", payload)

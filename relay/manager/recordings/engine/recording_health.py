@@ -1,0 +1,200 @@
+"""What keeps a standing recording from being complete, and for how long. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from enum import StrEnum
+from typing import NamedTuple, Protocol
+
+from relay.manager.recordings.engine.recordings import Entry
+from relay.manager.recordings.engine.required_ranges import RecordedSeries
+from relay.manager.recordings.engine.sink_watch import SinkWatch
+from relay.model.periods import SECOND_NS
+from relay.protocol.codes import ErrorCode
+from relay.protocol.recordings import BARS, has_fetched_series, live_kinds, planned_wait_seconds, says_ended
+from relay.protocol.topics import feed_name, split_feed
+from relay.protocol.v1.recording_pb2 import RecordingProblem, RecordingState
+
+__all__ = ["STALL_NS", "Cause", "FeedStates", "HealthProblem", "Place", "RecordingHealth"]
+
+STALL_NS = 120 * SECOND_NS
+"""Longer than a restart of the platform or a reconnect takes."""
+_PLAN_FACTOR = 2
+"""A planned wait may take so many times its estimate: other requests share the budget."""
+_PROBLEMS_MAX = 100
+_REASON_MAX = 500
+
+
+class Cause(StrEnum):
+    """Where a recording's data are held up."""
+
+    STUCK = "stuck"
+    """The feed receives nothing."""
+    REFUSED = "refused"
+    """The event log does not take its records."""
+    BEHIND = "behind"
+    """What it has received is not in the tables."""
+    UNFETCHED = "unfetched"
+    """Markets, bars or past rows cannot be fetched."""
+    ENDED = "ended"
+    """The market is no longer traded. That is listed, but it is no failure."""
+
+
+class Place(NamedTuple):
+    """Where a problem is. All fields are empty for a problem of the whole entry."""
+
+    ticker: str = ""
+    kind: str = ""
+    period_seconds: int = 0
+
+
+class HealthProblem(NamedTuple):
+    """One thing that is wrong with a recording. From ``overdue_ns`` on, it is not a wait that was planned."""
+
+    place: Place
+    cause: Cause
+    reason: str
+    since_ns: int
+    overdue_ns: int = 0
+    changed_ns: int = 0
+    """When its cause last changed; 0 if it never has."""
+
+    @property
+    def suggests_delisting(self) -> bool:
+        """Whether the exchange's list of markets may explain it."""
+        return self.cause is Cause.ENDED or self.reason.startswith(ErrorCode.UNKNOWN_SYMBOL)
+
+    def is_stall(self, now_ns: int) -> bool:
+        """Return whether it has lasted too long."""
+        return self.cause is not Cause.ENDED and now_ns - self.overdue_ns >= STALL_NS
+
+    def is_failure(self, now_ns: int) -> bool:
+        """Return whether it is more than the wait that a start or a reconnect brings."""
+        return self.cause in (Cause.REFUSED, Cause.BEHIND) or self.is_stall(now_ns)
+
+
+class FeedStates(Protocol):
+    """What the ingestors have reported, by the name of a feed."""
+
+    def troubled(self, feeds: frozenset[str]) -> frozenset[str]:
+        """Return those of some feeds that may have a problem or a log error."""
+
+    def problem_of(self, feed: str) -> str:
+        """Return why a feed receives nothing; empty if it runs."""
+
+    def take_faults(self) -> Mapping[str, str]:
+        """Return why feeds were interrupted since the last call, also those that work again."""
+
+    def log_error_of(self, feed: str) -> str:
+        """Return why the event log refuses its records; empty if it takes them."""
+
+    def newest_of(self, feed: str) -> int:
+        """Return the time of its newest message; 0 if there is none."""
+
+    def has_standby(self, feed: str) -> bool:
+        """Return whether another ingestor holds its recent messages."""
+
+
+class RecordingHealth:
+    """Times each problem. Every view of a recording's health comes from here.
+
+    Args:
+        fetch_failures: why a series cannot be fetched.
+
+    Attributes:
+        problems: of each entry at the last :meth:`check`, by its key, oldest first.
+        stalled: the keys of the entries with a problem that has been overdue for ``STALL_NS``.
+        read_error: why the tables could not tell what is to be fetched; empty if they could.
+    """
+
+    def __init__(self, feeds: FeedStates, sink: SinkWatch, fetch_failures: Mapping[RecordedSeries, str]) -> None:
+        self._feeds = feeds
+        self._sink = sink
+        self._fetch_failures = fetch_failures
+        self.problems: dict[str, list[HealthProblem]] = {}
+        self.stalled: set[str] = set()
+        self.read_error = ""
+
+    def check(self, entries: Iterable[Entry], now_ns: int) -> None:
+        """Find the present problems."""
+        self.problems = {entry.key: self._problems(entry, now_ns) for entry in entries}
+        self.stalled = {key for key, found in self.problems.items() if any(one.is_stall(now_ns) for one in found)}
+
+    def state(self, entry: Entry, now_ns: int) -> RecordingState:
+        """Return an entry as clients see it."""
+        problems = self._problems(entry, now_ns)
+        wanted = entry.feeds if entry.recording.standby else []
+        shown = [
+            RecordingProblem(**one.place._asdict(), reason=one.reason, since=one.since_ns)
+            for one in problems[:_PROBLEMS_MAX]
+        ]
+        return RecordingState(
+            recording=entry.recording,
+            tickers=entry.tickers,
+            problems=shown,
+            problem_count=len(problems),
+            is_stalled=any(one.is_stall(now_ns) for one in problems),
+            feeds_without_standby=sum(not self._feeds.has_standby(feed) for feed in wanted),
+        )
+
+    def _problems(self, entry: Entry, now_ns: int) -> list[HealthProblem]:
+        """Return an entry's problems, oldest first."""
+        known = {one.place: one for one in self.problems.get(entry.key, ())}
+        problems = [_continued(one, known.get(one.place), now_ns) for one in self._present(entry, now_ns)]
+        return sorted(problems, key=lambda problem: problem.since_ns)
+
+    def _present(self, entry: Entry, now_ns: int) -> Iterator[HealthProblem]:
+        recording = entry.recording
+        if entry.problem:
+            yield HealthProblem(Place(), Cause.UNFETCHED, entry.problem, now_ns)
+        elif self.read_error and (has_fetched_series(recording) or recording.since or "*" in recording.name):
+            yield HealthProblem(Place(), Cause.UNFETCHED, f"the tables cannot be read: {self.read_error}", now_ns)
+        live = live_kinds(recording)
+        for ticker in self._suspects(entry, now_ns):
+            for kind in entry.kinds_of(ticker):
+                place = Place(ticker, kind)
+                problem = self._of_feed(entry, place, now_ns) if kind in live else None
+                reason = self._fetch_failures.get(RecordedSeries(ticker, kind))
+                if problem is not None:
+                    yield problem
+                elif reason and (recording.since or kind not in live):
+                    yield HealthProblem(place, Cause.UNFETCHED, reason, now_ns)
+            for period in entry.periods_of(ticker):
+                if reason := self._fetch_failures.get(RecordedSeries(ticker, BARS, period)):
+                    yield HealthProblem(Place(ticker, BARS, period), Cause.UNFETCHED, reason, now_ns)
+
+    def _suspects(self, entry: Entry, now_ns: int) -> list[str]:
+        """Return the tickers of an entry that may have a problem, so that thousands of sound ones cost nothing."""
+        feeds = self._feeds.troubled(entry.feeds) | (entry.feeds & self._sink.overdue(now_ns))
+        tickers = {split_feed(feed)[0] for feed in feeds}
+        tickers.update(series.ticker for series in self._fetch_failures)
+        return [ticker for ticker in entry.tickers if ticker in tickers]
+
+    def _of_feed(self, entry: Entry, place: Place, now_ns: int) -> HealthProblem | None:
+        feed = feed_name(place.ticker, place.kind)
+        unstored = self._sink.unstored(feed, now_ns)
+        since_ns = now_ns if unstored is None else unstored.since_ns
+        if error := self._feeds.log_error_of(feed):
+            return HealthProblem(place, Cause.REFUSED, f"the event log does not take its records: {error}", since_ns)
+        if reason := self._feeds.problem_of(feed):
+            has_ended = says_ended(reason)
+            if not has_ended and place.ticker in entry.ended:
+                return HealthProblem(place, Cause.ENDED, f"the market is halted or delisted; {reason}", since_ns)
+            return HealthProblem(place, Cause.ENDED if has_ended else Cause.STUCK, reason, since_ns)
+        return None if unstored is None else HealthProblem(place, Cause.BEHIND, unstored.reason, since_ns)
+
+
+def _continued(new: HealthProblem, old: HealthProblem | None, now_ns: int) -> HealthProblem:
+    """Return a problem with what is known of its past. It keeps its start time when only its cause changes."""
+    if old is not None and old.cause is Cause.ENDED and new.cause is not Cause.ENDED:
+        # A later attempt finds only that the exchange does not list the market.
+        return old if new.suggests_delisting else _continued(new, None, now_ns)
+    if old is not None:
+        new = new._replace(changed_ns=old.changed_ns if new.cause is old.cause else now_ns)
+    since_ns = min(new.since_ns, now_ns if old is None else old.since_ns)
+    overdue_ns = since_ns if old is None else old.overdue_ns
+    if planned_seconds := planned_wait_seconds(new.reason):
+        overdue_ns = max(overdue_ns, since_ns + _PLAN_FACTOR * planned_seconds * SECOND_NS)
+    else:
+        overdue_ns = min(overdue_ns, new.since_ns)
+    return new._replace(reason=new.reason[:_REASON_MAX], since_ns=since_ns, overdue_ns=overdue_ns)

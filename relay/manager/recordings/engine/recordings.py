@@ -1,0 +1,302 @@
+"""The list of standing recordings, and the feeds and bars that follow from it (spec 0031). No I/O."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+from itertools import product
+
+from relay.access.table import Caller, Role
+from relay.errors import PeerError
+from relay.manager.engine.commands import Command, DropRecording, SaveRecording
+from relay.manager.engine.quotas import Quotas
+from relay.manager.engine.requests import ADD_EXCHANGE
+from relay.manager.feeds.engine.feed_shares import has_share, is_within_share
+from relay.model.contracts import matches_market
+from relay.model.kinds.feeds import unserved_text
+from relay.protocol.codes import ErrorCode
+from relay.protocol.recordings import BARS, FROM_SETTINGS, checked_recording, has_fetched_series, live_kinds
+from relay.protocol.topics import feed_name, split_feed
+from relay.protocol.v1.recording_pb2 import Recording
+
+__all__ = ["ActiveMarkets", "EndedMarkets", "Entry", "RecordingList"]
+
+ActiveMarkets = Mapping[str, Mapping[str, str]]
+"""By ticker, the kinds that the exchange does not serve for a market, each with the reason."""
+EndedMarkets = Mapping[str, int]
+"""By ticker, when a market was found halted or delisted."""
+
+ENTRIES_MAX = 10_000
+_PATTERNS_MAX = 200
+"""Each pattern is matched against every listed market."""
+_TICKERS_MAX = 5_000
+"""Of one entry, so that its state fits into one reply."""
+
+
+@dataclass(slots=True)
+class Entry:
+    """A recording with the tickers that it stands for now.
+
+    Attributes:
+        owner: None without keys, and for an entry of the settings.
+        problem: why it has no tickers, or not all that match.
+        unserved: the tickers and kinds that a pattern skips.
+        feeds: the names of its live ones.
+        ended: its markets that are no longer traded, each with the time at which that was noticed.
+    """
+
+    recording: Recording
+    owner: Caller | None = None
+    tickers: list[str] = field(default_factory=list)
+    problem: str = ""
+    unserved: frozenset[tuple[str, str]] = frozenset()
+    feeds: frozenset[str] = frozenset()
+    ended: Mapping[str, int] = field(default_factory=dict)
+
+    @property
+    def key(self) -> str:
+        return _key(self.recording)
+
+    def saved(self) -> SaveRecording:
+        """Return the command that stores it."""
+        return SaveRecording(self.key, self.recording.SerializeToString())
+
+    def kinds_of(self, ticker: str) -> list[str]:
+        """Return the kinds that are recorded of one of its tickers."""
+        return [kind for kind in self.recording.kinds if (ticker, kind) not in self.unserved]
+
+    def periods_of(self, ticker: str) -> list[int]:
+        """Return the periods of the bars that are fetched for one of its tickers."""
+        return [] if (ticker, BARS) in self.unserved else list(self.recording.periods)
+
+
+class RecordingList:
+    """Entries by owner and name. Call :meth:`resolve` after a change.
+
+    Args:
+        exchanges: known ones; grows with offers.
+        running: the feeds that ran before a restart. A pattern keeps its own until the markets are known, so that
+            tables which cannot be read stop no feed.
+    """
+
+    def __init__(
+        self, stored: Iterable[Recording], *, exchanges: set[str], quotas: Quotas, running: Iterable[str] = ()
+    ) -> None:
+        self._running = frozenset(map(split_feed, running))
+        self._exchanges = exchanges
+        self._quotas = quotas
+        self.entries = {_key(recording): Entry(recording) for recording in stored}
+        self.feeds: frozenset[str] = frozenset()
+        self.standby_feeds: frozenset[str] = frozenset()
+
+    def configure(self, wanted: Iterable[Recording], *, now_ns: int) -> list[Command]:
+        """Make the entries of the settings equal to ``wanted``. One that was there before keeps its start."""
+        before = {key: self.entries.pop(key) for key, one in list(self.entries.items()) if _is_configured(one)}
+        for recording in wanted:
+            entry = self._merged(checked_recording(recording, now_ns=now_ns))
+            if entry.key in before:
+                _continue(entry.recording, before[entry.key].recording)
+            self.entries[entry.key] = entry
+        changed = [
+            entry
+            for key, entry in self.entries.items()
+            if _is_configured(entry) and (key not in before or before[key].recording != entry.recording)
+        ]
+        return [*map(DropRecording, sorted(before.keys() - self.entries.keys())), *map(Entry.saved, changed)]
+
+    def add(self, recording: Recording, *, now_ns: int) -> tuple[Entry, Command]:
+        """Add an entry, or extend the owner's entry of that name.
+
+        Raises:
+            PeerError: a field is wrong, the exchange is unknown, or the list is full.
+        """
+        new = checked_recording(recording, now_ns=now_ns)
+        if new.owner_mark == FROM_SETTINGS:
+            raise PeerError(f"the owner {FROM_SETTINGS} is reserved; leave owner_mark empty")
+        if not self.exchanges_of(new.name):
+            raise PeerError(
+                f"{new.name}: expected an exchange of {', '.join(sorted(self._exchanges))}; {ADD_EXCHANGE}",
+                code=ErrorCode.UNKNOWN_EXCHANGE,
+            )
+        if _key(new) not in self.entries:
+            self._check_room(new)
+        entry = self.entries[_key(new)] = self._merged(new)
+        return entry, entry.saved()
+
+    def remove(self, name: str, owner_mark: str) -> tuple[list[Entry], list[Command]]:
+        """Remove the entries of a name; of every owner if ``owner_mark`` is empty.
+
+        Raises:
+            PeerError: only the settings have such an entry.
+        """
+        found = self.find(name, owner_mark) if name else []
+        removed = [self.entries.pop(entry.key) for entry in found if not _is_configured(entry)]
+        if found and not removed:
+            raise PeerError(f"{name} is in the setting recordings; remove it there, and restart")
+        return removed, [DropRecording(entry.key) for entry in removed]
+
+    def find(self, name: str, owner_mark: str) -> list[Entry]:
+        """Return entries ascending by name; an empty argument matches all."""
+        entries = (self.entries[key] for key in sorted(self.entries))
+        return [e for e in entries if name in ("", e.recording.name) and owner_mark in ("", e.recording.owner_mark)]
+
+    def holdings(self) -> Iterator[tuple[str, str]]:
+        """Yield each feed of each entry, with the mark of the entry's owner."""
+        for entry in self.entries.values():
+            for feed in entry.feeds:
+                yield feed, entry.recording.owner_mark
+
+    def exchanges_of(self, name: str) -> list[str]:
+        """Return the known exchanges that a ticker or pattern can match."""
+        _, dot, exchange = name.rpartition(".")
+        return [known for known in self._exchanges if fnmatchcase(known, exchange if dot else "*")]
+
+    def resolve(self, markets: ActiveMarkets | None, ended: EndedMarkets) -> None:
+        """Find each entry's tickers among the active markets, which are None while unknown, and the ended ones."""
+        live: defaultdict[str, set[str]] = defaultdict(set)
+        former = self._quotas.former_marks
+        owners = {
+            mark: self._quotas.user_with(mark) for mark in {e.recording.owner_mark for e in self.entries.values()}
+        }
+        # The oldest entries come first, so that a new one cannot push a running one over its owner's limit.
+        for entry in sorted(self.entries.values(), key=lambda one: (one.recording.added_at, one.key)):
+            mark = entry.recording.owner_mark
+            entry.owner = owners[mark]
+            matching, refusal = self._matching(entry, markets)
+            entry.ended = {} if mark in former else _ended_of(entry, ended)
+            if mark in former:
+                entry.tickers = []
+                entry.problem = "its owner was removed; add it again with another key"
+            elif not matching:
+                entry.tickers = []
+                entry.problem = refusal or "no active market matches"
+            else:
+                entry.tickers, entry.problem = _admitted(entry, matching, live[mark])
+                entry.problem = entry.problem or refusal
+                live[mark].update(entry.tickers if live_kinds(entry.recording) else ())
+            entry.feeds = _feeds_of(entry)
+        self.feeds = frozenset(feed for entry in self.entries.values() for feed in entry.feeds)
+        with_standby = [entry for entry in self.entries.values() if entry.recording.standby]
+        self.standby_feeds = frozenset(feed for entry in with_standby for feed in entry.feeds)
+
+    def _matching(self, entry: Entry, markets: ActiveMarkets | None) -> tuple[list[str], str]:
+        """Set ``entry.unserved``; return the tickers that its name stands for, and why any may be left out."""
+        name = entry.recording.name
+        if "*" not in name:
+            return [name], ""
+        if markets is not None:
+            return _skip_unserved(entry, [one for one in markets if matches_market(one, name)], markets)
+        kinds = entry.recording.kinds
+        tickers = sorted({ticker for ticker, kind in self._running if kind in kinds and matches_market(ticker, name)})
+        entry.unserved = frozenset(product(tickers, [*kinds, BARS])) - self._running
+        return tickers, "waiting for the list of markets"
+
+    def _merged(self, new: Recording) -> Entry:
+        if (known := self.entries.get(_key(new))) is not None:
+            old = known.recording
+            new.kinds[:] = sorted({*old.kinds, *new.kinds})
+            new.periods[:] = sorted({*old.periods, *new.periods})
+            new.since = min(filter(None, (old.since, new.since)), default=0)
+            new.standby |= old.standby
+            new = checked_recording(new, now_ns=new.added_at)
+            _continue(new, old)
+        return Entry(new)
+
+    def _check_room(self, new: Recording) -> None:
+        recordings = [entry.recording for entry in self.entries.values()]
+        patterns = [one for one in recordings if "*" in one.name] if "*" in new.name else []
+        if len(recordings) >= ENTRIES_MAX or len(patterns) >= _PATTERNS_MAX:
+            raise PeerError(
+                f"expected at most {ENTRIES_MAX} recordings, {_PATTERNS_MAX} of them patterns; remove or combine some",
+                code=ErrorCode.QUOTA,
+            )
+        if not has_share(self._quotas.table, new.owner_mark):
+            return
+        for what, present, room in (("recordings", recordings, ENTRIES_MAX), ("patterns", patterns, _PATTERNS_MAX)):
+            held = sum(one.owner_mark == new.owner_mark for one in present)
+            if not is_within_share(held, free=room - len(present)):
+                raise PeerError(
+                    f"you have {held} of the server's {room} {what}, and the rest is kept for other users; "
+                    "remove or combine some",
+                    code=ErrorCode.QUOTA,
+                )
+
+
+def _feeds_of(entry: Entry) -> frozenset[str]:
+    places = product(entry.tickers, live_kinds(entry.recording))
+    return frozenset(feed_name(*place) for place in places if place not in entry.unserved)
+
+
+def _skip_unserved(entry: Entry, matching: list[str], markets: ActiveMarkets) -> tuple[list[str], str]:
+    """Set ``entry.unserved``.
+
+    Return the markets that serve any wanted kind, and a reason if no market serves a kind.
+    """
+    wanted = [*entry.recording.kinds, *([BARS] if entry.recording.periods else [])]
+    entry.unserved = frozenset((ticker, kind) for ticker in matching for kind in markets[ticker] if kind in wanted)
+    served = [ticker for ticker in matching if any(kind not in markets[ticker] for kind in wanted)]
+    for kind in wanted:
+        if matching and all(kind in markets[ticker] for ticker in matching):
+            first = min(matching)
+            reason = unserved_text(first, kind, markets[first][kind])
+            return served, reason if served else f"no matching market is served; {reason}"
+    return served, ""
+
+
+def _lacking_roles(owner: Caller, recording: Recording) -> list[Role]:
+    needed = []
+    if live_kinds(recording):
+        needed.append(Role.SUBSCRIBE)
+    if has_fetched_series(recording):
+        needed.append(Role.SUBMIT)
+    return [role for role in needed if role not in owner.user.roles]
+
+
+def _ended_of(entry: Entry, ended: EndedMarkets) -> dict[str, int]:
+    """Return the ended markets of an entry that may have traded in its time."""
+    recording = entry.recording
+    owner = entry.owner
+    if owner is not None and _lacking_roles(owner, recording):
+        return {}
+    if "*" not in recording.name:
+        matching = [recording.name] if recording.name in ended else []
+    else:
+        start_ns = recording.since or recording.added_at
+        matching = [one for one in ended if ended[one] > start_ns and matches_market(one, recording.name)]
+    allowed = [ticker for ticker in matching if owner is None or owner.may_use(ticker)]
+    return {ticker: ended[ticker] for ticker in allowed[:_TICKERS_MAX]}
+
+
+def _admitted(entry: Entry, matching: list[str], live: Collection[str]) -> tuple[list[str], str]:
+    """Return the tickers that an entry's owner may record beside those in ``live``, and why any are left out."""
+    owner = entry.owner
+    recording = entry.recording
+    if owner is not None:
+        if lacking := _lacking_roles(owner, recording):
+            return [], f"its owner lacks the role {lacking[0]}"
+        if not (matching := [ticker for ticker in matching if owner.may_use(ticker)]):
+            return [], str(owner.outside_list(recording.name))
+        room = max(0, owner.user.limits.live_tickers - len(live)) if live_kinds(recording) else len(matching)
+        if left := set([ticker for ticker in matching if ticker not in live][room:]):
+            error = owner.over_limit("live_tickers", f"{len(left)} tickers are left out, from {min(left)} on")
+            return [ticker for ticker in matching if ticker not in left][:_TICKERS_MAX], str(error)
+    if len(matching) > _TICKERS_MAX:
+        return matching[:_TICKERS_MAX], f"{len(matching)} markets match, and only {_TICKERS_MAX} are recorded; split it"
+    return matching, ""
+
+
+def _key(recording: Recording) -> str:
+    return f"{recording.name} {recording.owner_mark}"
+
+
+def _continue(new: Recording, old: Recording) -> None:
+    """Give a changed recording what the manager keeps of it."""
+    new.added_at = old.added_at
+    new.stalled_since = old.stalled_since
+    new.losses_told_until = old.losses_told_until
+
+
+def _is_configured(entry: Entry) -> bool:
+    return entry.recording.owner_mark == FROM_SETTINGS

@@ -1,0 +1,99 @@
+"""What standing recordings promise to store: one range for each ticker and data kind, or period of bars. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from relay.access.table import Caller
+from relay.manager.recordings.engine.recordings import Entry
+from relay.model.kinds.registry import KINDS
+from relay.model.periods import align_down_ns, align_up_ns
+from relay.model.ranges import Range
+from relay.protocol.recordings import BARS, STARTING_NS
+
+__all__ = ["RecordedSeries", "RequiredRange", "feed_start_of", "required_ranges_of", "series_of", "start_of"]
+
+
+class RecordedSeries(NamedTuple):
+    """Bars have the kind "ohlc" and a period."""
+
+    ticker: str
+    kind: str
+    period_seconds: int = 0
+
+    @property
+    def exchange(self) -> str:
+        return self.ticker.rpartition(".")[2]
+
+    @property
+    def is_live(self) -> bool:
+        """Whether a feed brings its rows, so that only holes are fetched."""
+        return self.kind != BARS and not KINDS[self.kind].no_feed
+
+    @property
+    def row_seconds(self) -> int:
+        """The seconds of time that count as one row."""
+        return self.period_seconds or KINDS[self.kind].row_seconds
+
+
+class RequiredRange(NamedTuple):
+    """The time that should be stored of a series.
+
+    Attributes:
+        added_ns: no feed was wanted before this time.
+        has_ended: the market is no longer traded, so ``within`` does not grow.
+        owner: whose limits apply: the user whose entry reaches back furthest.
+    """
+
+    within: Range
+    added_ns: int
+    has_ended: bool = False
+    owner: Caller | None = None
+
+    @property
+    def has_past(self) -> bool:
+        """Whether it begins before its recording."""
+        return self.within.start_ns < self.added_ns
+
+
+def required_ranges_of(entries: Iterable[Entry], *, now_ns: int) -> dict[RecordedSeries, RequiredRange]:
+    """Return what the entries promise until now."""
+    promises: dict[RecordedSeries, RequiredRange] = {}
+    for entry in sorted(entries, key=lambda one: one.recording.since or one.recording.added_at):
+        for series in series_of(entry):
+            end_ns = min(now_ns, entry.ended.get(series.ticker, now_ns))
+            if series.period_seconds:
+                end_ns = align_down_ns(end_ns, series.period_seconds)
+            within = Range(start_of(entry, series), end_ns)
+            if within and series not in promises:
+                promises[series] = RequiredRange(
+                    within, entry.recording.added_at, series.ticker in entry.ended, entry.owner
+                )
+    return promises
+
+
+def series_of(entry: Entry) -> Iterator[RecordedSeries]:
+    """Yield the series of an entry, with those of its markets that have ended."""
+    for ticker in dict.fromkeys((*entry.tickers, *entry.ended)):
+        for kind in entry.kinds_of(ticker):
+            yield RecordedSeries(ticker, kind)
+        for period in entry.periods_of(ticker):
+            yield RecordedSeries(ticker, BARS, period)
+
+
+def feed_start_of(entry: Entry) -> int:
+    """Return from when an entry's feeds should have brought rows."""
+    return entry.recording.added_at + STARTING_NS
+
+
+def start_of(entry: Entry, series: RecordedSeries) -> int:
+    """Return from when an entry promises one of its series."""
+    recording = entry.recording
+    if series.is_live:
+        return recording.since or feed_start_of(entry)
+    if not series.period_seconds:
+        return recording.since or recording.added_at
+    if recording.since:
+        return align_up_ns(recording.since, series.period_seconds)
+    return align_down_ns(recording.added_at, series.period_seconds)

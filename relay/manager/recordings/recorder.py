@@ -1,0 +1,302 @@
+"""Serves standing recordings: answers requests, and reads from the tables what the engines need."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
+
+import structlog
+
+from relay.errors import PeerError, RelayError
+from relay.manager.engine.commands import Command, EndJob, SaveRecording, SendReply
+from relay.manager.engine.model import JobKind, Route
+from relay.manager.recordings.engine.lost_time import LostTime
+from relay.manager.recordings.engine.reconciler import Reconciler
+from relay.manager.recordings.engine.recording_events import restart_events
+from relay.manager.recordings.engine.recording_health import FeedStates, RecordingHealth
+from relay.manager.recordings.engine.recordings import ActiveMarkets, EndedMarkets, Entry, RecordingList
+from relay.manager.recordings.engine.required_ranges import RecordedSeries, RequiredRange, required_ranges_of
+from relay.manager.recordings.engine.sink_watch import SinkWatch
+from relay.manager.recordings.engine.stall_alarms import StallAlarms
+from relay.manager.workers import SerialQueue
+from relay.model.periods import SECOND_NS
+from relay.model.range_array import RangeArray
+from relay.model.ranges import Range
+from relay.protocol.v1.market_pb2 import Market
+from relay.protocol.v1.recording_pb2 import RecordingReply, RecordingRequest
+from relay.protocol.v1.request_pb2 import SubmitResponse
+from relay.protocol.v1.user_event_pb2 import UserEvent
+from relay.tables.port import FeedRange, SeriesRange, TableReader
+
+__all__ = ["Recorder", "RecorderReads"]
+
+_log = structlog.get_logger(__name__)
+_READ_EVERY_NS = 60 * SECOND_NS
+_READ_SOON_NS = 2 * SECOND_NS
+_CHECK_EVERY_NS = 5 * SECOND_NS
+_COMPARE_EVERY_NS = 20 * SECOND_NS
+_LISTINGS_EVERY_NS = 3_600 * SECOND_NS
+_LOGGED_AS = {
+    "stalled_recording": "recording_stalled",
+    "recovered_recording": "recording_recovered",
+    "incomplete_recording": "recording_lost_time",
+}
+_MARKETS_MAX = 1_000_000
+_REPLY_BYTES_MAX = 200_000
+"""A page ends with the entry that passes this. One entry stays below 840 kB, and a frame holds a megabyte."""
+
+
+class RecorderReads:
+    """The recorder's connection to the tables; used on its lane alone."""
+
+    def __init__(self, lane: SerialQueue, open_tables: Callable[[], TableReader]) -> None:
+        self.lane = lane
+        self._open_tables = open_tables
+        self._tables: TableReader | None = None
+
+    def markets(self) -> tuple[ActiveMarkets, EndedMarkets]:
+        # An alias would record the same trades a second time.
+        markets = [one for one in self._opened().markets(limit=_MARKETS_MAX)[0] if not one.alias_of]
+        active = {
+            market.market_id: {one.kind: one.reason for one in market.unserved}
+            for market in markets
+            if market.status == Market.ACTIVE
+        }
+        gone = (one for one in markets if one.status in (Market.HALTED, Market.DELISTED))
+        return active, {one.market_id: one.valid_from or one.updated_at for one in gone}
+
+    def stored(self, questions: Mapping[RecordedSeries, Range]) -> Sequence[Sequence[Range]]:
+        """Return the stored ranges of each question.
+
+        Deleted and expired time counts, so that it is not fetched again.
+        """
+        tables = self._opened()
+        wanted = [
+            SeriesRange(ticker, period, within) if period else FeedRange(ticker, kind, within)
+            for (ticker, kind, period), within in questions.items()
+        ]
+        bars = [one for one in wanted if isinstance(one, SeriesRange)]
+        feeds = [one for one in wanted if isinstance(one, FeedRange)]
+        stored: dict[SeriesRange | FeedRange, Sequence[Range]] = {}
+        stored.update(zip(feeds, tables.follow_proved(feeds), strict=True))
+        stored.update(zip(bars, tables.coverage_of(bars) if bars else (), strict=True))
+        deleted = tables.deleted_of(wanted)
+        return [RangeArray.of(stored[one], own) for one, own in zip(wanted, deleted, strict=True)]
+
+    def having_rows(self, wanted: Sequence[FeedRange]) -> Sequence[FeedRange]:
+        return self._opened().having_rows(wanted)
+
+    def _opened(self) -> TableReader:
+        self._tables = self._tables or self._open_tables()
+        return self._tables
+
+
+class Recorder:
+    """Reads nothing while there is no recording.
+
+    Args:
+        lag_max_ns: how long a feed's rows may take to reach the tables.
+        fetch_symbols: starts a fetch of an exchange's markets.
+    """
+
+    def __init__(
+        self,
+        recordings: RecordingList,
+        reconciler: Reconciler,
+        reads: RecorderReads,
+        *,
+        feeds: FeedStates,
+        lag_max_ns: int,
+        fetch_symbols: Callable[[str, int], list[Command]],
+        now_ns: int,
+    ) -> None:
+        self.recordings = recordings
+        self._reconciler = reconciler
+        self._reads = reads
+        self._feeds = feeds
+        self._sink = SinkWatch(lag_max_ns)
+        self._compare_due_ns = 0
+        self._is_comparing = False
+        self.health = RecordingHealth(feeds, self._sink, reconciler.failures)
+        self._stalls = StallAlarms()
+        self._maybe_delisted: set[str] = set()
+        self._looked_up: set[str] = set()
+        self._lost_time = LostTime(reconciler.interruptions)
+        self._losses_due_ns = 0
+        self._unsaved: set[str] = set()
+        self._fetch_symbols = fetch_symbols
+        self._markets: ActiveMarkets | None = None
+        self._ended: EndedMarkets = {}
+        self._served: frozenset[str] = frozenset()
+        self._version = self._read_due_ns = self._check_due_ns = 0
+        self._listings_due_ns = now_ns + _LISTINGS_EVERY_NS
+        recordings.resolve(None, {})
+
+    def take_demand_change(self) -> bool:
+        """Return whether the recorded feeds have changed since the last call."""
+        before = self._served
+        self._served = self.recordings.feeds
+        return before is not self._served and before != self._served
+
+    def handle(self, request: RecordingRequest, routing: Route, *, now_ns: int) -> list[Command]:
+        """Return the commands for one request, with one reply."""
+        asked = request.recording
+        commands = list[Command]()
+        entries = list[Entry]()
+        try:
+            if request.action == RecordingRequest.LIST:
+                entries = self.recordings.find(asked.name, asked.owner_mark)[request.offset :]
+            elif request.action == RecordingRequest.ADD:
+                entry, saved = self.recordings.add(asked, now_ns=now_ns)
+                entries = [entry]
+                commands = [saved]
+            elif request.action == RecordingRequest.REMOVE:
+                entries, commands = self.recordings.remove(asked.name, asked.owner_mark)
+            else:
+                raise PeerError(f"expected action 0 LIST, 1 ADD or 2 REMOVE, got {request.action}")
+        except PeerError as error:
+            refusal = SubmitResponse(status=SubmitResponse.INVALID, error_code=error.code, error_message=str(error))
+            return [SendReply(routing, refusal)]
+        if commands:
+            self._version = self._version + 1
+            self._read_due_ns = 0
+            self.recordings.resolve(self._markets, self._ended)
+            added = entries if request.action == RecordingRequest.ADD else []
+            self._reconciler.changed(added, has_entries=bool(self.recordings.entries))
+        return [*commands, SendReply(routing, self._page(request, entries, now_ns))]
+
+    def tick(self, now_ns: int) -> list[Command]:
+        """Start the reads and the jobs that are due."""
+        if not self.recordings.entries:
+            return []
+        if not self._reads.lane.tasks and not now_ns < self._read_due_ns <= now_ns + _READ_EVERY_NS:
+            self._read_due_ns = now_ns + _READ_EVERY_NS
+            self._reads.lane.submit(self._reads.markets, self._on_markets)
+        if now_ns >= self._compare_due_ns:
+            self._compare_due_ns = now_ns + _COMPARE_EVERY_NS
+            self._compare(now_ns)
+        commands = self._reconciler.start(now_ns)
+        for exchange in sorted(self._take_due_listings(now_ns)):
+            commands += self._fetch_symbols(exchange, now_ns)
+        return commands
+
+    def news(self, now_ns: int) -> list[UserEvent]:
+        """Return an event for each recording that has just stalled, recovered or lost time."""
+        if now_ns < self._check_due_ns <= now_ns + _CHECK_EVERY_NS:
+            return []
+        self._check_due_ns = now_ns + _CHECK_EVERY_NS
+        entries = self.recordings.entries
+        before = {key: _told(entry) for key, entry in entries.items()}
+        self.health.check(entries.values(), now_ns)
+        problems = [one for own in self.health.problems.values() for one in own]
+        self._maybe_delisted = {one.place.ticker for one in problems if one.suggests_delisting}
+        faults = {feed: why for feed, why in self._feeds.take_faults().items() if feed in self.recordings.feeds}
+        self._lost_time.causes.note(problems, faults, now_ns)
+        events = self._stalls.check(entries.values(), self.health.problems, now_ns)
+        if not now_ns < self._losses_due_ns <= now_ns + _COMPARE_EVERY_NS:
+            self._losses_due_ns = now_ns + _COMPARE_EVERY_NS
+            events += self._lost_time.check(entries, now_ns, compared_ns=self._reconciler.compared_ns)
+        self._unsaved |= {key for key, entry in entries.items() if _told(entry) != before[key]}
+        for event in events:
+            details = event.payload.decode()
+            name = next(name for key, name in _LOGGED_AS.items() if key in json.loads(details))
+            _log.warning(name, details=details)
+        return events
+
+    def take_unsaved(self) -> list[SaveRecording]:
+        """Return the commands that store what the owners have been told since the last call."""
+        entries = self.recordings.entries
+        unsaved = [entries[key].saved() for key in sorted(self._unsaved) if key in entries]
+        self._unsaved.clear()
+        return unsaved
+
+    def restarts(self, new_series: Mapping[str, str], now_ns: int) -> list[UserEvent]:
+        """Return an event for each recording of a ticker whose trade ids have started again."""
+        entries = self.recordings.entries.values()
+        return [one for ticker, number in new_series.items() for one in restart_events(entries, ticker, number, now_ns)]
+
+    def ended(self, end: EndJob, *, now_ns: int) -> None:
+        """Handle the end of any job."""
+        if end.job.kind is JobKind.SYMBOLS:
+            self._read_due_ns = min(self._read_due_ns, now_ns + _READ_SOON_NS)
+        if end.evidence is not None:
+            self._reconciler.ended(end.job, end.evidence, now_ns=now_ns)
+
+    def _take_due_listings(self, now_ns: int) -> set[str]:
+        """Return the exchanges whose markets are to be fetched: hourly, and once when a listed market seems gone."""
+        names = {ticker for ticker in self._maybe_delisted - self._looked_up if ticker in (self._markets or ())}
+        self._looked_up |= names
+        if now_ns >= self._listings_due_ns:
+            self._listings_due_ns = now_ns + _LISTINGS_EVERY_NS
+            self._looked_up.clear()
+            # A delisted market may come back, and its holes are fetched only once the list shows that.
+            entries = self.recordings.entries.values()
+            names |= {one.recording.name for one in entries if "*" in one.recording.name or one.ended}
+        return {exchange for name in names for exchange in self.recordings.exchanges_of(name)}
+
+    def _page(self, request: RecordingRequest, entries: Iterable[Entry], now_ns: int) -> RecordingReply:
+        reply = RecordingReply(action=request.action)
+        size = 0
+        for index, entry in enumerate(entries):
+            if size > _REPLY_BYTES_MAX:
+                reply.next_offset = request.offset + index if request.action == RecordingRequest.LIST else 0
+                break
+            reply.states.append(self.health.state(entry, now_ns))
+            reply.states[-1].holes.CopyFrom(self._reconciler.holes_of(entry))
+            size += reply.states[-1].ByteSize()
+        return reply
+
+    def _compare(self, now_ns: int) -> None:
+        """Check the earlier marks against the tables, and set new marks, which age even while a read hangs."""
+        wanted = self._sink.wanted()
+        self._sink.note({feed: self._feeds.newest_of(feed) for feed in self.recordings.feeds}, now_ns)
+        if wanted and not self._is_comparing:
+            self._is_comparing = True
+            self._reads.lane.submit(partial(self._reads.having_rows, wanted), self._on_rows)
+
+    def _on_rows(self, result: Sequence[FeedRange] | RelayError, _now_ns: int) -> None:
+        self._is_comparing = False
+        if isinstance(result, RelayError):
+            _log.warning("tables_not_read", error_code=result.code, error=str(result))
+            self._sink.read_error = str(result)
+        else:
+            self._sink.found(result)
+
+    def _on_markets(self, result: tuple[ActiveMarkets, EndedMarkets] | RelayError, now_ns: int) -> None:
+        if isinstance(result, RelayError):
+            _log.warning("tables_not_read", error_code=result.code, error=str(result))
+            self.health.read_error = str(result)
+        else:
+            active, self._ended = result
+            self._markets = active or None
+        self.recordings.resolve(self._markets, self._ended)
+        # A new platform stores the markets of one exchange after the other, some seconds after it has fetched them.
+        stored = {ticker.rpartition(".")[2] for ticker in self._markets or ()}
+        names = (one.recording.name for one in self.recordings.entries.values() if "*" in one.recording.name)
+        if any(stored.isdisjoint(self.recordings.exchanges_of(name)) for name in names):
+            self._read_due_ns = min(self._read_due_ns, now_ns + _READ_SOON_NS)
+        promises = required_ranges_of(self.recordings.entries.values(), now_ns=now_ns)
+        if questions := self._reconciler.questions(promises, now_ns=now_ns):
+            done = partial(self._on_stored, self._version, promises, questions)
+            self._reads.lane.submit(partial(self._reads.stored, questions), done)
+        elif not isinstance(result, RelayError):
+            self._on_stored(self._version, promises, questions, [], now_ns)
+
+    def _on_stored(
+        self,
+        version: int,
+        promises: Mapping[RecordedSeries, RequiredRange],
+        questions: Mapping[RecordedSeries, Range],
+        result: Sequence[Sequence[Range]] | RelayError,
+        now_ns: int,
+    ) -> None:
+        self.health.read_error = str(result) if isinstance(result, RelayError) else ""
+        if isinstance(result, RelayError):
+            _log.warning("tables_not_read", error_code=result.code, error=str(result))
+        elif version == self._version:
+            self._reconciler.compare(promises, questions, result, now_ns=now_ns)
+
+
+def _told(entry: Entry) -> tuple[int, int]:
+    return entry.recording.stalled_since, entry.recording.losses_told_until

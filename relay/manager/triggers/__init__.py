@@ -1,0 +1,1 @@
+"""Registered triggers, and their publication to the Spark jobs."""

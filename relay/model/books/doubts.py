@@ -1,0 +1,263 @@
+"""Finds in the rows of one file the times at which a book may be unknown although its numbers have no hole.
+
+Each stretch that :mod:`~relay.model.books.stored` leaves out of a run touches one of these doubts, so a report needs
+to rebuild the book only there. A doubt too many costs time, and changes no answer.
+
+What the file alone settles is noted too, under the ticker with a suffix, so that an ordinary hole needs no rebuilding.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import groupby
+from operator import itemgetter
+from typing import Any, TypeVar
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.model.books.journal import CHECKPOINT_NS
+from relay.model.books.levels import UNBOUNDED, Bounds, LevelRows, PriceLevels, is_within
+from relay.model.books.stored import level_rows, whole_starts
+from relay.model.books.validity import CROSSED_NS, is_crossed, shows_loss
+from relay.model.books.withdrawals import is_raised, is_update
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range, union
+from relay.model.row_bytes import RowBytes
+
+__all__ = ["MAYBE_OUTSIDE", "OUTSIDE", "WHOLE", "WITHDRAWN", "doubts_of", "is_fresh", "without_settled"]
+
+T = TypeVar("T")
+WITHDRAWN = "|withdrawn"
+"""The quiet time between a run's last update and the loss that ends it. The loss stays a doubt, for older readers."""
+WHOLE = "|whole"
+"""Not times but numbers: of the whole books that begin a run of the file, where :func:`is_fresh` does not tell."""
+OUTSIDE = "|outside"
+"""The time in which a best level lies beyond the known range."""
+MAYBE_OUTSIDE = "|maybe-outside"
+"""Time at the ends of a file in which only the rows of other files tell whether it does."""
+_FRESH_MICROSECONDS = 500_000
+_REACH_NS = CROSSED_NS + 2 * SECOND_NS
+"""Missing time begins at most this long after the row that shows its cause."""
+_PAGE_ROWS = 32_768
+_PAGE_BYTES = 8 << 20
+_PLAYED_COLUMNS = [
+    *("time_ns", "kind", "part", "price_decimals", "amount_decimals", "complete_from", "complete_to"),
+    *("bid_prices", "bid_amounts", "ask_prices", "ask_amounts"),
+]
+_Second = tuple[int, int, int, bool, bool]
+"""Of a run's rows in one second: the run, the first and last time, whether one is a whole book, and whether the book
+is crossed after them."""
+
+
+def is_fresh(number: Any, time_ns: Any) -> Any:
+    """Return whether a row may begin its run, which is numbered from the time in microseconds and then falls behind."""
+    return abs(number - time_ns // 1_000) <= _FRESH_MICROSECONDS
+
+
+def doubts_of(rows: pa.Table) -> dict[str, list[Range]]:
+    """Return the doubts of each ticker that has any, and its notes.
+
+    Raises:
+        ValueError: the levels of a row are not those of a book.
+    """
+    tickers = rows["ticker"].combine_chunks().cast(pa.string()).dictionary_encode()
+    codes = tickers.indices.to_numpy()
+    numbers = rows["number"].to_numpy()
+    if not ((np.diff(codes) > 0) | ((np.diff(codes) == 0) & (np.diff(numbers) > 0))).all():
+        return doubts_of(rows.take(_ordered(codes, numbers)))
+    is_linked = (np.diff(codes) == 0) & (np.diff(numbers) == 1)
+    times = rows["time_ns"].to_numpy()
+    wholes = whole_starts(rows)
+    names = tickers.dictionary.to_pylist()
+    runs = np.append(0, np.cumsum(~is_linked))
+    losses = _settled_losses(rows, runs)
+    found = defaultdict[str, list[Range]](list)
+    for index in np.flatnonzero(_is_doubtful(rows, is_linked, wholes)).tolist():
+        if index not in losses:
+            found[names[codes[index]]].append(_doubt(int(times[index]), int(times[index])))
+    last_wholes = np.full(len(rows), -1)
+    last_wholes[wholes] = wholes
+    last_wholes = np.maximum.accumulate(last_wholes)
+    is_playable = (last_wholes >= 0) & (runs[last_wholes] == runs)
+    run_codes = codes[np.append(True, ~is_linked)]
+    is_outside = np.zeros(len(rows), bool)
+    for run, doubt in _crossings(_ends_of_seconds(rows, runs, is_playable, is_outside)):
+        found[names[run_codes[run]]].append(doubt)
+    for index, span in _outside(times, is_linked, is_outside):
+        found[names[codes[index]] + OUTSIDE].append(span)
+    is_outside &= ~rows["more"].to_numpy()
+    for index, span in _maybe_outside(rows, codes, runs, wholes, is_outside):
+        found[names[codes[index]] + MAYBE_OUTSIDE].append(span)
+    found.update({ticker: union(doubts) for ticker, doubts in found.items()})
+    for index, withdrawn in losses.items():
+        if withdrawn:
+            # Not united with the others, so that it can be taken out again.
+            found[names[codes[index]]].append(_doubt(withdrawn.end_ns - 1, withdrawn.end_ns - 1))
+            found[names[codes[index]] + WITHDRAWN].append(withdrawn)
+    is_unexpected = np.append(True, ~is_linked) & ~is_fresh(numbers, times)
+    for index in wholes[is_unexpected[wholes]].tolist():
+        found[names[codes[index]] + WHOLE].append(Range(int(numbers[index]), int(numbers[index]) + 1))
+    return dict(found)
+
+
+def without_settled(noted: Mapping[str, Sequence[T]]) -> Iterator[tuple[str, Sequence[T]]]:
+    """Yield a file's notes without the doubts that its withdrawn time stands for, which are each ticker's last."""
+    for key, ranges in noted.items():
+        yield key, ranges[: len(ranges) - len(noted.get(key + WITHDRAWN, ()))]
+
+
+def _settled_losses(rows: pa.Table, runs: Any) -> dict[int, Range]:
+    """Return by index the time that a loss withdraws, often none, if it ends a run whose last update is here."""
+    is_end = pc.equal(rows["kind"], "INVALID").to_numpy()
+    if not is_end.any():
+        return {}
+    times = rows["time_ns"].to_numpy()
+    is_changed = is_update(rows)
+    is_finished = is_changed & ~rows["more"].to_numpy()
+    is_last = np.append(np.diff(runs) > 0, True)
+    loud = np.flatnonzero(is_changed | is_end)
+    updates = loud[:-1]
+    ends = loud[1:]
+    is_settled = is_end[ends] & is_last[ends] & is_finished[updates] & (runs[updates] == runs[ends])
+    is_settled &= times[ends] >= times[updates]
+    return {
+        end: Range(int(times[update]) + 1, int(times[end]) + 1)
+        for update, end in zip(updates[is_settled].tolist(), ends[is_settled].tolist(), strict=True)
+        if shows_loss(rows["reason"][end].as_py() or "")
+    }
+
+
+def _ordered(codes: Any, numbers: Any) -> Any:
+    """Return the indices of the rows by ticker and number, each once."""
+    order = np.lexsort((numbers, codes))
+    return order[np.append(True, (np.diff(codes[order]) != 0) | (np.diff(numbers[order]) != 0))]
+
+
+def _doubt(first_ns: int, last_ns: int) -> Range:
+    return Range(max(0, first_ns - 1), last_ns + _REACH_NS)
+
+
+def _is_doubtful(rows: pa.Table, is_linked: Any, wholes: Any) -> Any:
+    """Return the rows that raise a doubt without a look at their levels."""
+    times = rows["time_ns"].to_numpy()
+    is_last = np.append(~is_linked, True)
+    is_headless = np.append(True, ~is_linked)
+    is_headless[wholes] = False
+    # Readers check the beginning of a run themselves, unless its number says that nothing came before.
+    found = is_headless & is_fresh(rows["number"].to_numpy(), times)
+    found |= is_last & rows["more"].to_numpy()
+    found |= is_raised(rows, is_linked, is_update(rows))
+    for index in np.flatnonzero(pc.equal(rows["kind"], "INVALID").to_numpy()).tolist():
+        is_plain_end = is_last[index] and not is_headless[index] and times[index] == times[index - 1]
+        found[index] |= not is_plain_end or shows_loss(rows["reason"][index].as_py() or "")
+    return found
+
+
+def _outside(times: Any, is_linked: Any, is_outside: Any) -> Iterator[tuple[int, Range]]:
+    """Yield the first index and the time of each series of rows after which a best level is beyond the range."""
+    goes_on = is_outside[:-1] & is_outside[1:] & is_linked
+    firsts = np.flatnonzero(is_outside & ~np.append(False, goes_on))
+    lasts = np.flatnonzero(is_outside & ~np.append(goes_on, False))
+    for first, last in zip(firsts.tolist(), lasts.tolist(), strict=True):
+        is_followed = last < len(is_linked) and is_linked[last]
+        end_ns = times[last + 1] if is_followed else times[last] + 1
+        if end_ns > times[first]:
+            yield first, Range(int(times[first]), int(end_ns))
+
+
+def _maybe_outside(rows: pa.Table, codes: Any, runs: Any, wholes: Any, is_outside: Any) -> Iterator[tuple[int, Range]]:
+    """Yield the time before a run's first whole book and after its last row, if the rows next to it are suspect.
+
+    They are if they leave the range. So is a snapshot within a run, with which feeds and imports renew a range.
+    """
+    times = rows["time_ns"].to_numpy()
+    numbers = rows["number"].to_numpy()
+    is_bounded = pc.or_(rows["complete_from"].is_valid(), rows["complete_to"].is_valid()).to_numpy()
+    for run, group in groupby(wholes[is_bounded[wholes]].tolist(), runs.__getitem__):
+        own = list(group)
+        first = own[0]
+        start, end = runs.searchsorted([run, run + 1]).tolist()
+        begins_ticker = first == 0 or codes[first - 1] != codes[first]
+        may_continue = first > start or (begins_ticker and not is_fresh(numbers[first], times[first]))
+        second = own[1] if len(own) > 1 else end
+        if may_continue and (rows["kind"][first].as_py() == "SNAPSHOT" or is_outside[first:second].any()):
+            yield first, Range(max(0, int(times[first]) - CHECKPOINT_NS), int(times[first]))
+        if is_outside[own[-1] : end].any() and rows["kind"][end - 1].as_py() != "INVALID":
+            yield first, Range(int(times[end - 1]), int(times[own[-1]]) + CHECKPOINT_NS + 1)
+
+
+def _played_outside(levels: PriceLevels, bounds: Bounds, rows: LevelRows, start: int, end: int) -> list[int]:
+    """Apply rows, and return those after which a best level is beyond the bounds."""
+    if bounds == UNBOUNDED:
+        levels.apply_rows(rows, start, end)
+        return []
+    found = []
+    for index in range(start, end):
+        levels.apply_rows(rows, index, index + 1)
+        if not is_within(levels.best(), bounds):
+            found.append(index)
+    return found
+
+
+def _ends_of_seconds(rows: pa.Table, runs: Any, is_playable: Any, is_outside: Any) -> Iterator[_Second]:
+    """Play the rows that follow a whole book of their run. All runs share the pages, as a sink's file has hundreds.
+
+    Args:
+        is_outside: is set for the rows after which a best level is beyond the known range.
+    """
+    levels = PriceLevels(0, 0)
+    bounds = UNBOUNDED
+    for part in RowBytes(rows).slices(rows_max=_PAGE_ROWS, bytes_max=_PAGE_BYTES):
+        mask = is_playable[part]
+        if not mask.any():
+            continue
+        page = rows[part].select(_PLAYED_COLUMNS)
+        page = (page if mask.all() else page.filter(mask)).combine_chunks()
+        page_runs = runs[part][mask]
+        times = page["time_ns"].to_numpy()
+        starts = np.append(0, np.flatnonzero(np.diff(times // SECOND_NS) | np.diff(page_runs)) + 1)
+        ends = np.append(starts[1:], len(page))
+        wholes = whole_starts(page)
+        edges = (page[name].take(wholes).to_pylist() for name in ("complete_from", "complete_to"))
+        waiting = deque(zip(wholes.tolist(), *edges, strict=True))
+        outside: list[int] = []
+        price_decimals, amount_decimals = (page[name].to_numpy() for name in ("price_decimals", "amount_decimals"))
+        played = level_rows(page)
+        columns = starts, ends, page_runs[starts], times[starts], times[ends - 1]
+        for start, end, run, first_ns, last_ns in zip(*(one.tolist() for one in columns), strict=True):
+            whole = -1
+            while waiting and waiting[0][0] < end:
+                if bounds != UNBOUNDED:
+                    outside += _played_outside(levels, bounds, played, max(start, whole), waiting[0][0])
+                whole, low, high = waiting.popleft()
+                bounds = low, high
+                levels = PriceLevels(int(price_decimals[whole]), int(amount_decimals[whole]))
+            outside += _played_outside(levels, bounds, played, max(start, whole), end)
+            yield run, first_ns, last_ns, whole >= start, is_crossed(levels.best())
+        is_outside[part][np.flatnonzero(mask)[outside]] = True
+
+
+def _crossings(seconds: Iterable[_Second]) -> Iterator[tuple[int, Range]]:
+    """Yield the crossings that last long, or may reach beyond the file, each with its run.
+
+    The rows before a file's first whole book cannot be played. A long crossing there has a whole book of its own from
+    the journal, so a crossed one is a doubt however little of the crossing follows it.
+    """
+    for run, own in groupby(seconds, itemgetter(0)):
+        since_ns = crossed_ns = 0
+        has_whole = False
+        for _, first_ns, last_ns, is_whole, ends_crossed in own:
+            if ends_crossed:
+                since_ns = since_ns or first_ns
+                crossed_ns = last_ns
+                has_whole |= is_whole
+            elif since_ns:
+                if has_whole or last_ns >= since_ns + CROSSED_NS:
+                    yield run, _doubt(since_ns, crossed_ns)
+                since_ns = 0
+                has_whole = False
+        if since_ns:
+            yield run, _doubt(since_ns, crossed_ns)

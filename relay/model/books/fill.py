@@ -1,0 +1,66 @@
+"""Cuts a book's rows to a hole, as self-contained runs that fit between the stored ones. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pyarrow as pa
+
+from relay.model.books.stored import BookCursor, ReadPage, stretches_of
+from relay.model.books.updates import snapshot_row
+from relay.model.kinds.book.storage import LEVEL_COLUMNS
+from relay.model.kinds.registry import BOOK
+from relay.model.ranges import Range
+
+__all__ = ["reader_of", "runs_within"]
+
+
+def reader_of(rows: pa.Table) -> ReadPage:
+    """Return a reader of rows in memory, which are ordered by time and number."""
+    times = rows["time_ns"].to_numpy()
+
+    def read(within: Range, columns: pa.Schema | None) -> tuple[pa.Table, int]:
+        start, end = times.searchsorted([within.start_ns, within.end_ns]).tolist()
+        found = rows.slice(start, end - start)
+        return found if columns is None else found.select(columns.names), within.end_ns
+
+    return read
+
+
+def runs_within(read: ReadPage, hole: Range) -> Iterator[pa.Table]:
+    """Yield the runs that prove parts of a hole, by the rules of any read. They still need numbers.
+
+    Each begins with a whole book. One that is cut short ends with an empty delta at its last known moment.
+    """
+    cursor = BookCursor()
+    run: list[pa.Table] = []
+    until_ns = 0
+    for stretch in stretches_of(read, hole):
+        if run and not stretch.is_continued:
+            yield _closed(run, until_ns)
+            run = []
+        until_ns = min(stretch.until_ns, hole.end_ns - 1)
+        start = stretch.index_at(hole.start_ns)
+        end = stretch.index_at(hole.end_ns)
+        if not run:
+            cursor.play(stretch.page, stretch.start, start)
+            if stretch.until_ns < hole.start_ns:
+                continue
+            if start > stretch.start or stretch.is_continued:
+                run.append(snapshot_row(cursor, hole.start_ns))
+        if start < end:
+            run.append(stretch.page.rows.slice(start, end - start))
+        if stretch.until_ns >= hole.end_ns:
+            break
+    if run:
+        yield _closed(run, until_ns)
+
+
+def _closed(run: list[pa.Table], until_ns: int) -> pa.Table:
+    [row] = run[-1][-1:].to_pylist()
+    if row["time_ns"] >= until_ns:
+        return pa.concat_tables(run)
+    row |= {name: [] for name in LEVEL_COLUMNS}
+    row |= dict.fromkeys(("complete_from", "complete_to", "depth"))
+    row |= {"kind": "DELTA", "time": until_ns // 1000, "time_ns": until_ns, "part": 0}
+    return pa.concat_tables([*run, pa.Table.from_pylist([row], BOOK.storage.columns)])

@@ -1,0 +1,439 @@
+"""Turns the changes of one book into published messages and numbered rows (proto/spec/0032).
+
+Rows with consecutive numbers form a run, which proves the book from its first whole book to its last row. Within a run
+times never fall, and a whole book comes at least every five minutes, so any moment can be read without its past.
+
+Live feeds, captures and files all write through it, so it applies the rules of :mod:`~relay.model.books.validity`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import NamedTuple
+
+from relay.model.books.levels import UNBOUNDED, Bounds, PriceLevels, cut, narrowed
+from relay.model.books.validity import CROSSED, CROSSED_NS, MISDATED, STEP_NS, TimestampCheck, is_crossed
+from relay.model.periods import SECOND_NS
+from relay.model.scaled import INT64_MAX
+from relay.protocol.v1.book_pb2 import BookUpdate
+
+__all__ = ["CHECKPOINT_NS", "QUIET_NS", "BookJournal", "RunState"]
+
+CHECKPOINT_NS = 300 * 10**9
+QUIET_NS = 5 * 10**9
+"""A quiet live book gets an empty row this often, which proves that it has not changed."""
+_SILENCE_MAX_NS = 86_400 * 10**9
+_CHECKPOINT_RATIO = 10
+"""Deltas may grow to this many times the bytes of the book, which bounds both the overhead and the work of a read."""
+_CHECKPOINT_BYTES_MIN = 1_000
+_REASON_LENGTH_MAX = 500
+
+
+class RunState(NamedTuple):
+    """Where a run stands, for a writer of deltas that need nothing but their own row.
+
+    Attributes:
+        sequence: the exchange's.
+        number, row_ns: of the last row.
+        time_ns: of the last update. The next one is at most a step before it, and after ``quiet_ns``.
+        checkpoint_ns: from this time on, a checkpoint comes first.
+        room_bytes: a checkpoint follows the delta that exceeds them.
+        leads: see :attr:`~relay.model.books.validity.TimestampCheck.leads`.
+    """
+
+    depth: int
+    sequence: int
+    number: int
+    row_ns: int
+    time_ns: int
+    quiet_ns: int
+    checkpoint_ns: int
+    room_bytes: int
+    leads: tuple[int, int]
+
+
+class BookJournal:
+    """One book's state as it was last published.
+
+    Args:
+        store, publish: get serialized ``BookUpdate`` messages.
+        first_number: returns where a run that starts at a time is numbered from.
+        amount_unit: named in published snapshots.
+
+    Attributes:
+        levels: None while the book is unavailable, for ``reason``.
+        bounds, depth: the ends of a snapshot that was cut short, and the depth to which the whole feed is cut.
+        doubt: why the book is not published although it is followed and stored; see :meth:`withhold`.
+        may_cross: the market is not trading.
+        crossed_ns: since when, by the local clock, the book has been crossed; 0 if it is not.
+        published: the number of the last published message.
+        runs: how many have begun.
+        misdated: how often an update was dropped for its timestamp. Its owner may reset it.
+    """
+
+    def __init__(
+        self,
+        ticker: str,
+        *,
+        store: Callable[[bytes], None],
+        publish: Callable[[bytes], None] = lambda _: None,
+        first_number: Callable[[int], int] = lambda time_ns: time_ns // 1000,
+        attempt: int = 0,
+        amount_unit: str = "",
+    ) -> None:
+        self._ticker = ticker
+        self._attempt = attempt
+        self._first_number = first_number
+        self._write = store
+        self._send = publish
+        self._amount_unit = amount_unit
+        self.depth = 0
+        self.doubt = ""
+        self.may_cross = False
+        self.crossed_ns = 0
+        self._crossed_second = 0
+        self._quiet_ns = 0
+        self._timestamps = TimestampCheck()
+        self._held: list[bytes] | None = None
+        self._is_misdated = False
+        self.misdated = 0
+        self.levels: PriceLevels | None = None
+        self.bounds = UNBOUNDED
+        self.reason = "waiting for the exchange's first snapshot"
+        self.sequence: int | None = None
+        self.time_ns = self.received_ns = self.published = self.runs = 0
+        self._number = self._row_ns = self._whole_ns = self._room_bytes = 0
+        self._decimals = 0, 0
+        self._undated: list[bytes] = []
+        self._start = BookUpdate(ticker=ticker).SerializeToString()
+
+    @property
+    def is_dated(self) -> bool:
+        """Whether :attr:`time_ns` is by the exchange's clock."""
+        return not self._undated
+
+    @property
+    def last_row(self) -> tuple[int, int]:
+        """The number and the time of the last row."""
+        return self._number, self._row_ns
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether every numbered row has been stored."""
+        return not self._undated and self._held is None
+
+    @property
+    def run_state(self) -> RunState | None:
+        """Return the state of the run, or None while the next delta would do more than add its row."""
+        leads = self._timestamps.leads
+        if self.levels is None or self.sequence is None or leads is None:
+            return None
+        if self._undated or self._held is not None or self.crossed_ns or self._crossed_second:
+            return None
+        times = self._row_ns, self.time_ns, self._quiet_ns, self._whole_ns + CHECKPOINT_NS
+        return RunState(self.depth, self.sequence, self._number, *times, self._room_bytes, leads)
+
+    def follow(self, state: RunState, received_ns: int) -> None:
+        """Account for deltas after :attr:`run_state` that were applied to :attr:`levels`, published and stored."""
+        self.sequence = state.sequence
+        self._number = self.published = state.number
+        self._row_ns = self.time_ns = state.row_ns
+        self.received_ns = received_ns
+        self._room_bytes = state.room_bytes
+        self._timestamps.follow(state.leads)
+        if self.levels is not None:
+            self._stays_crossed(self.levels, received_ns)
+        if self._room_bytes < 0:
+            self.checkpoint()
+
+    def snapshot(
+        self,
+        levels: PriceLevels,
+        time_ns: int,
+        received_ns: int,
+        sequence: int | None,
+        bounds: Bounds = UNBOUNDED,
+        *,
+        depth: int = 0,
+    ) -> None:
+        """Replace the book, unless it stays crossed. With a time of 0, it is stored with the time of the row after it.
+
+        The local clock would not do: it may be on either side of the times of the deltas that follow.
+        """
+        if self._stays_crossed(levels, received_ns):
+            self.invalidate(CROSSED, received_ns)
+            return
+        if time_ns and (self.levels is None or (time_ns, received_ns) != (self.time_ns, self.received_ns)):
+            self._check_time(time_ns, received_ns, earliest_ns=self.time_ns - STEP_NS)
+        if self.levels is not None:
+            self.advance(time_ns)
+        self.depth = depth
+        self._replace(levels, time_ns, received_ns, sequence, bounds)
+
+    def advance(self, time_ns: int, received_ns: int = 0) -> None:
+        """Say that the book has not changed before this time. Call it with a delta's times before it is applied."""
+        if received_ns and time_ns:
+            self._check_time(time_ns, received_ns, earliest_ns=max(self.time_ns - STEP_NS, self._quiet_ns + 1))
+        if self.crossed_ns or self._crossed_second:
+            self._mark_crossing(time_ns)
+        if self._undated and time_ns:
+            bodies = self._undated
+            self._undated = []
+            self.time_ns = max(time_ns, self._row_ns)
+            # In protobuf, a later field replaces an earlier one.
+            dated = BookUpdate(timestamp=self.time_ns).SerializeToString()
+            self._store_whole([body + dated for body in bodies], self.time_ns)
+        elif time_ns - self._whole_ns >= CHECKPOINT_NS:
+            if time_ns - self._row_ns > _SILENCE_MAX_NS:
+                self._number += 1
+                self.checkpoint(time_ns)
+            while time_ns - self._whole_ns >= CHECKPOINT_NS:
+                self.checkpoint(self._whole_ns + CHECKPOINT_NS)
+
+    def delta(self, levels: PriceLevels, time_ns: int, received_ns: int, sequence: int | None) -> None:
+        """Publish and store what ``apply_json`` has changed in :attr:`levels`, after :meth:`advance`."""
+        if self._stays_crossed(levels, received_ns):
+            self.invalidate(CROSSED, received_ns)
+            return
+        if levels.decimals != self._decimals:
+            factor = 10 ** (levels.decimals[0] - self._decimals[0])
+            low, high = (None if bound is None else min(bound * factor, INT64_MAX) for bound in self.bounds)
+            self._replace(levels, time_ns, received_ns, sequence, (low, high))
+            return
+        self._row_ns = max(self._row_ns, time_ns)
+        self.time_ns = self._row_ns
+        self.received_ns = received_ns
+        if sequence is not None:
+            self.sequence = sequence
+        if whole := levels.take_delta(self._start, self._row_ns, received_ns, sequence, self._number + 1):
+            self._number += 1
+            bodies = [whole]
+        else:
+            bodies = self._numbered(self._head(BookUpdate.DELTA, self.time_ns), levels.take_changes())
+        self.published = self._number
+        for body in bodies:
+            self._publish(body)
+            self._store(body)
+            self._room_bytes -= len(body)
+        if self._room_bytes < 0:
+            self.checkpoint()
+
+    def quiet(self, time_ns: int, *, age_ns: int = 0) -> None:
+        """Store that the book has not changed up to this exchange time, unless a row says nearly as much.
+
+        Args:
+            age_ns: how long before that time the last update was received. It lets an undated snapshot be dated.
+        """
+        if self.levels is None:
+            return
+        if self._held is not None and not self._is_misdated and self._timestamps.confirm_by_connection():
+            for body in self._held:
+                self._write(body)
+            self._held = None
+        if self._held is not None:
+            # No message has decided on the last timestamp, but by now that update has happened either way.
+            if time_ns >= max(self._row_ns, self._timestamps.latest_ns(self.received_ns)):
+                self._held = None
+                self._restart(time_ns)
+            return
+        is_due = age_ns >= QUIET_NS if self._undated else time_ns - self._row_ns >= QUIET_NS
+        if not is_due or time_ns < self._row_ns:
+            return
+        if not self._undated:
+            # Equal steps compress to almost nothing. The jitter of exact times would be a third of a quiet market.
+            time_ns -= (time_ns - self._row_ns) % SECOND_NS
+        self.advance(time_ns)
+        self._row_ns = self._quiet_ns = time_ns
+        [body] = self._numbered(self._head(BookUpdate.DELTA, time_ns), PriceLevels(*self._decimals).encode(0))
+        self._store(body)
+
+    def on_lead(self, lead_ns: int | None) -> None:
+        """Set how far the connection's timestamps are ahead of the local clock; None if unknown."""
+        self._timestamps.shown_lead_ns = lead_ns
+
+    def has_stayed_crossed(self, now_ns: int) -> bool:
+        """Return whether the book must end although no further message has come."""
+        return self.levels is not None and self._stays_crossed(self.levels, now_ns)
+
+    def withhold(self, doubt: str) -> None:
+        """Hide the book from subscribers while it may be outdated. An empty ``doubt`` shows it again.
+
+        Its rows are still stored: a late update is right for its own time.
+        """
+        has_changed = bool(doubt) != bool(self.doubt)
+        if not has_changed:
+            return
+        self.doubt = doubt
+        if self.levels is not None:
+            for body in self.state():
+                self._send(body)
+
+    def renumber(self, offset: int) -> None:
+        """Move the numbers of all further rows, while it :attr:`is_settled`."""
+        self._number += offset
+
+    def announce(self) -> None:
+        """Publish the whole book, or why there is none."""
+        self.published = self._number
+        for body in self.state():
+            self._send(body)
+
+    def checkpoint(self, time_ns: int = 0) -> None:
+        """Store the whole book, by default at the time of the last row."""
+        if self.levels is not None and not self._undated:
+            time_ns = time_ns or self._row_ns
+            self._store_whole(self._whole_rows(BookUpdate.CHECKPOINT, time_ns), time_ns)
+
+    def invalidate(self, reason: str, received_ns: int) -> None:
+        """End the run. The gap starts at the last row, or at the last update if the reason shows a loss."""
+        was_valid = self.levels is not None
+        self.levels = None
+        self.reason = reason[:_REASON_LENGTH_MAX]
+        self.received_ns = received_ns
+        self.sequence = None
+        self._undated = []
+        if was_valid:
+            [body] = self._numbered(self._head(BookUpdate.INVALID, self._row_ns or received_ns), [b""])
+            self.published = self._number
+            self._send(body)
+            self._store(body)
+        self.misdated += self._held is not None
+        self._held = None
+
+    def state(self, depth: int = 0) -> list[bytes]:
+        """Return the messages that give a joiner the book's best levels, or the reason why there is none."""
+        levels = None if self.doubt else self.levels
+        head = self._head(
+            BookUpdate.INVALID if levels is None else BookUpdate.SNAPSHOT, self.time_ns or self.received_ns
+        )
+        head.number = self.published
+        if levels is None:
+            head.reason = self.reason or self.doubt
+            return list(_joined(head, [b""], step=0))
+        if depth:
+            low, high = narrowed(levels, self.bounds, self.depth)
+            levels = cut(levels, (low, high), depth)
+            low, high = narrowed(levels, (low, high), depth)
+            head.MergeFrom(BookUpdate(complete_from=low, complete_to=high))
+        return list(_joined(head, levels.encode(0), step=0))
+
+    def _replace(
+        self, levels: PriceLevels, time_ns: int, received_ns: int, sequence: int | None, bounds: Bounds
+    ) -> None:
+        if self.levels is None or (self._undated and not time_ns):
+            # The jump in the numbers ends the previous run.
+            self._number = max(self._number + 1, self._first_number(time_ns or received_ns))
+            self._undated = []
+            self._row_ns = self._quiet_ns = 0
+            self.runs += 1
+        self.levels = levels
+        self.bounds = bounds
+        self.reason = ""
+        self._decimals = levels.decimals
+        self.time_ns = max(time_ns, self._row_ns) if time_ns else received_ns
+        self.received_ns = received_ns
+        self.sequence = sequence
+        bodies = self._whole_rows(BookUpdate.SNAPSHOT, self.time_ns)
+        self.published = self._number
+        for body in bodies:
+            self._publish(body)
+        if time_ns:
+            self._store_whole(bodies, self.time_ns)
+        else:
+            self._undated = bodies
+
+    def _stays_crossed(self, levels: PriceLevels, now_ns: int) -> bool:
+        """Return whether the book has been crossed for too long. A new snapshot does not reset the timer."""
+        if not is_crossed(levels.best()):
+            self.crossed_ns = 0
+            return False
+        self.crossed_ns = self.crossed_ns or now_ns
+        return not self.may_cross and now_ns - self.crossed_ns >= CROSSED_NS
+
+    def _mark_crossing(self, time_ns: int) -> None:
+        """Store the whole book before reads find that it has stayed crossed, so that a single file shows the crossing.
+
+        Like reads, this judges the book at the end of each second.
+        """
+        second = self._row_ns // SECOND_NS
+        if time_ns // SECOND_NS <= second:
+            return
+        if self.levels is None or not is_crossed(self.levels.best()):
+            self._crossed_second = 0
+            return
+        self._crossed_second = self._crossed_second or second
+        is_long = time_ns >= self._crossed_second * SECOND_NS + CROSSED_NS
+        if is_long and self._whole_ns // SECOND_NS <= self._crossed_second:
+            self.checkpoint()
+
+    def _check_time(self, time_ns: int, received_ns: int, *, earliest_ns: int) -> None:
+        """Hold back the rows of a suspect timestamp. If it was wrong, drop them and start a run at the next one."""
+        is_confirmed = self._timestamps.take(time_ns, received_ns)
+        held = self._held
+        self._held = None
+        is_lost = held is not None and (self._is_misdated or not is_confirmed)
+        if held is not None and not is_lost:
+            for body in held:
+                self._write(body)
+        self._is_misdated = not is_lost and self.levels is not None and self.is_dated and time_ns < earliest_ns
+        if self._is_misdated:
+            end = self._head(BookUpdate.INVALID, self._row_ns)
+            end.reason = MISDATED
+            self._write(self._numbered(end, [b""])[0])
+        if self._is_misdated or self._timestamps.is_suspect:
+            self._held = []
+        if is_lost:
+            self._restart(time_ns)
+
+    def _restart(self, time_ns: int) -> None:
+        self.misdated += 1
+        self._number += 1
+        self._undated = []
+        self._quiet_ns = 0
+        self.runs += 1
+        self.time_ns = min(self.time_ns, time_ns)
+        self.checkpoint(time_ns)
+
+    def _publish(self, body: bytes) -> None:
+        if not self.doubt:
+            self._send(body)
+
+    def _store(self, body: bytes) -> None:
+        if self._held is None:
+            self._write(body)
+        else:
+            self._held.append(body)
+
+    def _head(self, kind: BookUpdate.Kind, time_ns: int) -> BookUpdate:
+        head = BookUpdate(
+            ticker=self._ticker, kind=kind, timestamp=time_ns, received_at=self.received_ns, sequence=self.sequence
+        )
+        if kind in (BookUpdate.SNAPSHOT, BookUpdate.INVALID):
+            head.attempt = self._attempt
+            head.reason = self.reason
+        if kind == BookUpdate.SNAPSHOT:
+            head.amount_unit = self._amount_unit
+        if kind in (BookUpdate.SNAPSHOT, BookUpdate.CHECKPOINT):
+            head.MergeFrom(BookUpdate(complete_from=self.bounds[0], complete_to=self.bounds[1], depth=self.depth))
+        return head
+
+    def _whole_rows(self, kind: BookUpdate.Kind, time_ns: int) -> list[bytes]:
+        return self._numbered(self._head(kind, time_ns), self.levels.encode(0) if self.levels else [])
+
+    def _numbered(self, head: BookUpdate, parts: Sequence[bytes]) -> list[bytes]:
+        head.number = self._number + 1
+        self._number += len(parts)
+        return list(_joined(head, parts, step=1))
+
+    def _store_whole(self, bodies: Sequence[bytes], time_ns: int) -> None:
+        self._whole_ns = self._row_ns = time_ns
+        self._room_bytes = _CHECKPOINT_RATIO * max(_CHECKPOINT_BYTES_MIN, sum(map(len, bodies)))
+        for body in bodies:
+            self._store(body)
+
+
+def _joined(head: BookUpdate, parts: Sequence[bytes], *, step: int) -> Iterator[bytes]:
+    for head.part, part in enumerate(parts):
+        head.more = head.part + 1 < len(parts)
+        yield head.SerializeToString() + part
+        head.number += step

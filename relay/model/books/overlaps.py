@@ -1,0 +1,77 @@
+"""Finds the rows that another run repeats, as after a takeover. It reads through a function.
+
+Like a read of the book, it keeps the run that goes on longer, or else the one with the higher numbers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.model.books.journal import QUIET_NS
+from relay.model.books.withdrawals import ReadPage, is_update, tables_of
+from relay.model.evidence import Run
+from relay.model.kinds.registry import BOOK
+from relay.model.ranges import Range, intersect, union
+
+__all__ = ["overlapping", "repeated_numbers", "without_numbers"]
+
+
+def overlapping(runs: Iterable[Run]) -> Iterator[tuple[Run, Run]]:
+    """Yield each pair of runs that share more than an instant. The second is the one that counts."""
+    running: list[Run] = []
+    for run in sorted(runs, key=lambda run: run.first_ns):
+        running = [one for one in running if one.last_ns > run.first_ns]
+        for other in running:
+            yield (other, run) if (other.last_ns, other.first) < (run.last_ns, run.first) else (run, other)
+        running.append(run)
+
+
+def repeated_numbers(read: ReadPage, runs: Iterable[Run], within: Range) -> list[Range]:
+    """Return the numbers of a range's rows whose time another run has too."""
+    found: list[Range] = []
+    for repeated, kept in overlapping(runs):
+        shared = Range(max(repeated.first_ns, kept.first_ns), repeated.last_ns + 1)
+        for asked in intersect(within, [shared]):
+            for span in intersect(asked, [_updated_time(read, kept, asked)]):
+                found += _numbers_in(read, repeated, span)
+    return union(found)
+
+
+def without_numbers(rows: pa.Table, numbers: Sequence[Range]) -> pa.Table:
+    """Return the rows whose number is in none of some ascending ranges."""
+    if not numbers:
+        return rows
+    edges = [edge for one in numbers for edge in (one.start_ns, one.end_ns)]
+    return rows.filter(np.searchsorted(edges, rows["number"].to_numpy(), "right") % 2 == 0)
+
+
+def _updated_time(read: ReadPage, run: Run, near: Range) -> Range:
+    """Return a run's time up to its last update near a range. A loss may withdraw its quiet time after that.
+
+    Its first instant counts only with a delta, because a whole book does not repeat the update that has led to it.
+    """
+    start_ns = run.first_ns + 1
+    end_ns = start_ns
+    for page in tables_of(read, Range(near.start_ns, near.end_ns + QUIET_NS), None):
+        updates = _rows_of(run, page.filter(is_update(page)))
+        times = updates["time_ns"].to_numpy()
+        is_delta = pc.equal(updates["kind"], "DELTA").to_numpy().astype(bool)
+        start_ns = int(times[is_delta].min(initial=start_ns))
+        end_ns = int((times + 1).max(initial=end_ns))
+    return Range(start_ns, end_ns)
+
+
+def _numbers_in(read: ReadPage, run: Run, span: Range) -> Iterator[Range]:
+    for page in tables_of(read, span, BOOK.storage.number_columns):
+        numbers = _rows_of(run, page)["number"].to_numpy()
+        if len(numbers):
+            yield Range(int(numbers.min()), int(numbers.max()) + 1)
+
+
+def _rows_of(run: Run, rows: pa.Table) -> pa.Table:
+    numbers = rows["number"].to_numpy()
+    return rows.filter((numbers >= run.first) & (numbers <= run.last))

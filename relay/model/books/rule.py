@@ -1,0 +1,92 @@
+"""A book is known where it can be rebuilt. Runs may overlap, because a read takes one at a time; spans add nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from relay.model.books.doubts import doubts_of, is_fresh
+from relay.model.books.journal import CHECKPOINT_NS, QUIET_NS
+from relay.model.books.stored import ReadPage, begins_whole, missing_of
+from relay.model.evidence import Run, Span
+from relay.model.intervals import IntervalSet
+from relay.model.kinds.rule import Rebuilding, Rule
+from relay.model.ranges import Range, intersect, union
+
+__all__ = ["RULE"]
+
+_NEAR_NS = 60 * 10**9
+"""To play on for this long costs less than to begin again at a whole book."""
+_GROWTH = 8
+
+
+def _spanned(runs: Sequence[Run], _spans: Iterable[Span] = ()) -> list[Range]:
+    return union(Range(run.first_ns, run.last_ns + 1) for run in runs)
+
+
+def _missing(read: ReadPage, within: Range, runs: Sequence[Run], doubts: Sequence[Range]) -> list[Range]:
+    """Return what the runs span and do not prove. The book is rebuilt only around doubts, overlaps and lost heads."""
+    suspects = [*doubts, *_overlaps(runs), *_lost_heads(read, within, runs)]
+    times = IntervalSet((one.start_ns, one.end_ns - 1) for one in suspects if one)
+    found = []
+    for part in intersect(within, _spanned(runs)):
+        left = part
+        for suspect in _joined(times.present(part.start_ns, part.end_ns - 1)):
+            for window in intersect(left, [suspect]):
+                holes, reached_ns = _missing_around(read, window, left)
+                found += holes
+                left = Range(reached_ns, part.end_ns)
+    return union(found)
+
+
+def _joined(spans: Iterable[tuple[int, int]]) -> list[Range]:
+    padded = union(Range(first_ns, last_ns + 1 + _NEAR_NS) for first_ns, last_ns in spans)
+    return [Range(one.start_ns, one.end_ns - _NEAR_NS) for one in padded]
+
+
+def _overlaps(runs: Sequence[Run]) -> Iterator[Range]:
+    reached_ns = -1
+    for run in sorted(runs, key=lambda run: run.first_ns):
+        if run.first_ns <= reached_ns:
+            yield Range(run.first_ns - 1, min(run.last_ns, reached_ns) + 2)
+        reached_ns = max(reached_ns, run.last_ns)
+
+
+def _lost_heads(read: ReadPage, within: Range, runs: Sequence[Run]) -> Iterator[Range]:
+    """Yield the first moment of each wait for a checkpoint, where a run may have lost its first rows."""
+    for run in runs:
+        for head in intersect(within, [Range(run.first_ns, min(run.last_ns + 1, run.first_ns + CHECKPOINT_NS))]):
+            if not is_fresh(run.first, run.first_ns) and not begins_whole(read, run.first, run.first_ns):
+                yield Range(head.start_ns, head.start_ns + 1)
+
+
+def _missing_around(read: ReadPage, window: Range, limits: Range) -> tuple[list[Range], int]:
+    """Return what is missing in a window that grows until the book is known at both its ends, and where it ends."""
+    found = _missing_in(read, window)
+    step_ns = QUIET_NS
+    while found and found[0].start_ns == window.start_ns > limits.start_ns:
+        step_ns *= _GROWTH
+        earlier = Range(max(limits.start_ns, window.start_ns - step_ns), window.start_ns)
+        found = [*_missing_in(read, earlier), *found]
+        window = Range(earlier.start_ns, window.end_ns)
+    step_ns = QUIET_NS
+    while found and found[-1].end_ns == window.end_ns < limits.end_ns:
+        step_ns *= _GROWTH
+        later = Range(window.end_ns, min(limits.end_ns, window.end_ns + step_ns))
+        found += _missing_in(read, later)
+        window = Range(window.start_ns, later.end_ns)
+    return found, window.end_ns
+
+
+def _missing_in(read: ReadPage, window: Range) -> list[Range]:
+    """Return what is missing in a window. So is the time around a row whose levels are not those of a book."""
+    try:
+        return missing_of(read, window)
+    except ValueError:
+        if window.end_ns - window.start_ns <= _NEAR_NS:
+            return [window]
+    middle_ns = (window.start_ns + window.end_ns) // 2
+    halves = Range(window.start_ns, middle_ns), Range(middle_ns, window.end_ns)
+    return union(hole for half in halves for hole in _missing_in(read, half))
+
+
+RULE = Rule(_spanned, rebuilding=Rebuilding(doubts_of, _missing, CHECKPOINT_NS))

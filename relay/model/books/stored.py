@@ -1,0 +1,440 @@
+"""Rebuilds books from rows of ``market.books``, a page at a time. It reads through a function, and does no I/O.
+
+A book is known from a run's first whole book up to and including its last row. Of overlapping runs, the newer counts.
+Quiet time that a later row disproves, and the time in which a book stays crossed, are not known.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import cached_property
+from itertools import pairwise
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.model.books.confirmation import StoredQuotes
+from relay.model.books.journal import CHECKPOINT_NS, QUIET_NS
+from relay.model.books.levels import UNBOUNDED, Bounds, LevelRows, PriceLevels, guessed_depth, is_within, narrowed
+from relay.model.books.validity import CROSSED_NS, is_crossed
+from relay.model.books.withdrawals import ReadPage, Withdrawals, by_number, is_update, tables_of
+from relay.model.kinds.registry import BOOK
+from relay.model.periods import SECOND_NS
+from relay.model.ranges import Range, intersect, subtract, union
+
+__all__ = [
+    "HEAD_COLUMNS",
+    "BookCursor",
+    "BookPage",
+    "ReadPage",
+    "Stretch",
+    "begins_whole",
+    "incomplete_of",
+    "last_update_ns",
+    "level_rows",
+    "missing_of",
+    "pages_of",
+    "sampled",
+    "stretches_of",
+    "whole_starts",
+]
+
+HEAD_COLUMNS = pa.schema(map(BOOK.storage.columns.field, ("number", "time_ns", "kind", "part")))
+_BOUND_COLUMNS = pa.schema(map(BOOK.storage.columns.field, ("time_ns", "complete_from", "complete_to")))
+_STEPS_BACK_MAX = 4
+"""Through so many crossed whole books, so that a read in a long halt does not play all of it."""
+_WHOLE = pa.array(["SNAPSHOT", "CHECKPOINT"])
+
+
+def whole_starts(rows: pa.Table) -> Any:
+    """Return the indices at which a whole book begins."""
+    return np.flatnonzero(pc.is_in(rows["kind"], _WHOLE).to_numpy() & (rows["part"].to_numpy() == 0))
+
+
+def level_rows(rows: pa.Table) -> LevelRows:
+    """Return the levels of rows whose columns have one chunk each."""
+
+    def side(name: str) -> list[Any]:
+        prices, amounts = (rows[f"{name}_{what}"].chunk(0) for what in ("prices", "amounts"))
+        offsets = prices.offsets.to_numpy().astype(np.int64)
+        return [offsets - offsets[0], prices.flatten().to_numpy(), amounts.flatten().to_numpy()]
+
+    return LevelRows(side("bid"), side("ask"))
+
+
+class BookPage:
+    """Rows in the order of their numbers.
+
+    Attributes:
+        starts: the indexes at which a whole book begins.
+    """
+
+    def __init__(self, rows: pa.Table) -> None:
+        self.rows = by_number(rows).combine_chunks()
+        self.numbers, self.times, self.more = (self.rows[name].to_numpy() for name in ("number", "time_ns", "more"))
+        self.starts = whole_starts(self.rows)
+
+    @cached_property
+    def levels(self) -> LevelRows:
+        """The rows' levels."""
+        return level_rows(self.rows)
+
+    def value(self, name: str, index: int) -> Any:
+        """Return a cell."""
+        return self.rows[name][index].as_py()
+
+    def limits(self, index: int) -> tuple[Bounds, int]:
+        """Return the bounds and the depth of the whole book that begins at an index."""
+        bounds = self.value("complete_from", index), self.value("complete_to", index)
+        if (depth := self.value("depth", index)) is not None:
+            return bounds, depth
+        return bounds, guessed_depth(bounds, (len(self.rows["bid_prices"][index]), len(self.rows["ask_prices"][index])))
+
+
+@dataclass(frozen=True, slots=True)
+class Stretch:
+    """Consecutive rows of a page, which prove the book up to and including ``until_ns``.
+
+    Attributes:
+        is_continued: they follow the stretch before, and prove the time since. Otherwise the first is a whole book.
+    """
+
+    page: BookPage
+    start: int
+    end: int
+    is_continued: bool
+    until_ns: int
+
+    @property
+    def first_ns(self) -> int:
+        """The first row's time."""
+        return int(self.page.times[self.start])
+
+    def index_at(self, time_ns: int) -> int:
+        """Return the index of its first row at or after a time."""
+        return self.start + int(self.page.times[self.start : self.end].searchsorted(time_ns))
+
+
+class BookCursor:
+    """The book after the rows that were played.
+
+    Attributes:
+        limits: the bounds and the depth of the last whole book.
+        quotes: they can confirm a best level beyond those bounds.
+    """
+
+    def __init__(self, quotes: StoredQuotes | None = None) -> None:
+        self.quotes = quotes
+        self.levels = PriceLevels(0, 0)
+        self.limits = UNBOUNDED, 0
+        self._last: tuple[BookPage, int] | None = None
+
+    @property
+    def bounds(self) -> Bounds:
+        """The prices between which no level is missing now."""
+        return narrowed(self.levels, self._confirmed_bounds(), self.limits[1])
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether its best levels are certainly the exchange's."""
+        best = self.levels.best()
+        return is_within(best, self.limits[0]) or is_within(best, self._confirmed_bounds())
+
+    @property
+    def is_at_update(self) -> bool:
+        """Whether the last row has changed the book."""
+        return self._last is not None and bool(is_update(self._last[0].rows.slice(self._last[1], 1))[0])
+
+    def value(self, name: str) -> Any:
+        """Return a cell of the last row."""
+        return None if self._last is None else self._last[0].value(name, self._last[1])
+
+    def play(self, page: BookPage, start: int, end: int) -> None:
+        """Apply rows of a stretch. Those before the last whole book among them are skipped."""
+        if start >= end:
+            return
+        if (count := int(page.starts.searchsorted(end))) and (whole := int(page.starts[count - 1])) >= start:
+            start = whole
+            self.levels = PriceLevels(page.value("price_decimals", whole), page.value("amount_decimals", whole))
+            self.limits = page.limits(whole)
+        self.levels.apply_rows(page.levels, start, end)
+        self._last = page, end - 1
+
+    def each(self, stretch: Stretch, start: int, end: int) -> Iterator[int]:
+        """Play rows one update at a time, and yield the time of each."""
+        page = stretch.page
+        starts = set(page.starts.tolist())
+        rows = page.levels
+        for index, time_ns, more in zip(
+            range(start, end), page.times[start:end].tolist(), page.more[start:end].tolist(), strict=True
+        ):
+            if index in starts:
+                self.play(page, index, index + 1)
+            else:
+                self.levels.apply_rows(rows, index, index + 1)
+            if not more:
+                self._last = page, index
+                yield time_ns
+
+    def _confirmed_bounds(self) -> Bounds:
+        bounds = self.limits[0]
+        if self.quotes is None or is_within(self.levels.best(), bounds):
+            return bounds
+        return self.quotes.confirmed(self.levels, bounds, self.value("time_ns"), self.value("sequence"))
+
+
+def _seconds_of(page: BookPage, start: int, end: int) -> Iterator[tuple[int, int]]:
+    """Yield the start and the end of each second's rows."""
+    seconds = page.times[start:end] // SECOND_NS
+    return pairwise([start, *(np.flatnonzero(np.diff(seconds)) + start + 1).tolist(), end])
+
+
+class _Crossings:
+    """Removes from stretches the time in which the book stays crossed, checked at the end of each second.
+
+    The journal ends such a book itself, but not in a halted market or a silent file, and not before release 0.4.0.
+    """
+
+    def __init__(self) -> None:
+        self._cursor = BookCursor()
+        self._since_ns: int | None = None
+        self._is_cut = False
+
+    def uncrossed(self, stretch: Stretch) -> Iterator[Stretch]:
+        """Yield what is left of the next stretch."""
+        page = stretch.page
+        if not stretch.is_continued:
+            self._since_ns = None
+            self._is_cut = _begins_in_a_crossing(stretch)
+        kept = stretch
+        for start, end in _seconds_of(page, stretch.start, stretch.end):
+            if not self._is_cut and self._since_ns is not None and page.times[end - 1] >= self._since_ns + CROSSED_NS:
+                self._is_cut = True
+                if start > kept.start:
+                    yield replace(kept, end=start, until_ns=int(page.times[start - 1]))
+            self._cursor.play(page, start, end)
+            if is_crossed(self._cursor.levels.best()):
+                self._since_ns = self._since_ns or int(page.times[start])
+                continue
+            self._since_ns = None
+            if not self._is_cut:
+                continue
+            wholes = page.starts[(page.starts >= start) & (page.starts < end)]
+            if len(wholes):
+                self._is_cut = False
+                kept = replace(stretch, start=int(wholes[-1]), is_continued=False)
+        if not self._is_cut:
+            yield kept
+
+
+def _begins_in_a_crossing(stretch: Stretch) -> bool:
+    """Return whether it begins with a checkpoint that stays crossed. The rows that tell since when may be lost."""
+    page = stretch.page
+    if page.value("kind", stretch.start) != "CHECKPOINT":
+        return False
+    cursor = BookCursor()
+    cursor.play(page, *next(_seconds_of(page, stretch.start, stretch.end)))
+    return is_crossed(cursor.levels.best())
+
+
+def pages_of(read: ReadPage, span: Range) -> Iterator[tuple[list[Stretch], int]]:
+    """Yield the stretches of each page and the time that it reaches.
+
+    They begin at a whole book early enough to show whether the book has stayed crossed until the range's start, and
+    end with the first row from its end on.
+    """
+    limits_ns = span.end_ns + QUIET_NS // 5, span.end_ns + 3 * QUIET_NS, span.end_ns + CHECKPOINT_NS
+    start_ns, ahead = _first_page(read, span.start_ns, limits_ns[0])
+    held: list[pa.Table] = []
+    following = None
+    newest_ns = 0
+    withdrawals = Withdrawals(read)
+    crossings = _Crossings()
+    for limit_ns in limits_ns:
+        while start_ns < limit_ns and newest_ns < span.end_ns - 1:
+            rows, start_ns = ahead.pop() if ahead else read(Range(start_ns, limit_ns), None)
+            rows = pa.concat_tables([held.pop(), rows]) if held else rows
+            if start_ns == limit_ns < limits_ns[-1] and len(rows) and rows["time_ns"][-1].as_py() < span.end_ns - 1:
+                # Which of two overlapping runs goes on shows only in the next rows.
+                held.append(rows)
+                continue
+            rows = withdrawals.upheld(rows, start_ns) if len(rows) else rows
+            stretches = _followed(BookPage(rows), following) if len(rows) else []
+            if stretches:
+                following = int(stretches[-1].page.numbers[stretches[-1].end - 1]) + 1
+                newest_ns = stretches[-1].until_ns
+            yield [part for stretch in stretches for part in crossings.uncrossed(stretch)], start_ns
+
+
+def _first_page(read: ReadPage, time_ns: int, limit_ns: int) -> tuple[int, list[tuple[pa.Table, int]]]:
+    """Return from when a read must play, and its first page. A crossed whole book does not tell since when it is."""
+    for _ in range(_STEPS_BACK_MAX):
+        time_ns = _whole_book_before(read, max(0, time_ns - CROSSED_NS - SECOND_NS))
+        if time_ns >= limit_ns:
+            return time_ns, []
+        rows, end_ns = read(Range(time_ns, limit_ns), None)
+        if not len(rows) or not _ends_crossed(rows, time_ns // SECOND_NS):
+            break
+    return time_ns, [(rows, end_ns)]
+
+
+def _ends_crossed(rows: pa.Table, second: int) -> bool:
+    """Return whether the book is crossed at the end of the second with which some rows begin."""
+    count = int(rows["time_ns"].to_numpy().searchsorted((second + 1) * SECOND_NS))
+    if not count:
+        return False
+    cursor = BookCursor()
+    for stretch in _followed(BookPage(rows.slice(0, count)), None):
+        cursor.play(stretch.page, stretch.start, stretch.end)
+    return is_crossed(cursor.levels.best())
+
+
+def _whole_book_before(read: ReadPage, time_ns: int) -> int:
+    """Return the time of the whole book from which the book at a time is played; without one, that time."""
+    heads = Range(max(0, time_ns - CHECKPOINT_NS), time_ns + 1)
+    wholes: list[tuple[int, int]] = []
+    while heads:
+        rows, end_ns = read(heads, HEAD_COLUMNS)
+        found = whole_starts(rows)
+        if len(found):
+            wholes += zip(*(rows[name].to_numpy()[found].tolist() for name in ("number", "time_ns")), strict=True)
+        heads = Range(end_ns, heads.end_ns)
+    # Not the last one: where runs overlap, that may be of the older run, which ends first.
+    return max(wholes)[1] if wholes else time_ns
+
+
+def begins_whole(read: ReadPage, number: int, time_ns: int) -> bool:
+    """Return whether a whole book begins with the row of this number and time."""
+    rows, _ = read(Range(time_ns, time_ns + 1), HEAD_COLUMNS)
+    return len(rows) > 0 and number in rows["number"].to_numpy()[whole_starts(rows)]
+
+
+def stretches_of(read: ReadPage, span: Range) -> Iterator[Stretch]:
+    """Yield the stretches of :func:`pages_of`."""
+    for stretches, _ in pages_of(read, span):
+        yield from stretches
+
+
+def missing_of(read: ReadPage, span: Range) -> list[Range]:
+    """Return the parts of a range in which the book is not known."""
+    proved: list[Range] = []
+    for stretch in stretches_of(read, span):
+        start_ns = proved.pop().start_ns if stretch.is_continued else stretch.first_ns
+        proved.append(Range(start_ns, stretch.until_ns + 1))
+    return list(subtract(span, union(proved)))
+
+
+def incomplete_of(read: ReadPage, span: Range, quotes: StoredQuotes | None = None) -> list[Range]:
+    """Return the parts of a range in which the book is known, but one of its best levels is not."""
+    heads = tables_of(read, Range(max(0, span.start_ns - CHECKPOINT_NS), span.end_ns), _BOUND_COLUMNS)
+    if all(rows["complete_from"].null_count == rows["complete_to"].null_count == len(rows) for rows in heads):
+        return []
+    found: list[Range] = []
+    # The time of a row whose levels are not those of a book is missing anyway.
+    with suppress(ValueError):
+        found.extend(_incomplete(read, span, BookCursor(quotes)))
+    return intersect(span, union(found))
+
+
+def _incomplete(read: ReadPage, span: Range, cursor: BookCursor) -> Iterator[Range]:
+    since_ns: int | None = None
+    for stretch in stretches_of(read, span):
+        if not stretch.is_continued:
+            since_ns = None
+        start = stretch.index_at(span.start_ns)
+        if start > stretch.start:
+            cursor.play(stretch.page, stretch.start, start)
+            since_ns = None if cursor.is_complete else cursor.value("time_ns")
+        for time_ns in cursor.each(stretch, start, stretch.end):
+            if not cursor.is_complete:
+                since_ns = since_ns or time_ns
+            elif since_ns is not None:
+                yield Range(since_ns, time_ns)
+                since_ns = None
+        if since_ns is not None:
+            yield Range(since_ns, stretch.until_ns + 1)
+
+
+def last_update_ns(read: ReadPage, cursor: BookCursor) -> int:
+    """Return the time of the update that the cursor's book is after. Its last row may only repeat that book."""
+    row_ns: int = cursor.value("time_ns")
+    if cursor.is_at_update:
+        return row_ns
+    end_ns = row_ns + 1
+    window_ns = CHECKPOINT_NS
+    while True:
+        left = Range(max(0, end_ns - window_ns), end_ns)
+        end_ns = left.start_ns
+        window_ns *= 2
+        times: list[int] = []
+        is_repeated = False
+        while left:
+            rows, reached_ns = read(left, None)
+            left = Range(reached_ns, left.end_ns)
+            # A row that repeats the book has the time of receipt of its update.
+            is_alike = pc.equal(rows["received_ns"], cursor.value("received_ns"))
+            rows = rows.filter(pc.and_(is_alike, pc.less_equal(rows["number"], cursor.value("number"))))
+            is_repeated |= len(rows) > 0
+            times += rows["time_ns"].filter(is_update(rows)).to_pylist()
+        if times or not is_repeated:
+            return max(times, default=row_ns)
+
+
+def sampled(
+    stretches: Iterable[Stretch], times: Iterable[int], quotes: StoredQuotes | None = None
+) -> Iterator[BookCursor | None]:
+    """Yield the book at each of the ascending times, None where it is not known. The cursor moves on afterwards."""
+    cursor = BookCursor(quotes)
+    wanted = iter(times)
+    time_ns = next(wanted, None)
+    for stretch in stretches:
+        played = stretch.start
+        first_ns = stretch.first_ns
+        while time_ns is not None and time_ns <= stretch.until_ns:
+            reached = stretch.index_at(time_ns + 1)
+            cursor.play(stretch.page, played, reached)
+            played = reached
+            yield cursor if stretch.is_continued or time_ns >= first_ns else None
+            time_ns = next(wanted, None)
+        if time_ns is None:
+            return
+        cursor.play(stretch.page, played, stretch.end)
+    if time_ns is not None:
+        yield None
+        yield from (None for _ in wanted)
+
+
+def _followed(page: BookPage, following: int | None) -> list[Stretch]:
+    """Return the stretches of a page by time, without overlaps. ``following`` continues the page before."""
+    ends = (np.diff(page.numbers) != 1) | pc.equal(page.rows["kind"], "INVALID").to_numpy()[:-1]
+    cuts = [0, *(np.flatnonzero(ends) + 1).tolist(), len(page.numbers)]
+    runs = (_stretch(page, start, end, following) for start, end in pairwise(cuts))
+    kept: list[Stretch] = []
+    for run in sorted(filter(None, runs), key=lambda run: (not run.is_continued, run.first_ns)):
+        if not kept or run.first_ns > kept[-1].until_ns:
+            kept.append(run)
+        elif run.start > kept[-1].start and run.until_ns >= kept[-1].until_ns:
+            before = kept.pop()
+            end = before.index_at(run.first_ns)
+            if end > before.start:
+                kept.append(replace(before, end=end, until_ns=run.first_ns - 1))
+            # With no row of its own left in this page, the older run still proves the time since the page before.
+            is_continued = end == before.start and before.is_continued and page.value("kind", run.start) == "SNAPSHOT"
+            kept.append(replace(run, is_continued=is_continued))
+        elif rest := _stretch(page, run.index_at(kept[-1].until_ns + 1), run.end, None):
+            kept.append(rest)
+    return kept
+
+
+def _stretch(page: BookPage, start: int, end: int, following: int | None) -> Stretch | None:
+    is_continued = start < end and page.numbers[start] == following
+    if not is_continued:
+        later = page.starts[page.starts.searchsorted(start) :]
+        start = int(later[0]) if len(later) else end
+    while end > start and (page.more[end - 1] or page.value("kind", end - 1) == "INVALID"):
+        end -= 1
+    return Stretch(page, start, end, bool(is_continued), int(page.times[end - 1])) if start < end else None

@@ -1,0 +1,150 @@
+"""Leaves out the stored rows that a later row has disproved. The hole in the numbers then ends their run.
+
+Rows are never rewritten, so this happens when they are read, and so it also covers those of earlier releases.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.model.books.journal import CHECKPOINT_NS, QUIET_NS
+from relay.model.books.validity import STEP_NS, shows_loss
+from relay.model.ranges import Range
+
+__all__ = ["ReadPage", "Withdrawals", "by_number", "is_raised", "is_update", "tables_of"]
+
+ReadPage = Callable[[Range, pa.Schema | None], tuple[pa.Table, int]]
+"""Returns a range's first rows by time and number, in some columns or all, and the time up to which they reach."""
+_FROZEN_NS = 2 * STEP_NS
+
+
+def tables_of(read: ReadPage, span: Range, columns: pa.Schema | None) -> Iterator[pa.Table]:
+    """Yield the pages of a range that have rows."""
+    while span:
+        rows, end_ns = read(span, columns)
+        span = Range(end_ns, span.end_ns)
+        if len(rows):
+            yield rows
+
+
+def by_number(rows: pa.Table) -> pa.Table:
+    """Return rows in the order of their numbers."""
+    numbers = rows["number"].to_numpy()
+    return rows if (numbers[1:] > numbers[:-1]).all() else rows.sort_by("number")
+
+
+def is_update(rows: pa.Table) -> Any:
+    """Return which rows change the book. Checkpoints and empty deltas only say that it has not changed."""
+    sizes = pc.add(pc.list_value_length(rows["bid_prices"]), pc.list_value_length(rows["ask_prices"])).to_numpy()
+    return _is_kind(rows, "SNAPSHOT") | (_is_kind(rows, "DELTA") & (sizes > 0))
+
+
+class Withdrawals:
+    """Filters the pages of one read, in their order.
+
+    Quiet rows are kept or withdrawn according to the next non-quiet row of their run, however much later it is.
+    """
+
+    def __init__(self, read: ReadPage) -> None:
+        self._read = read
+        self._settled: list[tuple[range, bool]] = []
+
+    def upheld(self, rows: pa.Table, end_ns: int) -> pa.Table:
+        """Return a page's rows without the withdrawn ones. ``end_ns`` is the time that the page reaches."""
+        page = _Verdicts(rows)
+        is_withdrawn = page.is_fault & ~_is_kind(page.rows, "INVALID")
+        for start, end in page.quiet_stretches():
+            if page.is_followed(end - 1):
+                is_withdrawn[start:end] = page.is_fault[end]
+            else:
+                is_withdrawn[start:end] = self._ends_in_fault(page, end - 1, end_ns)
+        return page.rows.filter(~is_withdrawn) if is_withdrawn.any() else page.rows
+
+    def _ends_in_fault(self, page: _Verdicts, index: int, start_ns: int) -> bool:
+        """Follow quiet rows beyond their page."""
+        first = last = int(page.numbers[index])
+        for numbers, is_fault in self._settled:
+            if first in numbers:
+                return is_fault
+        last_ns = int(page.times[index])
+        window_ns = QUIET_NS
+        is_fault = False
+        # A run has a row at least every five minutes.
+        while start_ns <= last_ns + CHECKPOINT_NS:
+            rows, start_ns = self._read(Range(start_ns, start_ns + window_ns), None)
+            window_ns = min(window_ns * 16, 12 * CHECKPOINT_NS)
+            later = _Verdicts(rows)
+            at = int(later.numbers.searchsorted(last + 1))
+            if at == len(later.numbers) or later.numbers[at] != last + 1:
+                continue
+            end = later.quiet_end(at)
+            if end > at:
+                last = int(later.numbers[end - 1])
+                last_ns = int(later.times[end - 1])
+            if end == at or later.is_followed(end - 1):
+                is_fault = bool(later.is_fault[end])
+                break
+        self._settled = [*self._settled[-3:], (range(first, last + 1), is_fault)]
+        return is_fault
+
+
+class _Verdicts:
+    """A page by number.
+
+    Attributes:
+        is_fault: the row shows that the book may have changed unseen since the update before it.
+    """
+
+    def __init__(self, rows: pa.Table) -> None:
+        self.rows = by_number(rows)
+        self.numbers = self.rows["number"].to_numpy()
+        self.times = self.rows["time_ns"].to_numpy()
+        self._is_linked = np.diff(self.numbers) == 1
+        is_changed = is_update(self.rows)
+        is_end = _is_kind(self.rows, "INVALID")
+        self._is_quiet = ~(is_changed | is_end)
+        self.is_fault = is_raised(self.rows, self._is_linked, is_changed)
+        for index in np.flatnonzero(is_end).tolist():
+            self.is_fault[index] = shows_loss(self.rows["reason"][index].as_py() or "")
+
+    def is_followed(self, index: int) -> bool:
+        return index < len(self._is_linked) and bool(self._is_linked[index])
+
+    def quiet_stretches(self) -> list[tuple[int, int]]:
+        """Return the start and end of each series of quiet rows with consecutive numbers."""
+        goes_on = self._is_quiet[:-1] & self._is_quiet[1:] & self._is_linked
+        starts = np.flatnonzero(self._is_quiet & ~np.append(False, goes_on))
+        ends = np.flatnonzero(self._is_quiet & ~np.append(goes_on, False)) + 1
+        return list(zip(starts.tolist(), ends.tolist(), strict=True))
+
+    def quiet_end(self, index: int) -> int:
+        return next((end for start, end in self.quiet_stretches() if start <= index < end), index)
+
+
+def is_raised(rows: pa.Table, is_linked: Any, is_changed: Any) -> Any:
+    """Return the deltas that share their time with a row which was received seconds apart.
+
+    Up to release 0.3.0, a delta got the time of the row before it if that was later than its own.
+
+    Args:
+        is_linked: for each row but the last, whether the next one continues its run.
+        is_changed: from :func:`is_update`.
+    """
+    if not len(rows):
+        return np.zeros(0, bool)
+    is_delta = _is_kind(rows, "DELTA")
+    received = rows["received_ns"].to_numpy()
+    is_first = np.append(True, ~is_linked | (np.diff(rows["time_ns"].to_numpy()) != 0))
+    starts = np.flatnonzero(is_first)
+    latest = np.maximum.reduceat(np.where(is_delta & is_changed, received, 0), starts)
+    earliest = np.minimum.reduceat(np.where(is_delta, received, 2**62), starts)
+    return (latest - earliest > _FROZEN_NS)[np.cumsum(is_first) - 1] & is_delta & is_changed
+
+
+def _is_kind(rows: pa.Table, kind: str) -> Any:
+    return pc.equal(rows["kind"], kind).to_numpy().astype(bool)

@@ -1,0 +1,176 @@
+"""Tells whether the differences between trades and candles cancel over neighboring minutes.
+
+They do if the exchange counts some trades in another minute than that of their time. Lost or altered trades do not.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Iterator, Sequence
+from decimal import Decimal, localcontext
+from itertools import accumulate, islice
+from statistics import mean, median
+from typing import NamedTuple
+
+from relay.model.candles.comparison import DIGITS, FLOAT_ERROR, Bar, BarPair, Mismatch
+from relay.model.periods import MINUTE_NS
+
+__all__ = ["Cancellation", "cancellation_of"]
+
+_EQUAL_MINUTES_MAX = 2
+"""Between two differences that cancel. A minute looks equal if it passes on as much as it has taken over."""
+_GROUPS_MAX = 8
+_TREND_MINUTES_MIN = 12
+_CHANCE_TREND_EVERY = 7
+"""Holes cut a day into many runs. One in so many may show a trend by chance."""
+_UNSEEN_MOVE = Decimal("0.01")
+"""How far the price may have moved in a neighboring minute that could not be compared."""
+_SHIFTS = (-3, -2, -1, 1, 2, 3)
+
+
+class Cancellation(NamedTuple):
+    """The differences of one market, none of which contradicts a convention.
+
+    Attributes:
+        share: of the volume, which the candles count in a neighboring minute.
+        is_proved: some were seen to cancel. Otherwise all lie next to time that could not be compared.
+    """
+
+    share: Decimal
+    is_proved: bool
+
+
+def cancellation_of(pairs: Sequence[BarPair], found: Sequence[Mismatch]) -> Cancellation | None:
+    """Return None unless all mismatches of some ascending minutes can cancel."""
+    minutes = {pair.start_ns: pair for pair in pairs}
+    unexplained = {one.start_ns for one in found}
+    with localcontext(prec=DIGITS):
+        if not found or _is_shifted(minutes) or not all(_has_near_prices(minutes, at) for at in unexplained):
+            return None
+        moved = Decimal(0)
+        is_proved = False
+        trends = []
+        for run in _runs(minutes):
+            starts = range(run[0].start_ns, run[-1].start_ns + 1, MINUTE_NS)
+            if unexplained.isdisjoint(starts):
+                continue
+            is_cancelled = _is_cancelled(run)
+            if not is_cancelled and not _may_cross_an_edge(minutes, run):
+                return None
+            if not is_cancelled and len(run) >= _TREND_MINUTES_MIN:
+                trends.append(_has_trend(run))
+            is_proved |= is_cancelled
+            moved += sum(abs(_excess(pair)) for pair in run) / Decimal(2)
+            unexplained.difference_update(starts)
+        if unexplained or sum(trends) > len(trends) // _CHANCE_TREND_EVERY:
+            return None
+        volume = sum(max(_volume(pair.made), _volume(pair.candle)) for pair in pairs)
+        return Cancellation(moved / volume, is_proved or bool(trends))
+
+
+def _runs(minutes: dict[int, BarPair]) -> Iterator[list[BarPair]]:
+    """Yield groups of consecutive minutes whose volumes differ. Close groups are joined if they then cancel."""
+    groups = deque[list[BarPair]]()
+    for pair in minutes.values():
+        if _is_cancelled([pair]):
+            continue
+        if not groups or groups[-1][-1].start_ns + MINUTE_NS != pair.start_ns:
+            groups.append([])
+        groups[-1].append(pair)
+    while groups:
+        yield [pair for _ in range(_cancelling_count(groups)) for pair in groups.popleft()]
+
+
+def _cancelling_count(groups: Iterable[list[BarPair]]) -> int:
+    """Return how many of the first groups cancel together; 1 if none do."""
+    run: list[BarPair] = []
+    for count, group in enumerate(islice(groups, _GROUPS_MAX), 1):
+        if run and group[0].start_ns - run[-1].start_ns > (_EQUAL_MINUTES_MAX + 1) * MINUTE_NS:
+            break
+        run += group
+        if _is_cancelled(run):
+            return count
+    return 1
+
+
+def _is_cancelled(run: Sequence[BarPair]) -> bool:
+    tolerance = sum(_volume(pair.candle) for pair in run) * FLOAT_ERROR
+    return all(
+        abs(sum((_excess(pair, name) for pair in run), Decimal(0))) <= tolerance for name in _shared_volumes(run)
+    )
+
+
+def _shared_volumes(run: Sequence[BarPair]) -> list[str]:
+    sides = [[pair.made for pair in run if pair.made], [pair.candle for pair in run if pair.candle]]
+    has_sides = all(bars and all(bar.get("buy_volume") is not None for bar in bars) for bars in sides)
+    return ["volume", "buy_volume"] if has_sides else ["volume"]
+
+
+def _may_cross_an_edge(minutes: dict[int, BarPair], run: Sequence[BarPair]) -> bool:
+    """Return whether what is left of a run may cancel in a minute that could not be compared."""
+    if run[0].start_ns - MINUTE_NS in minutes and run[-1].start_ns + MINUTE_NS in minutes:
+        return False
+    busiest = max(min(_volume(pair.made), _volume(pair.candle)) for pair in minutes.values())
+    return abs(sum(map(_excess, run), Decimal(0))) <= busiest
+
+
+def _has_trend(run: Sequence[BarPair]) -> bool:
+    """Test a run whose sum is not known, as in a market so busy that every minute differs.
+
+    The running sum of moved volume stays about as large as one difference, while that of a loss keeps growing.
+    """
+    third = len(run) // 3
+    for name in _shared_volumes(run):
+        excesses = [_excess(pair, name) for pair in run]
+        sizes = [abs(one) for one in excesses]
+        sums = list(accumulate(excesses))
+        trend = abs(median(sums[-third:]) - median(sums[:third]))
+        usual = max(mean(sizes[:third]), mean(sizes[-third:]))
+        # Moved volume makes as many minutes too large as too small. The limit is 3.5 standard deviations.
+        imbalance = sum(one.compare(0) for one in excesses)
+        if trend > 2 * usual or imbalance**2 > 4 * len(run):
+            return True
+        # Only what crosses the run's two ends has no counterpart of its own size.
+        if abs(sums[-1]) > sizes[0] + sizes[-1] + 2 * sorted(sizes)[-2]:
+            return True
+    return False
+
+
+def _has_near_prices(minutes: dict[int, BarPair], start_ns: int) -> bool:
+    """Return whether each side's extremes lie within those that the other has in this minute and its neighbors."""
+    near = [minutes[at] for at in (start_ns - MINUTE_NS, start_ns, start_ns + MINUTE_NS) if at in minutes]
+    slack = _UNSEEN_MOVE if len(near) < 3 else Decimal(0)
+    _, made, candle = minutes[start_ns]
+    stated = [pair.candle[name] for pair in near if pair.candle for name in ("high", "low")]
+    traded = [pair.made[name] for pair in near if pair.made for name in ("high", "low")]
+    if candle is not None:
+        traded.append(candle["open"])
+    return _lies_within(made, stated, slack) and _lies_within(candle, traded, slack)
+
+
+def _lies_within(bar: Bar | None, prices: Sequence[Decimal], slack: Decimal) -> bool:
+    if bar is None or not prices:
+        return bar is None or slack > 0
+    return bool(min(prices) * (1 - slack) <= bar["low"] and bar["high"] <= max(prices) * (1 + slack))
+
+
+def _is_shifted(minutes: dict[int, BarPair]) -> bool:
+    """Return whether most minutes fit another candle far better. That cancels too, but it is a wrong clock."""
+    traded = [pair for pair in minutes.values() if pair.made]
+    differing = [pair for pair in traded if _excess(pair)]
+    for shift in _SHIFTS:
+        closer = 0
+        for pair in differing:
+            if (other := minutes.get(pair.start_ns + shift * MINUTE_NS)) is not None:
+                closer += 2 * abs(_volume(pair.made) - _volume(other.candle)) < abs(_excess(pair))
+        if 2 * closer > len(traded):
+            return True
+    return False
+
+
+def _excess(pair: BarPair, name: str = "volume") -> Decimal:
+    return _volume(pair.made, name) - _volume(pair.candle, name)
+
+
+def _volume(bar: Bar | None, name: str = "volume") -> Decimal:
+    return (bar or {}).get(name) or Decimal(0)

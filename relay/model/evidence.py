@@ -1,0 +1,206 @@
+"""The evidence rule for trades: which time is proved to be stored in full (decision 0073).
+
+Time is proved between two stored trades with consecutive ids, and where a feed or an import vouches for a span. The
+absence of a gap message proves nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from enum import StrEnum
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from relay.model import sources
+from relay.model.intervals import IntervalSet
+from relay.model.ranges import Range, union
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+__all__ = [
+    "LOCAL_NUMBERS",
+    "REACH_NS",
+    "WITNESSED",
+    "Run",
+    "Span",
+    "SpanSource",
+    "joined",
+    "proved",
+    "runs_of",
+    "source_of",
+    "spans_of",
+    "spans_of_rows",
+    "unnumbered_in",
+]
+
+LOCAL_NUMBERS = range(10**15, 10**16)
+"""Ids that a feed gives to trades without consecutive ones. They start at a time in microseconds."""
+
+REACH_NS = 32 * 86_400 * 10**9
+"""How far outside a range its neighboring trades are looked for. A longer silence is unknown."""
+WITNESSED = "/witnessed"
+"""Ends the origin of such a span."""
+_UNNOTICED = ("SILENCE", "SEQUENCE")
+
+
+class Run(NamedTuple):
+    """Stored trades with consecutive ids, and the times of the first and the last."""
+
+    first: int
+    last: int
+    first_ns: int
+    last_ns: int
+
+
+class SpanSource(StrEnum):
+    """Who vouches for a span."""
+
+    FEED = "FEED"
+    IMPORT = "IMPORT"
+    FETCH = "FETCH"
+
+
+class Span(NamedTuple):
+    """A claim about [start_ns, end_ns): no trade before ``first`` and none after ``last`` lies in it.
+
+    It extends the stored run that begins or ends with that id, so it has no effect while the table lacks the trade.
+    Without either id, it claims that all rows of the range are stored.
+
+    Attributes:
+        is_witnessed: a second source has shown the same state, so a run that begins inside it does not refute it.
+    """
+
+    start_ns: int
+    end_ns: int
+    first: int | None = None
+    last: int | None = None
+    is_witnessed: bool = False
+
+
+def source_of(span: Mapping[str, Any]) -> str:
+    """Return the source of a row of ``market.spans``, as :mod:`relay.model.sources` names it."""
+    if span["source"] == SpanSource.FEED:
+        return sources.FEED
+    if span["source"] == SpanSource.IMPORT:
+        return sources.file_source(span["origin"])
+    return span.get("fetched_from") or sources.UNKNOWN
+
+
+def runs_of(rows: pa.Table | pa.RecordBatch, number: str = "trade_number") -> list[Run]:
+    """Return the runs among rows with the columns ``number`` names and ``time_ns``, ascending."""
+    import numpy as np
+
+    numbers, times = (np.asarray(rows[name]) for name in (number, "time_ns"))
+    steps = np.diff(numbers)
+    if (steps <= 0).any() or (len(numbers) and numbers[0] < 0):
+        order = np.argsort(numbers, kind="stable")
+        # An import makes up negative numbers for trades without ids, and those prove nothing.
+        order = order[numbers[order] >= 0]
+        numbers = numbers[order]
+        times = times[order]
+        steps = np.diff(numbers)
+    if not len(numbers):
+        return []
+    ends = np.flatnonzero(steps > 1)
+    firsts = np.append(0, ends + 1)
+    lasts = np.append(ends, len(numbers) - 1)
+    columns = numbers[firsts], numbers[lasts], times[firsts], times[lasts]
+    return list(map(Run, *(column.tolist() for column in columns)))
+
+
+def unnumbered_in(rows: pa.Table | pa.RecordBatch, number: str = "trade_number") -> int:
+    """Return how many rows were imported without an id."""
+    import numpy as np
+
+    return int(np.count_nonzero(np.asarray(rows[number]) < 0))
+
+
+def joined(runs: Iterable[Run]) -> list[Run]:
+    """Return runs ascending, with those that touch or overlap joined."""
+    found: list[Run] = []
+    for run in sorted(runs):
+        if not found or run.first > found[-1].last + 1:
+            found.append(run)
+        elif run.last > found[-1].last:
+            found[-1] = found[-1]._replace(last=run.last, last_ns=run.last_ns)
+    return found
+
+
+def spans_of(spans: pa.Table, gaps: pa.Table) -> list[Span]:
+    """Return the rows of one ticker in ``market.spans`` that its rows in ``market.gaps`` do not refute.
+
+    A feed that missed a trade without noticing has called that time quiet.
+    """
+    return spans_of_rows(spans.to_pylist(), gaps.select(["first_number", "cause"]).to_pylist())
+
+
+def spans_of_rows(spans: Iterable[Mapping[str, Any]], gaps: Iterable[Mapping[str, Any]]) -> list[Span]:
+    """Return the same as :func:`spans_of`, for rows that are dictionaries."""
+    unnoticed = (gap["first_number"] for gap in gaps if gap["cause"] in _UNNOTICED)
+    refuted = {first - 1 for first in unnoticed if first is not None}
+    return [
+        Span(row["start_ns"], row["end_ns"], row["first_number"], row["last_number"], _is_witnessed(row))
+        for row in spans
+        if row["source"] != SpanSource.FEED or row["last_number"] not in refuted
+    ]
+
+
+def _is_witnessed(span: Mapping[str, Any]) -> bool:
+    return bool(span["source"] == SpanSource.FEED and span.get("origin", "").endswith(WITNESSED))
+
+
+def proved(runs: Sequence[Run], spans: Iterable[Span]) -> list[Range]:
+    """Return the time of which every trade is stored, ascending. Runs that overlap contradict each other.
+
+    Args:
+        runs: from :func:`joined`. They must include the neighbors of the range in question, or its edges are unknown.
+        spans: those that touch that range.
+    """
+    spans = list(spans)
+    whole, starts, ends = _claims(spans)
+    _, _, witnessed = _claims(span for span in spans if span.is_witnessed)
+    is_local = all(run.first in LOCAL_NUMBERS for run in runs)
+    known = IntervalSet(() if is_local else ((one.start_ns, one.end_ns - 1) for one in whole))
+    if is_local:
+        # They come from clocks, so a run that fills a hole need not have numbers between those of its neighbors.
+        runs = sorted(runs, key=lambda run: (run.first_ns, run.first))
+    holes = []
+    for index, run in enumerate(runs):
+        # A missing neighbor may have the same timestamp as the trade at a run's edge.
+        start_ns = run.first_ns + 1
+        end_ns = run.last_ns
+        before = runs[index - 1] if index else None
+        after = runs[index + 1] if index + 1 < len(runs) else None
+        # A claim that leaves no time for the missing ids is false.
+        if run.first in starts and (before is None or starts[run.first] > before.last_ns):
+            start_ns = min(start_ns, starts[run.first])
+        if run.last in ends and (after is None or ends[run.last] <= after.first_ns):
+            end_ns = max(end_ns, ends[run.last])
+        elif run.last in witnessed and after is not None:
+            # The next run begins with this state again, dated at its last change or at the subscription.
+            limit_ns = witnessed[run.last] if after.first_ns <= run.last_ns else after.first_ns
+            end_ns = max(end_ns, min(witnessed[run.last], limit_ns))
+        if after is not None:
+            holes.append((min(run.last_ns, after.last_ns) if is_local else run.last_ns, after.first_ns))
+        known.add_span(start_ns, end_ns - 1)
+    for first_ns, last_ns in holes:
+        if not known.absent(first_ns, last_ns):
+            known.remove_span(min(first_ns, last_ns), max(first_ns, last_ns))
+    found = [Range(first, last + 1) for first, last in known.spans]
+    # The numbers between two local runs stand for no rows, and so refute no span.
+    return union([*found, *whole]) if is_local else found
+
+
+def _claims(spans: Iterable[Span]) -> tuple[list[Range], dict[int, int], dict[int, int]]:
+    """Return the time that spans claim whole, and how far they extend runs that begin, or end, with an id."""
+    whole = []
+    starts: dict[int, int] = {}
+    ends: dict[int, int] = {}
+    for span in spans:
+        if span.first is None and span.last is None:
+            whole.append(Range(span.start_ns, span.end_ns))
+        if span.first is not None:
+            starts[span.first] = min(span.start_ns, starts.get(span.first, span.start_ns))
+        if span.last is not None:
+            ends[span.last] = max(span.end_ns, ends.get(span.last, span.end_ns))
+    return whole, starts, ends

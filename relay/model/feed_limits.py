@@ -1,0 +1,55 @@
+"""What clients must know of the exchanges' feeds: how many one address gets, and which have no channel."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from relay.model.kinds.registry import KINDS
+
+__all__ = ["FEEDS_MAX", "QUOTES_FROM_BOOKS", "RecordedFeeds", "limit_warnings"]
+
+FEEDS_MAX = {"HYPERLIQUID": 1_000}
+QUOTES_FROM_BOOKS = frozenset({"COINBASE"})
+"""Their quotes are made from the book, and so repeat its faults."""
+_REPLACED_MAX = 200
+"""The feeds of one connection by default. They are subscribed twice while it is replaced."""
+
+
+class RecordedFeeds(NamedTuple):
+    """What one recording asks for."""
+
+    tickers: Iterable[str]
+    kinds: Iterable[str]
+    standby: bool
+
+
+def limit_warnings(recordings: Iterable[RecordedFeeds]) -> dict[str, str]:
+    """Return, by exchange, why its recordings cannot all be whole from one address, and what would fit."""
+    copies: dict[tuple[str, str], int] = {}
+    for one in recordings:
+        kinds = [kind for kind in one.kinds if kind not in KINDS or not KINDS[kind].no_feed]
+        for feed in ((ticker, kind) for ticker in one.tickers for kind in kinds):
+            copies[feed] = max(copies.get(feed, 1), 1 + one.standby)
+    warnings = {}
+    for exchange, most in FEEDS_MAX.items():
+        own = {feed: count for feed, count in copies.items() if feed[0].endswith(f".{exchange}")}
+        if warning := _warning(exchange, most, own):
+            warnings[exchange] = warning
+    return warnings
+
+
+def _warning(exchange: str, most: int, copies: dict[tuple[str, str], int]) -> str:
+    needed = sum(copies.values())
+    replaced = min(_REPLACED_MAX, max(Counter(kind for _, kind in copies).values(), default=0))
+    if needed + replaced <= most:
+        return ""
+    markets = len({ticker for ticker, _ in copies})
+    fitting = max((most - _REPLACED_MAX) * markets // needed, most * markets // (needed + markets))
+    effect = "the rest is refused" if needed > most else "no room is left to replace a connection without a gap"
+    return (
+        f"{exchange} allows one address {most:,} subscriptions, and its recordings need {needed:,}, so {effect}. "
+        f"{fitting:,} of these {markets:,} markets would fit: record fewer markets or kinds, leave out --standby, "
+        "or run another ingestor from another address"
+    )

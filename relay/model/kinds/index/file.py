@@ -1,0 +1,7 @@
+"""Candles of the index price in files."""
+
+from relay.model.kinds.candles.file import candle_form
+
+__all__ = ["FORMS"]
+
+FORMS = (candle_form("index"),)

@@ -1,0 +1,19 @@
+"""The rule of late states (decision 0091)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from relay.model.evidence import Run, Span
+from relay.model.kinds.rule import Rule
+from relay.model.ranges import Range
+
+__all__ = ["RULE"]
+
+
+def _no_time(_runs: Sequence[Run], _spans: Iterable[Span]) -> list[Range]:
+    """Their order is known, but not when they held."""
+    return []
+
+
+RULE = Rule(proved=_no_time)

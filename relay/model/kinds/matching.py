@@ -1,0 +1,115 @@
+"""What makes the rows of two sources the same row. :mod:`relay.tables.read.matching` applies it.
+
+A kind's module ``matching`` has its ``MATCHING``. Without one, a feed's rows are known by time and values, and other
+rows by their number.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import cache, partial
+from importlib import import_module
+from importlib.util import find_spec
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.model.kinds.form import own_columns
+from relay.model.kinds.kind import Kind
+from relay.model.periods import SECOND_NS
+
+__all__ = [
+    "DISORDER_NS",
+    "RECEIPT_LAG_NS",
+    "SAME_RECORD_NS",
+    "TIME_STEP_NS",
+    "MatchKey",
+    "Matching",
+    "by_time_and",
+    "every_row",
+    "matching_of",
+]
+
+TIME_STEP_NS = 10**6
+"""Times are compared to the millisecond, because an exchange's socket, API and files differ in finer digits."""
+DISORDER_NS = SECOND_NS
+"""Sources disagree by this much on which side of an edge a row lies: some round to seconds, and ids are not in the
+exact order of times."""
+RECEIPT_LAG_NS = 5 * SECOND_NS
+"""Two connections may receive a message this much apart. Files that are cut by receipt overlap by as much."""
+SAME_RECORD_NS = 60 * SECOND_NS
+"""Rows with the same id are one record if their times are this close: some files give only the minute."""
+
+
+@dataclass(frozen=True, slots=True)
+class MatchKey:
+    """One way to tell a row.
+
+    Attributes:
+        of: returns the key of each table row; None if a row lacks it.
+        is_id: rows with different keys are different rows, so no later key is tried.
+        is_unique: no source has a key twice. Otherwise rows are paired one for one, as two trades can be identical.
+    """
+
+    of: Callable[[pa.Table], Any]
+    is_id: bool = False
+    is_unique: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Matching:
+    """A kind's rule.
+
+    Attributes:
+        keys: are tried in turn on the rows that are still unpaired. One that a side lacks is passed over.
+        values: the columns in which two sources of a row must agree.
+        near_ns: how far from a row's time its twin is looked for.
+        is_exhaustive: returns which table rows are of a sort that proved time has all of, so that a further one
+            contradicts it. None if a source may have more: finer samples, or other updates of a state.
+    """
+
+    keys: tuple[MatchKey, ...]
+    values: tuple[str, ...]
+    near_ns: int = DISORDER_NS
+    is_exhaustive: Callable[[pa.Table], Any] | None = None
+
+
+def by_time_and(*names: str) -> MatchKey:
+    """Return the key of a row's millisecond and some columns, which may be null."""
+    return MatchKey(partial(_text_of, names))
+
+
+def every_row(rows: pa.Table) -> Any:
+    """Return a mask of all rows."""
+    return np.ones(len(rows), bool)
+
+
+@cache
+def matching_of(kind: Kind) -> Matching:
+    """Return the rule of a kind whose rows have numbers."""
+    module = f"{kind.package}.matching"
+    if find_spec(module) is not None:
+        declared: Matching = import_module(module).MATCHING
+        return declared
+    columns = own_columns(kind)
+    if kind.no_feed:
+        number = MatchKey(lambda rows: rows["number"], is_id=True, is_unique=True)
+        return Matching((number,), tuple(one.name for one in columns if pa.types.is_decimal(one.type)), near_ns=0)
+    values = tuple(one.name for one in columns if not pa.types.is_nested(one.type))
+    keys = MatchKey(_sequences, is_id=True), by_time_and(*values)
+    return Matching(keys, values, is_exhaustive=None if kind.has_state else every_row)
+
+
+def _sequences(rows: pa.Table) -> pa.ChunkedArray | None:
+    """A new connection repeats the present state with its old sequence number, so the time counts too."""
+    if "sequence" not in rows.column_names or rows["sequence"].null_count:
+        return None
+    return _text_of(["sequence"], rows)
+
+
+def _text_of(names: Sequence[str], rows: pa.Table) -> pa.ChunkedArray:
+    columns = [pc.divide(rows["time_ns"], TIME_STEP_NS), *(rows[name] for name in names)]
+    return pc.binary_join_element_wise(*(one.cast(pa.string()).fill_null("") for one in columns), " ")

@@ -1,0 +1,77 @@
+"""Markets by the names that people and exchanges use: ``BTCUSDT``, ``btc-usd``, ``XBT/USD``, ``XXBTZUSD``."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from difflib import get_close_matches
+from itertools import combinations
+
+from relay.model.tickers import ASSET_ALIASES, TICKER_BYTES_MAX, Ticker
+
+__all__ = ["is_name_of", "is_respelling", "is_telling", "matches_search", "suggestion"]
+
+_OWN_NAMES = {usual: own for own, usual in ASSET_ALIASES.items()}
+
+
+def is_name_of(name: str, ticker: Ticker) -> bool:
+    """Return whether a name means a ticker's market; it may name the ticker's exchange, but no other."""
+    return _plain(name).removesuffix(_plain(ticker.exchange)).removeprefix(_plain(ticker.exchange)) in {
+        pair + settle for pair in _pairs(ticker.base, ticker.quote) for settle in ("", ticker.settle or "")
+    }
+
+
+def is_telling(native_symbol: str, ticker: str) -> bool:
+    """Return whether a stored native symbol identifies a market. Early releases stored ccxt's unified symbol."""
+    return native_symbol not in ("", ticker.rpartition(".")[0])
+
+
+def is_respelling(old: str, new: str, ticker: str) -> bool:
+    """Return whether two native symbols are two spellings of a spot market's assets, as after a change of API.
+
+    ``TON2USD`` is no spelling of ``TON/USD``. Nor is any id of a contract, because several have the same assets.
+    """
+    symbol = ticker.rpartition(".")[0]
+    if ":" in symbol:
+        return False
+    base, _, quote = symbol.partition("/")
+    pairs = {*_pairs(base, quote), *_pairs(quote, base)}
+    return all(not pairs.isdisjoint(_runs_of_words(native)) for native in (old, new))
+
+
+def matches_search(text: str, ticker: str, native_symbol: str) -> bool:
+    """Return whether a search text is part of a ticker, or another name of its market or of one of its assets."""
+    if text.upper() in ticker:
+        return True
+    symbol, _, exchange = ticker.rpartition(".")
+    base, _, quote = symbol.partition("/")
+    plain = _plain(text)
+    is_native = bool(plain) and plain == _plain(native_symbol)
+    return is_native or ASSET_ALIASES.get(plain) in (base, quote) or is_name_of(text, Ticker(base, quote, exchange))
+
+
+def suggestion(text: str, tickers: Iterable[str]) -> str:
+    """Return ``; did you mean …?`` with the nearest tickers, or nothing if none is near."""
+    usual = re.sub("|".join(ASSET_ALIASES), lambda found: ASSET_ALIASES[found[0]], text[:TICKER_BYTES_MAX].upper())
+    by_symbol: dict[str, list[str]] = {}
+    for ticker in sorted(tickers):
+        by_symbol.setdefault(_plain(ticker.rpartition(".")[0]), []).append(ticker)
+    symbol = _plain(usual.rpartition(".")[0] or usual)
+    nearest = [symbol] if symbol in by_symbol else get_close_matches(symbol, by_symbol, cutoff=0.7)
+    found = [ticker for name in nearest for ticker in by_symbol[name]][:3]
+    return f"; did you mean {' or '.join(found)}?" if found else ""
+
+
+def _plain(name: str) -> str:
+    return re.sub(r"[\W_]", "", name[: 2 * TICKER_BYTES_MAX].upper())
+
+
+def _pairs(base: str, quote: str) -> tuple[str, ...]:
+    own_base, own_quote = (_plain(_OWN_NAMES.get(asset, asset)) for asset in (base, quote))
+    return _plain(base + quote), own_base + own_quote, f"X{own_base}Z{own_quote}", f"X{own_base}X{own_quote}"
+
+
+def _runs_of_words(native_symbol: str) -> set[str]:
+    """``a_b`` gives A, B and AB. The ``t`` of Bitfinex's ``tBTCUSD`` is left out."""
+    words = re.split(r"[\W_]+", re.sub(r"^t(?=[A-Z])", "", native_symbol[:TICKER_BYTES_MAX]).upper())
+    return {"".join(words[start:end]) for start, end in combinations(range(len(words) + 1), 2)}

@@ -1,0 +1,104 @@
+"""Very many ranges without an object for each. A year of a hundred books has hundreds of thousands of holes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, overload
+
+import numpy as np
+import numpy.typing as npt
+
+from relay.model.ranges import Range
+from relay.model.scaled import INT64_MAX, INT64_MIN
+
+__all__ = ["RangeArray"]
+
+_ALL_TIME = Range(INT64_MIN, INT64_MAX)
+
+
+class RangeArray(Sequence[Range]):
+    """An immutable sequence of ranges, which equals the tuple of them. Its methods return united ranges."""
+
+    __slots__ = ("ends", "starts")
+
+    def __init__(self, starts: npt.ArrayLike = (), ends: npt.ArrayLike = ()) -> None:
+        self.starts = np.asarray(starts, np.int64)
+        self.ends = np.asarray(ends, np.int64)
+
+    @classmethod
+    def of(cls, *parts: Sequence[Range]) -> RangeArray:
+        """Return the ranges of all parts as they are."""
+        arrays = [part if isinstance(part, RangeArray) else cls._of_list(part) for part in parts if part]
+        if len(arrays) <= 1:
+            return arrays[0] if arrays else cls()
+        return cls(np.concatenate([one.starts for one in arrays]), np.concatenate([one.ends for one in arrays]))
+
+    @classmethod
+    def _of_list(cls, ranges: Sequence[Range]) -> RangeArray:
+        return cls([max(one.start_ns, INT64_MIN) for one in ranges], [min(one.end_ns, INT64_MAX) for one in ranges])
+
+    def __len__(self) -> int:
+        return len(self.starts)
+
+    def __iter__(self) -> Iterator[Range]:
+        return map(Range, self.starts.tolist(), self.ends.tolist())
+
+    @overload
+    def __getitem__(self, index: int) -> Range: ...
+    @overload
+    def __getitem__(self, index: slice | npt.NDArray[Any]) -> RangeArray: ...
+    def __getitem__(self, index: int | slice | npt.NDArray[Any]) -> Range | RangeArray:
+        if isinstance(index, int):
+            return Range(int(self.starts[index]), int(self.ends[index]))
+        return RangeArray(self.starts[index], self.ends[index])
+
+    def __eq__(self, other: object) -> bool:
+        if isinstance(other, RangeArray):
+            return np.array_equal(self.starts, other.starts) and np.array_equal(self.ends, other.ends)
+        return isinstance(other, tuple) and tuple(self) == other
+
+    def __hash__(self) -> int:
+        return hash(tuple(self))
+
+    def __repr__(self) -> str:
+        return repr(tuple(self))
+
+    @property
+    def length_ns(self) -> int:
+        """The sum of their lengths."""
+        return int((self.ends - self.starts).sum())
+
+    def united(self) -> RangeArray:
+        """Return what :func:`~relay.model.ranges.union` does."""
+        is_filled = self.ends > self.starts
+        filled = self if is_filled.all() else self[is_filled]
+        if (filled.starts[1:] > filled.ends[:-1]).all():
+            return filled
+        ordered = filled[filled.starts.argsort(kind="stable")]
+        reach = np.maximum.accumulate(ordered.ends)
+        is_apart = ordered.starts[1:] > reach[:-1]
+        return RangeArray(ordered.starts[np.append(True, is_apart)], reach[np.append(is_apart, True)])
+
+    def inside(self, whole: Range) -> RangeArray:
+        """Return their parts in a range."""
+        starts = np.maximum(self.starts, whole.start_ns)
+        return RangeArray(starts, np.minimum(self.ends, min(whole.end_ns, INT64_MAX))).united()
+
+    def holes(self, whole: Range) -> RangeArray:
+        """Return what of a range they do not cover."""
+        covered = self.inside(whole)
+        return RangeArray(np.append(whole.start_ns, covered.ends), np.append(covered.starts, whole.end_ns)).united()
+
+    def without(self, others: Sequence[Range]) -> RangeArray:
+        """Return their parts that other ranges do not cover."""
+        return RangeArray.of(self.holes(_ALL_TIME), others).holes(_ALL_TIME) if others else self.united()
+
+    def overlap(self, others: RangeArray) -> npt.NDArray[np.bool_]:
+        """Return for each whether it shares time with one of some ascending, disjoint ranges."""
+        return others.starts.searchsorted(self.ends) > others.ends.searchsorted(self.starts, "right")
+
+    def cut_at(self, others: RangeArray) -> RangeArray:
+        """Return united ranges in pieces, which are not united: one ends wherever another range starts or ends."""
+        edges = np.sort(np.concatenate([self.starts, self.ends, others.starts, others.ends]), kind="stable")
+        pieces = RangeArray(edges[:-1], edges[1:])
+        return pieces[(pieces.ends > pieces.starts) & pieces.overlap(self)]

@@ -1,0 +1,66 @@
+"""Half-open time ranges: union, difference and intersection."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from relay.model.intervals import IntervalSet
+from relay.model.times import format_ns
+from relay.protocol.v1 import common_pb2
+
+__all__ = ["Range", "describe", "from_wire", "intersect", "subtract", "to_wire", "union"]
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Range:
+    """[start_ns, end_ns); empty when end is not after start."""
+
+    start_ns: int
+    end_ns: int
+
+    def __bool__(self) -> bool:
+        return self.end_ns > self.start_ns
+
+    def __str__(self) -> str:
+        return " to ".join(format_ns(ns) if abs(ns) < 2**64 else f"{ns} ns" for ns in (self.start_ns, self.end_ns))
+
+    def __repr__(self) -> str:
+        return f"Range({self})"
+
+
+def union(ranges: Iterable[Range]) -> list[Range]:
+    """Return ascending, disjoint, non-touching ranges that cover the same times."""
+    return [Range(first, last + 1) for first, last in _as_set(ranges).spans]
+
+
+def subtract(whole: Range, covered: Iterable[Range]) -> list[Range]:
+    """Return what of the whole is not covered, ascending."""
+    absent = _as_set(covered).absent(whole.start_ns, whole.end_ns - 1)
+    return [Range(first, last + 1) for first, last in absent]
+
+
+def intersect(whole: Range, ranges: Iterable[Range]) -> list[Range]:
+    """Return the parts of the ranges that are in the whole, united and ascending."""
+    clipped = (Range(max(r.start_ns, whole.start_ns), min(r.end_ns, whole.end_ns)) for r in ranges)
+    return union(clipped)
+
+
+def describe(ranges: Sequence[Range], *, shown_max: int = 3) -> str:
+    """Return the first ranges as times, and the number of the others."""
+    more = len(ranges) - shown_max
+    return ", ".join(map(str, ranges[:shown_max])) + (f" and {more} more" if more > 0 else "")
+
+
+def from_wire(ranges: Iterable[common_pb2.TimeRange]) -> list[Range]:
+    """Return ranges of wire messages, united."""
+    return union(Range(r.start, r.end) for r in ranges)
+
+
+def to_wire(ranges: Iterable[Range]) -> list[common_pb2.TimeRange]:
+    """Return wire messages of ranges."""
+    return [common_pb2.TimeRange(start=r.start_ns, end=r.end_ns) for r in ranges]
+
+
+def _as_set(ranges: Iterable[Range]) -> IntervalSet:
+    return IntervalSet((r.start_ns, r.end_ns - 1) for r in ranges)

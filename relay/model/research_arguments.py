@@ -1,0 +1,52 @@
+"""The sizes and markouts that the SDK's calls and the batch jobs both take."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import timedelta
+from decimal import Decimal, InvalidOperation
+
+from relay.errors import SettingsError
+from relay.model.scaled import is_storable
+from relay.model.time_arguments import SpanLike, checked_every
+from relay.protocol.codes import ErrorCode
+
+__all__ = ["checked_markouts", "checked_size"]
+
+_MARKOUTS_MAX = 32
+
+
+def checked_size(name: str, size: object, *, is_whole: bool = False) -> Decimal:
+    """Return the size of a bar or an order exactly. A float counts as the digits that it prints."""
+    try:
+        exact = Decimal(str(size))
+        is_valid = exact > 0 and is_storable(exact) and not (is_whole and exact % 1)
+    except InvalidOperation:
+        is_valid = False
+    if not is_valid:
+        what = "a whole number of trades" if is_whole else "a number with at most 18 decimals"
+        raise SettingsError(f"{name}: expected {what}, above 0 and below 10^20, got {size!a:.80}")
+    return exact
+
+
+def checked_markouts(given: Sequence[SpanLike]) -> dict[str, int]:
+    """Return, by the name of its column, the nanoseconds of each markout."""
+    if len(given) > _MARKOUTS_MAX:
+        raise SettingsError(f"expected at most {_MARKOUTS_MAX} markouts, got {len(given)}; ask for the others later")
+    return dict(map(_markout, given))
+
+
+def _markout(given: SpanLike) -> tuple[str, int]:
+    """Return its column and its offset."""
+    if isinstance(given, timedelta) and not given % timedelta(milliseconds=1):
+        milliseconds = given // timedelta(milliseconds=1)
+        given = f"{milliseconds}ms" if milliseconds % 1_000 else f"{milliseconds // 1_000}s"
+    text = given.strip() if isinstance(given, str) else ""
+    try:
+        offset_ns = checked_every(text.removeprefix("-"))
+    except SettingsError:
+        raise SettingsError(
+            f"markouts: expected whole milliseconds or more, such as 100ms, 1s, 5m or -1s, got {given!a:.80}",
+            code=ErrorCode.INVALID_TIME,
+        ) from None
+    return f"mid_{text}", -offset_ns if text.startswith("-") else offset_ns

@@ -1,0 +1,148 @@
+"""How files name exchanges and markets. Tardis gives an exchange's spot markets and its contracts different names."""
+
+from __future__ import annotations
+
+import re
+from datetime import date, timedelta
+
+from relay.model.contracts import AmountUnit
+from relay.model.tickers import Ticker
+
+__all__ = [
+    "AGGREGATE_MARK",
+    "EXCHANGES_WITH_VENUES",
+    "counts_base",
+    "expiry_of",
+    "has_aggregate_ids",
+    "is_inverse_future",
+    "market_of_venue",
+    "own_symbols",
+    "sends_no_time",
+    "usual_unit",
+    "venue_of",
+]
+
+_VENUES = {
+    "binance": ("BINANCE", False),
+    "binance-futures": ("BINANCE", True),
+    "binance-delivery": ("BINANCE", True),
+    "okex": ("OKX", False),
+    "okex-swap": ("OKX", True),
+    "okex-futures": ("OKX", True),
+    "bybit-spot": ("BYBIT", False),
+    "bybit": ("BYBIT", True),
+}
+_SPOT_SYMBOLS = {"deribit": r"[A-Z0-9]+[_/][A-Z0-9]+", "hyperliquid": r"[^:]*[@/][^:]*"}
+"""These have one name, so the symbol decides."""
+EXCHANGES_WITH_VENUES = {exchange for exchange, _ in _VENUES.values()} | set(map(str.upper, _SPOT_SYMBOLS))
+_WITHOUT_TIME = {("BINANCE", False, "quote"), ("KRAKEN", False, "quote"), ("HYPERLIQUID", True, "derivative")}
+"""The exchange, whether the market is a contract, and the kind."""
+_MONTHS = ("JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC")
+_MONTH_CODES = "FGHJKMNQUVXZ"
+_FRIDAY = 4
+AGGREGATE_MARK = "0"
+"""The prefix of an aggregated trade's exported id. It leaves the number unchanged, and no Tardis id has it."""
+
+
+def has_aggregate_ids(venue: str) -> bool:
+    """Return whether the stored trades of a venue are aggregates, while Tardis's files have its single trades."""
+    return _VENUES.get(venue) == ("BINANCE", True)
+
+
+def sends_no_time(ticker: Ticker, kind: str) -> bool:
+    """Return whether a market's messages of a data kind lack the time of the change that they report."""
+    return (ticker.exchange, bool(ticker.settle), kind) in _WITHOUT_TIME
+
+
+def market_of_venue(venue: str, symbol: str) -> tuple[str, bool] | None:
+    """Return the exchange of a row, and whether its market is a contract; None if that is not known."""
+    if venue in _SPOT_SYMBOLS:
+        return venue.upper(), not re.fullmatch(_SPOT_SYMBOLS[venue], symbol)
+    return _VENUES.get(venue)
+
+
+def usual_unit(ticker: Ticker) -> AmountUnit | None:
+    """Return what the amounts of a contract count in its exchange's files; None where each has a size of its own."""
+    is_inverse = ticker.settle_asset == ticker.base
+    if ticker.exchange == "OKX" or (is_inverse and ticker.exchange not in ("BYBIT", "DERIBIT")):
+        return None
+    return AmountUnit(is_inverse=is_inverse_future(ticker))
+
+
+def is_inverse_future(ticker: Ticker) -> bool:
+    """Return whether a market's amounts are fixed in the quote asset. Those of an inverse option are not."""
+    is_option = (ticker.settle or "").count("-") > 1
+    return ticker.settle_asset == ticker.base and not is_option
+
+
+def venue_of(ticker: Ticker) -> str:
+    """Return what the column ``exchange`` has for a market."""
+    names = [name for name, market in _VENUES.items() if market == (ticker.exchange, bool(ticker.settle))]
+    is_second = "-" in (ticker.settle or "") if ticker.exchange == "OKX" else ticker.settle_asset == ticker.base
+    return names[-1 if is_second else 0] if names else ticker.exchange.lower()
+
+
+def counts_base(ticker: Ticker) -> bool:
+    """Return whether a market's amounts are known to be in the base asset, and its prices in the quote asset."""
+    if not ticker.settle:
+        return True
+    is_linear = ticker.settle_asset == ticker.quote and ticker.exchange in EXCHANGES_WITH_VENUES
+    return is_linear and usual_unit(ticker) is not None
+
+
+def expiry_of(ticker: Ticker) -> date | None:
+    """Return the day on which a future expires; None for any other market."""
+    found = re.fullmatch(r"[^-]+-(\d\d)(\d\d)(\d\d)", ticker.settle or "")
+    try:
+        return date(2000 + int(found[1]), int(found[2]), int(found[3])) if found else None
+    except ValueError:
+        return None
+
+
+def own_symbols(ticker: Ticker) -> tuple[str, ...]:
+    """Return what its exchange's rules of naming may call a market, the usual name first; nothing if none is known."""
+    expiry = expiry_of(ticker)
+    has_other_terms = expiry is None and "-" in (ticker.settle or "")
+    if has_other_terms or ticker.settle_asset not in (None, ticker.base, ticker.quote):
+        return ()
+    rules = {"BINANCE": _binance_symbols, "BYBIT": _bybit_symbols, "DERIBIT": _deribit_symbols, "OKX": _okx_symbols}
+    return rules[ticker.exchange](ticker, expiry) if ticker.exchange in rules else ()
+
+
+def _binance_symbols(ticker: Ticker, expiry: date | None) -> tuple[str, ...]:
+    if is_inverse_future(ticker):
+        return ()
+    return (ticker.base + ticker.quote + (f"_{expiry:%y%m%d}" if expiry else ""),)
+
+
+def _bybit_symbols(ticker: Ticker, expiry: date | None) -> tuple[str, ...]:
+    pair = ticker.base + ticker.quote
+    is_usdc = ticker.settle_asset == "USDC"
+    settles_in = ticker.base if ticker.quote == "USD" else ticker.quote
+    if ticker.settle and (ticker.quote not in ("USD", "USDT", "USDC") or ticker.settle_asset != settles_in):
+        # It would get another contract's name, whose amounts have another unit.
+        return ()
+    if expiry is None:
+        return (f"{ticker.base}PERP" if is_usdc else pair,)
+    if not is_inverse_future(ticker):
+        return (f"{ticker.base if is_usdc else pair}-{expiry:%d}{_MONTHS[expiry.month - 1]}{expiry:%y}",)
+    # The name has only the month, on whose last Friday it expires.
+    is_last_friday = expiry.weekday() == _FRIDAY and (expiry + timedelta(days=7)).month != expiry.month
+    return (f"{pair}{_MONTH_CODES[expiry.month - 1]}{expiry:%y}",) if is_last_friday else ()
+
+
+def _deribit_symbols(ticker: Ticker, expiry: date | None) -> tuple[str, ...]:
+    pair = ticker.base if is_inverse_future(ticker) and ticker.quote == "USD" else f"{ticker.base}_{ticker.quote}"
+    if not ticker.settle:
+        return (pair,)
+    return (f"{pair}-{expiry.day}{_MONTHS[expiry.month - 1]}{expiry:%y}" if expiry else f"{pair}-PERPETUAL",)
+
+
+def _okx_symbols(ticker: Ticker, expiry: date | None) -> tuple[str, ...]:
+    pair = f"{ticker.base}-{ticker.quote}"
+    if not ticker.settle:
+        return (pair,)
+    term = f"{expiry:%y%m%d}" if expiry else "SWAP"
+    if ticker.settle_asset != "USD":
+        return (f"{pair}-{term}",)
+    return (f"{pair}_UM-{term}", f"{pair}_UM_XPERP-{term}") if expiry else (f"{pair}_UM-{term}",)

@@ -1,7 +1,0 @@
-"""``market.index_candles``."""
-
-from relay.protocol.kinds.candles.storage import candle_storage
-
-__all__ = ["STORAGE"]
-
-STORAGE = candle_storage("index_candles")

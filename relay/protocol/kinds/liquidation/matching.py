@@ -1,9 +1,0 @@
-"""A liquidation is known by its millisecond and values. ``is_sample`` describes its source, and is not compared."""
-
-from relay.protocol.kinds.matching import Matching, by_time_and, every_row
-
-__all__ = ["MATCHING"]
-
-_VALUES = ("price", "amount", "position_side")
-
-MATCHING = Matching((by_time_and(*_VALUES),), _VALUES, is_exhaustive=every_row)

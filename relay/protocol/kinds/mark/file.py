@@ -1,7 +1,0 @@
-"""Candles of the mark price in files."""
-
-from relay.protocol.kinds.candles.file import candle_form
-
-__all__ = ["FORMS"]
-
-FORMS = (candle_form("mark"),)

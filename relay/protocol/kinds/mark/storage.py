@@ -1,7 +1,0 @@
-"""``market.mark_candles``."""
-
-from relay.protocol.kinds.candles.storage import candle_storage
-
-__all__ = ["STORAGE"]
-
-STORAGE = candle_storage("mark_candles")

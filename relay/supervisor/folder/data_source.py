@@ -1,0 +1,89 @@
+"""Keeps real, recorded and invented prices apart. A stored range is never fetched again, whatever its origin."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+
+from relay.config.public_data import VARIABLE, inherited_notice, inherited_public_data, keep_public_data
+from relay.errors import SettingsError
+from relay.model.tickers import parse_ticker
+from relay.supervisor.settings import UpSettings
+from relay.tables.folder_source import MIXED_FILE, SOURCE_FILE, FolderSource
+from relay.tables.settings import TableSettings
+
+__all__ = ["claim_source"]
+
+_MARKED_FILE = "imports-marked"
+"""Holds the source for which the imported tickers were last marked."""
+
+
+def claim_source(settings: UpSettings, report: Callable[[str], None] = lambda _: None) -> None:
+    """Record where the data folder's prices come from, and keep its imported tickers out of the simulation.
+
+    A simulated folder may take a recording of a ticker that it has no bars of; from then on it needs that recording.
+
+    Raises:
+        SettingsError: the folder holds data of another source.
+    """
+    folder = settings.data_folder.resolve()
+    tables = settings.tables()
+    ticker = str(parse_ticker(settings.replay_ticker)) if settings.replay_ticker else ""
+    kind = "live" if settings.live else "recorded" if ticker else "simulated"
+    found = FolderSource.read(folder)
+    wanted = FolderSource(kind, ticker)
+    has_tables = Path(tables.catalog_uri.removeprefix("sqlite:///")).exists()
+    if str(found) != str(wanted):
+        may_change = (found.kind, kind) == ("simulated", "recorded") and not _has_bars(tables, ticker)
+        if found.kind and not may_change:
+            other = f".data-{kind}-2" if folder.name == f".data-{kind}" else f".data-{kind}"
+            raise SettingsError(
+                f"expected a folder for {wanted} data, but {folder} holds {found} data, and invented prices would "
+                f"be served as real; pass --data {other}, or delete {folder / SOURCE_FILE} to mix them"
+            )
+        if has_tables and not found.kind:
+            (folder / MIXED_FILE).touch()
+        (folder / SOURCE_FILE).write_text(f"{wanted}\n")
+    _pass_on_public_data(settings, is_used=has_tables, report=report)
+    marked = folder / _MARKED_FILE
+    if not (found.kind and marked.exists() and marked.read_text() == str(wanted)):
+        if has_tables:
+            _mark_imports(tables, FolderSource.read(folder), report)
+        marked.write_text(str(wanted))
+
+
+def _pass_on_public_data(settings: UpSettings, *, is_used: bool, report: Callable[[str], None]) -> None:
+    """Save the public data names in the ingestor's spill folder, and in the data folder: backups omit the spill."""
+    folder = settings.data_folder.resolve()
+    names = inherited_public_data(folder, is_used=is_used)
+    keep_public_data(folder, names)
+    keep_public_data(folder / "ingestor" / "spill", names)
+    if settings.live and VARIABLE not in os.environ and (notice := inherited_notice(names, settings.exchanges)):
+        report(notice)
+
+
+def _mark_imports(tables: TableSettings, source: FolderSource, report: Callable[[str], None]) -> None:
+    """Update the import marks. Released versions set none, and a mark must go when a ticker's data become real."""
+    # Imported late: PyIceberg would add a second to every start.
+    from relay.tables.upkeep.simulated_rows import SimulatedRows
+
+    rows = SimulatedRows(tables)
+    marks = rows.marks()
+    rows.unmark(ticker for ticker in marks if not source.simulates(ticker))
+    imported = rows.imported() if source.kind != "live" else {}
+    fresh = {ticker: mark for ticker, mark in imported.items() if source.simulates(ticker) and ticker not in marks}
+    rows.mark(fresh)
+    for ticker in sorted(fresh):
+        text = f"{ticker} has imported rows, so the simulation does not serve it"
+        if (count := sum(rows.count(ticker).values())) and not source.is_mixed:
+            text += f"; {count} other rows of it may be simulated, and the next import of it removes them"
+        report(text)
+
+
+def _has_bars(tables: TableSettings, ticker: str) -> bool:
+    from relay.tables.reader import open_tables
+
+    with closing(open_tables(tables)) as lake:
+        return lake.has_bars(ticker)

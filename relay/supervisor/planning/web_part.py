@@ -1,0 +1,70 @@
+"""The web page as a part of the platform."""
+
+from __future__ import annotations
+
+import json
+import os
+import socket
+from collections.abc import Callable, Sequence
+from importlib.util import find_spec
+from pathlib import Path
+
+from relay.supervisor.part import Part
+from relay.supervisor.planning.plan import RELAY
+from relay.supervisor.settings import UpSettings
+
+__all__ = ["web_part"]
+
+_HOST = "127.0.0.1"
+
+
+def web_part(
+    settings: UpSettings,
+    others: Sequence[Part],
+    config_file: Path,
+    report: Callable[[str], None],
+    *,
+    parent_pid: int | None = None,
+    port: int | None = None,
+) -> Part | None:
+    """Return the part, on a free port if its own is taken; None if it is turned off or not installed.
+
+    Args:
+        port: of the page that runs already.
+    """
+    if not settings.web:
+        return None
+    if not all(map(find_spec, ("relay_client", "fastapi", "uvicorn"))):
+        report("no web page: the client's extra `web` is not installed")
+        return None
+    try:
+        is_ours = settings.ports.web in settings.ports.model_dump(exclude={"web"}).values()
+        port = port or _bind(0 if is_ours else settings.ports.web)
+    except OSError:
+        port = _bind(0)
+        report(f"port {settings.ports.web} is taken, so the web page uses {port}; RELAY_UP_PORTS__WEB sets another")
+    urls = {part.name: _status_url(part, settings.host) for part in others if part.ready_url or part.ready_port}
+    environment = {
+        "RELAY_CONFIG": str(config_file),
+        "RELAY_WEB_STATUS_URLS": json.dumps(urls),
+        "RELAY_WEB_DATA_FOLDER": str(settings.data_folder.resolve()),
+        "RELAY_WEB_EXCHANGES": json.dumps(settings.exchanges),
+    }
+    if not settings.live:
+        environment["RELAY_WEB_LABEL"] = (
+            f"Simulated, except {settings.replay_ticker}" if settings.replay_file else "Simulated exchanges"
+        )
+    command = (*RELAY, "web", "--address", _HOST, "--port", str(port), "--parent-pid", str(parent_pid or os.getpid()))
+    return Part("web", command, ready_url=f"http://{_HOST}:{port}/health", environment=environment)
+
+
+def _bind(port: int) -> int:
+    with socket.create_server((_HOST, port)) as listener:
+        return int(listener.getsockname()[1])
+
+
+def _status_url(part: Part, host: str) -> str:
+    if not part.ready_url:
+        return f"tcp://{host}:{part.ready_port}"
+    base, _, path = part.ready_url.rpartition("/")
+    return f"{base}/status" if path == "health" and base.count("/") == 2 else part.ready_url

@@ -1,0 +1,100 @@
+"""Reads manifests and plans scans, and refuses truncated files, which PyIceberg reads as having fewer entries."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from pyiceberg.io import FileIO
+from pyiceberg.manifest import ManifestContent, ManifestEntry, ManifestFile
+from pyiceberg.table import DataScan, FileScanTask, ManifestGroupPlanner, Table
+from pyiceberg.table.snapshots import Snapshot
+
+from relay.tables.errors import DamagedTableError
+from relay.tables.iceberg.avro_files import is_whole_avro
+from relay.tables.iceberg.internals import fields_of, listed_manifests, live_entries
+
+__all__ = [
+    "CheckedScan",
+    "CheckedTable",
+    "check_all_listed",
+    "checked_entries",
+    "checked_manifests",
+    "counted_files",
+    "whole_avro",
+]
+
+
+class CheckedTable(Table):
+    """A table whose every scan is a :class:`CheckedScan`."""
+
+    @classmethod
+    def of(cls, table: Table) -> CheckedTable:
+        """Return the same version of a table."""
+        return cls(table.name(), table.metadata, table.metadata_location, table.io, table.catalog, table.config)
+
+    def scan(self, *arguments: Any, **options: Any) -> DataScan:
+        """Return a scan, with PyIceberg's arguments."""
+        return CheckedScan(self.metadata, self.io, *arguments, **options)
+
+
+class CheckedScan(DataScan):
+    """A scan that raises ``DamagedTableError`` instead of leaving rows out."""
+
+    def plan_files(self) -> Iterable[FileScanTask]:
+        """Return the files that may hold matching rows, with their delete files."""
+        snapshot = self.snapshot()
+        if snapshot is None:
+            return []
+        manifests = [_CheckedManifest(*fields_of(one)) for one in checked_manifests(snapshot, self.io)]
+        planner = ManifestGroupPlanner(self.table_metadata, self.io, self.row_filter, self.case_sensitive, self.options)
+        return planner.plan_files(manifests)
+
+
+class _CheckedManifest(ManifestFile):
+    def fetch_manifest_entry(self, io: FileIO, discard_deleted: bool = True) -> list[ManifestEntry]:
+        return checked_entries(self, io) if discard_deleted else super().fetch_manifest_entry(io, discard_deleted)
+
+
+def checked_entries(manifest: ManifestFile, io: FileIO) -> list[ManifestEntry]:
+    """Return the live entries of a manifest that is not truncated."""
+    return live_entries(manifest, whole_avro(io, manifest.manifest_path, size_min=manifest.manifest_length))
+
+
+def checked_manifests(snapshot: Snapshot, io: FileIO) -> list[ManifestFile]:
+    """Return a snapshot's manifests without caching, after checking that the manifest list is not truncated."""
+    manifests = listed_manifests(whole_avro(io, snapshot.manifest_list))
+    if not manifests and counted_files(snapshot):
+        raise _truncated(snapshot.manifest_list)
+    return manifests
+
+
+def check_all_listed(snapshot: Snapshot, manifests: Iterable[ManifestFile]) -> None:
+    """Refuse a list with fewer files than its snapshot counts. Spark writes a long list in several blocks.
+
+    Reads do not ask this: the count is a running total, so one writer's mistake would make a table unreadable.
+    """
+    data = [one for one in manifests if one.content == ManifestContent.DATA]
+    counts = [count for one in data for count in (one.added_files_count, one.existing_files_count)]
+    if None not in counts and sum(count or 0 for count in counts) < counted_files(snapshot):
+        raise _truncated(snapshot.manifest_list)
+
+
+def counted_files(snapshot: Snapshot) -> int:
+    """Return how many data files a snapshot has by its summary. Iceberg records no size for a manifest list."""
+    if snapshot.summary is None:
+        return 0
+    return max(int(snapshot.summary[name] or 0) for name in ("added-data-files", "total-data-files"))
+
+
+def whole_avro(io: FileIO, path: str, *, size_min: int = 0) -> bytes:
+    """Return an Avro file's content, unless it is truncated."""
+    with io.new_input(path).open() as source:
+        data = source.read()
+    if len(data) < size_min or not is_whole_avro(data):
+        raise _truncated(path)
+    return data
+
+
+def _truncated(path: str) -> DamagedTableError:
+    return DamagedTableError(f"a table is damaged: {path} is truncated; restore the table's folder from a backup")

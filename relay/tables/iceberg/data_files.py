@@ -1,0 +1,272 @@
+"""Writes Parquet data files: the encodings and row groups that archive, import and compaction share (decision 0077)."""
+
+from __future__ import annotations
+
+import threading
+import uuid
+from collections.abc import Hashable, Iterable, Iterator
+from functools import cache, partial
+from itertools import pairwise
+from typing import Any, NamedTuple
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+import pyarrow.parquet as pq
+from cachetools import LRUCache, cached
+from pyiceberg.io import FileIO
+from pyiceberg.io import pyarrow as iceberg
+from pyiceberg.manifest import DataFile, DataFileContent, FileFormat
+from pyiceberg.partitioning import PartitionKey, PartitionSpec
+from pyiceberg.schema import Schema
+from pyiceberg.table.locations import load_location_provider
+from pyiceberg.table.metadata import TableMetadata
+from pyiceberg.transforms import DayTransform
+from pyiceberg.typedef import Record
+
+from relay.model.periods import DAY_US
+from relay.model.row_bytes import RowBytes
+from relay.tables.iceberg.checked_reads import naming, read_tail, unchecked
+from relay.tables.iceberg.checksums import with_checksums
+from relay.tables.iceberg.encodings import (
+    Candidates,
+    candidates_of,
+    encoding_options,
+    smallest_encodings,
+    usual_encodings,
+)
+from relay.tables.iceberg.files import is_local
+from relay.tables.iceberg.internals import parquet_options, partitions_of
+from relay.tables.iceberg.parallel import in_parallel
+from relay.tables.rows.summaries import SummarizedFile, file_doubts, source_columns, summarize
+from relay.tables.schema import SERIES_TABLES, STORED_TIME, fitted
+
+__all__ = ["ORDERED_KEY", "SHARED_PARTS_MIN", "has_compact_name", "shared_spec", "write_file", "write_files"]
+
+ORDERED_KEY = b"market-relay.ordered"
+"""A footer key. It says that each ticker's rows ascend by number, and that their times never go back."""
+
+_COMPACT_PREFIX = "compact-"
+"""Of a file's name, so that the manifests tell which files are as small as they get."""
+_COMPACT_LEVEL = 9
+_GROUP_ROWS = 32_768
+_GROUP_BYTES = 8 << 20
+"""A replay holds one row group of each ticker in memory."""
+_OWN_GROUP_ROWS = 2_048
+"""Tickers with fewer rows share row groups, each of which costs more than a kilobyte in the footer."""
+_SHARED_BYTES_MAX = 32 << 20
+"""In memory, which is a few megabytes in a file."""
+SHARED_PARTS_MIN = 4
+_SHARED_ROWS_MAX = 32_768
+"""On a local disk, sharing saves the writer's time for each file, and readers pay by decoding other tickers' rows."""
+_NUMBERS = {storage.number for storage in SERIES_TABLES.values()}
+
+
+def shared_spec(metadata: TableMetadata) -> PartitionSpec | None:
+    """Return a series' second partitioning, by day alone.
+
+    It has one in an object store, where files cost money, and once a sink has stored many tickers at a time.
+    """
+    for spec in metadata.partition_specs:
+        is_by_day = [type(field.transform) for field in spec.fields] == [DayTransform]
+        if is_by_day and spec.spec_id != metadata.default_spec_id:
+            return spec
+    return None
+
+
+def has_compact_name(location: str) -> bool:
+    """Return whether a file was written with ``is_compact``."""
+    return location.rpartition("/")[2].startswith(_COMPACT_PREFIX)
+
+
+def write_files(
+    metadata: TableMetadata,
+    rows: pa.Table,
+    io: FileIO,
+    *,
+    is_compact: bool = False,
+    sources: Iterable[DataFile] = (),
+    order: pa.ChunkedArray | None = None,
+    may_share: bool = False,
+) -> list[DataFile]:
+    """Write a file for each partition.
+
+    Args:
+        is_compact: see :func:`write_file`.
+        sources: the files from which rows were copied.
+        order: the indices of the rows to write; by default all, in their order.
+        may_share: whether few rows of many ticker buckets may go into one file, which compaction divides later.
+    """
+    spec = metadata.spec()
+    schema = metadata.schema()
+    indices = pa.arange(0, len(rows)) if order is None else order
+    if not len(indices):
+        return []
+    was_unchecked = any(in_parallel(partial(_was_unchecked, io), list(sources), location=metadata.location))
+    write_one = partial(write_file, is_compact=is_compact, was_unchecked=was_unchecked)
+    if spec.is_unpartitioned():
+        return [write_one(metadata, rows if order is None else rows.take(order), io, None)]
+    keys = rows.select(list({schema.find_column_name(field.source_id) for field in spec.fields}))
+    keys = keys if order is None else _taken(keys, order)
+    parts = _places_by_partition(spec, schema, keys)
+    shared = shared_spec(metadata) if may_share and rows.nbytes <= _SHARED_BYTES_MAX else None
+    is_worth_it = not is_local(metadata.location) or (len(parts) >= SHARED_PARTS_MIN and len(keys) <= _SHARED_ROWS_MAX)
+    if shared is not None and is_worth_it:
+        parts = min(parts, _places_by_partition(shared, schema, keys), key=len)
+
+    def write(part: tuple[PartitionKey, np.ndarray]) -> DataFile:
+        partition, places = part
+        return write_one(metadata, _taken(rows, indices.take(places)), io, partition)
+
+    return in_parallel(write, parts, location=metadata.location)
+
+
+def _was_unchecked(io: FileIO, file: DataFile) -> bool:
+    """Return whether a file's rows have ever been stored without checksums of every byte."""
+    if file.file_format is not FileFormat.PARQUET:
+        return True
+    with naming(file.file_path), unchecked(io.new_input(file.file_path)).open() as source:
+        checksums = read_tail(source, file.file_path).checksums
+    return checksums is None or checksums.was_unchecked
+
+
+def _taken(rows: pa.Table, indices: pa.Array | pa.ChunkedArray) -> pa.Table:
+    """Return some rows. Consecutive ones, as those of a fetch are, need no copy."""
+    numbers = indices.to_numpy()
+    return rows.slice(int(numbers[0]), len(numbers)) if (np.diff(numbers) == 1).all() else rows.take(indices)
+
+
+def _places_by_partition(spec: PartitionSpec, schema: Schema, keys: pa.Table) -> list[tuple[PartitionKey, np.ndarray]]:
+    """Return the indices of each partition's rows. Of neighbors with equal keys, only the first is transformed."""
+    begins = np.zeros(len(keys), np.bool_)
+    begins[0] = True
+    for field in spec.fields:
+        values = keys[schema.find_column_name(field.source_id)]
+        if isinstance(field.transform, DayTransform) and values.type == STORED_TIME and not values.null_count:
+            values = pa.chunked_array([values.cast(pa.int64()).to_numpy() // DAY_US])
+        begins[1:] |= pc.not_equal(values[1:], values[:-1]).fill_null(True).to_numpy()
+    starts = np.flatnonzero(begins)
+    lengths = np.diff(starts, append=len(keys))
+    heads = keys.take(starts).append_column("run", pa.arange(0, len(starts)))
+    parts = []
+    for partition, own in partitions_of(spec, schema, heads):
+        runs = own["run"].to_numpy()
+        ends = np.cumsum(lengths[runs])
+        shifts = starts[runs] + lengths[runs] - ends
+        parts.append((partition, np.arange(ends[-1]) + np.repeat(shifts, lengths[runs])))
+    return parts
+
+
+def write_file(
+    metadata: TableMetadata,
+    rows: pa.Table,
+    io: FileIO,
+    partition: PartitionKey | None,
+    *,
+    is_compact: bool = False,
+    was_unchecked: bool = False,
+) -> DataFile:
+    """Write the rows of one partition.
+
+    Args:
+        is_compact: spend several times as long, to try the encodings and to compress better.
+        was_unchecked: see :class:`~relay.tables.iceberg.checksums.Checksums`.
+    """
+    locations = load_location_provider(metadata.location, metadata.properties)
+    name = f"{_COMPACT_PREFIX if is_compact else ''}{uuid.uuid4()}.parquet"
+    output = io.new_output(locations.new_data_location(name, partition))
+    plan = _plan_of(metadata)
+    rows = fitted(rows, plan.columns)
+    options = parquet_options(metadata.properties) | {"store_schema": False, "max_rows_per_page": 2 * _GROUP_ROWS}
+    if is_compact and options["compression"] == "zstd" and options["compression_level"] is None:
+        options["compression_level"] = _COMPACT_LEVEL
+    encodings = smallest_encodings(rows, plan.candidates, options) if is_compact else usual_encodings(plan.candidates)
+    encoded, footer = _encoded(rows, options | encoding_options(encodings))
+    with output.create() as stream:
+        for part in with_checksums(memoryview(encoded).cast("B"), footer, was_unchecked=was_unchecked):
+            stream.write(part)  # type: ignore[arg-type]
+    file = SummarizedFile.from_args(
+        content=DataFileContent.DATA,
+        file_path=output.location,
+        file_format=FileFormat.PARQUET,
+        partition=partition.partition if partition else Record(),
+        file_size_in_bytes=len(output),
+        **iceberg.data_file_statistics_from_parquet_metadata(footer, plan.statistics, plan.paths).to_serialized_dict(),
+    )
+    file.spec_id = partition.partition_spec.spec_id if partition else metadata.default_spec_id
+    if isinstance(file, SummarizedFile) and source_columns(rows.column_names):
+        file.summary = summarize(rows, file.file_size_in_bytes)
+        file.doubts = file_doubts(rows)
+    return file
+
+
+def _encoded(rows: pa.Table, options: dict[str, Any]) -> tuple[pa.Buffer, pq.FileMetaData]:
+    cuts, is_ordered = _layout(rows)
+    sink = pa.BufferOutputStream()
+    footers: list[pq.FileMetaData] = []
+    with pq.ParquetWriter(sink, rows.schema, write_page_checksum=True, metadata_collector=footers, **options) as writer:
+        for start, end in pairwise(cuts):
+            writer.write_table(rows.slice(start, end - start))
+        if is_ordered:
+            writer.add_key_value_metadata({ORDERED_KEY: b"1"})
+    return sink.getvalue(), footers[0]
+
+
+class _Plan(NamedTuple):
+    """What all files of a schema have in common. Deriving it takes longer than writing a small file."""
+
+    columns: pa.Schema
+    paths: dict[str, int]
+    candidates: Candidates
+    statistics: dict[int, iceberg.StatisticsCollector]
+
+
+def _plan_key(metadata: TableMetadata) -> Hashable:
+    settings = frozenset(item for item in metadata.properties.items() if item[0].startswith("write."))
+    return metadata.table_uuid, metadata.current_schema_id, metadata.last_column_id, settings
+
+
+@cached(LRUCache(64), key=_plan_key, lock=threading.Lock())
+def _plan_of(metadata: TableMetadata) -> _Plan:
+    schema = metadata.schema()
+    fields = iceberg.schema_to_pyarrow(schema)
+    paths = iceberg.parquet_path_to_id_mapping(schema)
+    return _Plan(
+        pa.schema(field.with_type(pa.string()) if field.type == pa.large_string() else field for field in fields),
+        paths,
+        {path: candidates_of(schema.find_type(field_id)) for path, field_id in paths.items()},
+        iceberg.compute_statistics_plan(schema, metadata.properties),
+    )
+
+
+def _layout(rows: pa.Table) -> tuple[list[int], bool]:
+    """Return the bounds of the row groups, and whether :data:`ORDERED_KEY` holds."""
+    number = next((name for name in rows.column_names if name in _NUMBERS), None)
+    if number is None or "time_ns" not in rows.column_names:
+        return [0, len(rows)], False
+    tickers = rows["ticker"]
+    times = rows["time_ns"].to_numpy()
+    numbers = rows[number].to_numpy()
+    changes = pc.not_equal(tickers[1:], tickers[:-1]).to_numpy()
+    starts = [0, *(np.flatnonzero(changes) + 1).tolist()]
+    is_grouped = len(starts) == 1 or len(pc.unique(tickers.take(starts))) == len(starts)
+    ascends = (times[1:] >= times[:-1]) & (numbers[1:] > numbers[:-1])
+    cuts = _cuts([*starts, len(rows)], times, RowBytes(rows))
+    return sorted(set(cuts)), is_grouped and bool((changes | ascends).all())
+
+
+def _cuts(starts: list[int], times: np.ndarray, sizes: RowBytes) -> Iterator[int]:
+    """Go by each row's own bytes. By their mean, a busy book among quiet ones would get row groups of any size."""
+    full_at = cache(partial(sizes.end_of, rows_max=_GROUP_ROWS, bytes_max=_GROUP_BYTES))
+    overfull_at = cache(partial(sizes.end_of, rows_max=_GROUP_ROWS * 5 // 4, bytes_max=_GROUP_BYTES * 5 // 4))
+    cut = 0
+    for start, end in pairwise(starts):
+        if max(end - start, start - cut) >= _OWN_GROUP_ROWS or end > overfull_at(cut):
+            cut = start
+        yield cut
+        while end > overfull_at(cut):
+            full = full_at(cut)
+            # Pages end between timestamps, so a timestamp in two row groups would have one of them read twice.
+            cut = full + int(np.argmax(times[full : overfull_at(cut) + 1] != times[full - 1]))
+            yield cut
+    yield starts[-1]

@@ -1,0 +1,79 @@
+"""Sends requests to an object store in parallel, because each waits tens of milliseconds."""
+
+from __future__ import annotations
+
+import os
+import threading
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor, wait
+from functools import cache, partial
+from typing import TypeVar
+
+import pyarrow as pa
+from pyiceberg.io import FileIO
+
+from relay.tables.iceberg.checked_reads import naming, unchecked
+from relay.tables.iceberg.files import is_local
+from relay.tables.iceberg.object_store import ObjectStoreIO
+from relay.tables.time_limits import check_time, under_this_limit
+
+__all__ = ["REQUESTS_MAX", "in_parallel", "prefetch", "read_each"]
+
+T = TypeVar("T")
+R = TypeVar("R")
+REQUESTS_MAX = 64
+"""How many files a caller should ask for at once."""
+_PREFETCHED_MAX = 1_000
+_DEPTH_MAX = 4
+_THREAD = threading.local()
+
+
+def in_parallel(function: Callable[[T], R], items: Sequence[T], *, location: str) -> list[R]:
+    """Return the result for each item. On a local disk threads would only compete for the interpreter.
+
+    Every call has ended before an error is raised, so that the caller can clean up.
+    """
+    depth = getattr(_THREAD, "depth", 0)
+    if len(items) < 2 or is_local(location) or depth == _DEPTH_MAX:
+        return [_in_time(function, item) for item in items]
+    futures = [_pool(os.getpid(), depth).submit(under_this_limit(_in_time), function, item) for item in items]
+    wait(futures)
+    return [future.result() for future in futures]
+
+
+def read_each(function: Callable[[T], R], items: Sequence[T], *, location: str) -> list[R]:
+    """Like :func:`in_parallel`, for work that decodes Parquet, which also gains from several cores on a local disk."""
+    if len(items) > 1 and is_local(location):
+        return list(_decoders(os.getpid()).map(under_this_limit(partial(_in_time, function)), items))
+    return in_parallel(function, items, location=location)
+
+
+def prefetch(io: FileIO, locations: Sequence[str]) -> None:
+    """Open files of an object store at once, for a reader that opens few at a time. The store keeps small ones."""
+    if len(locations) > 1 and isinstance(io, ObjectStoreIO):
+        in_parallel(lambda one: _open(io, one), locations[:_PREFETCHED_MAX], location=locations[0])
+
+
+def _in_time(function: Callable[[T], R], item: T) -> R:
+    check_time()
+    return function(item)
+
+
+def _open(io: FileIO, location: str) -> None:
+    with naming(location):
+        unchecked(io.new_input(location)).open().close()
+
+
+@cache
+def _decoders(_process: int) -> ThreadPoolExecutor:
+    """Return the decoding pool.
+
+    One thread more than cores covers waits for the GIL; more would thrash the CPU cache.
+    """
+    return ThreadPoolExecutor(pa.cpu_count() + 1, "decode")
+
+
+@cache
+def _pool(_process: int, depth: int) -> ThreadPoolExecutor:
+    """Return the pool for a nesting level. A task that waited for tasks of its own pool could deadlock it."""
+    return ThreadPoolExecutor(2 * REQUESTS_MAX, "store", setattr, (_THREAD, "depth", depth + 1))

@@ -1,0 +1,214 @@
+"""Rolls a local table back when its newest commit did not reach the disk.
+
+A job's commit holds its log offsets, so the job reads the missing records again. Nothing would bring back the rows of
+an import or a fetch, while their evidence would stay. So such a commit stays too, unless its metadata are damaged.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+import zlib
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from pyiceberg.catalog.sql import IcebergTables as CatalogRow
+from pyiceberg.catalog.sql import SqlCatalog
+from pyiceberg.exceptions import NamespaceAlreadyExistsError, ValidationError
+from pyiceberg.table import Table
+from pyiceberg.table.metadata import TableMetadata
+from pyiceberg.table.snapshots import Operation
+from sqlalchemy import delete, insert, select, update
+from sqlalchemy.exc import IntegrityError
+from sqlalchemy.orm import Session
+
+from relay.tables.iceberg.avro_files import is_whole_avro
+from relay.tables.iceberg.checked_scans import counted_files
+from relay.tables.iceberg.files import SyncedFileIO, is_local, plain_path, sync_path
+from relay.tables.iceberg.internals import listed_manifests, live_entries
+from relay.tables.iceberg.metadata_files import read_metadata
+from relay.tables.iceberg.versions import version_number
+from relay.tables.offsets import has_offsets
+from relay.tables.schema import COVERAGE_TABLE, NAMESPACE, OHLC_TABLE, SERIES_TABLES
+
+__all__ = [
+    "DAMAGE",
+    "add_table",
+    "catalog_rows",
+    "check_avro",
+    "earlier_versions",
+    "files_of",
+    "is_intact",
+    "local_tables",
+    "point_to",
+    "roll_back",
+    "set_tables",
+    "sync_newest_commit",
+]
+
+DAMAGE = (FileNotFoundError, ValidationError, ValueError, EOFError, zlib.error)
+"""What reading a missing, empty or truncated metadata file raises."""
+_LOG = logging.getLogger(__name__)
+_ABSOLUTE = re.compile(r"(file:(//)?)?/[^/]")
+"""PyIceberg writes ``file:///path``, Spark ``file:/path``."""
+
+
+def catalog_rows(catalog: SqlCatalog) -> list[CatalogRow]:
+    """Return the catalog's row of each table. One query reads them, so they are of one moment."""
+    with Session(catalog.engine) as session:
+        return list(session.scalars(select(CatalogRow).where(CatalogRow.catalog_name == catalog.name)))
+
+
+def local_tables(catalog: SqlCatalog) -> list[CatalogRow]:
+    """Return the catalog's rows of the tables on this machine's file system."""
+    return [row for row in catalog_rows(catalog) if _ABSOLUTE.match(row.metadata_location or "")]
+
+
+def add_table(catalog: SqlCatalog, namespace: str, name: str, metadata_location: str) -> bool:
+    """Enter a table without opening it; return False if another process has done so meanwhile."""
+    place = {"catalog_name": catalog.name, "table_namespace": namespace, "table_name": name}
+    try:
+        with catalog.engine.begin() as connection:
+            connection.execute(insert(CatalogRow).values(**place, metadata_location=metadata_location))
+    except IntegrityError:
+        return False
+    return True
+
+
+def set_tables(catalog: SqlCatalog, namespace: str, locations: Mapping[str, str]) -> None:
+    """Make a namespace hold exactly these tables, each given with its metadata file, in one transaction."""
+    with suppress(NamespaceAlreadyExistsError):
+        catalog.create_namespace(namespace)
+    place = {"catalog_name": catalog.name, "table_namespace": namespace}
+    with catalog.engine.begin() as connection:
+        connection.execute(delete(CatalogRow).filter_by(**place))
+        for name, location in locations.items():
+            connection.execute(insert(CatalogRow).values(**place, table_name=name, metadata_location=location))
+
+
+def roll_back(catalog: SqlCatalog, row: CatalogRow) -> None:
+    """If a table's newest commit is damaged, make its newest intact version current."""
+    head = Path(plain_path(str(row.metadata_location)))
+    if is_intact(head, newest_only=True) or _has_only_copy(row.table_name, head):
+        return
+    intact = next(filter(is_intact, earlier_versions(row, head.parent)), None)
+    if intact is None or (row.table_name == OHLC_TABLE and not _uncover(catalog, _metadata(intact).last_updated_ms)):
+        return
+    if point_to(catalog, row, f"file://{intact}"):
+        _LOG.error("table_rolled_back table=%s damaged=%s current=%s", row.table_name, head, intact)
+
+
+def _has_only_copy(name: str, head: Path) -> bool:
+    """Return whether a version's metadata are whole, and its newest commit has rows that the log does not have."""
+    if name != OHLC_TABLE and name not in SERIES_TABLES:
+        return False
+    try:
+        metadata = _metadata(head)
+        list(files_of(metadata, newest_only=True))
+    except DAMAGE:
+        return False
+    snapshot = metadata.current_snapshot()
+    if snapshot is None or snapshot.summary is None:
+        return False
+    return snapshot.summary.operation != Operation.REPLACE and not has_offsets(snapshot)
+
+
+def _uncover(catalog: SqlCatalog, after_ms: int) -> bool:
+    """Take back the coverage committed after a time, so that lost bars are fetched again if the log lacks them."""
+    for row in local_tables(catalog):
+        if (row.table_namespace, row.table_name) == (NAMESPACE, COVERAGE_TABLE):
+            head = _path(str(row.metadata_location))
+            for version in filter(is_intact, (head, *earlier_versions(row, head.parent))):
+                metadata = _metadata(version)
+                if metadata.last_updated_ms <= after_ms or not metadata.snapshots:
+                    return version == head or point_to(catalog, row, f"file://{version}")
+    return False
+
+
+def earlier_versions(row: CatalogRow, folder: Path) -> list[Path]:
+    """Return the metadata files in a folder that precede a table's current one, newest first."""
+    current = version_number(str(row.metadata_location))
+    previous = Path(row.previous_metadata_location or "").name
+    # A commit that lost a race leaves a file with the winner's number.
+    found = [path for path in folder.glob("*.metadata.json") if 0 <= version_number(path.name) < current]
+    return sorted(found, key=lambda path: (version_number(path.name), path.name == previous), reverse=True)
+
+
+def point_to(catalog: SqlCatalog, row: CatalogRow, metadata_location: str) -> bool:
+    """Make a metadata file a table's current one; return False if another process has committed meanwhile."""
+    change = (
+        update(CatalogRow)
+        .where(CatalogRow.catalog_name == catalog.name, CatalogRow.metadata_location == row.metadata_location)
+        .values(metadata_location=metadata_location, previous_metadata_location=None)
+    )
+    with catalog.engine.begin() as connection:
+        return bool(connection.execute(change).rowcount)
+
+
+def is_intact(path: Path, *, newest_only: bool = False) -> bool:
+    """Return whether a table version is in its own folder with all its files, or those of its newest commit."""
+    try:
+        metadata = _metadata(path)
+        if not (newest_only or path.is_relative_to(plain_path(metadata.location))):
+            return False
+        return all(size in (None, file.stat().st_size) for file, size in files_of(metadata, newest_only=newest_only))
+    except DAMAGE:
+        return False
+
+
+def check_avro(path: Path, size_min: int = 0) -> bytes:
+    """Return an Avro file's content, or raise ValueError if it is truncated: the decoder would read past its end."""
+    data = path.read_bytes()
+    if len(data) < size_min or not is_whole_avro(data):
+        raise ValueError(f"{path} is truncated")
+    return data
+
+
+def sync_newest_commit(table: Table) -> None:
+    """Flush a commit that Spark made to disk; its writer syncs nothing."""
+    if not is_local(table.metadata_location):
+        return
+    files = [_path(table.metadata_location), *(file for file, _ in files_of(table.metadata, newest_only=True))]
+    root = _path(table.location())
+    for path in (*files, *{folder for file in files for folder in file.parents if folder.is_relative_to(root)}):
+        sync_path(path)
+
+
+def files_of(
+    metadata: TableMetadata, *, newest_only: bool, folder: Path | None = None
+) -> Iterator[tuple[Path, int | None]]:
+    """Yield the files of the current snapshot with their recorded sizes, each before it is read.
+
+    Args:
+        folder: where the table lies, if that is not where its metadata says.
+    """
+
+    def placed(location: str) -> Path:
+        path = _path(location)
+        return path if folder is None else folder / path.relative_to(_path(metadata.location))
+
+    snapshot = metadata.current_snapshot()
+    if snapshot is None:
+        return
+    manifest_list = placed(snapshot.manifest_list)
+    yield manifest_list, None
+    manifests = listed_manifests(check_avro(manifest_list))
+    if not manifests and counted_files(snapshot):
+        raise ValueError(f"{manifest_list} is truncated")
+    for manifest in manifests:
+        if newest_only and manifest.added_snapshot_id != snapshot.snapshot_id:
+            continue
+        path = placed(manifest.manifest_path)
+        yield path, None
+        for entry in live_entries(manifest, check_avro(path, manifest.manifest_length)):
+            if not newest_only or entry.snapshot_id == snapshot.snapshot_id:
+                yield placed(entry.data_file.file_path), entry.data_file.file_size_in_bytes
+
+
+def _metadata(path: Path) -> TableMetadata:
+    return read_metadata(SyncedFileIO().new_input(str(path)))
+
+
+def _path(location: str) -> Path:
+    return Path(SyncedFileIO.parse_location(location)[2])

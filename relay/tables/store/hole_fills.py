@@ -1,0 +1,76 @@
+"""Fits rows of another source into the holes of a series whose numbers are local. Stored rows never change."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+import numpy as np
+import pyarrow as pa
+
+from relay.model.books.fill import runs_within
+from relay.model.books.stored import ReadPage
+from relay.model.evidence import Run, joined, runs_of
+from relay.model.kinds.registry import BOOK
+from relay.model.ranges import Range
+from relay.tables.read.missing import evidence_in, missing
+from relay.tables.read.series_snapshot import SeriesSnapshot
+
+__all__ = ["FreeNumbers", "book_holes", "filled_books"]
+
+
+_NEAR_NS = 10**9
+_UNSEEN_NUMBERS = 10**7
+"""Only the near end of a neighboring run is read. The run is assumed to extend by this many numbers."""
+
+
+class FreeNumbers:
+    """Numbers new runs of one ticker, so that none takes or continues the numbers of another.
+
+    Args:
+        column: the series' column of numbers.
+    """
+
+    def __init__(self, stored: SeriesSnapshot, ticker: str, column: str) -> None:
+        self._stored = stored
+        self._ticker = ticker
+        self._column = column
+        self._given: list[Run] = []
+
+    def numbered(self, rows: pa.Table) -> pa.Table:
+        """Give consecutive numbers to rows that ascend in time. Like a feed's, the numbers start near their time."""
+        first_ns = rows["time_ns"][0].as_py()
+        last_ns = rows["time_ns"][-1].as_py()
+        first = self._first_free(first_ns, last_ns, len(rows))
+        self._given.append(Run(first, first + len(rows) - 1, first_ns, last_ns))
+        at = rows.schema.get_field_index(self._column)
+        return rows.set_column(at, rows.schema.field(at), pa.array(np.arange(first, first + len(rows))))
+
+    def _first_free(self, first_ns: int, last_ns: int, count: int) -> int:
+        near = Range(first_ns - _NEAR_NS, last_ns + _NEAR_NS)
+        inside, _ = self._stored.runs(self._ticker, near)
+        outside = runs_of(self._stored.neighbors(self._ticker, near), self._column)
+        taken = [(run.first, run.last) for run in self._given]
+        for run in joined([*inside, *outside]):
+            low = run.first - (_UNSEEN_NUMBERS if run.first_ns < near.start_ns else 0)
+            high = run.last + (_UNSEEN_NUMBERS if run.last_ns >= near.end_ns else 0)
+            taken.append((low, high))
+        wanted = first_ns // 1000
+        choices = [wanted, *(high + 2 for _, high in taken), *(low - count - 1 for low, _ in taken)]
+        free = (one for one in choices if all(one > high + 1 or one + count < low for low, high in taken))
+        return min(free, key=lambda one: abs(one - wanted))
+
+
+def book_holes(stored: SeriesSnapshot, ticker: str, wanted: Iterable[Range]) -> list[Range]:
+    """Return the parts of ascending ranges in which the stored book is not known."""
+    return [hole for one in wanted for hole in missing(BOOK, evidence_in(stored, BOOK, ticker, one, ()), one)]
+
+
+def filled_books(source: ReadPage, holes: Iterable[Range], numbers: FreeNumbers) -> Iterator[pa.Table]:
+    """Yield the runs to store. Each is held in memory, so cut long holes into parts.
+
+    A run proves the time from its first row to its last. Store a span without numbers for that time too, widened by a
+    nanosecond where it meets another run: by numbers alone, the moment between two runs is not proved.
+    """
+    for hole in holes:
+        for run in runs_within(source, hole):
+            yield numbers.numbered(run)

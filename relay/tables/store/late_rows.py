@@ -1,0 +1,49 @@
+"""Drops a feed's late rows if the table has meanwhile got them from a file, under other numbers.
+
+Rows may wait for hours in the event log or in an ingestor's spill, where a fetch or a fill cannot see them. Books and
+other states need none of this: where their runs overlap, a read follows one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import TICK
+from relay.model.kinds.tick.matching import is_local
+from relay.model.sources import archive_source
+from relay.tables.read.matching import match_rows, stored_near
+from relay.tables.read.series_snapshot import SeriesSnapshot
+
+__all__ = ["without_twins"]
+
+
+def without_twins(rows: pa.Table, kind: Kind, snapshot: Callable[[], SeriesSnapshot], *, before_ns: int) -> pa.Table:
+    """Return the rows that no file has given. Only those before a time are looked up, so prompt rows cost no read."""
+    if kind.has_state or kind.no_feed or not len(rows):
+        return rows
+    is_late = rows["time_ns"].to_numpy() < before_ns
+    if kind is TICK and is_late.any():
+        is_late &= is_local(rows[kind.storage.number].to_numpy())
+    places = np.flatnonzero(is_late)
+    if not len(places):
+        return rows
+    stored = snapshot()
+    tickers = rows["ticker"].take(places)
+    is_kept = np.ones(len(rows), bool)
+    for ticker in pc.unique(tickers).to_pylist():
+        own = places[pc.equal(tickers, ticker).to_numpy()]
+        is_kept[own] = ~_have_twins(rows.take(own), kind, stored)
+    return rows if is_kept.all() else rows.filter(is_kept)
+
+
+def _have_twins(rows: pa.Table, kind: Kind, stored: SeriesSnapshot) -> np.ndarray:
+    is_archived = pc.starts_with(pc.field("fetched_from"), archive_source(""))
+    of_files = stored_near(stored, kind, rows).filter(pc.field("imported_from").is_valid() | is_archived)
+    # The log may hold a record twice, and rows without ids are matched one for one.
+    _, firsts, places = np.unique(rows[kind.storage.number].to_numpy(), return_index=True, return_inverse=True)
+    return np.asarray(match_rows(kind, rows.take(firsts), of_files).is_stored[places])

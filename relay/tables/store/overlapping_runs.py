@@ -1,0 +1,188 @@
+"""Drops the rows that another ingestor has stored under other numbers (decision 0085).
+
+An ingestor that is cut off from the manager keeps its feeds, while the manager gives them to another one. Their runs
+then cover the same time. Trades with ids of the exchange need none of this, and a read of a book follows one run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.matching import RECEIPT_LAG_NS
+from relay.model.kinds.registry import BOOK
+from relay.model.kinds.tick.matching import is_local
+from relay.model.ranges import Range
+from relay.tables.read.matching import contents_of
+
+__all__ = ["DeduplicatedRows", "interrupted_tickers", "without_overlaps"]
+
+_AHEAD_NS = 2 * 10**9
+"""How far the older attempt may be ahead of the newer one in the log."""
+_LATE_NS = 60 * 10**9
+"""A row that is older on receipt is the state with which a subscription begins, and widens no search."""
+
+
+class DeduplicatedRows(NamedTuple):
+    """The rows to store.
+
+    Attributes:
+        contested: by ticker, the time up to which the table has rows of other runs than its highest.
+    """
+
+    rows: pa.Table
+    contested: dict[str, int]
+
+
+def without_overlaps(
+    rows: pa.Table,
+    kind: Kind,
+    read: Callable[[list[str], Range], pa.Table],
+    *,
+    highest: Mapping[str, int],
+    contested: Mapping[str, int],
+) -> DeduplicatedRows:
+    """Return a feed's rows without those that another run has. Rows that only continue their run cost no read.
+
+    Args:
+        read: returns the stored rows of some tickers.
+        highest: the highest stored number of the tickers for which it is known.
+        contested: from earlier results.
+    """
+    if kind is BOOK or kind.no_feed or not len(rows):
+        return DeduplicatedRows(rows, {})
+    if not (tickers := interrupted_tickers(rows, kind.storage.number, highest, contested)):
+        return DeduplicatedRows(rows, {})
+    places = np.flatnonzero(pc.is_in(rows["ticker"], pa.array(tickers)).to_numpy())
+    offered = rows.take(places)
+    times = offered["time_ns"].to_numpy()
+    recent = np.maximum(times, pc.fill_null(offered["received_ns"], 0).to_numpy() - _LATE_NS)
+    start_ns = int(min(recent.min(), times.max()))
+    stored = read(tickers, Range(max(0, start_ns - RECEIPT_LAG_NS), int(times.max()) + RECEIPT_LAG_NS))
+    stored_places = _places(stored)
+    is_kept = np.ones(len(rows), bool)
+    reach = {}
+    for ticker, own in _places(offered).items():
+        sides = _Sides(kind, stored, stored_places.get(ticker, own[:0]), offered, own)
+        is_kept[places[own]] = sides.resolve()
+        if contested_ns := sides.contested_ns(highest.get(ticker, 0)):
+            reach[ticker] = contested_ns
+    return DeduplicatedRows(rows if is_kept.all() else rows.filter(is_kept), reach)
+
+
+def interrupted_tickers(
+    rows: pa.Table, number: str, highest: Mapping[str, int], contested: Mapping[str, int]
+) -> list[str]:
+    """Return the tickers with local numbers whose rows do not simply follow all stored ones."""
+    if not is_local(rows[number].to_numpy()).any():
+        return []
+    found = []
+    totals = rows.group_by("ticker").aggregate(
+        [(number, "min"), (number, "max"), (number, "count"), ("time_ns", "min")]
+    )
+    names = ["ticker", f"{number}_min", f"{number}_max", f"{number}_count", "time_ns_min"]
+    for ticker, first, last, count, first_ns in zip(*(totals[name].to_pylist() for name in names), strict=True):
+        is_next = highest.get(ticker) == first - 1 and last - first + 1 == count
+        if is_local(first) and not (is_next and first_ns > contested.get(ticker, 0)):
+            found.append(ticker)
+    return found
+
+
+def _places(rows: pa.Table) -> dict[str, Any]:
+    """Return the indexes of each ticker's rows."""
+    if not len(rows):
+        return {}
+    names = rows["ticker"].combine_chunks().dictionary_encode()
+    codes = names.indices.to_numpy()
+    parts = np.split(np.argsort(codes, kind="stable"), np.cumsum(np.bincount(codes))[:-1])
+    return dict(zip(names.dictionary.to_pylist(), parts, strict=True))
+
+
+class _Sides:
+    """One ticker's stored and offered rows, each number once, ascending. Stored rows always stay."""
+
+    def __init__(self, kind: Kind, stored: pa.Table, old: Any, offered: pa.Table, new: Any) -> None:
+        self._kind = kind
+        self._sides = (stored, old), (offered, new)
+        numbers, self._firsts, self._inverse = np.unique(
+            self._column(kind.storage.number), return_index=True, return_inverse=True
+        )
+        self._numbers = numbers
+        self._times = self._column("time_ns")[self._firsts]
+        self._received = self._column("received_ns")[self._firsts]
+        self._is_stored = self._firsts < len(old)
+        self._is_kept = self._is_stored.copy()
+        # One attempt skips a single number where its times step back. Those two runs are no rivals.
+        starts = [0, *(np.flatnonzero(np.diff(numbers) > 2) + 1).tolist()]
+        self._runs = [slice(*ends) for ends in zip(starts, [*starts[1:], len(numbers)], strict=True)]
+
+    def resolve(self) -> Any:
+        """Return which offered rows are stored. The highest run goes first, so that it stays whole."""
+        for run in reversed(self._runs):
+            if not self._is_stored[run].all():
+                self._is_kept[run] = self._is_stored[run] | ~self._is_rivaled(run)
+        return self._is_kept[self._inverse[len(self._sides[0][1]) :]]
+
+    def contested_ns(self, highest: int) -> int:
+        """Return until when rows of the highest run may have twins in the table; 0 if no other run reaches its rows."""
+        if self._numbers[-1] < highest:
+            return int(self._times.max()) + RECEIPT_LAG_NS
+        lower = slice(0, self._runs[-1].start)
+        times = self._times[lower][self._is_kept[lower]]
+        if not len(times) or times.max() < self._times[self._runs[-1]].min():
+            return 0
+        return int(times.max()) + RECEIPT_LAG_NS
+
+    def _is_rivaled(self, run: slice) -> Any:
+        times = self._times[run]
+        is_rivaled = np.zeros(len(times), bool)
+        for other in self._runs:
+            theirs = np.flatnonzero(self._is_kept[other]) + other.start
+            if other == run or not len(theirs):
+                continue
+            first_ns = self._times[theirs].min()
+            last_ns = self._times[theirs].max()
+            if other.start > run.start:
+                # Otherwise the older attempt would store a fragment at the end of each micro-batch.
+                is_just_ahead = first_ns < last_ns < times.max() <= last_ns + _AHEAD_NS
+                is_rivaled |= (times > first_ns) & ((times < last_ns) | is_just_ahead)
+            is_rivaled |= self._has_twins(run, theirs, is_later=other.start < run.start)
+        return is_rivaled
+
+    def _has_twins(self, run: slice, theirs: Any, *, is_later: bool) -> Any:
+        has_twins = np.zeros(run.stop - run.start, bool)
+        ours = self._near(np.arange(run.start, run.stop), theirs)
+        if not len(ours):
+            return has_twins
+        their_contents = self._contents(self._near(theirs, ours))
+        our_contents = self._contents(ours)
+        has_twins[ours - run.start] = pc.is_in(our_contents, their_contents, skip_nulls=True)
+        # Only a run's first number is the clock's microsecond.
+        is_first = is_later and ours[0] == run.start and self._numbers[run.start] >= self._received[run.start] // 1_000
+        if self._kind.has_state and is_first and our_contents[0] == their_contents[-1]:
+            # Any subscription may begin with the state at which the last one has ended.
+            has_twins[0] = False
+        return has_twins
+
+    def _near(self, places: Any, others: Any) -> Any:
+        times = self._times[places]
+        is_near = (times >= self._times[others].min() - RECEIPT_LAG_NS) & (
+            times <= self._times[others].max() + RECEIPT_LAG_NS
+        )
+        return places[is_near]
+
+    def _contents(self, places: Any) -> pa.Array:
+        (stored, old), (offered, new) = self._sides
+        wanted = self._firsts[places]
+        is_old = wanted < len(old)
+        parts = stored.take(old[wanted[is_old]]), offered.take(new[wanted[~is_old] - len(old)])
+        contents = pa.concat_arrays([contents_of(self._kind, part) for part in parts])
+        return contents.take(np.argsort(np.argsort(~is_old, kind="stable")))
+
+    def _column(self, name: str) -> Any:
+        return np.concatenate([rows[name].take(places).fill_null(0).to_numpy() for rows, places in self._sides])

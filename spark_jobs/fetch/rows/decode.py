@@ -1,0 +1,151 @@
+"""A record of fetched rows → rows of its kind's table, of ``market.spans`` and of ``market.coverage``. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import groupby
+from typing import Any, NamedTuple
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from google.protobuf.message import DecodeError
+
+from relay.model.evidence import Span, SpanSource
+from relay.model.kinds.kind import Kind
+from relay.model.kinds.registry import TICK, series_kind
+from relay.model.ranges import Range, subtract, union
+from relay.model.sources import is_fetched_source
+from relay.model.times import TIME_NS_MAX
+from relay.protocol.codes import RejectReason
+from relay.protocol.envelope import EnvelopeError, decode_record
+from relay.protocol.past_rows import row_count
+from relay.protocol.released import current_record
+from relay.protocol.v1.market_pb2 import PastRows
+from relay.tables.rows.spans import span_row
+from spark_jobs.fetch.rows.trades import check_trades, trade_rows
+from spark_jobs.runtime.records import RawRecord
+from spark_jobs.ticks.checks import AHEAD_NS_MAX, TICK_TIME_NS_MIN, check_ticker
+
+__all__ = ["Fetched", "read_fetched", "receipt_of", "span_rows"]
+
+
+class Fetched(NamedTuple):
+    """A valid record, and its rows."""
+
+    record: RawRecord
+    message: PastRows
+    rows: pa.Table
+
+
+def read_fetched(record: RawRecord) -> Fetched:
+    """Decode and check a record.
+
+    Raises:
+        ValueError, PeerError: what is wrong with it.
+    """
+    message = current_record(decode_record(record.value or b"")[1])
+    if not isinstance(message, PastRows):
+        raise EnvelopeError(RejectReason.WRONG_TOPIC, f"expected PastRows, got {type(message).__name__}")
+    check_ticker(message.ticker, record.key or b"")
+    kind = series_kind(message.kind)
+    latest_ns = min(TIME_NS_MAX, message.fetched_at + AHEAD_NS_MAX)
+    claims: list[Any] = [message.covered, *message.spans]
+    faults = {
+        "ranges that end before the fetch": any(not one.start <= one.end <= latest_ns for one in claims),
+        "counts in 31 bits": max(message.attempt, message.batch_index, message.total_rows >> 32) >= 2**31,
+        "a fetch before 2100": message.fetched_at > TIME_NS_MAX,
+        "the source api or archive:NAME": message.source and not is_fetched_source(message.source),
+        "trades as columns, and other rows as messages": message.messages if kind is TICK else message.taker_buys,
+    }
+    if expected := [text for text, is_wrong in faults.items() if is_wrong]:
+        raise ValueError(f"expected {' and '.join(expected)}")
+    check_trades(message)
+    rows = trade_rows(record, message) if kind is TICK else _message_rows(kind, record, message)
+    times = pc.min_max(rows["time_ns"]).as_py()
+    if len(rows) and not TICK_TIME_NS_MIN <= times["min"] <= times["max"] <= latest_ns:
+        raise ValueError("expected times from 1985 until the fetch")
+    at = rows.schema.get_field_index("fetched_from")
+    source = pa.repeat(pa.scalar(message.source or None, pa.string()), len(rows))
+    return Fetched(record, message, rows.set_column(at, rows.schema.field(at), source))
+
+
+def _message_rows(kind: Kind, record: RawRecord, fetched: PastRows) -> pa.Table:
+    try:
+        messages: list[Any] = [kind.message.FromString(one) for one in fetched.messages]
+    except DecodeError as error:
+        raise ValueError(f"expected messages of the kind {kind.name}: {error}") from error
+    for message in messages:
+        message.ticker = fetched.ticker
+        message.received_at = 0
+    return kind.storage.series_table(messages, [record.partition] * len(messages), [record.offset] * len(messages))
+
+
+def span_rows(records: Sequence[PastRows], *, deleted: Sequence[Range] = ()) -> Iterator[dict[str, Any]]:
+    """Yield the ``market.spans`` rows for consecutive records of an attempt, with the source of each part.
+
+    Args:
+        deleted: time whose rows are kept out of the table, because it was deleted after they were fetched.
+    """
+    for source, group in groupby(records, lambda record: record.source):
+        own = list(group)
+        first = own[0]
+        for index, span in enumerate(_joined_spans(own, deleted)):
+            origin = f"{first.job_id}/{first.attempt}/{first.batch_index}/{index}"
+            yield span_row(
+                first.ticker, span, source=SpanSource.FETCH, origin=origin, kind=first.kind, fetched_from=source or None
+            )
+
+
+def _joined_spans(records: Sequence[PastRows], deleted: Sequence[Range]) -> list[Span]:
+    numbered: list[Span] = []
+    whole: list[Range] = []
+    for span in (span for record in records for span in _spans(record)):
+        before = numbered[-1] if numbered else None
+        if span.first is None and span.last is None:
+            whole += subtract(Range(span.start_ns, span.end_ns), deleted)
+        elif before and before.first is None and span.first is None and before.end_ns == span.start_ns:
+            numbered[-1] = span._replace(start_ns=before.start_ns)
+        else:
+            numbered.append(span)
+    return [*numbered, *(Span(one.start_ns, one.end_ns) for one in union(whole))]
+
+
+def _spans(record: PastRows) -> Iterator[Span]:
+    for one in record.spans:
+        first, last = (getattr(one, name) if one.HasField(name) else None for name in ("first_number", "last_number"))
+        yield Span(one.start, one.end, first, last)
+    if record.taker_buys and record.covered.start < record.covered.end:
+        # The ids prove this time. The span only names its source, and has no effect without the trade.
+        yield Span(record.covered.start, record.covered.end, last=record.first_number + len(record.taker_buys) - 1)
+
+
+def receipt_of(records: Sequence[Fetched], *, refusal: tuple[str, str] | None = None) -> dict[str, Any]:
+    """Return the row of ``market.coverage`` that tells the manager how far an attempt is stored. It covers no time.
+
+    Args:
+        refusal: error code and text, if the records' rows were not stored. That ends the request.
+    """
+    record, last, _ = records[-1]
+    code, text = refusal or (last.error_code, last.error_message)
+    return {
+        "job_id": last.job_id,
+        "attempt": last.attempt,
+        "batch_index": last.batch_index,
+        "is_last": last.is_last or refusal is not None,
+        "status": "PARTIAL" if code else "OK",
+        "ticker": last.ticker,
+        "period_seconds": 0,
+        "covered": [],
+        "provisional": [],
+        "unknown": [],
+        "is_bracketed": True,
+        "settling_seconds": 0,
+        "rows": 0 if refusal else sum(row_count(one.message) for one in records),
+        "total_rows": last.total_rows,
+        "source": last.ticker.rpartition(".")[2],
+        "fetched_at_ns": records[0].message.fetched_at,
+        "error_code": code or None,
+        "error_message": text or None,
+        "log_partition": record.partition,
+        "log_offset": record.offset,
+    }

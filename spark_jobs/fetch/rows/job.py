@@ -1,0 +1,84 @@
+"""The job for fetched rows of every kind. It commits the rows, then their spans, then each attempt's receipt."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+
+import pyarrow as pa
+
+from relay.eventlog import PAST_TOPIC, LogIdentity
+from relay.model.kinds.registry import KINDS, TICK
+from relay.protocol.topics import outcome_topic
+from relay.protocol.v1 import request_pb2
+from relay.tables.errors import DamagedTableError
+from relay.tables.schema import (
+    COVERAGE_TABLE,
+    NAMESPACE,
+    QUARANTINE_TABLE,
+    SERIES_TABLES,
+    SPANS_TABLE,
+    TABLE_COLUMNS,
+    TICKS_TABLE,
+)
+from relay.tables.writer import TableWriter
+from spark_jobs.fetch.rows.step import PastParameters, PastResult, past_step
+from spark_jobs.runtime.stream_job import BatchEnd, JobContext, StreamJob, StreamSpec
+from spark_jobs.runtime.table_sink import TableSink
+from spark_jobs.sink.turns import TICK_WRITERS
+
+__all__ = ["PAST", "PastJob"]
+
+PAST = "past"
+_BATCH_RECORDS_MAX = 64
+"""About two million trades. Bounded because the sink of live ticks waits while a micro-batch runs."""
+
+
+class PastJob(StreamJob[PastParameters, PastResult]):
+    """Keeps its offsets in ``market.coverage``. A record that is read twice adds no row."""
+
+    def __init__(self, context: JobContext, tables: TableWriter) -> None:
+        # A shard has all records of a ticker, so executors help only where there are more machines.
+        in_driver = 4 if context.is_cluster else _BATCH_RECORDS_MAX
+        spec = StreamSpec(PAST, (context.topic(PAST_TOPIC),), 0, _BATCH_RECORDS_MAX, driver_records_max=in_driver)
+        super().__init__(context, spec, past_step)
+        self._tables = tables
+        self.turn = TICK_WRITERS.turn
+
+    def restore(self, identities: Mapping[str, LogIdentity]) -> dict[str, Mapping[int, int]]:
+        [topic] = self.spec.topics
+        self._sink = TableSink(self._tables, PAST, topic, identities[topic], self.context.counters)
+        self._sink.rewind(self.context.log, (COVERAGE_TABLE, QUARANTINE_TABLE))
+        return {topic: self._sink.least(self._sink.stored(COVERAGE_TABLE))}
+
+    def parameters(self, control: pa.Table, executor_cores: int) -> Sequence[PastParameters]:  # noqa: ARG002
+        self.states = [b""] * max(executor_cores, 1)
+        writers = {TICK.name: self._tables.series_writer(TICKS_TABLE)}
+        for kind in KINDS.values():
+            if kind.storage.number and kind is not TICK:
+                # A damaged table of books must not stop the fetching of trades.
+                with suppress(DamagedTableError):
+                    writers[kind.name] = self._tables.series_writer(kind.storage.table)
+        return [PastParameters(writers, self.context.clock() // 1000)] * len(self.states)
+
+    def publish(self, results: Sequence[PastResult], end: BatchEnd) -> None:
+        def table(name: str, field: str) -> pa.Table:
+            return pa.Table.from_pylist([row for one in results for row in getattr(one, field)], TABLE_COLUMNS[name])
+
+        counters = self.context.counters
+        quarantined = self._sink.append(QUARANTINE_TABLE, table(QUARANTINE_TABLE, "quarantine"), end)
+        counters.add(f"{PAST}.records.quarantined", quarantined)
+        for name in SERIES_TABLES:
+            files = [part for result in results for part in result.files.get(name, ())]
+            if not any(part.files for part in files):
+                continue
+            if name == TICKS_TABLE:
+                TICK_WRITERS.note(files)
+            counters.add(f"{PAST}.rows", self._tables.commit_series(name, files))
+        spans = table(SPANS_TABLE, "spans")
+        if len(spans):
+            self._tables.merge_spans(spans)
+        self._sink.append(COVERAGE_TABLE, table(COVERAGE_TABLE, "receipts"), end)
+        for job_id, attempt in {(row["job_id"], row["attempt"]) for result in results for row in result.receipts}:
+            ready = request_pb2.HistoryReadyNotification(job_id=job_id, attempt=attempt, namespace=NAMESPACE)
+            self.context.notifier.send(outcome_topic(job_id).encode(), ready)

@@ -1,0 +1,87 @@
+"""The columns of fetched trades → rows of ``market.ticks``. No I/O."""
+
+from __future__ import annotations
+
+from decimal import Decimal
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+
+from relay.model.contracts import AmountUnit
+from relay.model.scaled import INT64_MAX, STORED_DECIMALS, stored_number
+from relay.protocol.v1 import market_pb2
+from spark_jobs.runtime.records import RawRecord
+from spark_jobs.ticks.decode import ticks_table
+
+__all__ = ["check_trades", "trade_rows"]
+
+_NUMBER_MAX = 10**18
+
+
+def check_trades(message: market_pb2.PastRows) -> None:
+    """Raise ``ValueError`` or ``PeerError`` for invalid columns."""
+    count = len(message.taker_buys)
+    columns = message.times, message.prices, message.amounts
+    if any(len(column) != 8 * count for column in columns):
+        raise ValueError(f"expected {count} values in each column")
+    _, prices, amounts = (np.frombuffer(column, "<i8") for column in columns)
+    numbers = [message.first_number, *(n for span in message.spans for n in (span.first_number, span.last_number))]
+    faults = {
+        "prices and amounts above zero": count and min(prices.min(), amounts.min()) <= 0,
+        f"at most {STORED_DECIMALS} decimals": max(message.price_decimals, message.amount_decimals) > STORED_DECIMALS,
+        "a contract size above zero": message.contract_size and stored_number(message.contract_size) <= 0,
+        "an exchange's id for each trade, or none": len(message.exchange_ids) not in (0, count),
+        "ids below 10^18": max(numbers) + count > _NUMBER_MAX,
+    }
+    if expected := [text for text, is_wrong in faults.items() if is_wrong]:
+        raise ValueError(f"expected {' and '.join(expected)}")
+
+
+def trade_rows(record: RawRecord, message: market_pb2.PastRows) -> pa.Table:
+    """Return the trades as a feed would have stored them after a gap."""
+    times, prices, amounts = (np.frombuffer(one, "<i8") for one in (message.times, message.prices, message.amounts))
+    count = len(times)
+    (quotes, quote_decimals, lacks_quote) = _quotes(message, prices, amounts)
+
+    def same(value: object, kind: pa.DataType) -> pa.Array:
+        return pa.repeat(pa.scalar(value, kind), count)
+
+    numbers = np.arange(message.first_number, message.first_number + count)
+    is_block = np.isin(numbers, list(message.block_numbers))
+    return ticks_table(
+        {
+            "ticker": same(message.ticker, pa.string()),
+            "trade_number": numbers,
+            "is_block": pa.array(is_block, mask=~is_block),
+            "time_ns": times,
+            "price": prices,
+            "price_decimals": np.full(count, message.price_decimals),
+            "amount": amounts,
+            "amount_decimals": np.full(count, message.amount_decimals),
+            "quote_amount": pa.array(quotes, mask=lacks_quote),
+            "quote_decimals": quote_decimals,
+            "taker_buy": np.frombuffer(message.taker_buys, np.uint8) != 0,
+            "backfill": same(True, pa.bool_()),
+            "received_ns": same(0, pa.int64()),
+            "exchange_trade_id": list(message.exchange_ids) or same(None, pa.string()),
+            "sequence": same(None, pa.int64()),
+            "log_partition": same(record.partition, pa.int32()),
+            "log_offset": same(record.offset, pa.int64()),
+        }
+    )
+
+
+def _quotes(message: market_pb2.PastRows, prices: Any, amounts: Any) -> tuple[Any, Any, Any]:
+    """Return the units and the decimals of the quote amounts, and which of them do not fit."""
+    if not message.contract_size:
+        decimals = message.price_decimals + message.amount_decimals
+        lacking = (prices > INT64_MAX // amounts) | (decimals > STORED_DECIMALS)
+        return prices * amounts, np.full(len(prices), decimals), lacking
+    unit = AmountUnit(Decimal(message.contract_size), message.is_inverse)
+    quotes = [
+        unit.scaled_quote(price, message.price_decimals, amount, message.amount_decimals)
+        for price, amount in zip(prices.tolist(), amounts.tolist(), strict=True)
+    ]
+    units = np.array([min(one, INT64_MAX) for one, _ in quotes], np.int64)
+    return units, np.array([places for _, places in quotes], np.int64), units == INT64_MAX

@@ -1,1 +1,0 @@
-"""Table maintenance: compaction, snapshot expiry and orphan removal."""

@@ -1,0 +1,1 @@
+"""Snapshots of the state of the bars and triggers jobs."""

@@ -1,0 +1,74 @@
+"""Whether a standing recording would fetch deleted time again if the deletion's record were dropped."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Sequence
+from contextlib import ExitStack, suppress
+from typing import Any
+
+from relay.config.forms import split_endpoints
+from relay.model.contracts import matches_market
+from relay.protocol.envelope import EnvelopeError, decode, encode
+from relay.protocol.recordings import BARS
+from relay.protocol.registry import Channel
+from relay.protocol.v1.recording_pb2 import Recording, RecordingReply, RecordingRequest
+from relay.tables.rows.deleted import Deletion
+from relay.transport import Poller, SocketKind, new_context, open_socket, receive, send
+from spark_jobs.runtime.settings import JobSettings
+
+__all__ = ["ask_recordings", "would_be_refetched"]
+
+_ANSWER_S = 10
+
+
+def would_be_refetched(deletion: Deletion, recordings: Iterable[Recording]) -> bool:
+    """Return whether a recording reaches into time that a deletion keeps empty."""
+    for recording in recordings:
+        if not matches_market(deletion.ticker, recording.name):
+            continue
+        start_ns = recording.since or recording.added_at
+        series = [*((kind, 0) for kind in recording.kinds), *((BARS, period) for period in recording.periods)]
+        for kind, period in series:
+            is_concerned = deletion.concerns(deletion.ticker, kind, period)
+            if is_concerned and any(span.end_ns > start_ns for span in deletion.kept_empty(kind, period)):
+                return True
+    return False
+
+
+def ask_recordings(settings: JobSettings) -> list[Recording] | None:
+    """Return the recordings of all users; None if no manager answers."""
+    # At the default address there may be the manager of other tables.
+    if "manager_request_endpoint" not in settings.model_fields_set:
+        return None
+    with ExitStack() as opened:
+        context = new_context(key=settings.own_key())
+        opened.callback(context.term)
+        sockets = []
+        for endpoint in split_endpoints(settings.manager_request_endpoint):
+            sockets.append(open_socket(context, SocketKind.DEALER, connect=[endpoint], server="manager"))
+            opened.callback(sockets[-1].close, 0)
+        recordings: list[Recording] = []
+        offset = 0
+        while (page := _page(sockets, offset)) is not None:
+            recordings += [state.recording for state in page.states]
+            offset = page.next_offset
+            if not offset:
+                return recordings
+    return None
+
+
+def _page(sockets: Sequence[Any], offset: int) -> RecordingReply | None:
+    """Ask every manager; only the leader answers with a page."""
+    for socket in sockets:
+        send(socket, encode(RecordingRequest(action=RecordingRequest.LIST, offset=offset)))
+    poller = Poller(sockets)
+    deadline = time.monotonic() + _ANSWER_S
+    while time.monotonic() < deadline:
+        poller.wait(100)
+        for frames in filter(None, map(receive, sockets)):
+            with suppress(EnvelopeError):
+                reply = decode(frames, Channel.CLIENT_REPLY).message
+                if isinstance(reply, RecordingReply):
+                    return reply
+    return None

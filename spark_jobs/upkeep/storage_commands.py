@@ -1,0 +1,122 @@
+"""``relay backup``, ``relay restore`` and ``relay data rebuild-catalog``. They find the tables as the jobs do."""
+
+from __future__ import annotations
+
+import signal
+from pathlib import Path
+
+import click
+
+from relay.config import load_settings
+from relay.errors import SettingsError
+from relay.gateway.settings import GatewaySettings
+from relay.supervisor.folder.backup import Server, back_up
+from relay.supervisor.folder.data_folder import check_data_folder
+from relay.supervisor.folder.restore import restore_server
+from relay.tables.settings import TableSettings, folder_tables
+from spark_jobs.runtime.data_folder import data_folder_of
+from spark_jobs.runtime.settings import JobSettings
+
+__all__ = ["backup", "rebuild", "restore"]
+
+_config_option = click.option("--config", type=click.Path(path_type=Path), help="Settings file (TOML, table [job]).")
+
+
+@click.command("backup")
+@click.argument("folder", type=click.Path(path_type=Path))
+@click.option(
+    "--data",
+    type=click.Path(path_type=Path),
+    help="Data folder of relay up; with --config, the folder that holds manager/.  [default: .data]",
+)
+@_config_option
+def backup(folder: Path, data: Path | None, config: Path | None) -> None:
+    """Copy the tables, recordings, triggers and keys into FOLDER. The platform may be running.
+
+    FOLDER is new, or an earlier backup of the same tables; then only what is new is copied.
+
+    To restore, run `relay up --data FOLDER`, or on a server with PostgreSQL and S3 `relay restore FOLDER`.
+    """
+    source = _data_folder(data)
+    target = check_data_folder(folder)
+    server = _server(config) if config is not None or data is None else None
+    before = signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        copied = back_up(source, target, server=server)
+    finally:
+        signal.signal(signal.SIGTERM, before)
+    size = sum(file.stat().st_size for file in target.rglob("*") if file.is_file())
+    advice = f"restore it with: relay restore {target}" if server else f"open it with: relay up --data {target}"
+    origin = f"the server's tables and {source}" if server else source
+    click.echo(f"copied {copied / 1e6:,.1f} MB to {target}, which holds {size / 1e6:,.1f} MB of {origin}; {advice}")
+    if server is not None and not any(target.glob("manager*/jobs.*")):
+        click.echo(
+            f"warning: found no job table in {source / 'manager'}, so the backup has no recordings and triggers; "
+            "name the folder that holds manager/ with --data",
+            err=True,
+        )
+
+
+@click.command("restore")
+@click.argument("folder", type=click.Path(path_type=Path))
+@click.option("--replace", is_flag=True, help="Replace tables that hold rows. Rows newer than the backup are lost.")
+@click.option("--data", type=click.Path(path_type=Path), help="The folder that holds manager/.  [default: .data]")
+@_config_option
+def restore(folder: Path, data: Path | None, config: Path | None, *, replace: bool) -> None:
+    """Put the backup in FOLDER on a server with PostgreSQL and S3. Stop all other parts first.
+
+    FOLDER may also be a stopped data folder of `relay up`, which moves its data to the server.
+    """
+    server = _server(config)
+    if server is None:
+        raise SettingsError(
+            "expected the server's tables in --config or RELAY_JOB_CATALOG_URI, found neither. Without a server, a "
+            f"backup needs no restoring: run `relay up --data {folder}`"
+        )
+    restore_server(check_data_folder(folder), _data_folder(data), server, replace_tables=replace, report=click.echo)
+
+
+@click.command("rebuild-catalog")
+@click.option("--dry-run", is_flag=True, help="Show what would change, and change nothing.")
+@click.option("--data", type=click.Path(path_type=Path), help="Data folder of `relay up`.  [default: .data]")
+@_config_option
+def rebuild(data: Path | None, config: Path | None, *, dry_run: bool) -> None:
+    """Rebuild a lost or outdated catalog from the files of the tables. The platform may be running."""
+    from relay.tables.backup.rebuild import rebuild_catalog
+
+    server = _server(config) if config is not None or data is None else None
+    repairs = rebuild_catalog(server.tables if server else _folder_tables(data), dry_run=dry_run)
+    for repair in repairs:
+        state = "outdated" if repair.was else "missing"
+        click.echo(f"{repair.table}: {state}; {'would use' if dry_run else 'now at'} version {repair.version.number}")
+        if repair.rival is not None:
+            click.echo(
+                f"warning: {repair.rival.location} has the same number and was written later. It is left out; repeat "
+                "any import or deletion that ran when the catalog was lost",
+                err=True,
+            )
+    if not repairs:
+        click.echo("the catalog is current")
+
+
+def _data_folder(data: Path | None) -> Path:
+    return check_data_folder(data_folder_of(data))
+
+
+def _folder_tables(data: Path | None) -> TableSettings:
+    lake = _data_folder(data) / "lake"
+    if not lake.is_dir():
+        raise SettingsError(f"expected a data folder with tables at {lake.parent}, found none; check --data")
+    return folder_tables(lake)
+
+
+def _server(config: Path | None) -> Server | None:
+    """Return None unless the settings name tables of their own."""
+    settings = load_settings(JobSettings, config_file=config)
+    if "catalog_uri" not in settings.model_fields_set:
+        if config is not None:
+            raise SettingsError(f"expected catalog_uri in the table [job] of {config}, found none; add it")
+        return None
+    keys = settings.open_keys()
+    is_simulated = load_settings(GatewaySettings, config_file=config).simulated
+    return Server(settings.tables(), keys.path if keys else None, is_simulated)

@@ -1,0 +1,331 @@
+"""`relay import --fill`: two installations with different outages merge into one, and stored rows never change."""
+
+import json
+import shutil
+import time
+from decimal import Decimal
+
+import click
+import pyarrow as pa
+import pyarrow.compute as pc
+import pyarrow.parquet as pq
+import pytest
+import tomlkit
+from click.testing import CliRunner
+
+from relay.errors import SettingsError
+from relay.model.books.journal import BookJournal
+from relay.model.books.levels import PriceLevels
+from relay.model.books.stored import missing_of
+from relay.model.id_series import SERIES_STEP
+from relay.model.kinds.registry import BOOK, QUOTE, TICK
+from relay.model.ranges import Range
+from relay.model.times import format_ns
+from relay.supervisor.folder.backup import back_up
+from relay.tables.commits import manifests
+from relay.tables.read import inventory
+from relay.tables.store.bulk import BulkWriter
+from relay_client.cli.data import command as data
+from relay_client.stored.tick_flows import read_measured
+from spark_jobs.imports.cli import command
+from spark_jobs.imports.fill import books, rows
+from tests.integration.spark_jobs.imports.test_import import BTC, EVERYTHING, Lake, bar_file, span, trade_file
+from tests.integration.spark_jobs.imports.test_import_kinds import capture
+from tests.support.feeds.books import pager, stored_books, table_of
+from tests.support.stored.lake import DAY_NS, FIRST_DAY_NS
+
+BYBIT = "BTC/USDT.BYBIT"
+STEP_NS = 500_000_000
+START_NS = FIRST_DAY_NS + DAY_NS - 150 * STEP_NS
+OURS = (range(40), range(90, 170), range(200, 300))
+THEIRS = (range(20, 100), range(120, 260))
+"""The steps that each installation has seen. One outage lies across midnight."""
+
+
+class Installation(Lake):
+    def __init__(self, folder):
+        (folder / "lake").mkdir(parents=True)
+        super().__init__(folder / "lake")
+        self.data = folder
+        job = {"catalog_uri": self.settings.catalog_uri, "warehouse": self.settings.warehouse}
+        (folder / "job.toml").write_text(tomlkit.dumps({"job": job | {"checkpoint_folder": str(folder / "jobs")}}))
+
+    def store(self, kind, table):
+        writer = BulkWriter(self.settings)
+        view = writer.view(kind.storage.table, BTC)
+        writer.commit(view, view.write(table))
+
+    def run(self, what, *arguments):
+        given = [*map(str, arguments), "--config", str(self.data / "job.toml")]
+        return CliRunner().invoke(what, given, catch_exceptions=False, standalone_mode=False).stdout
+
+    def fill(self, *arguments):
+        """Return the reports by ticker and kind."""
+        series = json.loads(self.run(command, "--fill", "--json", *arguments))["series"]
+        return {(one["ticker"], one["kind"]): one for one in series}
+
+    def rows(self, kind, ticker):
+        return self.reader.read_records(kind, [ticker], within=EVERYTHING).to_pylist()
+
+    def missing(self):
+        return {(one.ticker, one.kind): one.missing for one in self.reader.inventory("*") if one.missing}
+
+
+@pytest.fixture
+def ours(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    return Installation(tmp_path / "ours")
+
+
+@pytest.fixture
+def theirs(tmp_path):
+    return Installation(tmp_path / "theirs")
+
+
+def at(step):
+    return START_NS + step * STEP_NS
+
+
+def table(kind, ticker, values):
+    fixed = {"ticker": ticker, "log_partition": 0, "log_offset": 0}
+    listed = [fixed | {"time": one["time_ns"] // 1_000, "received_ns": one["time_ns"] + 7} | one for one in values]
+    return pa.Table.from_pylist(listed, kind.storage.columns)
+
+
+def trade(serial, **more):
+    """Two alike trades share each step."""
+    values = {"price": Decimal(100 + serial // 2), "amount": Decimal(1), "taker_buy": True, "backfill": False}
+    return values | {"time_ns": at(serial // 2), "trade_number": 1_000 + serial} | more
+
+
+def trades(runs, first=1_000):
+    serials = [serial for run in runs for serial in range(2 * run.start, 2 * run.stop)]
+    return table(TICK, BTC, [trade(serial, trade_number=first + serial) for serial in serials])
+
+
+def local_trades(runs, *, has_ids=True):
+    """As a feed numbers them: from the time of its first trade."""
+    found = []
+    for run in runs:
+        for number, serial in enumerate(range(2 * run.start, 2 * run.stop), at(run.start) // 1_000):
+            found.append(trade(serial, trade_number=number, exchange_trade_id=f"id-{serial}" if has_ids else None))
+    return table(TICK, BYBIT, found)
+
+
+def quotes(runs):
+    found = []
+    for run in runs:
+        for number, step in enumerate(run, at(run.start) // 1_000):
+            best = {"bid_price": Decimal(99), "bid_amount": Decimal(step + 1)}
+            found.append({"time_ns": at(step), "number": number, "sequence": step} | best)
+    return table(QUOTE, BYBIT, found)
+
+
+def book_rows(runs, *, ask="101"):
+    """Each step adds a bid, so a book is right only with all of its updates."""
+    bodies = []
+    journal = BookJournal(BYBIT, store=bodies.append)
+    for run in runs:
+        journal.invalidate("the connection ended", at(run.start))
+        levels = PriceLevels(2, 0)
+        levels.apply_json(bids(range(run.start + 1)), json.dumps([[ask, "1"]]).encode(), 0)
+        journal.snapshot(levels, at(run.start), at(run.start), run.start, (None, None))
+        for step in run[1:]:
+            journal.advance(at(step))
+            journal.levels.apply_json(bids([step]), b"[]", 0)
+            journal.delta(journal.levels, at(step), at(step), step)
+    return table_of(bodies)
+
+
+def bids(steps):
+    return json.dumps([[f"{50 + step / 100:.2f}", "1"] for step in steps]).encode()
+
+
+def record(installation, runs):
+    installation.store(TICK, pa.concat_tables([trades(runs), local_trades(runs)]))
+    installation.store(QUOTE, quotes(runs))
+    installation.store(BOOK, book_rows(runs))
+    installation.load(bar_file([step for run in runs for step in run]), accept_doubts=True)
+
+
+def values(found, *names):
+    return sorted(tuple(row[name] for name in names) for row in found)
+
+
+def contents(folder):
+    return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+
+
+def test_two_installations_with_different_outages_merge_into_one_without_a_hole(ours, theirs, tmp_path, monkeypatch):
+    monkeypatch.setattr(rows, "_PAGE_ROWS", 1)
+    monkeypatch.setattr(books, "_PART_NS", 30 * STEP_NS)
+    record(ours, OURS)
+    record(theirs, THEIRS)
+    back_up(theirs.data, tmp_path / "made")
+    backup = shutil.move(tmp_path / "made", tmp_path / "second site")
+    shutil.rmtree(theirs.data)
+    untouched = contents(backup)
+    series = (TICK, BTC), (TICK, BYBIT), (QUOTE, BYBIT), (BOOK, BYBIT)
+    before = [ours.rows(*one) for one in series]
+    holes = ours.missing()
+    assert len(holes) == 5
+
+    planned = ours.fill(backup, "--dry-run")
+    assert ours.missing() == holes
+    reports = ours.fill(backup)
+    assert reports == planned
+    assert [(one["disagreements"], one["missing"], one["refusal"]) for one in reports.values()] == [(0, [], None)] * 5
+    assert (ours.missing(), ours.covered(), contents(backup)) == ({}, [span(0, 300)], untouched)
+    after = [ours.rows(*one) for one in series]
+    assert all(row in new for old, new in zip(before, after, strict=True) for row in old)
+    whole = [range(300)]
+    for found, true, names in (
+        (after[0], trades(whole), ("trade_number", "time_ns", "price")),
+        (after[1], local_trades(whole), ("exchange_trade_id", "time_ns", "price")),
+        (after[2], quotes(whole), ("sequence", "time_ns", "bid_amount")),
+    ):
+        assert values(found, *names) == values(true.to_pylist(), *names)
+    for kind, ticker in series:
+        report, _ = read_measured(ours.reader, kind, ticker, Range(at(1), at(298)), now_ns=time.time_ns())
+        assert report.is_complete
+    read = pager(pa.Table.from_pylist(after[3], BOOK.storage.columns))
+    assert missing_of(read, Range(at(0), at(299))) == []
+    times = [at(step) + offset for step in range(299) for offset in (0, 1)]
+    assert [len(book.bids) for book in stored_books(read, times)] == [1 + index // 2 for index in range(len(times))]
+    assert {source.name for one in ours.reader.inventory(BYBIT) for source in one.sources} == {
+        "feed",
+        "file:second site",
+    }
+
+    files = ours.files()
+    assert {one["added"] for one in ours.fill(backup).values()} == {0}
+    assert ours.files() == files
+    ours.run(command, "--undo", backup, "--yes")
+    assert [ours.rows(*one) for one in series] == before
+    assert ours.missing() == holes
+
+
+def test_what_both_lack_stays_missing_and_alike_trades_without_ids_are_each_stored_once(ours, theirs):
+    first = local_trades([range(40)], has_ids=False)
+    # The first of two alike trades came just before the outage.
+    ours.store(TICK, pa.concat_tables([first[:-1], local_trades([range(90, 120)], has_ids=False)]))
+    theirs.store(TICK, local_trades([range(50), range(60, 100)], has_ids=False))
+    [report] = ours.fill(theirs.data).values()
+    assert ours.missing() == {(BYBIT, "tick"): [Range(at(49), at(60) + 1)]}
+    assert report["missing"] == [{"start": format_ns(at(49)), "end": format_ns(at(60) + 1)}]
+    found = ours.rows(TICK, BYBIT)
+    assert values(found, "time_ns") == values(local_trades([range(50), range(60, 120)]).to_pylist(), "time_ns")
+    assert len(set(values(found, "trade_number"))) == len(found)
+
+
+def test_disagreements_are_reported_and_change_no_row(ours, theirs):
+    ours.store(TICK, trades([range(100)]))
+    ours.store(TICK, local_trades([range(100)]))
+    ours.store(BOOK, book_rows([range(100)]))
+    ours.load(bar_file(range(5)))
+    theirs.store(TICK, table(TICK, BTC, [trade(n, amount=Decimal(1 + (n == 50))) for n in range(200)]))
+    other = local_trades([range(100)]).to_pylist()
+    other[70]["exchange_trade_id"] = "another"
+    theirs.store(TICK, table(TICK, BYBIT, other))
+    theirs.store(BOOK, book_rows([range(100)], ask="102"))
+    theirs.load(bar_file(range(3), price=3))
+    files = ours.files()
+    reports = ours.fill(theirs.data)
+    assert {key: one["examples"] for key, one in reports.items()} == {
+        (BTC, "ohlc"): [f"3 bars with other values, first at {format_ns(span(0, 1).start_ns)}"],
+        (BTC, "tick"): [f"1 rows with other values, first at {format_ns(at(25))}"],
+        (BYBIT, "book"): [f"1 sampled books with other best levels, first at {format_ns(at(99) - 99 * STEP_NS // 2)}"],
+        (BYBIT, "tick"): [
+            f"1 rows that only the source has, first at {format_ns(at(35))}",
+            f"1 rows that only the tables have, first at {format_ns(at(35))}",
+        ],
+    }
+    assert {path for path in ours.files() - files if "spans" not in path.parts} == set()
+    assert "1 disagreements; the stored rows were kept" in ours.run(command, "--fill", theirs.data, "--kind", "book")
+
+
+@pytest.mark.parametrize("first", [5, 10**6], ids=["lower", "higher"])
+def test_trades_with_another_kind_of_id_are_not_taken(ours, theirs, first):
+    ours.store(TICK, trades([range(40), range(90, 100)]))
+    theirs.store(TICK, trades([range(20, 200)], first))
+    before = ours.rows(TICK, BTC)
+    [report] = ours.fill(theirs.data).values()
+    assert "aggregated trades" in report["refusal"]
+    assert (ours.rows(TICK, BTC), list(ours.missing())) == (before, [(BTC, "tick")])
+
+
+def test_ids_get_the_series_that_this_installation_has_counted(ours, theirs):
+    ours.store(TICK, trades(OURS, SERIES_STEP + 1_000))
+    theirs.store(TICK, trades(THEIRS))
+    ours.fill(theirs.data)
+    assert values(ours.rows(TICK, BTC), "trade_number") == [(SERIES_STEP + 1_000 + n,) for n in range(600)]
+
+
+def test_deleted_time_and_time_whose_rows_may_still_arrive_are_not_filled(ours, theirs):
+    ours.store(TICK, trades([range(100)]))
+    ours.run(data, "delete", BTC, "--start", format_ns(at(40)), "--end", format_ns(at(60)), "--yes")
+    theirs.store(TICK, trades([range(120)]))
+    recent = (time.time_ns() - START_NS) // STEP_NS
+    theirs.store(QUOTE, quotes([range(recent - 10, recent)]))
+    assert [one["added"] for one in ours.fill(theirs.data).values()] == [40, 0]
+    assert list(ours.missing()) == [(BTC, "tick")]
+
+
+def test_a_file_fills_only_the_holes_and_can_be_undone(ours, tmp_path):
+    ours.load(trade_file([*range(10), *range(30, 40)]))
+    path = tmp_path / "other.csv"
+    path.write_text(trade_file(range(5, 50)))
+    [report] = ours.fill(path, "--ticker", BTC).values()
+    assert (report["source"], report["added"], ours.missing()) == ("other.csv", 30, {})
+    assert ours.ticks("trade_number") == list(range(50))
+    ours.run(command, "--undo", path, "--yes")
+    assert (len(ours.ticks("price")), list(ours.missing())) == (20, [(BTC, "tick")])
+
+
+def test_an_export_of_books_is_joined_at_whole_books(ours, tmp_path):
+    ours.store(BOOK, book_rows(OURS))
+    exported = book_rows(THEIRS).drop_columns(["log_partition", "log_offset", "imported_from", "fetched_from"])
+    pq.write_table(exported, tmp_path / "books.parquet")
+    with pytest.raises(SettingsError, match="--fill"):
+        ours.run(command, tmp_path / "books.parquet", "--ticker", BYBIT)
+    ours.fill(tmp_path / "books.parquet", "--ticker", BYBIT)
+    assert ours.missing() == {}
+    found = ours.reader.read_records(BOOK, [BYBIT], within=EVERYTHING)
+    assert found.filter(pc.field("imported_from").is_valid())["kind"][0].as_py() == "SNAPSHOT"
+    assert [len(book.bids) for book in stored_books(pager(found), [at(step) for step in range(300)])] == [
+        *range(1, 301)
+    ]
+
+
+def test_the_books_of_an_older_release_fill_holes_although_they_are_unchecked(ours, theirs, monkeypatch):
+    ours.store(BOOK, book_rows(OURS))
+    with monkeypatch.context() as older:
+        older.setattr(manifests, "_DOUBTS_KEY", "unknown")
+        theirs.store(BOOK, book_rows(THEIRS))
+    monkeypatch.setattr(inventory, "_UNCHECKED_ROWS_MAX", -1)
+    ours.fill(theirs.data)
+    assert ours.missing() == {}
+
+
+def test_a_capture_adds_each_of_its_rows_once(ours, tmp_path):
+    path = tmp_path / "HYPERLIQUID.ws.1.0"
+    path.write_text(capture())
+    added = [{key: one["added"] for key, one in ours.fill(path).items() if key[1] == "tick"} for _ in range(2)]
+    assert [list(one.values()) for one in added] == [[1, 1], [0, 0]]
+
+
+def test_wrong_sources_and_options_are_refused(ours, theirs, tmp_path):
+    theirs.store(TICK, trades(THEIRS))
+    for arguments, error in (
+        ((theirs.data,), "pass --fill"),
+        (("--fill", "--replace", theirs.data), "leave --replace"),
+        (("--fill", tmp_path), "expected a backup with lake/catalog.db"),
+        (("--fill", theirs.data, "--complete"), "options that apply to a backup"),
+        (("--fill", theirs.data, "--ticker", "ETH/*"), "expected rows of ETH/"),
+    ):
+        with pytest.raises((SettingsError, click.UsageError), match=error):
+            ours.run(command, *arguments)
+    (theirs.data / "source").write_text("simulated\n")
+    with pytest.raises(SettingsError, match="holds simulated data"):
+        ours.fill(theirs.data)
+    assert ours.reader.inventory("*") == []

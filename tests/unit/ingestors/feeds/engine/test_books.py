@@ -1,0 +1,354 @@
+"""Each exchange's book, through its adapter and the engine, equals the simulated exchange's or is unavailable."""
+
+import random
+
+import pytest
+
+from ingestors.exchanges.binance.books import BinanceQuoteProtocol
+from ingestors.exchanges.kraken.books import KrakenQuoteProtocol
+from ingestors.feeds.engine.books import buffer
+from ingestors.feeds.engine.books.engine import BookEngine
+from ingestors.feeds.engine.books.schedule import BookAction
+from ingestors.feeds.engine.connections.isolation import IsolatedBooks
+from ingestors.feeds.engine.proof import ConnectionProof
+from ingestors.feeds.engine.values import BadMessage, BookChange, Leave, LostCause
+from relay.model.books.journal import BookJournal
+from relay.model.books.levels import is_within
+from relay.protocol.v1.book_pb2 import BookUpdate
+from tests.support.feeds.book_world import PROTOCOLS, START_NS, TURN_NS, BookWorld, Kept
+from tests.support.feeds.books import levels_of, pager, step_levels, stored_books, table_of
+from tests.support.seeds import seeds
+
+S = 10**9
+APIS = list(PROTOCOLS)
+
+
+def check(world, depth=10):
+    """Compare the stored book at the time of each delta with the model's; return how many there were."""
+    count = 0
+    for ticker, kept in world.books.items():
+        model, rows = world.markets[ticker].book, map(BookUpdate.FromString, kept.stored)
+        times = sorted({row.timestamp for row in rows if row.kind == BookUpdate.DELTA})
+        for time_ns, book in zip(times, stored_books(pager(table_of(kept.stored), 7), times, depth), strict=True):
+            if book.is_complete:
+                assert levels_of(book) == step_levels(model.state(model.position_at(time_ns)), depth or None)
+                count += 1
+    return count
+
+
+@pytest.mark.parametrize("api", APIS)
+def test_an_undisturbed_book_equals_the_model_at_its_whole_depth(api):
+    world = BookWorld(api, ["BTC"]).run(20)
+    assert check(world, 25 if api == "kraken" else 0) > 15
+    assert world.counts == {"snapshots": 1}
+
+
+@pytest.mark.parametrize("seed", seeds(1, new=38))
+@pytest.mark.parametrize("api", APIS)
+def test_no_book_is_wrong_under_faults_and_all_come_back(api, seed):
+    world = BookWorld(api, seed=seed).run(5)
+    world.fault("double", channel="books", percent=10)
+    # Only a checksum shows an altered amount, and nothing shows a message that Coinbase Exchange drops.
+    kinds = ["bad_json", "truncated", *["drop"] * (api != "coinbase"), *["alter"] * (api == "kraken")]
+    for kind in kinds:
+        world.fault(kind, channel="books", percent=2, count=2)
+    world.run(100).fault("disconnect", count=1)
+    world.run(10).faults.clear()
+    for _ in range(1_300):
+        if world.run(1).is_valid:
+            break
+    assert world.is_valid
+    assert world.counts["invalidated"] >= 2
+    assert check(world) > 10
+
+
+@pytest.mark.parametrize(
+    ("api", "kind", "reason"),
+    [
+        ("kraken", "alter", "checksum"),
+        ("binance", "drop", "updates are missing"),
+        ("binance", "reset_sequence", "sequence fell"),
+        *((api, "truncated", "unreadable") for api in APIS),
+    ],
+)
+def test_a_bad_book_is_invalidated_with_its_reason_and_resynchronized_alone(api, kind, reason):
+    world = BookWorld(api).run(10)
+    world.fault(kind, channel="books", symbol="BTC/*", count=1)
+    world.run(25)
+    (_, hit), (_, other) = world.books.items()
+    assert [reason in text for text in hit.reasons] == [True]
+    assert (other.reasons, world.is_valid, world.hub.connects) == ([], True, 1)
+    assert check(world) > 40
+
+
+def test_a_hole_in_the_sequence_of_a_connection_invalidates_all_of_its_books():
+    world = BookWorld("coinbase-advanced").run(10)
+    world.fault("drop", channel="books", count=1)
+    assert [len(kept.reasons) for kept in world.run(20).books.values()] == [1, 1]
+    assert world.is_valid
+    check(world)
+
+
+@pytest.mark.parametrize("api", APIS)
+def test_a_planned_reconnect_overlaps_and_keeps_the_books(api):
+    world = BookWorld(api).run(10)
+    [connection] = world.plan._connections.values()
+    world.plan._leave(connection, Leave(LostCause.DISCONNECT, "24 hours", is_planned=True), world.now_ns)
+    world.run(40)
+    assert (world.hub.connects, world.hub.clients, world.counts["invalidated"]) == (2, 1, 0)
+    assert len(world.fetches) == 2 * (api == "binance")
+    assert check(world) > 80
+
+
+def test_a_book_is_not_left_on_a_new_connection_that_ends_while_it_takes_over():
+    world = BookWorld("coinbase", ["BTC"]).run(10)
+    [connection] = world.plan._connections.values()
+    world.plan._leave(connection, Leave(LostCause.DISCONNECT, "", is_planned=True), world.now_ns)
+    world.run(3)
+    world.hub.remove(world.connections.pop(2))
+    world._execute(world.plan.on_closed(2, world.now_ns))
+    assert not world.is_valid
+    assert world.run(40).is_valid
+    check(world)
+
+
+def test_deltas_wait_for_a_slow_snapshot_and_an_old_one_is_fetched_again():
+    world = BookWorld("binance", ["BTC"])
+    world.fetch_turns, world.fetch_age_ns = 20, 30 * S
+    [kept] = world.run(30).books.values()
+    assert (kept.published, kept.journal.reason) == ([], "the exchange's snapshot is older than its stream")
+    world.fetch_age_ns = 0
+    assert world.run(50).is_valid
+    assert check(world, 0) > 20
+
+
+def test_a_new_snapshot_is_fetched_before_the_price_leaves_the_range_of_the_last():
+    world = BookWorld("binance", ["BTC"], limit=2).run(600)
+    [kept] = world.books.values()
+    snapshots = [one for one in map(BookUpdate.FromString, kept.published) if one.kind == BookUpdate.SNAPSHOT]
+    assert all(0 < one.complete_from < one.complete_to for one in snapshots)
+    assert (kept.reasons, world.counts["refreshed"]) == ([], len(snapshots) - 1)
+    assert len(snapshots) > 1
+    assert check(world, 1) > 50
+
+
+@pytest.mark.parametrize("api", APIS)
+def test_a_finer_price_step_keeps_old_levels_exact_and_brings_a_snapshot(api):
+    world = BookWorld(api, ["BTC"]).run(10)
+    [kept] = world.books.values()
+    before = kept.journal.levels.decimals[0]
+    world.fault("finer_step")
+    world.run(10)
+    assert (kept.journal.levels.decimals[0], kept.reasons) == (before + 1, [])
+    assert [BookUpdate.FromString(body).kind for body in kept.published].count(BookUpdate.SNAPSHOT) == 2
+    check(world)
+
+
+@pytest.mark.parametrize("api", APIS[1:])
+def test_a_message_over_the_limit_fails_its_book_and_names_the_setting(api):
+    world = BookWorld(api, bytes_max=1_500).run(8)
+    assert all("socket_message_bytes_max" in kept.journal.reason for kept in world.books.values())
+
+
+def test_books_are_spread_over_connections():
+    world = BookWorld("coinbase-advanced", ["BTC", "ETH", "SOL", "XRP", "DOGE"], tickers_max=2).run(30)
+    assert (world.hub.clients, world.is_valid) == (3, True)
+
+
+def delta(sequence, previous, price=100, seconds=0):
+    time_ns = START_NS + int(seconds * S)
+    return BookChange("T", b"[[%d,1]]" % price, b"", time_ns, time_ns, sequence=sequence, previous=previous)
+
+
+def started(*, is_fetched=False, limit=0):
+    kept = Kept("T", (0, 0), is_fetched=is_fetched, count=lambda _: None)
+    kept.engine.on_connected(START_NS)
+    snapshot = BookChange("T", b"[[99,1],[90,1]]", b"[[101,1],[110,1]]", 0, START_NS, True, 50, limit=limit)
+    (kept.engine.on_fetched if is_fetched else kept.engine.on_change)(snapshot)
+    return kept
+
+
+def test_a_chain_of_previous_numbers_may_stand_still_and_fall():
+    kept = started()
+    for sequence, previous in [(60, 50), (60, 60), (3, 60), (9, 3)]:
+        kept.engine.on_change(delta(sequence, previous))
+    assert (kept.journal.sequence, len(kept.published), kept.reasons) == (9, 5, [])
+
+
+def test_outside_the_range_of_its_snapshot_a_book_is_incomplete():
+    kept = started(is_fetched=True, limit=2)
+    assert kept.journal.levels is None
+    kept.engine.on_change(BookChange("T", b"[[99,0],[90,0],[80,1]]", b"", START_NS, START_NS, False, 51, 50))
+    assert kept.journal.bounds == (90, 110)
+    assert not is_within(kept.journal.levels.best(), kept.journal.bounds)
+    assert kept.engine.on_timer(START_NS + TURN_NS) is BookAction.FETCH
+
+
+def test_a_quiet_fetched_book_is_shown_after_a_second():
+    kept = started(is_fetched=True)
+    kept.engine.on_timer(START_NS + S)
+    assert kept.journal.sequence == 50
+
+
+def test_until_a_snapshot_is_requested_only_recent_deltas_wait_and_the_last_still_shows_an_old_snapshot():
+    kept = Kept("T", (0, 0), is_fetched=True, count=lambda _: None)
+    kept.engine.on_connected(START_NS)
+    for second in range(10):
+        kept.engine.on_change(delta(second + 1, second, seconds=second))
+    kept.engine.on_unrequested(START_NS + 9 * S)
+    assert [change.sequence for change in kept.engine._buffer.after(0)] == [8, 9, 10]
+    kept.engine.on_unrequested(now_ns := START_NS + 60 * S)
+    kept.engine.on_fetched(BookChange("T", b"[[99,1]]", b"", 0, now_ns, True, 8))
+    assert kept.journal.reason == "the exchange's snapshot is older than its stream"
+    kept.engine.on_fetched(BookChange("T", b"[[99,1]]", b"", 0, now_ns, True, 9))
+    assert kept.journal.sequence == 10
+
+
+def test_a_book_that_stays_crossed_is_resynchronized_unless_its_market_is_halted():
+    kept = started()
+    kept.engine.on_change(delta(51, 50, price=105))
+    assert kept.engine.on_timer(START_NS + 4 * S) is kept.engine.on_timer(START_NS + 9 * S, is_trading=False) is None
+    assert kept.engine.on_timer(START_NS + 9 * S) is BookAction.RESUBSCRIBE
+    assert kept.reasons == ["the book stayed crossed for 5 s"]
+
+
+def test_retries_back_off_to_a_minute_and_waiting_deltas_are_bounded(monkeypatch):
+    monkeypatch.setattr(buffer, "BUFFERED_MAX", 5)
+    kept, asked = Kept("T", (0, 0), is_fetched=True, count=lambda _: None), []
+    kept.engine.on_connected(START_NS)
+    for second in range(600):
+        kept.engine.on_change(delta(second + 1, second, seconds=second))
+        if action := kept.engine.on_timer(START_NS + second * S):
+            asked.append(second)
+        if action is BookAction.FETCH:
+            kept.engine.on_fetch_failed("429", START_NS + second * S)
+    assert (asked[-1] - asked[-2], len(kept.engine._buffer.after(0)), kept.journal.reason) == (60, 5, "429")
+
+
+@pytest.mark.parametrize("api", APIS)
+def test_no_damaged_message_raises_and_none_that_is_cut_short_passes_unnoticed(api):
+    world, rng = BookWorld(api, ["BTC"]).run(6), random.Random(1)
+    [connection], [(ticker, kept)] = world.connections.values(), world.books.items()
+    [listing] = world.plan._connections[1].listings.values()
+    world.now_ns += TURN_NS
+    world.hub.turn(world._moment)
+    text = max((item for item in connection.inbox if isinstance(item, bytes)), key=len)
+    seeds = [
+        text,
+        b'{"stream":"btcusdt@bookTicker","data":{"u":5,"s":"BTCUSDT","b":"1.5","B":"2","a":"1.6","A":"3"}}',
+        b'{"channel":"ticker","type":"update","data":[{"symbol":"BTC/USD","bid":1,"bid_qty":2,"ask":3,"ask_qty":4}]}',
+    ]
+    for _ in range(400):
+        protocols = [
+            IsolatedBooks(make(), bytes_max=10**6)
+            for make in (PROTOCOLS[api], BinanceQuoteProtocol, KrakenQuoteProtocol)
+        ]
+        for protocol, seed in zip(protocols, seeds, strict=True):
+            protocol.subscribe([listing])
+            damaged = bytearray(seed)
+            at = rng.randrange(min(len(seed), 200))
+            damaged[at : at + rng.randrange(3)] = rng.choice([b"", b"9" * 30, b"-", b'"', b"null", rng.randbytes(1)])
+            for event in protocol.on_message(bytes(damaged), world.now_ns):
+                if isinstance(event, BookChange):
+                    kept.engine.on_change(event)
+        protocol = IsolatedBooks(PROTOCOLS[api](), bytes_max=10**6)
+        protocol.subscribe([listing])
+        [event] = protocol.on_message(text[: rng.randrange(len(text))], world.now_ns)
+        assert (type(event), event.ticker) == (BadMessage, ticker)
+
+
+def test_a_new_snapshot_that_lacks_updates_does_not_replace_a_right_book():
+    def change(bids, **fields):
+        return BookChange("BTC/USDT.BINANCE", bids, b'[["9","1"]]', START_NS, START_NS, **fields)
+
+    journal = BookJournal("BTC/USDT.BINANCE", store=lambda _: None)
+    engine = BookEngine(journal, (0, 0), is_fetched=True)
+    engine.on_connected(START_NS)
+    engine.on_change(change(b'[["6","1"]]', sequence=11, previous=10))
+    engine.on_fetched(change(b'[["5","1"]]', is_snapshot=True, sequence=10))
+    engine.on_fetched(change(b'[["5","1"]]', is_snapshot=True, sequence=10))
+    assert (journal.sequence, journal.levels.best()[0]) == (11, 6)
+
+
+@pytest.mark.parametrize("has_delta", [False, True])
+def test_a_snapshot_that_was_requested_before_a_reconnect_counts_only_if_the_stream_follows_it(has_delta):
+    kept = Kept("T", (0, 0), is_fetched=True, count=lambda _: None)
+    engine = kept.engine
+    engine.on_connected(START_NS)
+    assert engine.on_timer(START_NS) is BookAction.FETCH
+    engine.on_disconnected("lost", START_NS)
+    engine.on_fetched(BookChange("T", b"[[99,1]]", b"", 0, START_NS + S, True, 50))
+    engine.on_connected(START_NS + 30 * S)
+    if has_delta:
+        engine.on_change(delta(51, 50, seconds=30))
+    else:
+        engine.on_timer(START_NS + 30 * S)
+        assert kept.journal.levels is None
+        assert engine.on_timer(START_NS + 31 * S) is BookAction.FETCH
+        engine.on_fetched(BookChange("T", b"[[99,2]]", b"", 0, START_NS + 31 * S, True, 51))
+        engine.on_timer(START_NS + 32 * S)
+    assert kept.journal.sequence == 51
+
+
+def test_a_hole_before_the_first_delta_ends_a_quiet_book_at_once():
+    kept = started(is_fetched=True)
+    kept.engine.on_carried(ConnectionProof(0, connection=2))
+    kept.engine.on_timer(START_NS + S)
+    change = delta(52, 51, seconds=1.2)
+    change.connection = 2
+    kept.engine.on_change(change)
+    assert kept.journal.reason == "updates are missing between sequence 50 and 52"
+
+
+@pytest.mark.parametrize("lead", [1, 2, 5])
+def test_a_fetched_book_goes_over_to_a_new_connection_that_is_ahead_of_the_old_one(lead):
+    kept = started(is_fetched=True)
+
+    def deliver(connection, sequence, *, step):
+        change = delta(sequence, sequence - 1, price=sequence, seconds=(sequence - 50) / 10)
+        change.received_ns = START_NS + step * S // 10
+        change.connection = connection
+        kept.engine.on_change(change)
+
+    deliver(1, 51, step=1)
+    for step in range(2, 12):
+        deliver(2, 50 + step + lead, step=step)
+        deliver(1, 50 + step, step=step)
+    # The old connection has been closed.
+    deliver(2, 62 + lead, step=12)
+    rows = [row for row in map(BookUpdate.FromString, kept.stored) if row.kind == BookUpdate.DELTA]
+    assert [row.sequence for row in rows] == list(range(51, 63 + lead))
+    assert [row.received_at for row in rows] == sorted(row.received_at for row in rows)
+    assert kept.reasons == []
+
+
+@pytest.mark.parametrize("lag", [1, 5, 15])
+@pytest.mark.parametrize("has_hole", [False, True])
+def test_a_book_does_not_go_back_when_its_new_connection_is_later_than_the_old_one(lag, has_hole):
+    kept = Kept("T", (0, 0), is_fetched=False, count=lambda _: None)
+    kept.engine.on_connected(START_NS)
+
+    def deliver(connection, sequence, *, step, is_snapshot=False):
+        change = delta(sequence, sequence - 1, price=sequence, seconds=sequence / 10)
+        if is_snapshot:
+            change.bids = b"[%s]" % b",".join(b"[%d,1]" % price for price in range(1, sequence + 1))
+            change.asks = b"[[1000,1]]"
+            change.is_snapshot = True
+        change.received_ns = START_NS + step * S // 10
+        change.connection = connection
+        kept.engine.on_change(change)
+
+    for step in range(1, 70):
+        if step <= 50:
+            deliver(1, step, step=step, is_snapshot=step == 1)
+        if step >= 30 and not (has_hole and step == 33):
+            deliver(2, step - lag, step=step, is_snapshot=step == 30)
+    rows = [row for row in map(BookUpdate.FromString, kept.stored) if row.kind != BookUpdate.INVALID]
+    assert [row.sequence for row in rows] == sorted(row.sequence for row in rows)
+    assert [row.sequence for row in rows if row.kind == BookUpdate.DELTA] == list(
+        range(2, 51 if has_hole else 70 - lag)
+    )
+    if has_hole:
+        assert "updates are missing" in kept.journal.reason
+    else:
+        assert (kept.reasons, kept.journal.levels.best()[0]) == ([], 69 - lag)

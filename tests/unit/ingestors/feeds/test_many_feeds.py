@@ -1,0 +1,303 @@
+"""What keeps thousands of feeds cheap, and in which order their books start."""
+
+import asyncio
+from contextlib import nullcontext
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+
+from ingestors.exchanges.snapshot_turns import BookDemand, SnapshotTurns
+from ingestors.feeds import feed_log
+from ingestors.feeds.engine.values import Connected, Disconnected, LostCause
+from ingestors.feeds.heartbeats import Heartbeats
+from ingestors.feeds.witnesses import WatchedChannel, Witnesses
+from relay.model.scaled import INT64_MAX
+from relay.observability import Counters
+from relay.protocol.v1.market_pb2 import Heartbeat
+from tests.support.exchanges.stand_in import in_loop
+from tests.support.feeds.lane_frames import SYMBOL, levels
+from tests.support.feeds.lane_ingestor import START_NS, Ingestor
+
+SECOND_NS = 10**9
+
+
+def beats(feeds, seconds, *, is_trades, awaited=()):
+    """Return in which of these seconds each feed has its heartbeats."""
+    heartbeats = Heartbeats(SimpleNamespace(sink=SimpleNamespace(batched=nullcontext), counters=Counters()))
+    sent = []
+    for number in range(feeds):
+        awaited_from_ns = partial(int, 0 if number in awaited else INT64_MAX)
+        name = str(number) if is_trades else f"{number}|quote"
+        heartbeats.add(
+            name, partial(sent.append, number), awaited_from_ns, lambda: (5 if is_trades else 10) * SECOND_NS
+        )
+    found = {number: [] for number in range(feeds)}
+    for since_s, now_s in zip([seconds[0] - 1, *seconds], seconds, strict=False):
+        asyncio.run(heartbeats.send_due(since_s, now_s))
+        while sent:
+            found[sent.pop()].append(now_s)
+    return found
+
+
+@pytest.mark.parametrize("is_trades", [False, True])
+def test_a_few_feeds_never_rest(is_trades):
+    assert set(map(len, beats(200, range(1, 21), is_trades=is_trades).values())) == {20}
+
+
+def test_resting_trades_end_their_minutes_on_time_and_awaited_ones_do_not_rest():
+    found = beats(300, range(51, 62), is_trades=True, awaited={7})
+    assert found.pop(7) == list(range(51, 62))
+    assert set(map(tuple, found.values())) == {(55, 60)}
+
+
+def test_the_resting_feeds_of_another_kind_have_a_second_of_their_own():
+    [(earlier, later)] = set(map(tuple, beats(300, range(20), is_trades=False).values()))
+    assert later - earlier == 10
+    assert earlier % 5
+
+
+def test_a_pause_or_a_step_of_the_clock_leaves_no_heartbeat_out():
+    assert set(map(tuple, beats(300, [58, 62, 63, 33, 34], is_trades=True).values())) == {(62, 33)}
+
+
+async def logged_heartbeats(feeds, happen, kind="tick", *, is_native=False):
+    """Run one feed among others for 110 s; its connection has a frame 0.4 s before each heartbeat."""
+    ingestor = Ingestor("BTC/USDT.OKX", kind, is_native=is_native)
+    ingestor.has_readers = False
+    ingestor.turn()
+    await asyncio.sleep(0)
+    heartbeats = Heartbeats(SimpleNamespace(sink=ingestor, counters=Counters()))
+    feed = ingestor.feed
+    heartbeats.add(feed.output.feed_name, ingestor.heartbeat, feed.awaited_from_ns, feed.rest_ns)
+    for number in range(feeds):
+        heartbeats.add(str(number), lambda: None, lambda: INT64_MAX, lambda: 5 * SECOND_NS)
+    for second in range(110):
+        ingestor.now_ns = second * SECOND_NS + 700_000_000
+        ingestor.receive(b"pong")
+        happen(ingestor, second)
+        ingestor.turn()
+        ingestor.flush()
+        for name in ingestor.agenda.take_news():
+            heartbeats.activate(name)
+        ingestor.now_ns += 400_000_000
+        now_s = ingestor.wall_ns() // SECOND_NS
+        await heartbeats.send_due(now_s - 1, now_s)
+    return [Heartbeat.FromString(value[2:]) for _, value in ingestor.records if value[:2] == b"\x01\x1e"]
+
+
+def send_trade(ingestor, number):
+    time_ms = ingestor.wall_ns() // 10**6 - 20
+    row = f'"instId":"{SYMBOL}","tradeId":"{number}","px":"1","sz":"1","side":"buy","ts":"{time_ms}"'
+    head = f'"arg":{{"channel":"trades-all","instId":"{SYMBOL}"}}'
+    ingestor.receive(f'{{{head},"data":[{{{row}}}]}}'.encode())
+
+
+@in_loop
+async def test_busy_trades_that_nobody_awaits_rest_too_and_prove_the_same_quiet_time():
+    pytest.importorskip("relay_accel")
+
+    def trade(ingestor, second):
+        ingestor.feed.is_log_awaited = False
+        if 1 <= second <= 42:
+            send_trade(ingestor, second)
+
+    busy = await logged_heartbeats(0, trade)
+    resting = await logged_heartbeats(300, trade, is_native=True)
+    sent_s = [(one.sent_at - START_NS) // SECOND_NS for one in resting]
+    assert [second for second in sent_s if second >= 10] == list(range(10, 111, 10))
+    assert (resting[-1].last_trade_id, resting[-1].quiet_until) == ("42", busy[-1].quiet_until)
+
+
+@in_loop
+async def test_a_lane_takes_nothing_from_a_connection_that_has_ended():
+    pytest.importorskip("relay_accel")
+    ingestor = Ingestor("BTC/USDT.OKX", "tick", is_native=True)
+    ingestor.turn()
+    await asyncio.sleep(0)
+    send_trade(ingestor, 1)
+    send_trade(ingestor, 2)
+    # The plan forgets a connection's number when it ends.
+    ingestor.connections.number += 1
+    send_trade(ingestor, 3)
+    ingestor.flush()
+    assert (ingestor.feed.reached_id(), ingestor.counters.get("live.ticks.native")) == (2, 1)
+
+
+@pytest.mark.parametrize("period_s", [1, 5, 15, 60])
+@pytest.mark.parametrize("traded_s", [11, 41])
+@in_loop
+async def test_the_bar_of_a_resting_feed_ends_when_it_would_without_rest(period_s, traded_s):
+    def trade(ingestor, second):
+        if second == traded_s:
+            send_trade(ingestor, 7)
+
+    end_ns = ((START_NS // SECOND_NS + traded_s) // period_s + 1) * period_s * SECOND_NS
+    busy = await logged_heartbeats(0, trade)
+    resting = await logged_heartbeats(300, trade)
+    ends = [next(one.sent_at for one in found if one.exchange_time_reached >= end_ns) for found in (busy, resting)]
+    assert ends[0] == ends[1]
+    assert resting[-1].last_trade_id == "7"
+    assert len(resting) < len(busy) / 2
+
+
+@in_loop
+async def test_trades_that_nobody_awaits_rest_for_ten_seconds_until_somebody_does():
+    def change(ingestor, second):
+        if second in (0, 61):
+            ingestor.feed.is_log_awaited = second > 0
+            ingestor.feed.on_activated()
+
+    sent_s = [(one.sent_at - START_NS) // SECOND_NS for one in await logged_heartbeats(300, change)]
+    assert [second for second in sent_s if 10 <= second <= 80] == [10, 20, 30, 40, 50, 60, 65, 70, 75, 80]
+
+
+@in_loop
+async def test_quotes_do_not_rest_while_a_trigger_awaits_them():
+    def change(ingestor, second):
+        send_book(ingestor, second + 1)
+        ingestor.feed.is_log_awaited = second >= 60
+
+    sent_s = [(one.sent_at - START_NS) // SECOND_NS for one in await logged_heartbeats(300, change, "quote")]
+    assert len([second for second in sent_s if 20 < second <= 60]) == 4
+    assert [second for second in sent_s if second > 60] == list(range(61, 111))
+
+
+@in_loop
+async def test_the_log_shows_a_short_outage_of_a_resting_feed_without_a_trade():
+    def outage(ingestor, second):
+        if second == 21:
+            ingestor.feed.on_event(Disconnected(ingestor.ticker, LostCause.DISCONNECT))
+        if second == 23:
+            ingestor.feed.on_event(Connected(ingestor.ticker))
+
+    found = await logged_heartbeats(300, outage)
+    assert [(one.sent_at - START_NS) // SECOND_NS for one in found if one.state != Heartbeat.UP] == [22, 23]
+
+
+def test_the_busiest_book_is_next_and_a_cancelled_one_costs_no_turn():
+    async def scenario():
+        turns = SnapshotTurns()
+        answer = asyncio.Event()
+        books = [BookDemand(0) for _ in range(12)]
+        clock = SimpleNamespace(ns=0)
+        started = []
+
+        async def fetch(number):
+            async with turns.turn(books[number], lambda: clock.ns):
+                started.append(number)
+                await answer.wait()
+
+        tasks = [asyncio.create_task(fetch(number)) for number in range(12)]
+        await asyncio.sleep(0)
+        assert started == [0, 1, 2, 3]
+        for number, size in {11: 900, 9: 800, 5: 700}.items():
+            books[number].size = size
+        clock.ns = SECOND_NS
+        tasks[0].cancel()
+        tasks[11].cancel()
+        answer.set()
+        await asyncio.gather(*tasks, return_exceptions=True)
+        return started[4:]
+
+    assert asyncio.run(scenario()) == [9, 5, 4, 6, 7, 8, 10]
+
+
+@in_loop
+async def test_a_resting_feed_is_not_visited_until_its_turn_or_until_it_is_stirred():
+    heartbeats = Heartbeats(SimpleNamespace(sink=SimpleNamespace(batched=nullcontext), counters=Counters()))
+    awaited = set()
+    asked = set()
+    sent = []
+
+    def awaited_from_ns(name):
+        asked.add(name)
+        return 0 if name in awaited else INT64_MAX
+
+    for name in map(str, range(300)):
+        heartbeats.add(name, partial(sent.append, name), partial(awaited_from_ns, name), lambda: 5 * SECOND_NS)
+    await heartbeats.send_due(50, 51)
+    asked.clear()
+    awaited.add("7")
+    heartbeats.activate("7")
+    for second in (52, 53, 54):
+        await heartbeats.send_due(second - 1, second)
+    assert (asked, sent) == ({"7"}, ["7"] * 3)
+
+
+@in_loop
+async def test_a_first_subscriber_stirs_a_resting_feed():
+    ingestor = Ingestor("BTC/USDT.OKX", "tick", is_native=False)
+    for _ in range(3):
+        ingestor.turn()
+        ingestor.flush()
+        ingestor.agenda.take_news()
+    assert ingestor.agenda.take_news() == []
+    ingestor.feed.on_readers()
+    assert ingestor.agenda.take_news() == [ingestor.ticker]
+
+
+async def running_book():
+    ingestor = Ingestor("BTC/USDT.BYBIT", "book", is_native=False)
+    ingestor.turn()
+    await asyncio.sleep(0)
+    ingestor.turn()
+    send_book(ingestor, 2, is_snapshot=True)
+    return ingestor
+
+
+def send_book(ingestor, sequence, **options):
+    sides = [["1", str(sequence)]], [["2", "1"]]
+    ingestor.receive(levels(ingestor.dialect, sequence, *sides, ingestor.wall_ns() // 1_000, **options))
+
+
+@pytest.mark.parametrize(
+    ("kind", "is_awaited", "are_many", "is_held"),
+    [
+        ("book", True, False, True),
+        ("quote", True, True, False),
+        ("quote", False, False, False),
+        ("quote", False, True, True),
+        ("tick", True, True, False),
+        ("tick", False, False, False),
+        ("tick", False, True, True),
+    ],
+)
+@in_loop
+async def test_records_that_only_the_sink_reads_wait_for_the_second(kind, is_awaited, are_many, is_held, monkeypatch):
+    ingestor = Ingestor("BTC/USDT.OKX", kind, is_native=False)
+    ingestor.feed.is_log_awaited = is_awaited
+    flushes = []
+    monkeypatch.setattr(ingestor.feed, "flush", lambda: flushes.append(kind) or True)
+    ingestor.agenda.due()
+    assert ingestor.agenda.flush(are_many=are_many) == len(flushes) == (not is_held)
+    for _ in range(2):
+        ingestor.agenda.flush_held_back(are_many=are_many)
+        assert flushes == [kind]
+
+
+@in_loop
+async def test_a_silent_channel_is_looked_at_every_ten_seconds_and_when_it_is_stirred(monkeypatch):
+    ingestor = await running_book()
+    looked_s = []
+    monkeypatch.setattr(ingestor.feed, "heard", lambda _: looked_s.append(ingestor.now_ns // SECOND_NS) or 1)
+    witnesses = Witnesses(lambda _: None, ingestor, Counters())
+    unused = dict.fromkeys(("prices", "deliver", "resubscribe", "passed_ns", "clock_lead_ns", "note"))
+    witnesses.add(WatchedChannel(ingestor, "book", ingestor.feed, "BYBIT", begins_empty=False, **unused))
+    for second in range(60):
+        ingestor.now_ns = second * SECOND_NS
+        if second == 37:
+            witnesses.activate(ingestor.feed.output.feed_name)
+        await witnesses.look()
+    assert [second for second in looked_s if second >= 37] == [37, 47, 57]
+
+
+def test_the_warnings_of_many_feeds_are_counted(monkeypatch):
+    lines = []
+    monkeypatch.setattr(feed_log, "_LOG", SimpleNamespace(warning=lambda _, **fields: lines.append(fields)))
+    warnings = feed_log.FeedLog()
+    for number in range(2_000):
+        warnings.warn("book_withheld", ticker=number)
+    warnings.on_timer(SECOND_NS)
+    warnings.warn("book_withheld", ticker="next")
+    assert lines[19:] == [{"ticker": 19}, {"more_feeds": 1_980}, {"ticker": "next"}]

@@ -1,0 +1,153 @@
+"""Two ingestors have logged the same feed under different numbers."""
+
+from random import Random
+
+import pyarrow as pa
+import pyarrow.compute as pc
+import pytest
+
+from relay.model.evidence import Run, Span, joined, proved, runs_of
+from relay.model.kinds.registry import KINDS
+from relay.model.ranges import Range, subtract
+from relay.tables.store.overlapping_runs import without_overlaps
+from relay.tables.writer import open_writable_tables
+from tests.support.stored.feed_rows import feed_rows
+from tests.support.stored.lake import lake_in
+
+TICKER = "BTC/USDT.BYBIT"
+START = 1_700_000_000 * 10**9
+S = 10**9
+MS = 10**6
+
+
+def run_of(kind, times, first=0, end=None, *, delay=MS, is_dated=True):
+    """Return what a subscription gets of the messages at ``times``. Each has its index as its sequence or its id."""
+    indexes = range(first, len(times) if end is None else end)
+    received = [times[index] + delay for index in indexes]
+    rows = feed_rows(kind, [TICKER], times[first:end] if is_dated else received, received[0] // 1_000)
+    given = {"received_ns": received, "sequence": indexes}
+    if kind == "tick":
+        given["exchange_trade_id"] = list(map(str, indexes))
+    for name, values in given.items():
+        field = rows.schema.field(name)
+        rows = rows.set_column(rows.schema.get_field_index(name), field, pa.array(values, field.type))
+    return rows
+
+
+class Sink:
+    def __init__(self, kind):
+        self.kind = KINDS[kind]
+        self.rows = self.kind.storage.columns.empty_table()
+        self.reads = 0
+        self._contested = {}
+
+    def take(self, *parts):
+        highest = {TICKER: pc.max(self.rows[self.kind.storage.number]).as_py()} if len(self.rows) else {}
+        offered = pa.concat_tables(parts)
+        rows, contested = without_overlaps(offered, self.kind, self._read, highest=highest, contested=self._contested)
+        self._contested |= contested
+        self.rows = pa.concat_tables([self.rows, rows])
+
+    def sequences(self):
+        return sorted(self.rows["sequence"].to_pylist())
+
+    def proved(self):
+        return proved(joined(runs_of(self.rows, self.kind.storage.number)), [])
+
+    def _read(self, _tickers, within):
+        self.reads += 1
+        return self.rows.filter((pc.field("time_ns") >= within.start_ns) & (pc.field("time_ns") < within.end_ns))
+
+
+def every(pause, count):
+    return [START + index * pause for index in range(count)]
+
+
+def test_rows_that_continue_their_run_cost_no_read():
+    sink = Sink("quote")
+    rows = run_of("quote", every(S, 30))
+    for start in range(0, 30, 10):
+        sink.take(rows.slice(start, 10))
+    assert (sink.reads, len(sink.rows)) == (1, 30)
+
+
+def test_a_new_subscription_may_begin_with_the_last_state_again():
+    sink = Sink("quote")
+    times = every(S, 20)
+    sink.take(run_of("quote", times, 0, 10))
+    sink.take(run_of("quote", times, 9, delay=S // 2))
+    assert sink.sequences() == [*range(10), *range(9, 20)]
+
+
+def test_a_late_spill_fills_only_the_time_before_the_successors_start():
+    sink = Sink("quote")
+    times = every(S, 100)
+    old = run_of("quote", times, 0, 80)
+    sink.take(old.slice(0, 10))
+    sink.take(run_of("quote", times, 30))
+    sink.take(old.slice(10))
+    assert sink.sequences() == list(range(100))
+    assert sink.proved() == [Range(times[0] + 1, times[29]), Range(times[30] + 1, times[99])]
+
+
+def test_the_successors_run_stays_whole_although_the_old_attempt_is_ahead():
+    sink = Sink("quote")
+    times = every(S // 10, 500)
+    old = run_of("quote", times)
+    new = run_of("quote", times, 100)
+    sink.take(old.slice(0, 100))
+    for start in range(0, 400, 50):
+        sink.take(old.slice(103 + start, 50), new.slice(start, 50))
+    assert len(sink.proved()) == 2
+
+
+def test_a_row_that_only_one_connection_had_costs_no_more_than_its_own_moment():
+    numbers = [*range(2 * 10**15, 2 * 10**15 + 100), 10**15]
+    rows = pa.table({"number": numbers, "time_ns": [*every(S, 100), START + 10 * S + 1]})
+    assert proved(joined(runs_of(rows, "number")), [])[-1] == Range(START + 10 * S + 2, START + 99 * S)
+
+
+@pytest.mark.parametrize(("kind", "is_dated"), [("tick", True), ("quote", True), ("quote", False)])
+@pytest.mark.parametrize("seed", range(12))
+def test_each_row_is_stored_once_or_lies_in_missing_time(kind, is_dated, seed):
+    chance = Random(seed)
+    pause = chance.choice([S // 10, S, 20 * S])
+    times = sorted(START + step * MS for step in chance.sample(range(60 * pause // MS), 60))
+    first = chance.randrange(5, 30)
+    end = chance.randrange(first, 61)
+    waiting = [
+        run_of(kind, times, 0, end, delay=chance.randrange(1, 40) * MS, is_dated=is_dated),
+        run_of(kind, times, first, delay=chance.randrange(1, 40) * MS, is_dated=is_dated),
+    ]
+    sink = Sink(kind)
+    while any(waiting):
+        counts = [chance.choice([0, 1, 3, 10]) for _ in waiting]
+        sink.take(*(rows.slice(0, count) for rows, count in zip(waiting, counts, strict=True)))
+        waiting = [rows.slice(count) for rows, count in zip(waiting, counts, strict=True)]
+    stored = sink.sequences()
+    if kind == "quote" and stored.count(first) == 2:
+        # The state with which the second subscription began.
+        stored.remove(first)
+    assert stored == sorted(set(stored))
+    lacking = set(range(60)) - set(stored)
+    assert len(lacking) <= 2 * S // pause + 5
+    if is_dated:
+        assert not [index for index in lacking if any(times[index] in range(*one) for one in sink.proved())]
+
+
+def test_the_table_remembers_between_commits_that_a_ticker_is_contested(tmp_path):
+    times = every(20 * S, 10)
+    old = run_of("tick", times)
+    new = run_of("tick", times, 3)
+    tables = open_writable_tables(lake_in(tmp_path))
+    for rows in (old.slice(0, 3), new.slice(0, 2), old.slice(3, 3), new.slice(2)):
+        tables.commit_series("ticks", [tables.series_writer("ticks").write(rows, late_before_ns=1)])
+    stored = tables.series_writer("ticks").snapshot(KINDS["tick"].storage).read(TICKER, Range(0, 2 * START))
+    assert stored["sequence"].to_pylist() == list(range(10))
+
+
+@pytest.mark.parametrize(("is_witnessed", "missing"), [(True, [(199 * S, 199 * S + 1)]), (False, [(S, 199 * S + 1)])])
+def test_a_run_that_begins_inside_a_quiet_span_refutes_it_only_without_a_witness(is_witnessed, missing):
+    runs = [Run(10**15, 10**15, 0, 0), Run(2 * 10**15, 2 * 10**15, 199 * S, 199 * S)]
+    spans = [Span(0, 221 * S, None, 10**15, is_witnessed), Span(199 * S, 300 * S, None, 2 * 10**15, is_witnessed)]
+    assert list(subtract(Range(S, 300 * S), proved(runs, spans))) == [Range(*one) for one in missing]

@@ -1,0 +1,181 @@
+"""Where a micro-batch runs, and that each record reaches the step once whoever reads it."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from relay.errors import RetryableError
+from relay.eventlog import TICK_TOPIC
+from relay.eventlog.memory import MemoryEventLog
+from relay.observability import Counters
+from relay.protocol.tick_batch import BATCH_PREFIX, HEADER, ROW
+from spark_jobs.runtime.settings import JobSettings
+from spark_jobs.runtime.stream_job import JobContext, StreamJob, StreamSpec
+from tests.support.stored.stream_jobs import DrivenJob, ShuffledBatch
+
+
+class OffsetsJob(StreamJob):
+    """Collects the offsets of its records."""
+
+    def __init__(self, context: JobContext, seen: list[int], trigger_ms: int = 0) -> None:
+        spec = StreamSpec("job", (TICK_TOPIC,), trigger_ms, batch_records_max=20, driver_records_max=10)
+        super().__init__(context, spec, lambda state, _, records: (state, records["offset"].to_pylist()))
+        self.seen = seen
+
+    def restore(self, identities):
+        return {TICK_TOPIC: {0: max(self.seen, default=-1) + 1}}
+
+    def parameters(self, control, executor_cores):
+        return [None]
+
+    def publish(self, results, end):
+        self.seen += sorted(results[0])
+
+
+@pytest.fixture
+def driven() -> DrivenJob:
+    context, seen = JobContext(JobSettings(topic_partitions=1), MemoryEventLog(), None, Counters()), []
+    return DrivenJob(lambda: OffsetsJob(context, seen))
+
+
+def append(driven: DrivenJob, count: int) -> None:
+    for _ in range(count):
+        driven.job.context.log.append(TICK_TOPIC, key=b"k", value=b"v")
+
+
+def counted(driven: DrivenJob, *names: str) -> list[int]:
+    return [driven.job.context.counters.get(f"job.{name}") for name in names]
+
+
+def test_a_backlog_goes_to_executors_and_its_rest_returns_to_the_driver(driven):
+    append(driven, 10)
+    driven.runner.process(0, lambda _: pytest.fail("a small micro-batch needs no Spark task"))
+    append(driven, 45)
+    for _ in range(4):
+        driven.turn(cut=lambda start, end: min(start + 20, end))
+    assert driven.job.seen == list(range(55))
+    assert counted(driven, "batches.in_driver", "batches.in_executors", "records.followed", "records") == [2, 2, 15, 55]
+
+
+@pytest.mark.parametrize(
+    ("trigger_ms", "left", "has_backlog"), [(25_000, 0, False), (5_000, 2, False), (5_000, 11, True), (250, 1, True)]
+)
+def test_with_rare_commits_a_small_rest_waits_for_the_next_one(trigger_ms, left, has_backlog):
+    context = JobContext(JobSettings(topic_partitions=1), MemoryEventLog(), None, Counters())
+    seen = []
+    driven = DrivenJob(lambda: OffsetsJob(context, seen, trigger_ms))
+    append(driven, 20 + left)
+    driven.turn(cut=lambda start, _: start + 20)
+    assert driven.runner.has_backlog == has_backlog
+    driven.turn()
+    assert seen == list(range(20 + left))
+    assert not driven.runner.has_backlog
+
+
+@pytest.mark.parametrize("count", [5, 45], ids=["in the driver", "on executors"])
+def test_the_newest_processed_record_is_dated_also_after_a_restart(count):
+    clock = iter(range(10**9, 10**15, 10**9))
+    context = JobContext(JobSettings(topic_partitions=1), MemoryEventLog(clock=clock.__next__), None, Counters())
+    seen = []
+    driven = DrivenJob(lambda: OffsetsJob(context, seen))
+    append(driven, count)
+    driven.turn(cut=lambda start, end: min(start + 20, end))
+    [newest] = context.log.read(TICK_TOPIC, partition=0, from_offset=seen[-1], limit=1)
+    assert driven.runner.newest_ms == newest.timestamp_ns // 1_000_000
+    append(driven, 3)
+    restarted = DrivenJob(lambda: OffsetsJob(context, seen)).runner
+    restarted.find_newest()
+    assert restarted.newest_ms == newest.timestamp_ns // 1_000_000
+
+
+def test_spark_reads_a_small_micro_batch_that_the_driver_cannot(driven, monkeypatch):
+    def refuse(_, **_options):
+        raise RetryableError("the log is unavailable")
+
+    append(driven, 5)
+    with monkeypatch.context() as patch:
+        patch.setattr(driven.job.context.log, "follow", refuse)
+        driven.turn(cut=lambda start, _: start + 3)
+    driven.turn()
+    assert driven.job.seen == list(range(5))
+    assert counted(driven, "follower.failures", "records.followed", "batches.in_executors") == [1, 2, 0]
+
+
+def test_records_that_retention_has_removed_are_counted_and_the_job_continues(driven, monkeypatch):
+    append(driven, 15)
+    monkeypatch.setattr(driven.job.context.log, "start_offsets", lambda _: [3])
+    driven.turn()
+    assert driven.job.seen == list(range(3, 15))
+    assert counted(driven, "records.skipped_by_the_log", "records.lost_to_retention") == [3, 3]
+
+
+def test_a_closed_job_reads_nothing(driven, monkeypatch):
+    append(driven, 5)
+    driven.close()
+    monkeypatch.setattr(driven.job.context.log, "follow", lambda _: pytest.fail("the log is read"))
+    with pytest.raises(RetryableError, match="interrupted"):
+        driven.turn()
+
+
+def test_the_ticks_in_its_records_decide_where_a_micro_batch_runs(driven):
+    driven.job.spec = replace(driven.job.spec, driver_ticks_max=250)
+    full = HEADER.pack(BATCH_PREFIX, 1) + bytes(100 * ROW.size)
+    for value, count in ((full, 2), (full, 3), (full, 2), (b"v", 1), (b"v", 10)):
+        for _ in range(count):
+            driven.job.context.log.append(TICK_TOPIC, key=b"k", value=value)
+        driven.turn()
+    assert driven.job.seen == list(range(18))
+    assert counted(driven, "ticks.in_driver", "ticks.in_executors") == [411, 300]
+
+
+@pytest.mark.parametrize(
+    ("count", "has_room", "followed", "on_executors"),
+    [(2, True, 2, 0), (5, True, 5, 1), (7, True, 0, 1), (5, False, 0, 1)],
+    ids=["calm", "busy", "a backlog", "a full disk"],
+)
+def test_the_driver_reads_for_a_local_executor_what_fits_memory_and_disk(
+    driven, count, has_room, followed, on_executors
+):
+    driven.job.spec = replace(driven.job.spec, driver_ticks_max=250, followed_ticks_max=600)
+    driven.runner.local_executor = SimpleNamespace(
+        has_room=has_room, run=lambda job, parameters, records: ShuffledBatch(records, 1).run(job, parameters)
+    )
+    full = HEADER.pack(BATCH_PREFIX, 1) + bytes(100 * ROW.size)
+    for size in (1, count):
+        for _ in range(size):
+            driven.job.context.log.append(TICK_TOPIC, key=b"k", value=full)
+        driven.turn()
+    assert driven.job.seen == list(range(1 + count))
+    assert counted(driven, "records.followed", "batches.in_executors") == [1 + followed, on_executors]
+
+
+def test_heartbeats_in_every_other_micro_batch_do_not_send_it_to_executors(driven):
+    driven.job.spec = replace(driven.job.spec, driver_ticks_max=250)
+    full = HEADER.pack(BATCH_PREFIX, 1) + bytes(100 * ROW.size)
+    for heartbeats in (9, 0, 9, 0, 9):
+        for value in [full, *[b"v"] * heartbeats]:
+            driven.job.context.log.append(TICK_TOPIC, key=b"k", value=value)
+        driven.turn()
+    assert counted(driven, "ticks.in_driver", "ticks.in_executors") == [527, 0]
+
+
+def test_a_cluster_archives_on_executors_and_one_setting_sends_every_job_there():
+    assert JobContext(JobSettings(), None, None, Counters(), is_cluster=True).driver_limits("sink") == (0, 0)
+    forced = JobContext(JobSettings(driver_ticks_max=0), None, None, Counters())
+    assert {forced.driver_limits(job) for job in ("sink", "bars", "triggers")} == {(0, 0)}
+
+
+def test_an_idle_job_skips_any_backlog_unread_and_gets_the_records_that_come_with_its_parameters(driven, monkeypatch):
+    monkeypatch.setattr(OffsetsJob, "is_idle", True, raising=False)
+    append(driven, 45)
+    driven.runner.process(0, lambda _: pytest.fail("skipping needs no Spark task"))
+    append(driven, 2)
+    monkeypatch.setattr(
+        OffsetsJob, "parameters", lambda *_: monkeypatch.setattr(OffsetsJob, "is_idle", False) or [None]
+    )
+    driven.turn()
+    assert driven.job.seen == [45, 46]
+    assert counted(driven, "records.followed", "records") == [2, 47]
