@@ -47,7 +47,7 @@ from relay.manager.sockets import ManagerSockets
 from relay.manager.startup_reads import StartupRead, last_trigger_events
 from relay.manager.triggers.control_publisher import ControlPublisher
 from relay.manager.triggers.engine import TriggerRegistry
-from relay.manager.work import WorkEngine, is_sound
+from relay.manager.work import WorkEngine, is_valid_work_message
 from relay.manager.workers import WorkerPool
 from relay.model.periods import SECOND_NS
 from relay.observability import Counters
@@ -269,7 +269,7 @@ class ManagerService:
         for frames in messages:
             try:
                 envelope = decode(frames, Channel.WORK_TO_BROKER, limits=self._limits)
-                if not is_sound(envelope.message):
+                if not is_valid_work_message(envelope.message):
                     raise EnvelopeError(RejectReason.INVALID_FIELD, "expected ids and an upper-case exchange")
             except EnvelopeError as error:
                 self._counters.add(f"manager.work.rejected.{error.reason}")

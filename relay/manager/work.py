@@ -1,41 +1,29 @@
-"""The work channel: what ingestors say, turned into changes of leases and jobs; DataRequests out."""
+"""The work channel: passes each message of an ingestor to the owner of its lease, and answers it."""
 
 from __future__ import annotations
 
 import re
-from dataclasses import replace
 
 from google.protobuf.message import Message
 
-from relay.errors import AccessError
 from relay.manager.engine.broker import Broker, Lease
 from relay.manager.engine.commands import Command, RememberExchange, SendWork
-from relay.manager.engine.evidence import can_pass
-from relay.manager.engine.model import Assignment, Job, JobKind, JobState, Route
+from relay.manager.engine.lease_owner import NAME_BYTES_MAX, LeaseOwner
+from relay.manager.engine.model import Route
 from relay.manager.engine.quotas import Quotas
 from relay.manager.engine.slots import offer_of
 from relay.manager.feeds.engine.handovers import Handovers
+from relay.manager.feeds.engine.leases import FeedLeases, ShadowLeases
 from relay.manager.feeds.engine.realtime import RealtimeTable
 from relay.manager.fetches.engine.jobs import JobTable
+from relay.manager.fetches.engine.leases import FetchLeases
 from relay.model.periods import SECOND_NS
-from relay.model.ranges import from_wire, to_wire, union
-from relay.model.times import TIME_NS_MAX
-from relay.protocol.codes import ErrorCode
 from relay.protocol.v1 import work_pb2
 
-__all__ = ["WorkEngine", "is_sound"]
+__all__ = ["WorkEngine", "is_valid_work_message"]
 
 _Reject = work_pb2.WorkReject
-_TYPES = {
-    JobKind.HISTORICAL: work_pb2.DataRequest.HISTORICAL_OHLC,
-    JobKind.SYMBOLS: work_pb2.DataRequest.SYMBOLS,
-    JobKind.STATISTICS: work_pb2.DataRequest.STATISTICS,
-    JobKind.PAST: work_pb2.DataRequest.PAST,
-    JobKind.PAST_COST: work_pb2.DataRequest.PAST_COST,
-    JobKind.RUNNING_BAR: work_pb2.DataRequest.RUNNING_BAR,
-}
 _EXCHANGE = re.compile(r"[A-Z0-9_]+", re.ASCII)
-_NAME_BYTES_MAX = 128
 _SLOT_TYPES = frozenset(work_pb2.WorkerReady.SlotType.values())
 _REFUSED_SLOT_NS = 5 * SECOND_NS
 
@@ -61,14 +49,15 @@ class WorkEngine:
         term: int = 0,
         quotas: Quotas | None = None,
     ) -> None:
-        self._quotas = quotas or Quotas()
         self._term = term
         self._broker = broker
         self._table = table
         self._realtime = realtime
         self._handovers = Handovers(broker, realtime, lease_ms=lease_ms)
+        self._shadows = ShadowLeases(broker, self._handovers)
+        self._feeds = FeedLeases(broker, realtime, self._handovers, lease_ms=lease_ms)
+        self._fetches = FetchLeases(broker, table, quotas or Quotas(), lease_ms=lease_ms)
         self._epoch = epoch
-        self._lease_ms = lease_ms
         self._exchanges = exchanges
 
     def handle(self, message: Message, route: Route, *, now_ns: int) -> list[Command]:
@@ -76,14 +65,12 @@ class WorkEngine:
         if isinstance(message, work_pb2.WorkerReady):
             return [*self._offered(message, route, now_ns=now_ns), self.ping(route, now_ns=now_ns)]
         if isinstance(message, work_pb2.WorkHeartbeat):
-            commands = self._on_heartbeat(message, route, now_ns=now_ns)
-            name = self._handovers.lease_name(message.job_id, message.attempt)
-            is_renewed = self._broker.lease_of(name, message.attempt) is not None
-            return [*commands, self.ping(route, message if is_renewed else None, now_ns=now_ns)]
+            return self._on_heartbeat(message, route, now_ns=now_ns)
         if isinstance(message, work_pb2.LeaseRenewal):
             return self._on_renewal(message, route, now_ns=now_ns)
         if isinstance(message, work_pb2.WorkComplete):
-            return self._completed(message, now_ns=now_ns)
+            name = self._handovers.lease_name(message.job_id, message.attempt)
+            return self._owner_of(name).on_completed(name, message, now_ns=now_ns)
         if isinstance(message, work_pb2.WorkReject):
             return self._rejected(message, now_ns=now_ns)
         return []
@@ -91,17 +78,7 @@ class WorkEngine:
     def unreachable(self, job_id: str, attempt: int, *, now_ns: int) -> list[Command]:
         """A DataRequest could not be sent: the attempt does not count, and another slot takes the job."""
         name = self._handovers.lease_name(job_id, attempt)
-        lease = self._broker.unreachable(name, attempt, now_ns=now_ns)
-        if self._handovers.is_shadow(name):
-            return self._handovers.shadow_ended(name, now_ns=now_ns)
-        if lease is not None and self._realtime.owns(job_id):
-            return self._realtime.lost(job_id, now_ns=now_ns)
-        job = self._table.jobs.get(job_id)
-        if lease is None or job is None:
-            return []
-        return self._table.try_again(
-            job, code=ErrorCode.LEASE_LOST, text="the ingestor was gone", now_ns=now_ns, is_counted=False
-        )
+        return self._owner_of(name).on_unreachable(name, attempt, now_ns=now_ns)
 
     def expire(self, now_ns: int) -> list[Command]:
         """End the leases whose worker was silent for too long."""
@@ -115,20 +92,15 @@ class WorkEngine:
         commands: list[Command] = []
         for lease, slot in self._broker.assign(now_ns):
             if self._realtime.owns(lease.job_id):
-                commands += self._realtime.assigned(lease, slot, lease_ms=self._lease_ms, now_ns=now_ns)
-                continue
-            job = replace(
-                self._table.jobs[lease.job_id],
-                state=JobState.DISPATCHED,
-                error_code="",
-                error_message="",
-                attempt=lease.attempt,
-                attempts_counted=self._table.jobs[lease.job_id].attempts_counted + 1,
-                progress_rows=0,
-                assignment=slot,
-            )
-            commands += [self._table.save(job), self._data_request(job, slot, lease)]
+                commands += self._feeds.on_assigned(lease, slot, now_ns=now_ns)
+            else:
+                commands += self._fetches.on_assigned(lease, slot)
         return commands + self._handovers.assign(now_ns)
+
+    def _owner_of(self, lease_name: str) -> LeaseOwner:
+        if self._handovers.is_shadow(lease_name):
+            return self._shadows
+        return self._feeds if self._realtime.owns(lease_name) else self._fetches
 
     def _offered(self, message: work_pb2.WorkerReady, route: Route, *, now_ns: int) -> list[Command]:
         offer = offer_of(message)
@@ -142,42 +114,16 @@ class WorkEngine:
         for job_id, _ in result.lost:
             commands += self._lost(job_id, "its ingestor was killed, crashed or was paused", now_ns=now_ns)
         if result.resend is not None:
-            commands += self._sent_again(result.resend)
+            commands += self._owner_of(result.resend.job_id).resend(result.resend)
         return commands
 
-    def _sent_again(self, lease: Lease) -> list[Command]:
-        """The DataRequest of an attempt never arrived."""
-        if self._handovers.is_shadow(lease.job_id):
-            return self._handovers.sent_again(lease)
-        live = self._realtime.jobs.get(lease.job_id)
-        if live is not None and live.assignment is not None:
-            return [self._realtime.data_request(live, live.assignment, lease, lease_ms=self._lease_ms)]
-        job = self._table.jobs.get(lease.job_id)
-        if job is None or job.assignment is None:
-            return []
-        return [self._data_request(job, job.assignment, lease)]
-
     def _on_heartbeat(self, message: work_pb2.WorkHeartbeat, route: Route, *, now_ns: int) -> list[Command]:
-        if message.is_shadow:
-            return self._handovers.on_shadow(message, route, now_ns=now_ns)
-        if self._realtime.owns(message.job_id):
-            commands = self._realtime.on_heartbeat(message, route, now_ns=now_ns)
-            return commands + self._handovers.on_heartbeat(message, now_ns=now_ns)
-        job = self._table.jobs.get(message.job_id)
-        if job is not None and self._broker.on_heartbeat(message.job_id, message.attempt, route, now_ns=now_ns):
-            self._table.notices[job.job_id] = message.notice[:500]
-            commands = self._table.progressed(
-                job, rows=message.progress_rows, covered=from_wire(message.covered), now_ns=now_ns
-            )
-            if refusal := self._charge(job, message.progress_rows, now_ns=now_ns):
-                progressed = self._table.jobs[job.job_id]
-                commands += self._table.close(progressed, code=ErrorCode.QUOTA, text=str(refusal), now_ns=now_ns)
-            return commands
-        lease = self._broker.lease_of(job.job_id, job.attempt) if job is not None else None
-        if lease is not None and lease.route == route:
-            # CANCEL names the job only: it would stop the newer attempt on the same ingestor too.
-            return []
-        return [SendWork(route, _cancel(message.job_id))]
+        # An attempt calls itself a shadow until the message that promotes it has arrived.
+        owner = self._shadows if message.is_shadow else self._owner_of(message.job_id)
+        commands = owner.on_heartbeat(message, route, now_ns=now_ns)
+        name = self._handovers.lease_name(message.job_id, message.attempt)
+        is_renewed = self._broker.lease_of(name, message.attempt) is not None
+        return [*commands, self.ping(route, message if is_renewed else None, now_ns=now_ns)]
 
     def _on_renewal(self, message: work_pb2.LeaseRenewal, route: Route, *, now_ns: int) -> list[Command]:
         """Renew the leases of the feeds to which there is nothing to say. The others are asked for a heartbeat."""
@@ -205,72 +151,16 @@ class WorkEngine:
         ping.unawaited_slots.extend(unawaited)
         return [*commands, SendWork(route, ping)]
 
-    def _completed(self, message: work_pb2.WorkComplete, *, now_ns: int) -> list[Command]:
-        name = self._handovers.lease_name(message.job_id, message.attempt)
-        if self._handovers.is_shadow(name):
-            self._broker.complete(name, message.attempt, now_ns=now_ns)
-            return self._handovers.shadow_ended(name, now_ns=now_ns)
-        if self._realtime.owns(message.job_id):
-            return self._realtime.completed(message, now_ns=now_ns)
-        lease = self._broker.complete(message.job_id, message.attempt, now_ns=now_ns)
-        job = self._table.jobs.get(message.job_id)
-        if lease is None or job is None:
-            return []
-        self._charge(job, message.rows, now_ns=now_ns)
-        job = replace(job, expected_ns=min(message.expected_at, TIME_NS_MAX))
-        if message.success:
-            bar = message.bar if message.HasField("bar") else None
-            if job.kind is JobKind.SYMBOLS:
-                job = replace(job, partial_code=message.error_code[:_NAME_BYTES_MAX])
-            return self._table.delivered(job, rows=message.rows, notice=message.error_message, bar=bar, now_ns=now_ns)
-        return self._failed(job, message, now_ns=now_ns)
-
-    def _failed(self, job: Job, message: work_pb2.WorkComplete, *, now_ns: int) -> list[Command]:
-        code = message.error_code or ErrorCode.INTERNAL
-        if can_pass(code):
-            return self._table.try_again(job, code=code, text=message.error_message, now_ns=now_ns, is_reported=True)
-        if job.kind is JobKind.PAST and code == ErrorCode.NOT_IMPLEMENTED and not (message.rows or job.logged):
-            # No rows are on their way. After an outage each book and quote feed has such a job, and waiting for their
-            # closing batches would hold up the trades for hours.
-            return self._table.close(job, code=code, text=message.error_message, now_ns=now_ns)
-        return self._table.failed_for_good(job, code=code, text=message.error_message, now_ns=now_ns)
-
-    def _charge(self, job: Job, rows: int, *, now_ns: int) -> AccessError | None:
-        """Charge what an attempt has fetched since its last report."""
-        request_ids = [request.request_id for request in self._table.requests_of(job.job_id)]
-        return self._quotas.charge_trades(job, request_ids, max(0, rows - job.progress_rows), now_ns=now_ns)
-
     def _rejected(self, message: work_pb2.WorkReject, *, now_ns: int) -> list[Command]:
         name = self._handovers.lease_name(message.job_id, message.attempt)
         lease = self._broker.reject(name, message.attempt, now_ns=now_ns)
-        live = self._realtime.jobs.get(message.job_id)
-        job = self._table.jobs.get(message.job_id)
-        found = live or job
-        if lease is None or found is None:
+        job = self._realtime.jobs.get(message.job_id) or self._table.jobs.get(message.job_id)
+        if lease is None or job is None:
             return []
         # An attempt also ends at a cut when its connection fails, and its ingestor then stays.
         if not message.HasField("cut"):
-            self._park(message, lease, found.exchange, now_ns=now_ns)
-        if self._handovers.is_shadow(name):
-            return self._handovers.shadow_ended(name, now_ns=now_ns)
-        if message.HasField("cut") and (
-            promoted := self._handovers.on_cut(name, message.attempt, message.cut, now_ns=now_ns)
-        ):
-            return promoted
-        code = _Reject.Reason.Name(message.reason) if message.reason in _Reject.Reason.values() else ""
-        if live is not None:
-            is_failure = message.reason != _Reject.SHUTTING_DOWN
-            return self._realtime.rejected(live.job_id, code=code, is_failure=is_failure, now_ns=now_ns)
-        if job is None:
-            return []
-        progress = self._table.progressed(job, rows=0, covered=from_wire(message.covered), now_ns=now_ns)
-        return progress + self._table.given_back(
-            self._table.jobs[job.job_id],
-            code=code,
-            is_counted=message.reason == _Reject.UNSUPPORTED_EXCHANGE,
-            is_ban=message.reason == _Reject.RATE_LIMITED,
-            now_ns=now_ns,
-        )
+            self._park(message, lease, job.exchange, now_ns=now_ns)
+        return self._owner_of(name).on_rejected(name, message, now_ns=now_ns)
 
     def _park(self, message: work_pb2.WorkReject, lease: Lease, exchange: str, *, now_ns: int) -> None:
         """Park or drop the slots that would reject the job again for the same reason."""
@@ -284,32 +174,8 @@ class WorkEngine:
             until_ns = max(until_ns, now_ns + _REFUSED_SLOT_NS)
         self._broker.park(lease.slot_key, exchange, until_ns=until_ns, now_ns=now_ns, is_ban=is_ban)
 
-    def _lost(self, job_id: str, why: str, *, now_ns: int) -> list[Command]:
-        if self._handovers.is_shadow(job_id):
-            return self._handovers.shadow_ended(job_id, now_ns=now_ns)
-        if self._realtime.owns(job_id):
-            return self._handovers.on_lost(job_id, now_ns=now_ns) or self._realtime.lost(job_id, why, now_ns=now_ns)
-        job = self._table.jobs.get(job_id)
-        if job is None:
-            return []
-        return self._table.try_again(job, code=ErrorCode.LEASE_LOST, text=why, now_ns=now_ns)
-
-    def _data_request(self, job: Job, slot: Assignment, lease: Lease) -> SendWork:
-        requests = self._table.requests_of(job.job_id)
-        message = work_pb2.DataRequest(
-            request_id=requests[0].request_id if requests else job.job_id,
-            type=_TYPES[job.kind],
-            ticker=job.ticker,
-            client_id=job.client_id,
-            job_id=job.job_id,
-            attempt=lease.attempt,
-            lease_ms=self._lease_ms,
-            slot_id=slot.slot_id,
-            offer_sequence=slot.offer_sequence,
-        )
-        if job.kind not in (JobKind.SYMBOLS, JobKind.STATISTICS):
-            _describe(job, message)
-        return SendWork(lease.route, message, job.job_id, lease.attempt)
+    def _lost(self, name: str, why: str, *, now_ns: int) -> list[Command]:
+        return self._owner_of(name).on_lost(name, why, now_ns=now_ns)
 
     def ping(self, route: Route, renewed: work_pb2.WorkHeartbeat | None = None, *, now_ns: int) -> SendWork:
         """Tell an ingestor the epoch; a new one makes it repeat its offers and heartbeats."""
@@ -331,39 +197,21 @@ class WorkEngine:
         )
 
 
-def is_sound(message: Message) -> bool:
+def is_valid_work_message(message: Message) -> bool:
     """Return whether a message of the work channel names what it is about."""
     if isinstance(message, work_pb2.WorkerReady):
         return (
-            0 < len(message.ingestor_id) <= _NAME_BYTES_MAX
-            and len(message.exchange) <= _NAME_BYTES_MAX
+            0 < len(message.ingestor_id) <= NAME_BYTES_MAX
+            and len(message.exchange) <= NAME_BYTES_MAX
             and _EXCHANGE.fullmatch(message.exchange) is not None
             and message.slot_type in _SLOT_TYPES
         )
     if isinstance(message, work_pb2.LeaseRenewal):
         return len(message.slot_ids) == len(message.offer_sequences)
-    if isinstance(message, work_pb2.WorkHeartbeat) and message.HasField("slot") and not is_sound(message.slot):
+    if (
+        isinstance(message, work_pb2.WorkHeartbeat)
+        and message.HasField("slot")
+        and not is_valid_work_message(message.slot)
+    ):
         return False
-    return 0 < len(getattr(message, "job_id", "")) <= _NAME_BYTES_MAX
-
-
-def _describe(job: Job, message: work_pb2.DataRequest) -> None:
-    """Fill in what to fetch. A job with a limit counts its bars, so it skips only the covered start of its range."""
-    params = message.historical
-    params.start_time = job.fetch.start_ns
-    params.end_time = job.fetch.end_ns
-    params.period_seconds = job.period_seconds
-    params.refresh = job.refresh
-    params.kind = job.data_kind
-    if job.trade_number >= 0:
-        params.trade.number = job.trade_number
-        params.trade.timestamp = job.trade_ns
-    if job.limit is None:
-        message.covered.extend(to_wire(union((*job.stored, *job.logged))))
-    else:
-        params.start_time = max(job.resume_ns, job.fetch.start_ns)
-        params.limit = job.limit - job.bars_before
-
-
-def _cancel(job_id: str) -> work_pb2.IngestorControl:
-    return work_pb2.IngestorControl(action=work_pb2.IngestorControl.CANCEL, request_id=job_id)
+    return 0 < len(getattr(message, "job_id", "")) <= NAME_BYTES_MAX
