@@ -1,4 +1,4 @@
-"""Drives a stream job through its micro-batches, and decides where each one runs.
+"""Drives a stream job through its micro-batches. ``placement.py`` decides where each one runs.
 
 ::
 
@@ -29,6 +29,7 @@ from relay.eventlog.access import read_range
 from relay.eventlog.cursor import LogCursor
 from spark_jobs.runtime.executors import LocalExecutor, ShardOutput, SparkBatch
 from spark_jobs.runtime.pace import BatchSizer
+from spark_jobs.runtime.placement import BatchInDriver, BatchInLog, Place, PlacementRules
 from spark_jobs.runtime.progress import QueryProgress
 from spark_jobs.runtime.records import NO_RECORDS, newest_ms, offset_ranges, record_tables, ticks_in
 from spark_jobs.runtime.stream_job import BatchEnd, StreamJob
@@ -38,8 +39,6 @@ __all__ = ["StreamRunner"]
 
 _LOG = structlog.get_logger(__name__)
 _PATIENT_MS = 2_000
-_IN_DRIVER = "in_driver"
-_IN_EXECUTORS = "in_executors"
 _PASS_RECORDS_MIN = 100
 _PASS_RECORDS_MAX = 5_000
 
@@ -77,7 +76,7 @@ class StreamRunner:
         self._pace = BatchSizer()
         self._is_limited = False
         self._stepped_ms = 0
-        self._place = _IN_DRIVER
+        self._place = Place.DRIVER
         self._ticks_a_record: deque[float] = deque(maxlen=2)
         """Of two micro-batches, because only every other one has the heartbeats of thousands of resting feeds."""
 
@@ -201,7 +200,7 @@ class StreamRunner:
                 self._counters.add(f"{name}.records", before - reader.pending)
             self.newest_ms = max(self.newest_ms, self._stepped_ms)
             self._is_saved = False
-        self._counters.add(f"{name}.batches.{self._place}")
+        self._counters.add(f"{name}.batches.{self._place.metric}")
         self._counters.set(f"{name}.batch.last_ms", round((time.monotonic() - started) * 1000))
         self._report(batch_id, pending - sum(reader.pending for reader in self._inputs), started, refreshed)
         return True
@@ -268,44 +267,45 @@ class StreamRunner:
     def _step(
         self, batch_id: int, open_batch: OpenBatch | None, *, is_in_driver: bool
     ) -> tuple[Sequence[Any], BatchEnd] | None:
-        job = self.job
-        spec = self._spec
-        self._place = _IN_DRIVER
-        if job.is_idle and (skipped := self._skip(batch_id)):
+        self._place = Place.DRIVER
+        if self.job.is_idle and (skipped := self._skip(batch_id)):
             return skipped
-        pending = sum(reader.pending for reader in self._inputs)
         local = self.local_executor
-        if local is not None and not (spec.followed_ticks_max and local.has_room):
-            local = None
-        if is_in_driver:
-            records = pa.concat_tables([reader.read() for reader in self._inputs])
-        else:
-            # The consumer would keep in memory what it fetches beyond a limit.
-            lag = sum(reader.lag for reader in self._inputs)
-            records = self._follow(lag, self._driver_records_max if local is None else self._followed_records_max)
+        has_local_task = local is not None and self._spec.followed_ticks_max > 0 and local.has_room
+        rules = PlacementRules(self._spec, self._ticks_a_record, has_local_task)
+        records = self._read_inputs() if is_in_driver else self._read_if_few(rules)
         if records is not None:
-            parameters = job.parameters(self._read_control(), 0)
-            if local is None or (
-                len(records) <= spec.driver_records_max and ticks_in(records) <= spec.driver_ticks_max
-            ):
-                results = self._run_in_driver(parameters, records)
-            else:
-                results = self._accept(local.run(job, parameters, records))
-            return results, BatchEnd(batch_id, {reader.topic: reader.end for reader in self._inputs})
+            return self._step_from_driver(batch_id, records, rules)
         self.needs_spark = True
         for reader in self._inputs:
             reader.close()
-        return None if open_batch is None else self._step_from_spark(batch_id, open_batch, pending)
+        return None if open_batch is None else self._step_from_spark(batch_id, open_batch, rules)
 
-    def _step_from_spark(self, batch_id: int, open_batch: OpenBatch, pending: int) -> tuple[Sequence[Any], BatchEnd]:
+    def _step_from_driver(
+        self, batch_id: int, records: pa.Table, rules: PlacementRules
+    ) -> tuple[Sequence[Any], BatchEnd]:
+        parameters = self.job.parameters(self._read_control(), 0)
+        ticks = ticks_in(records)
+        self._place = rules.place(BatchInDriver(len(records), ticks))
+        if self._place is Place.LOCAL_TASK and self.local_executor is not None:
+            results = self._accept(self.local_executor.run(self.job, parameters, records))
+        else:
+            results = self._run_in_driver(parameters, records, ticks)
+        return results, BatchEnd(batch_id, {reader.topic: reader.end for reader in self._inputs})
+
+    def _step_from_spark(
+        self, batch_id: int, open_batch: OpenBatch, rules: PlacementRules
+    ) -> tuple[Sequence[Any], BatchEnd]:
         job = self.job
         control = self._read_control()
         batch = open_batch({reader.topic: reader.cursor.offsets for reader in self._inputs})
         if self._is_limited:
             batch.limit({reader.topic: reader.end.offsets for reader in self._inputs})
-        if self._fits_driver(min(pending, self._spec.batch_records_max), batch):
+        pending = sum(reader.pending for reader in self._inputs)
+        self._place = rules.place(BatchInLog(pending, batch.size_bytes))
+        if self._place is Place.DRIVER:
             records = batch.collect()
-            results = self._run_in_driver(job.parameters(control, 0), records)
+            results = self._run_in_driver(job.parameters(control, 0), records, ticks_in(records))
             ranges = offset_ranges(records)
             frame = None
         else:
@@ -317,14 +317,13 @@ class StreamRunner:
             batch_id, {reader.topic: reader.cursor_after(ranges) for reader in self._inputs}, frame
         )
 
-    def _run_in_driver(self, parameters: Sequence[Any], records: pa.Table) -> Sequence[Any]:
-        self._count_ticks(len(records), ticks_in(records))
+    def _run_in_driver(self, parameters: Sequence[Any], records: pa.Table, ticks: int) -> Sequence[Any]:
+        self._count_ticks(len(records), ticks)
         self._stepped_ms = newest_ms(records)
         return self.job.step_in_driver(parameters, records)
 
     def _accept(self, outputs: Sequence[ShardOutput]) -> Sequence[Any]:
         """Take the states that executors have returned, and return their results."""
-        self._place = _IN_EXECUTORS
         self._count_ticks(sum(one.records for one in outputs), sum(one.ticks for one in outputs))
         self._stepped_ms = max(one.newest_ms for one in outputs)
         self.job.states = [one.state for one in outputs]
@@ -343,38 +342,20 @@ class StreamRunner:
         return results, BatchEnd(batch_id, {reader.topic: reader.end for reader in self._inputs})
 
     def _count_ticks(self, records: int, ticks: int) -> None:
-        self._counters.add(f"{self._spec.name}.ticks.{self._place}", ticks)
+        self._counters.add(f"{self._spec.name}.ticks.{self._place.metric}", ticks)
         if records:
             self._ticks_a_record.append(ticks / records)
 
-    @property
-    def _driver_records_max(self) -> int:
-        """The driver's record limit. The tick limit is converted with the recent ticks per record."""
-        spec = self._spec
-        if not spec.driver_ticks_max:
-            return spec.driver_records_max
-        ticks_a_record = min(self._ticks_a_record, default=1)
-        return min(spec.driver_records_max, max(1, int(spec.driver_ticks_max / ticks_a_record)))
+    def _read_inputs(self) -> pa.Table:
+        return pa.concat_tables([reader.read() for reader in self._inputs])
 
-    @property
-    def _followed_records_max(self) -> int:
-        """How many records the driver reads for an executor. This bounds its memory, so the larger records count."""
-        if not self._ticks_a_record:
-            return self._driver_records_max
-        fitting = int(self._spec.followed_ticks_max / max(self._ticks_a_record))
-        return max(self._driver_records_max, min(fitting, self._spec.batch_records_max // 2))
-
-    def _fits_driver(self, records: int, batch: SparkBatch) -> bool:
-        records_max = self._driver_records_max
-        bytes_max = self._spec.driver_bytes_max
-        return records_max > 0 and (records <= records_max or (bytes_max > 0 and batch.size_bytes() <= bytes_max))
-
-    def _follow(self, pending: int, records_max: int) -> pa.Table | None:
-        """Return the pending records if they are few; None leaves the reading to Spark."""
-        if not records_max or pending > min(records_max, self._spec.batch_records_max):
+    def _read_if_few(self, rules: PlacementRules) -> pa.Table | None:
+        """Return the pending records, or None to leave the reading to Spark."""
+        # The whole lag counts, because the consumer keeps in memory what it fetches beyond the micro-batch's end.
+        if not rules.is_read_by_driver(sum(reader.lag for reader in self._inputs)):
             return None
         try:
-            return pa.concat_tables([reader.read() for reader in self._inputs])
+            return self._read_inputs()
         except RetryableError as error:
             self._counters.add(f"{self._spec.name}.follower.failures")
             _LOG.warning("log_not_followed", job=self._spec.name, error=str(error))

@@ -39,6 +39,9 @@ class ShuffledBatch:
         is_kept = [one["offset"] < ends[one["topic"]][one["partition"]] for one in places]
         self.records = self.records.filter(pa.array(is_kept, pa.bool_()))
 
+    def size_bytes(self) -> int:
+        return self.records.nbytes
+
     def collect(self) -> pa.Table:
         return self.records
 
