@@ -54,7 +54,7 @@ def command(
     if rejoin:
         overrides["cluster"] = False
     if leave_cluster or remove is not None:
-        # These work on the member's files alone, so --store is all that they need.
+        # These options only change the member's own files, so they need --store but no catalog.
         overrides |= {"catalog_uri": "sqlite:///unused", "warehouse": "file:///unused"}
     try:
         settings = load_settings(ManagerSettings, overrides=overrides, config_file=config)
@@ -64,7 +64,7 @@ def command(
             from relay.manager.cluster import folder, removal
 
             if remove is not None:
-                with folder.explained(settings):
+                with folder.translated_errors(settings):
                     removal.request_removal(settings.raft_folder, remove)
                 click.echo(f"removed {remove}")
                 return

@@ -30,10 +30,10 @@ _DURABLE_ACKS = (trigger_pb2.CEPTriggerAck.REGISTERED, trigger_pb2.CEPTriggerAck
 
 
 class CommandExecutor:
-    """The one place where commands become storage and messages.
+    """Commits the engines' changes to the job store, and sends their messages.
 
     Args:
-        requests: ROUTER towards relays.
+        requests: ROUTER towards the gateways.
         work: ROUTER towards ingestors.
         publish_trigger: passes what the triggers job must know to the event log; never waits.
         confirm: in a cluster, raises unless this manager still leads. A commit proves the same.
@@ -95,7 +95,7 @@ class CommandExecutor:
                 self.answer(SendReply(command.routing, _refusal(command.message)))
 
     def answer(self, answer: SendReply) -> None:
-        """Send a reply; a relay that is gone is counted, its client asks again."""
+        """Send a reply. If the gateway is gone, the reply is counted as dropped, and the client repeats its request."""
         outcome = send(self._requests, [*answer.routing, *encode(answer.message)])
         if not isinstance(answer.message, work_pb2.LeaderReply):
             self._counters.add("manager.replies.sent" if outcome is SendOutcome.SENT else "manager.replies.dropped")

@@ -1,4 +1,4 @@
-"""Handles job notifications: passes hints to the job table, notes firings, and forwards the rest to subscribers."""
+"""Handles the Spark jobs' notifications: commits, lost trades, trigger firings, and messages for subscribers."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ __all__ = ["NotificationForwarder"]
 _OUTCOME = b"OUTCOME:"
 _RESPONSE = b"RESPONSE:"
 _OF_TRIGGERS = (b"CEP:", _RESPONSE)
-_OURS = (b"HISTORY_READY:", b"PROBE:", b"HEARTBEAT", DEMAND_PREFIX, b"\xff")
+_MANAGER_TOPICS = (b"HISTORY_READY:", b"PROBE:", b"HEARTBEAT", DEMAND_PREFIX, b"\xff")
 
 
 class NotificationForwarder:
     """Handles the messages of the PULL socket: ``topic``, ``version``, ``type id + protobuf``.
 
     Args:
-        mark: called with the job id of each hint.
-        fired: called with the trigger id of each firing and when it was made, nanoseconds; None when it does not say.
+        mark: called with the id of each fetch job whose rows were committed.
+        fired: called with each firing's trigger id and time of publication, which may be None.
         notify: called with each firing.
         refetch: called with the trades that a job has found lost in the log, and the time.
     """
@@ -52,7 +52,7 @@ class NotificationForwarder:
         self._counters = counters
 
     def handle(self, frames: Sequence[bytes], *, now_ns: int) -> None:
-        """Take a hint or forward a message; what fits nowhere is counted by its reason."""
+        """Handle or forward one notification. An invalid one is counted by its reason."""
         try:
             envelope = decode(frames, Channel.NOTIFICATION, limits=self._limits)
             topic = self._topic(envelope)
@@ -98,4 +98,4 @@ def _is_fitting(topic: bytes, message: Message) -> bool:
             client_id = topic.removeprefix(_RESPONSE).decode("ascii", "replace")
             is_owners = topic.startswith(_RESPONSE) and is_uuid_text(client_id)
             return is_owners or topic == trigger_topic(trigger_id).encode()
-    return not topic.startswith((_OUTCOME, *_OF_TRIGGERS, *_OURS))
+    return not topic.startswith((_OUTCOME, *_OF_TRIGGERS, *_MANAGER_TOPICS))

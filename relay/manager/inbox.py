@@ -29,12 +29,14 @@ _log = structlog.get_logger(__name__)
 _TYPES = {bytes([one]) for one in (UserEventId.USER_EVENT, UserEventId.INBOX_QUERY, UserEventId.PRODUCER_HELLO)}
 _PEERS_MAX = 64
 _USERS_MAX = 1_000
-"""Past these bounds a session only polls, and a producer has no fast path."""
+"""Beyond these numbers of peers and users, a session gets events only by polling, and a producer cannot deliver
+directly.
+"""
 _NO_CHANNEL = "stored; this relay does not deliver by push, email or messenger"
 
 
 class Inbox:
-    """All users' events, and which sessions and producers are present."""
+    """Stores all users' events, and tracks the connected sessions and producers."""
 
     def __init__(
         self, settings: ManagerSettings, store: JobStore, reply: Callable[[SendReply], None], counters: Counters

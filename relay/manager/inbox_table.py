@@ -58,7 +58,7 @@ class InboxTable:
         return list(self._rows("SELECT user_id, count(*), sum(length(body)), min(stored_ns) FROM events GROUP BY 1"))
 
     def is_acknowledged(self, user: str, event_id: str) -> bool | None:
-        """Return None for an event that is not stored."""
+        """Return whether an event is acknowledged, or None if it is not stored."""
         rows = list(self._rows("SELECT is_acknowledged FROM events WHERE user_id = ? AND event_id = ?", user, event_id))
         return bool(rows[0][0]) if rows else None
 

@@ -39,7 +39,7 @@ _encode = json.JSONEncoder(
     separators=(",", ":"), default=lambda value: {name: getattr(value, name) for name in value.__dataclass_fields__}
 ).encode
 _SINCE_FORMAT_4 = ("trade_number", "trade_ns")
-"""Left out of the jobs that an older manager of the cluster knows, so that it can still read them."""
+"""Fields that are omitted where unused, so that an older manager in the cluster can still read the job."""
 _SINCE_FORMAT_6 = ("data_kind", "released_type")
 _LATER_OF_LIVE_JOBS = ("kind", "resume_until_ns", "shadow_attempt")
 _NEVER_STORED = ("partial_code", "expected_ns")
@@ -55,7 +55,7 @@ def decode_job(text: str) -> Job:
     """Return the job of a text."""
     values: dict[str, Any] = json.loads(text)
     assignment = values["assignment"]
-    return _sound(
+    return _type_checked(
         Job(
             **values
             | _kinds(values["kind"])
@@ -83,7 +83,7 @@ def decode_request(text: str) -> HistoryRequest:
     kind = values.get("kind", JobKind.HISTORICAL)
     if str(kind).upper() in RELEASED_TYPES:
         values["released_type"] = request_pb2.SubmitHistoricalRequest.Type.Value(kind.upper())
-    return _sound(HistoryRequest(**values | _kinds(kind)))
+    return _type_checked(HistoryRequest(**values | _kinds(kind)))
 
 
 def _kinds(stored: str) -> dict[str, Any]:
@@ -104,7 +104,7 @@ def decode_realtime(text: str) -> RealtimeJob:
     """Return the live job of a text."""
     values: dict[str, Any] = json.loads(text)
     assignment = values["assignment"]
-    return _sound(
+    return _type_checked(
         RealtimeJob(
             **values
             | {
@@ -127,14 +127,14 @@ def decode_trigger(trigger_id: str, definition: bytes, registered_ns: int, state
         raise ValueError(f"the definition does not decode: {error}") from error
     if named != trigger_id:
         raise ValueError(f"expected the definition of {trigger_id}, got that of {named[:80]!r}")
-    return _sound(StoredTrigger(trigger_id, definition, registered_ns, TriggerState(state), ended_ns))
+    return _type_checked(StoredTrigger(trigger_id, definition, registered_ns, TriggerState(state), ended_ns))
 
 
 def _without(value: Job | HistoryRequest, names: tuple[str, ...]) -> dict[str, Any]:
     return {name: getattr(value, name) for name in value.__dataclass_fields__ if name not in names}
 
 
-def _sound(value: T) -> T:
+def _type_checked(value: T) -> T:
     """Return the value, or raise ValueError if an int, str or bool field holds another type."""
     for field in fields(value):  # type: ignore[arg-type]
         expected = {"int": int, "str": str, "bool": bool}.get(str(field.type))

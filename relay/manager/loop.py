@@ -1,4 +1,4 @@
-"""The poll loop: sockets in, service, time."""
+"""The manager's poll loop, which passes socket messages and the time to the service."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ from relay.transport import (
 __all__ = ["TICK_MS", "Resources", "close_sockets", "open_sockets", "run_loop", "turn"]
 
 TICK_MS = 100
-_GOODBYE_MS = 500
+_LINGER_MS = 500
 
 
 @dataclass(frozen=True, slots=True)
 class Resources:
-    """What lives as long as the process."""
+    """The sockets and other resources that last as long as the process, across terms of leadership."""
 
     settings: ManagerSettings
     sockets: ManagerSockets
@@ -57,7 +57,7 @@ class Resources:
 def close_sockets(sockets: ManagerSockets) -> None:
     """Close the sockets; answers on their way get half a second."""
     for socket in (sockets.requests, sockets.work, sockets.notifications, sockets.publish):
-        socket.close(_GOODBYE_MS)
+        socket.close(_LINGER_MS)
 
 
 def run_loop(service: ManagerService, sockets: ManagerSockets, waker: Waker, is_stopping: Callable[[], bool]) -> None:

@@ -41,7 +41,7 @@ class TriggerNotifier:
         self._pool = pool
         self._inbox = inbox
         self._topic = settings.topic_prefix + TRIGGER_TOPIC
-        self._lane = pool.lane("firings_reader_failed")
+        self._task_queue = pool.new_queue("firings_reader_failed")
         self._firings: deque[CEPTriggerEvent] = deque(maxlen=_FIRINGS_MAX)
         # Older firings may have left the inbox, and would be stored a second time.
         self._since_ns = now_ns - settings.retention_days * 86_400 * SECOND_NS + _OVERLAP_NS
@@ -70,10 +70,10 @@ class TriggerNotifier:
                 self._events.clear()
             except StorageError:
                 self._firings.extendleft(reversed(batch))
-        if notified and self._pool.has_log and now_ns >= self._due_ns and not self._lane.tasks:
+        if notified and self._pool.has_log and now_ns >= self._due_ns and not self._task_queue.tasks:
             self._due_ns = now_ns + _READ_EVERY_NS
             starts = {key.encode(): max(one.registered_ns, self._since_ns) for key, one in notified.items()}
-            self._lane.submit(partial(self._read, starts), partial(self._on_read, now_ns))
+            self._task_queue.submit(partial(self._read, starts), partial(self._on_read, now_ns))
 
     def _read(self, starts: Mapping[bytes, int]) -> Collection[CEPTriggerEvent]:
         log = self._pool.log()

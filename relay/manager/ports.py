@@ -1,4 +1,4 @@
-"""The durable job table's port; SQLite stands behind it, and an in-memory twin for tests."""
+"""The interface of the durable job store, implemented with SQLite, with Raft, and in memory for tests."""
 
 from __future__ import annotations
 

@@ -94,7 +94,7 @@ def run_manager(
             require_accelerator()
             from relay.manager.cluster.member import open_member
 
-            # At an election, this import would hold up the new leader for a second.
+            # Import the table reader now. After an election, the import would delay the new leader by a second.
             import_module("relay.tables.reader")
             if member := opened.enter_context(open_member(resources, stop)):
                 with closing(_serve_status(resources, member.status)):

@@ -1,4 +1,4 @@
-"""The publish side: stamps, heartbeats, and who listens to what."""
+"""Publishes the manager's messages and heartbeats, and tracks the gateways' subscriptions."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ class Publisher:
         return self._demand.refused
 
     def holders_of(self, feed: str) -> set[str]:
-        """Return the marks of the users who subscribe to a feed."""
+        """Return the id tags of the users who subscribe to a feed."""
         return self._demand.holders_of(feed)
 
     def take_demand_change(self) -> bool:
@@ -72,10 +72,11 @@ class Publisher:
         self._has_demand_changed = True
 
     def read_subscriptions(self) -> list[bytes]:
-        """Take over subscriptions that arrived; return the topics that were subscribed, also repeatedly."""
+        """Process the waiting subscriptions, and return their topics, including repeated ones."""
         subscribed = self._resubscribed
         self._resubscribed = []
-        # Bounded, so that requests go on. The caller's work grows with the topics held, so the bound does too.
+        # The batch is limited, so that requests are still served. It grows with the subscriptions, because the caller's
+        # work for each batch does too.
         for _ in range(16 + len(self._subscriptions) // 64):
             if (frames := receive(self._socket)) is None:
                 break

@@ -12,7 +12,7 @@ from relay.manager.engine.broker import Broker
 from relay.manager.engine.model import Job
 from relay.manager.feeds.engine.realtime import RealtimeTable
 from relay.manager.fetches.engine.jobs import JobTable
-from relay.manager.recordings.engine.recording_health import Cause, HealthProblem
+from relay.manager.recordings.engine.recording_health import HealthProblem, ProblemCause
 from relay.manager.recordings.recorder import Recorder
 from relay.model.kinds.registry import KINDS
 from relay.model.periods import WANTED_PERIODS_MAX
@@ -26,7 +26,7 @@ _log = structlog.get_logger(__name__)
 _FAILURES_MAX = 100
 _REASONS_MAX = 10
 _FEED_KINDS = [kind.name for kind in KINDS.values() if kind.storage.number]
-_FEED_CAUSES = (Cause.STUCK, Cause.REFUSED, Cause.BEHIND)
+_FEED_CAUSES = (ProblemCause.STUCK, ProblemCause.REFUSED, ProblemCause.BEHIND)
 
 
 def report_refused_periods(counters: Counters, periods: Mapping[str, int]) -> None:

@@ -1,4 +1,4 @@
-"""Request intake: what relays pass on, answered at once; a history request is stored before QUEUED is said."""
+"""Answers the requests that gateways forward. A history request is stored before it is answered with QUEUED."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from relay.manager.engine.requests import (
     notification_topic,
     read_request,
 )
-from relay.manager.feeds.engine.repair import RepairWanted, read_replay
+from relay.manager.feeds.engine.repair import RepairQuery, read_replay
 from relay.manager.fetches.engine.jobs import JobTable
 from relay.manager.fetches.engine.outcomes import pending, unknown_request
-from relay.manager.fetches.lookups import SymbolsQuestion
+from relay.manager.fetches.lookups import SymbolsLookup
 from relay.manager.markets.statistics import StatisticsService
 from relay.manager.markets.symbols import SymbolService
 from relay.manager.ports import JobStore
@@ -34,7 +34,7 @@ from relay.protocol.v1 import recording_pb2, request_pb2, trigger_pb2, work_pb2
 __all__ = ["RequestHandler"]
 
 _Status = request_pb2.SubmitResponse
-_LATER = "this manager does not serve it; upgrade the manager"
+_UNSUPPORTED_TEXT = "this manager does not serve it; upgrade the manager"
 
 
 class RequestHandler:
@@ -43,8 +43,8 @@ class RequestHandler:
     Args:
         store: where finished requests are looked up.
         table: unfinished jobs.
-        ask: puts a question to the tables' thread.
-        replay: puts a question to the event log's thread.
+        ask: starts a table read for a symbol query.
+        replay: starts a scan of the event log for a repair.
     """
 
     def __init__(
@@ -58,8 +58,8 @@ class RequestHandler:
         statistics: StatisticsService,
         triggers: TriggerRegistry,
         recorder: Recorder | None = None,
-        ask: Callable[[SymbolsQuestion], None],
-        replay: Callable[[RepairWanted, Route], SendReply | None],
+        ask: Callable[[SymbolsLookup], None],
+        replay: Callable[[RepairQuery, Route], SendReply | None],
         exchanges: set[str],
         rules: RequestRules,
         jobs_max: int,
@@ -85,7 +85,7 @@ class RequestHandler:
         self._counters = counters
 
     def handle(self, frames: Sequence[bytes], *, now_ns: int) -> list[Command]:
-        """Return the commands for one message; whatever it was, there is an answer."""
+        """Return the commands for one request. Every request gets a reply, even an invalid one."""
         try:
             envelope = decode(frames, Channel.MANAGER_REQUEST, limits=self._limits)
         except EnvelopeError as error:
@@ -131,7 +131,9 @@ class RequestHandler:
             case work_pb2.LeaderQuery():
                 commands = [SendReply(routing, self._leases.answer(message, now_ns=now_ns))]
             case _:
-                commands = [_submit_response(routing, "", _Status.UNSUPPORTED, ErrorCode.NOT_IMPLEMENTED, _LATER)]
+                commands = [
+                    _submit_response(routing, "", _Status.UNSUPPORTED, ErrorCode.NOT_IMPLEMENTED, _UNSUPPORTED_TEXT)
+                ]
         return commands
 
     def _replayed(self, message: request_pb2.ReplayRequest, routing: Route) -> list[Command]:

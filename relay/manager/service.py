@@ -1,4 +1,4 @@
-"""The manager: its sockets' messages and its ticks, handed to the engines; their commands, executed."""
+"""Passes the manager's messages and timer ticks to its engines, and executes their commands."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from relay.manager.fetches.engine.jobs import JobTable
 from relay.manager.fetches.engine.refetch import repair_jobs
 from relay.manager.fetches.job_checks import JobChecks
 from relay.manager.fetches.log_watch import LogWatch
-from relay.manager.fetches.lookups import Answered, Failed, JobsQuestion, Result, TableLookups
+from relay.manager.fetches.lookups import Failed, JobsFound, JobsLookup, Result, TableLookups
 from relay.manager.forwarder import NotificationForwarder
 from relay.manager.inbox import Inbox
 from relay.manager.markets.statistics import StatisticsService
@@ -61,7 +61,7 @@ __all__ = ["Leadership", "ManagerService", "ManagerSockets"]
 
 _log = structlog.get_logger(__name__)
 _TURN_MAX_NS = SECOND_NS
-"""Beyond this, the time between two turns is a pause of the manager, in which no lease runs out."""
+"""Time beyond this between two loop iterations counts as a pause of the manager, by which leases are extended."""
 _CLOCK_STEP_NS = 3 * SECOND_NS
 _PRUNE_EVERY_NS = 3_600 * SECOND_NS
 
@@ -104,7 +104,7 @@ class ManagerService:
         self._quotas = sockets.quotas
         self._pool = pool
         self._lookups = TableLookups(pool, open_tables, self._on_lookup)
-        self._recorder_reads = RecorderReads(pool.lane("table_read_failed"), open_tables)
+        self._recorder_reads = RecorderReads(pool.new_queue("table_read_failed"), open_tables)
         self._imported = ImportedTickers(pool, open_tables, is_simulated=settings.simulated)
         self._names = StoredNames(pool, open_tables, now_ns=now_ns)
         prefix = settings.topic_prefix
@@ -119,9 +119,9 @@ class ManagerService:
         )
         self._startup_reads: dict[str, StartupRead[Any]] = {}
         if settings.repair_jobs_max:
-            # With a reader of its own: it scans the whole coverage table, and requests must not wait for that.
+            # This read opens its own reader, because it scans the whole coverage table and must not delay requests.
             self._startup_reads["repair"] = StartupRead(
-                pool.lane("table_read_failed"),
+                pool.new_queue("table_read_failed"),
                 lambda: open_tables().premature_ranges(),
                 self._repair,
                 "tables_not_read",
@@ -158,7 +158,7 @@ class ManagerService:
         self._start_engines(now_ns=now_ns)
 
     def _start_engines(self, *, now_ns: int) -> None:
-        """Begin a broker epoch from what is stored."""
+        """Rebuild the engines from the job store, with a new broker epoch."""
         state = self._store.load()
         self._exchanges |= state.exchanges
         self._broker = Broker(self._settings.broker_limits())
@@ -173,7 +173,7 @@ class ManagerService:
         since_ns = self._triggers.one_shot_since_ns
         if self._pool.has_log and since_ns is not None:
             self._startup_reads["triggers"] = StartupRead(
-                self._pool.lane("firings_reader_failed"),
+                self._pool.new_queue("firings_reader_failed"),
                 lambda: last_trigger_events(self._pool.log(), self._settings.topic_prefix + TRIGGER_TOPIC, since_ns),
                 self._on_trigger_events,
                 "firings_not_read",
@@ -195,7 +195,7 @@ class ManagerService:
         )
         self._configured = recordings.configure([one.message() for one in self._settings.recordings], now_ns=now_ns)
         self._shares = shares = FeedShares()
-        self._realtime.why_barred = lambda feed: self._imported.reason(feed) or shares.reasons.get(feed, "")
+        self._realtime.why_excluded = lambda feed: self._imported.reason(feed) or shares.reasons.get(feed, "")
         self._recorder = Recorder(
             recordings,
             Reconciler(self._table, self._quotas, _new_job_id, self._realtime.newest_of),
@@ -254,12 +254,12 @@ class ManagerService:
         _log.warning("clock_stepped", seconds=step_ns // SECOND_NS)
         self._next_heartbeat_ns = 0
         self._next_prune_ns = now_ns + _PRUNE_EVERY_NS
-        self._checks.hurry()
+        self._checks.check_all_now()
         self._execute(self._table.move_deadlines(step_ns, now_ns=now_ns), now_ns=now_ns)
         self._start_engines(now_ns=now_ns)
 
     def on_requests(self, messages: Sequence[Sequence[bytes]], *, now_ns: int) -> None:
-        """Handle messages of relays; all of them are stored by one commit."""
+        """Handle messages from gateways, and store all their changes in one commit."""
         messages = self._inbox.serve(messages, now_ns)
         self._execute([c for frames in messages for c in self._handler.handle(frames, now_ns=now_ns)], now_ns=now_ns)
 
@@ -279,17 +279,17 @@ class ManagerService:
         self._execute(commands, now_ns=now_ns)
 
     def on_notifications(self, messages: Sequence[Sequence[bytes]], *, now_ns: int) -> None:
-        """Handle hints, and messages to forward."""
+        """Handle the Spark jobs' notifications."""
         for frames in messages:
             self._forwarder.handle(frames, now_ns=now_ns)
 
     def on_subscriptions(self, *, now_ns: int) -> None:
-        """Publish to new listeners what is unpublished or may have been missed lately; take over live demand."""
+        """Update the wanted feeds, and send new subscribers the outcomes that are unpublished or recent."""
         topics = self._publisher.read_subscriptions()
         if topics:
             self._control.set_periods(self._periods.wanted(self._publisher.periods, now_ns))
         if self._publisher.take_demand_change() | self._triggers.take_demand_change():
-            self._execute(self._realtime.set_awaited(self._publisher.demand | self._triggers.tickers), now_ns=now_ns)
+            self._execute(self._realtime.set_subscribed(self._publisher.demand | self._triggers.tickers), now_ns=now_ns)
             self._execute(self._realtime.demand(self._demand(), now_ns=now_ns), now_ns=now_ns)
         if not any(topic.startswith((b"RESPONSE:", b"HISTORY_READY:")) for topic in topics):
             return
@@ -306,7 +306,7 @@ class ManagerService:
         holders: dict[str, set[str]] = {feed: set() for feed in wanted}
         for feed in self._publisher.demand & wanted:
             holders[feed] |= self._publisher.holders_of(feed) or {ANONYMOUS}
-        for feed, mark in (*self._triggers.holdings(), *self._recordings.holdings()):
+        for feed, mark in (*self._triggers.feeds_with_owners(), *self._recordings.feeds_with_owners()):
             if feed in holders:
                 holders[feed].add(mark)
         slots = self._broker.slots.counts(work_pb2.WorkerReady.REALTIME)
@@ -320,12 +320,12 @@ class ManagerService:
         self._execute(self._pool.collect(now_ns=now_ns), now_ns=now_ns)
 
     def _on_lookup(self, result: Result, now_ns: int) -> list[Command]:
-        if isinstance(result, Answered):
+        if isinstance(result, JobsFound):
             return self._checks.answered(self._table, result, now_ns)
         if isinstance(result, Failed):
             self._counters.add("manager.lookups.failed")
             _log.warning("tables_not_read", error_code=result.code, error=result.text)
-            if isinstance(result.question, JobsQuestion):
+            if isinstance(result.question, JobsLookup):
                 self._checks.failed()
             return self._symbols.fail(result)
         return self._symbols.answer(result, now_ns=now_ns)
@@ -354,7 +354,7 @@ class ManagerService:
         due += [*self._statistics.tick(now_ns), *self._triggers.on_timer(now_ns)]
         self._execute(due, now_ns=now_ns)
         self._names.poll(now_ns)
-        while not self._names.is_awaited(now_ns) and (commands := self._work.assign(now_ns)):
+        while not self._names.blocks_dispatch(now_ns) and (commands := self._work.assign(now_ns)):
             self._execute(commands, now_ns=now_ns)
         self._execute(self._executor.take_published(now_ns=now_ns), now_ns=now_ns)
         self._checks.tick(self._table, now_ns)
@@ -365,7 +365,7 @@ class ManagerService:
         self._notifier.on_events(self._recorder.restarts(self._realtime.new_series, now_ns))
         self._realtime.new_series.clear()
         self._notifier.tick(self._triggers.notified, now_ns)
-        self._save_what_was_told()
+        self._save_notification_state()
         for read in self._startup_reads.values():
             read.tick(now_ns)
 
@@ -419,8 +419,12 @@ class ManagerService:
             ("manager.catalog.changed", self._lookups.catalog_changes),
         ]
 
-    def _save_what_was_told(self) -> None:
-        """After the events, so that a crash loses none. A failure only repeats one later, and restarts no engine."""
+    def _save_notification_state(self) -> None:
+        """Store the recordings' notification state.
+
+        It is stored after the events, so that a crash loses none. A failure only repeats an event later, so the engines
+        are not rebuilt.
+        """
         if self._notifier.has_unstored_events or not (unsaved := self._recorder.take_unsaved()):
             return
         try:
@@ -443,7 +447,8 @@ class ManagerService:
         try:
             unreachable = self._executor.execute(commands, now_ns=now_ns)
         except StorageError as error:
-            # The engines are ahead of the disk now: refuse, and begin again from what is stored.
+            # The engines now hold changes that are not stored. Refuse the requests, and rebuild the engines from the
+            # store.
             self._counters.add("manager.store.failed")
             _log.error("commit_failed", error=str(error))
             self._executor.refuse(commands)

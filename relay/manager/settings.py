@@ -225,7 +225,7 @@ class ManagerSettings(LogClientSettings):
         )
 
     def job_rules(self) -> JobRules:
-        """Return the bounds of a job's life."""
+        """Return the retry limits and timeouts of fetch jobs."""
         deadline_ns = self.deadline_seconds * SECOND_NS
         return JobRules(
             attempts_max=self.attempts_max,

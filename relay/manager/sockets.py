@@ -31,7 +31,7 @@ class ManagerSockets:
     quotas: Quotas = field(default_factory=Quotas)
 
     def receive(self, socket: Socket) -> list[list[bytes]]:
-        """Return the waiting messages that their senders may send, up to the bound of a turn."""
+        """Return a batch of waiting messages, without those that their sender has no right to send."""
         messages: list[list[bytes]] = []
         authenticator = self.authenticator
         if authenticator is None or not authenticator.has_keys or socket is self.notifications:
@@ -74,8 +74,8 @@ def open_sockets(context: Context, settings: ManagerSettings) -> ManagerSockets:
     Raises:
         SettingsError: an endpoint is taken or wrong.
     """
-    # The bound of a frame is wider than that of a request: libzmq drops the peer that exceeds it, and the peer
-    # here is a relay with all of its clients, so a request that is too large is answered instead.
+    # The socket accepts larger frames than requests may have. libzmq disconnects a peer that exceeds its limit, and
+    # here that is a gateway with all its clients, so an oversized request gets an error reply instead.
     limits = SocketLimits(settings.queue_max, settings.queue_max, settings.message_bytes_max)
     keys = settings.open_keys()
     authenticator = Authenticator(context, keys, trusted_network=settings.trusted_network)

@@ -22,16 +22,16 @@ _RETRY_NS = 5 * SECOND_NS
 
 
 class StartupRead(Generic[T]):
-    """Runs ``work`` on a lane until it succeeds, then calls ``done``; each failure is logged as ``failure_event``."""
+    """Runs ``work`` on a worker until it succeeds, then calls ``done``; each failure is logged as ``failure_event``."""
 
     def __init__(
         self,
-        lane: SerialQueue,
+        task_queue: SerialQueue,
         work: Callable[[], T],
         done: Callable[[T, int], Iterable[Command] | None],
         failure_event: str,
     ) -> None:
-        self._lane = lane
+        self._task_queue = task_queue
         self._work = work
         self._done = done
         self._failure_event = failure_event
@@ -41,7 +41,7 @@ class StartupRead(Generic[T]):
         """Start the read if it is due."""
         if self._due_ns is not None and now_ns >= self._due_ns:
             self._due_ns = None
-            self._lane.submit(self._work, self._on_read)
+            self._task_queue.submit(self._work, self._on_read)
 
     def _on_read(self, result: T | RelayError, now_ns: int) -> Iterable[Command] | None:
         if isinstance(result, RelayError):

@@ -80,7 +80,7 @@ T = TypeVar("T")
 
 
 class ConflictError(StorageError):
-    """A change does not fit the table; the disk is fine."""
+    """A change conflicts with the stored rows, as opposed to a failure of the disk."""
 
 
 class SqliteJobStore:
@@ -140,7 +140,7 @@ class SqliteJobStore:
             )
 
     def load(self) -> StoredState:
-        """See the port.
+        """Return the unfinished jobs and the other state that a manager starts with.
 
         Raises:
             StorageError: names the row that cannot be understood.
@@ -281,7 +281,7 @@ class SqliteJobStore:
                 self._replace(change)
 
     def _replace(self, change: Change) -> None:
-        """Apply what replaces or drops a row, whatever was there."""
+        """Apply a change that overwrites or deletes a row without checking its earlier state."""
         run = self._connection.execute
         match change:
             case RememberExchange(exchange):

@@ -34,7 +34,7 @@ class WorkEngine:
     Args:
         epoch: of this broker, random for each start; reported in every BrokerPing.
         lease_ms: lease of an attempt, reported in every DataRequest.
-        exchanges: known ones; grows with offers.
+        exchanges: the known exchanges, to which ingestors' offers add.
     """
 
     def __init__(
@@ -81,7 +81,7 @@ class WorkEngine:
         return self._owner_of(name).on_unreachable(name, attempt, now_ns=now_ns)
 
     def expire(self, now_ns: int) -> list[Command]:
-        """End the leases whose worker was silent for too long."""
+        """End the leases whose ingestor has sent no heartbeat for too long."""
         commands: list[Command] = []
         for lease in self._broker.expire(now_ns):
             commands += self._lost(lease.job_id, "its ingestor missed its heartbeats", now_ns=now_ns)
@@ -126,13 +126,13 @@ class WorkEngine:
         return [*commands, self.ping(route, message if is_renewed else None, now_ns=now_ns)]
 
     def _on_renewal(self, message: work_pb2.LeaseRenewal, route: Route, *, now_ns: int) -> list[Command]:
-        """Renew the leases of the feeds to which there is nothing to say. The others are asked for a heartbeat."""
+        """Renew in bulk the leases of the feeds that need no instruction. The others are asked for a full heartbeat."""
         progress = {one.slot_id: one for one in message.progress}
         sender = message.ingestor_id, message.ingestor_epoch
         commands: list[Command] = []
         renewed: dict[int, int] = {}
         declined = []
-        unawaited = []
+        unsubscribed = []
         for slot_id, offer_sequence in zip(message.slot_ids, message.offer_sequences, strict=True):
             lease = self._broker.lease_on(*sender, slot_id, offer_sequence)
             if lease is None or not self._realtime.is_steady(lease) or self._handovers.concerns(lease.job_id):
@@ -140,15 +140,15 @@ class WorkEngine:
                 continue
             self._broker.on_heartbeat(lease.job_id, lease.attempt, route, now_ns=now_ns)
             renewed[slot_id] = offer_sequence
-            if self._realtime.is_unawaited(lease.job_id):
-                unawaited.append(slot_id)
+            if self._realtime.has_no_subscriber(lease.job_id):
+                unsubscribed.append(slot_id)
             if slot_id in progress:
                 commands += self._realtime.on_progress(lease.job_id, progress[slot_id])
         echo = work_pb2.LeaseRenewal(sent_at=message.sent_at, slot_ids=list(renewed), offer_sequences=renewed.values())
         ping = self._ping(now_ns)
         ping.renewal.CopyFrom(echo)
         ping.declined_slots.extend(declined)
-        ping.unawaited_slots.extend(unawaited)
+        ping.unawaited_slots.extend(unsubscribed)
         return [*commands, SendWork(route, ping)]
 
     def _rejected(self, message: work_pb2.WorkReject, *, now_ns: int) -> list[Command]:
@@ -157,7 +157,7 @@ class WorkEngine:
         job = self._realtime.jobs.get(message.job_id) or self._table.jobs.get(message.job_id)
         if lease is None or job is None:
             return []
-        # An attempt also ends at a cut when its connection fails, and its ingestor then stays.
+        # A rejection with a cut may only mean that the connection has failed, so the ingestor's slots stay in use.
         if not message.HasField("cut"):
             self._park(message, lease, job.exchange, now_ns=now_ns)
         return self._owner_of(name).on_rejected(name, message, now_ns=now_ns)
@@ -182,7 +182,7 @@ class WorkEngine:
         ping = self._ping(now_ns)
         if renewed is not None:
             lease = work_pb2.RenewedLease(job_id=renewed.job_id, attempt=renewed.attempt, sent_at=renewed.sent_at)
-            lease.is_unawaited = self._realtime.is_unawaited(renewed.job_id)
+            lease.is_unawaited = self._realtime.has_no_subscriber(renewed.job_id)
             ping.renewed.CopyFrom(lease)
         return SendWork(route, ping)
 
@@ -198,7 +198,7 @@ class WorkEngine:
 
 
 def is_valid_work_message(message: Message) -> bool:
-    """Return whether a message of the work channel names what it is about."""
+    """Return whether a message of the work channel has valid ids."""
     if isinstance(message, work_pb2.WorkerReady):
         return (
             0 < len(message.ingestor_id) <= NAME_BYTES_MAX

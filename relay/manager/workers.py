@@ -25,7 +25,7 @@ _CLOSE_S = 2.0
 
 
 class SerialQueue:
-    """Tasks that run one after another, in order. Each user of a lane bounds how many it submits."""
+    """Tasks that run one after another, in order. The caller must limit how many it submits."""
 
     def __init__(self, crash_event: str, start: Callable[[SerialQueue], None], *, is_reserved: bool) -> None:
         self.crash_event = crash_event
@@ -77,13 +77,13 @@ class WorkerPool:
                 self._log = self._open_log()
             return self._log
 
-    def lane(self, crash_event: str, *, is_reserved: bool = False) -> SerialQueue:
-        """Return a new lane.
+    def new_queue(self, crash_event: str, *, is_reserved: bool = False) -> SerialQueue:
+        """Return a new queue of tasks.
 
         Args:
             crash_event: logged with the traceback when a task raises anything but a ``RelayError``.
-            is_reserved: the lane gets a thread of its own, so that neither an unreachable log nor a long read of
-                another lane holds it up.
+            is_reserved: the queue gets its own thread, so that neither an unreachable log nor another queue's long read
+                delays it.
         """
         if is_reserved:
             self._add_thread()
@@ -93,13 +93,13 @@ class WorkerPool:
         """Call back for the finished tasks, start the next ones, and return the callbacks' commands."""
         commands: list[Command] = []
         for _ in range(self._finished.qsize()):
-            lane, result = self._finished.get()
-            _, done = lane.tasks.popleft()
-            self._shared_free += not lane.is_reserved
+            task_queue, result = self._finished.get()
+            _, done = task_queue.tasks.popleft()
+            self._shared_free += not task_queue.is_reserved
             if self._waiting and self._shared_free:
                 self._start(self._waiting.popleft())
-            if lane.tasks:
-                self._start(lane)
+            if task_queue.tasks:
+                self._start(task_queue)
             commands += done(result, now_ns) or ()
         return commands
 
@@ -120,22 +120,22 @@ class WorkerPool:
         self._threads.append(thread)
         thread.start()
 
-    def _start(self, lane: SerialQueue) -> None:
-        if lane.is_reserved or self._shared_free:
-            self._shared_free -= not lane.is_reserved
-            self._started.put(lane)
+    def _start(self, task_queue: SerialQueue) -> None:
+        if task_queue.is_reserved or self._shared_free:
+            self._shared_free -= not task_queue.is_reserved
+            self._started.put(task_queue)
         else:
-            self._waiting.append(lane)
+            self._waiting.append(task_queue)
 
     def _run(self) -> None:
-        while (lane := self._started.get()) is not None:
-            work, _ = lane.tasks[0]
+        while (task_queue := self._started.get()) is not None:
+            work, _ = task_queue.tasks[0]
             try:
                 result = work()
             except RelayError as error:
                 result = error
-            except Exception as error:  # noqa: BLE001 - a dead thread would stall its lane silently
-                _log.exception(lane.crash_event)
+            except Exception as error:  # noqa: BLE001 - a dead thread would stall its queue silently
+                _log.exception(task_queue.crash_event)
                 result = RelayError(f"internal error in the manager: {error}")
-            self._finished.put((lane, result))
+            self._finished.put((task_queue, result))
             self._wake()

@@ -11,7 +11,7 @@ import pytest
 
 from relay.eventlog import TICK_TOPIC, platform_topics
 from relay.eventlog.memory import MemoryEventLog
-from relay.manager.feeds.engine.repair import RepairWanted, read_replay
+from relay.manager.feeds.engine.repair import RepairQuery, read_replay
 from relay.manager.feeds.recent_scans import RecentScans
 from relay.manager.feeds.repairs import replay
 from relay.model.kinds.registry import TICK
@@ -128,7 +128,7 @@ def test_replays_have_the_same_pages(by, first, last, limit):
         log.ensure_topics(platform_topics(prefix="", partitions=1, retention_hours=1))
         for key, value, _ in records:
             log.append(TICK_TOPIC, key=key, value=value)
-        wanted = RepairWanted(parse_market_topic(f"{TICKERS[0]}|tick"), by, first, last, EPOCH, limit=limit)
+        wanted = RepairQuery(parse_market_topic(f"{TICKERS[0]}|tick"), by, first, last, EPOCH, limit=limit)
         while True:
             answer = replay(log, TICK_TOPIC, wanted)
             yield answer.status, list(answer.records)
@@ -225,7 +225,7 @@ def test_a_recent_scan_answers_only_what_it_holds_in_full():
     for value in batches:
         log.append(TICK_TOPIC, key=TICKERS[0].encode(), value=value)
     recent.add(log.read(TICK_TOPIC, key=TICKERS[0].encode())[:-1])
-    wanted = RepairWanted(parse_market_topic(f"{TICKERS[0]}|tick"), "sequence", 50, 700, EPOCH, takes_batches=True)
+    wanted = RepairQuery(parse_market_topic(f"{TICKERS[0]}|tick"), "sequence", 50, 700, EPOCH, takes_batches=True)
     assert recent.answer(wanted) == replay(log, TICK_TOPIC, wanted)
     assert recent.answer(replace(wanted, last=1_010)) is None
     paged = replace(wanted, last=1_010, limit=300)

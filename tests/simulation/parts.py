@@ -107,7 +107,7 @@ class _Pool:
     def __init__(self):
         self._started = []
 
-    def lane(self, crash_event, *, is_reserved=False):
+    def new_queue(self, crash_event, *, is_reserved=False):
         return SerialQueue(crash_event, lambda lane: self._started.append(lane), is_reserved=is_reserved)  # noqa: PLW0108
 
     def collect(self, *, now_ns):

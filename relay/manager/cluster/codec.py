@@ -15,7 +15,7 @@ __all__ = ["FIRST", "LAST", "VERSION", "Prune", "check_version", "decode_batch",
 VERSION = 1
 FIRST = 1
 LAST = 2
-"""Flags of a command: a batch that is too long for one is split."""
+"""FIRST and LAST flag the first and the last Raft command of a batch that is too long for one command."""
 _PART_BYTES = 512 * 1024
 
 
@@ -37,7 +37,7 @@ _ADAPTERS: dict[bytes, TypeAdapter[Any]] = {
 
 
 def encode_batch(changes: Sequence[Change | Prune]) -> list[bytes]:
-    """Return the commands of a batch: version, flags, and a part of its lines."""
+    """Encode a batch as Raft commands. Each has the format version, the flags and a part of the batch's text."""
     named = ((type(change).__name__.encode(), change) for change in changes)
     text = b"\n".join(name + b" " + _ADAPTERS[name].dump_json([change], exclude=_NOT_STORED) for name, change in named)
     starts = range(0, max(1, len(text)), _PART_BYTES)
@@ -47,7 +47,7 @@ def encode_batch(changes: Sequence[Change | Prune]) -> list[bytes]:
 
 
 def decode_batch(text: bytes) -> list[Change | Prune]:
-    """Return the changes of the joined parts, or raise ``ValueError``."""
+    """Decode the concatenated text of a batch's commands, or raise ``ValueError``."""
     changes: list[Change | Prune] = []
     for name, _, body in (line.partition(b" ") for line in text.splitlines()):
         if name not in _ADAPTERS:

@@ -19,7 +19,7 @@ from relay.manager.store_sqlite import SqliteJobStore
 from relay_accel import AccelError, BusyError
 from relay_accel.raft import Node, recover
 
-__all__ = ["explained", "leave_cluster", "open_replica", "set_aside_for_rejoin", "start_node"]
+__all__ = ["leave_cluster", "open_replica", "set_aside_for_rejoin", "start_node", "translated_errors"]
 
 _log = structlog.get_logger(__name__)
 _JOIN_RETRY_S = 0.25
@@ -30,7 +30,7 @@ _SHARE_FILE = "give all managers the same cluster_secret_file, made with `openss
 
 
 @contextmanager
-def explained(settings: ManagerSettings) -> Iterator[None]:
+def translated_errors(settings: ManagerSettings) -> Iterator[None]:
     """Translate the Raft node's errors into the manager's, with advice on how to recover."""
     try:
         yield
@@ -83,7 +83,8 @@ def start_node(settings: ManagerSettings, replica: Replica, is_stopping: Callabl
         stall_timeout=settings.stall_timeout_seconds,
     )
     if settings.cluster_join and settings.store_path.exists() and not settings.is_member:
-        # Joining would replace this table. With a cluster id of its own, the node refuses any other that answers.
+        # Joining would replace this manager's job table. Starting once alone gives the node its own cluster id, so it
+        # refuses to join another cluster.
         start().close(hand_over=False)
     is_reported = False
     while not is_stopping():
@@ -101,11 +102,11 @@ def start_node(settings: ManagerSettings, replica: Replica, is_stopping: Callabl
 
 
 def set_aside_for_rejoin(settings: ManagerSettings) -> None:
-    """Make the next start that of a new node."""
+    """Move the Raft folder aside, so that the manager next starts as a new node."""
     if not set(settings.cluster_join) - {settings.cluster_address}:
         raise SettingsError("--rejoin needs another manager to copy from; add --join HOST:PORT")
     _read_secret(settings.cluster_secret_file)
-    with explained(settings), _locked(settings):
+    with translated_errors(settings), _locked(settings):
         _set_aside(settings.raft_folder)
 
 
@@ -113,10 +114,10 @@ def leave_cluster(settings: ManagerSettings) -> None:
     """Turn a stopped member's log into the job table of a single manager."""
     if not settings.is_member:
         raise SettingsError(f"expected a cluster member's files in {settings.raft_folder}, found none; check --store")
-    with explained(settings), open_replica(settings) as replica:
+    with translated_errors(settings), open_replica(settings) as replica:
         recover(replica, settings.raft_folder)
         _set_aside(settings.store_path)
-        # The table counts only once the Raft folder is gone, so an interrupted run can be repeated.
+        # The job table is used only once the Raft folder is gone, so an interrupted run can be repeated.
         settings.store_path.write_bytes(replica.table.dump())
         _sync(settings.store_path)
         _sync(settings.store_path.parent)

@@ -10,7 +10,7 @@ from dataclasses import asdict
 
 import structlog
 
-from relay.manager.cluster.folder import explained, open_replica, start_node
+from relay.manager.cluster.folder import open_replica, start_node, translated_errors
 from relay.manager.cluster.follower import Follower
 from relay.manager.cluster.removal import serve_removal
 from relay.manager.cluster.replica import Applied, Replica, ReplicatedJobStore
@@ -30,8 +30,11 @@ _APPLY_EVERY_MS = 25
 
 @contextmanager
 def open_member(resources: Resources, is_stopping: Callable[[], bool]) -> Iterator[ClusterMember | None]:
-    """Found, join or resume a cluster; None if the process is stopped first. A leader hands over at the end."""
-    with explained(resources.settings), open_replica(resources.settings) as replica:
+    """Create, join or resume a cluster.
+
+    Yields None if the process is stopped first. On exit, a leader hands its leadership over.
+    """
+    with translated_errors(resources.settings), open_replica(resources.settings) as replica:
         node = start_node(resources.settings, replica, is_stopping)
         if node is None:
             yield None

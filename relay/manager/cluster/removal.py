@@ -37,7 +37,7 @@ def request_removal(folder: Path, address: str) -> None:
 
 
 def serve_removal(folder: Path, node: Node[Any]) -> None:
-    """Carry out a waiting request."""
+    """Remove the member that a request file names, if there is such a file."""
     if (address := _take(folder / _REQUEST)) is not None:
         _write(folder / _REPLY, _remove(node, address))
 

@@ -19,7 +19,7 @@ from relay_accel.raft import Node, NotLeaderError
 __all__ = ["Applied", "Replica", "ReplicatedJobStore"]
 
 Applied = int | StorageError
-"""How many jobs were pruned, or why every replica refuses the batch."""
+"""The result of applying a batch: the number of pruned jobs, or the error with which every replica refuses it."""
 _HEADER = struct.Struct("<BI")
 
 

@@ -1,1 +1,1 @@
-"""Pure engines of the manager: a message or a tick in, with the time; commands out."""
+"""The logic that the manager's features share. It takes messages and the time, and returns commands. No I/O."""

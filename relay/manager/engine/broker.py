@@ -1,7 +1,7 @@
 """The slot broker: matches queued jobs with offered slots, one lease for each running attempt.
 
-It knows names, numbers and times, not what a job fetches. An attempt that :meth:`Broker.assign` hands out
-must be stored before its DataRequest is sent. Specification: ``proto/spec/0006-work.md``.
+The broker does not know what a job fetches. An attempt that :meth:`Broker.assign` returns must be stored before its
+DataRequest is sent. Specification: ``proto/spec/0006-work.md``.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ __all__ = ["Attempt", "Broker", "BrokerLimits", "Lease", "OfferResult"]
 
 _SUPERSEDED_MAX = 16
 _INGESTORS_MAX = 4_096
-"""Ingestor ids whose epochs are remembered; the longest unheard of is forgotten first."""
+"""The number of ingestors whose epochs are remembered. The one that started longest ago is forgotten first."""
 
 Attempt = tuple[str, int]
 """(job_id, attempt)."""
@@ -28,17 +28,19 @@ Attempt = tuple[str, int]
 
 @dataclass(frozen=True, slots=True)
 class BrokerLimits:
-    """Times of the broker, nanoseconds.
+    """The broker's timeouts and limits.
 
     Attributes:
         lease_ns: an attempt that was silent for so long is lost (three heartbeats of 5 s).
-        repeat_ns: a consumed offer that is repeated later than this means that the DataRequest was lost.
+        repeat_ns: if an ingestor still repeats an offer this long after it was used, the DataRequest was lost.
         offer_ttl_ns: a free slot that was not offered again for so long is forgotten.
-        spent_ttl_ns: the same for a spent slot. It is long, so that a late offer of an old sequence is recognized.
+        spent_ttl_ns: how long a slot is remembered after its attempt has ended, so that a delayed repeat of its old
+            offer is recognized.
         slots_max: slots that are known at once; offers of more are refused and counted.
         resends_max: how often a DataRequest is resent. A slot that still repeats its offer then loses the attempt.
-        mute_park_ns: such a slot is not used for so long.
-        park_max_ns: the longest that a worker can have a slot parked (the longest ban that exchanges impose).
+        unresponsive_park_ns: how long a slot stays unused after it has ignored all resends.
+        park_max_ns: the longest pause that an ingestor can request for a slot; it equals the longest ban that exchanges
+            impose.
     """
 
     lease_ns: int = LEASE_NS
@@ -47,7 +49,7 @@ class BrokerLimits:
     spent_ttl_ns: int = 3_600_000_000_000
     slots_max: int = 100_000
     resends_max: int = 2
-    mute_park_ns: int = 60_000_000_000
+    unresponsive_park_ns: int = 60_000_000_000
     park_max_ns: int = 3 * 86_400_000_000_000
 
 
@@ -64,7 +66,7 @@ class Lease:
 
 @dataclass(frozen=True, slots=True)
 class OfferResult:
-    """What an offer meant.
+    """What the broker has concluded from an ingestor's offer of a slot.
 
     Attributes:
         accepted: False for an offer of an older process or sequence.
@@ -87,19 +89,19 @@ class Broker:
         self._queues: dict[tuple[str, int], FairQueue] = {}
         self._queue_of: dict[str, tuple[str, int]] = {}
         self._feeds: dict[str, LiveFeed] = {}
-        """Of the live jobs that wait."""
+        """The feed of each queued live job, by job id."""
         self._placement = Placement()
         self._epochs: dict[str, int] = {}
         self._superseded: dict[str, tuple[int, ...]] = {}
         self._revoked: dict[str, tuple[int, int]] = {}
         self._first_end_ns = 0
-        """No lease ends before this."""
+        """No lease expires before this time, so :meth:`expire` need not look at the leases until then."""
         self.offers_superseded = 0
         self.offers_over_bound = 0
 
     @property
     def slots(self) -> SlotBoard:
-        """The board of all known slots."""
+        """All known slots."""
         return self._slots
 
     @property
@@ -139,7 +141,10 @@ class Broker:
         )
 
     def withdraw(self, job_id: str, *, now_ns: int) -> Lease | None:
-        """The job has ended: take it out of the queue, or end its lease and return it, so that it gets CANCEL."""
+        """Remove an ended job from the queue.
+
+        If it runs, end its lease and return that, so that it can be cancelled.
+        """
         self._feeds.pop(job_id, None)
         key = self._queue_of.pop(job_id, None)
         if key is not None:
@@ -148,7 +153,7 @@ class Broker:
         return self._lapse(lease, now_ns=now_ns) if lease is not None else None
 
     def offered(self, offer: Assignment, route: Route, *, now_ns: int, takes_over: bool = False) -> OfferResult:
-        """A WorkerReady arrived."""
+        """Handle an ingestor's offer of a slot (WorkerReady)."""
         if self._is_refused(offer):
             return OfferResult(accepted=False)
         self._placement.absent.discard(offer.ingestor_id)
@@ -173,7 +178,7 @@ class Broker:
 
     def _is_refused(self, offer: Assignment) -> bool:
         if offer.ingestor_epoch in self._superseded.get(offer.ingestor_id, ()):
-            # A process of that id that is still alive: two ingestors share one ingestor_id.
+            # A replaced process is still offering slots, so two ingestors share one ingestor_id.
             self.offers_superseded += 1
             return True
         is_known = self._slots.get((offer.ingestor_id, offer.slot_id)) is not None
@@ -190,9 +195,9 @@ class Broker:
         if fresh.last_seen_ns - slot.dispatched_ns < self._limits.repeat_ns:
             return OfferResult()
         if slot.resends >= self._limits.resends_max:
-            # The worker misses the requests or cannot answer. Without a limit it would block the job.
+            # The ingestor does not receive the requests or cannot answer. Endless resends would block the job.
             self._lapse(self._leases[slot.job_id], now_ns=fresh.last_seen_ns)
-            self._slots.park_slot(slot.key, until_ns=fresh.last_seen_ns + self._limits.mute_park_ns)
+            self._slots.park_slot(slot.key, until_ns=fresh.last_seen_ns + self._limits.unresponsive_park_ns)
             return OfferResult(lost=((slot.job_id, slot.attempt),))
         lease = replace(
             self._leases[slot.job_id], route=fresh.route, expires_ns=fresh.last_seen_ns + self._limits.lease_ns
@@ -237,13 +242,13 @@ class Broker:
     def predecessor_of(self, lease: Lease) -> tuple[int, int]:
         """Return the epoch of a superseded process that may still run the job, and how long its lease lasts.
 
-        The epoch is 0 if there are several, and the time counts from the start of ``lease``.
+        The epoch is 0 if there are several such processes. The remaining time counts from the start of ``lease``.
         """
         epoch, expires_ns = self._revoked.get(lease.job_id, (0, 0))
         return epoch, min(max(0, expires_ns - lease.expires_ns + self._limits.lease_ns), self._limits.lease_ns)
 
     def on_heartbeat(self, job_id: str, attempt: int, route: Route, *, now_ns: int) -> bool:
-        """A heartbeat arrived; return False when that attempt holds no lease."""
+        """Renew an attempt's lease. Return False if the attempt holds none."""
         lease = self._leases.get(job_id)
         if lease is None or lease.attempt != attempt:
             return False
@@ -268,17 +273,17 @@ class Broker:
         return self.lease_of(slot.job_id, slot.attempt) if is_same else None
 
     def complete(self, job_id: str, attempt: int, *, now_ns: int) -> Lease | None:
-        """The worker ended an attempt; its slot waits for the next offer. None when the attempt is stale."""
+        """Release and return the lease of an attempt that its ingestor has ended; None if the attempt is stale."""
         lease = self.lease_of(job_id, attempt)
         return self._end(lease, SlotState.SPENT, now_ns=now_ns) if lease is not None else None
 
     def reject(self, job_id: str, attempt: int, *, now_ns: int) -> Lease | None:
-        """The worker gave an attempt back, perhaps without having used the offer. None when it is stale."""
+        """Release and return the lease of a rejected attempt; None if it is stale. The same offer may be made again."""
         lease = self.lease_of(job_id, attempt)
         return self._lapse(lease, now_ns=now_ns) if lease is not None else None
 
     def unreachable(self, job_id: str, attempt: int, *, now_ns: int) -> Lease | None:
-        """A DataRequest found no peer: end the attempt and drop the slot until it is offered again."""
+        """End an attempt whose DataRequest could not be sent, and drop its slot until that is offered again."""
         lease = self.lease_of(job_id, attempt)
         if lease is not None:
             self._lapse(lease, now_ns=now_ns)
@@ -302,7 +307,7 @@ class Broker:
                 self._slots.drop(slot.key)
 
     def expire(self, now_ns: int) -> list[Lease]:
-        """End the leases that ran out and forget silent offers; return the ended leases."""
+        """End and return the expired leases, and forget the offers that are no longer repeated."""
         ended = []
         if now_ns >= self._first_end_ns:
             ended = [lease for lease in self._leases.values() if lease.expires_ns <= now_ns]
@@ -334,7 +339,7 @@ class Broker:
     def lease_shadow(
         self, name: str, attempt: int, feed: LiveFeed, exchange: str, fits: Callable[[str], bool], *, now_ns: int
     ) -> tuple[Lease, Assignment] | None:
-        """Lease a live slot for a shadow, bypassing the queue, on an ingestor whose id fits."""
+        """Lease a live slot for a shadow, bypassing the queue. ``fits`` says which ingestor ids are acceptable."""
         slot = self._slot_for(feed, exchange, fits, now_ns=now_ns)
         return None if slot is None else (self._lease(name, attempt, slot, feed, now_ns=now_ns), slot.assignment)
 
@@ -362,7 +367,7 @@ class Broker:
     def restore(
         self, job_id: str, attempt: int, assignment: Assignment, *, now_ns: int, feed: LiveFeed | None = None
     ) -> None:
-        """After a restart: trust a stored attempt for one lease, until its worker speaks."""
+        """Give a stored attempt a new lease after the manager's restart, so that its ingestor has time to report."""
         self._epochs[assignment.ingestor_id] = assignment.ingestor_epoch
         self._lease(job_id, attempt, Slot(assignment, (), SlotState.FREE, now_ns, now_ns), feed, now_ns=now_ns)
 
@@ -380,7 +385,7 @@ class Broker:
         return True
 
     def extend_leases(self, pause_ns: int) -> None:
-        """The manager did not run for so long, which says nothing about its workers."""
+        """Extend all leases by the time for which the manager was paused, since it could receive no heartbeats."""
         for lease in self._leases.values():
             self._leases[lease.job_id] = replace(lease, expires_ns=lease.expires_ns + pause_ns)
 
@@ -388,7 +393,7 @@ class Broker:
         if feed is not None:
             offer = slot.assignment
             self._placement.add(job_id, feed, offer)
-            self._placement.on_taken(offer, slot_count=self._slots.count_like(offer), now_ns=now_ns)
+            self._placement.on_taken(offer, slot_count=self._slots.reported_count(offer), now_ns=now_ns)
         lease = Lease(job_id, attempt, slot.key, slot.route, now_ns + self._limits.lease_ns)
         self._keep(lease)
         self._slots.put(

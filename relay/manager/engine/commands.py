@@ -40,21 +40,21 @@ __all__ = [
 
 @dataclass(frozen=True, slots=True)
 class AddJob:
-    """A new job."""
+    """Store a new job."""
 
     job: Job
 
 
 @dataclass(frozen=True, slots=True)
 class AddRequest:
-    """A new request, attached to an unfinished job."""
+    """Store a new request for an unfinished job."""
 
     request: HistoryRequest
 
 
 @dataclass(frozen=True, slots=True)
 class SaveJob:
-    """A job's new state."""
+    """Store a job's new state."""
 
     job: Job
 
@@ -71,7 +71,7 @@ class EndJob:
 
 @dataclass(frozen=True, slots=True)
 class MarkPublished:
-    """Outcomes went out to a listener."""
+    """Record that the outcomes of these requests were published to a subscriber."""
 
     request_ids: tuple[str, ...]
     published_ns: int
@@ -79,35 +79,35 @@ class MarkPublished:
 
 @dataclass(frozen=True, slots=True)
 class RememberExchange:
-    """An exchange was offered for the first time."""
+    """Store the name of an exchange for which an ingestor has offered a slot for the first time."""
 
     exchange: str
 
 
 @dataclass(frozen=True, slots=True)
 class SaveRealtime:
-    """A live job, new or changed."""
+    """Store a new or changed live job."""
 
     job: RealtimeJob
 
 
 @dataclass(frozen=True, slots=True)
 class DropRealtime:
-    """A live job that nobody has wanted for long."""
+    """Delete a live job that has been idle for a long time."""
 
     job_id: str
 
 
 @dataclass(frozen=True, slots=True)
 class SaveTrigger:
-    """A trigger, new or ended."""
+    """Store a new or ended trigger."""
 
     trigger: StoredTrigger
 
 
 @dataclass(frozen=True, slots=True)
 class DropTrigger:
-    """A trigger that ended long ago."""
+    """Delete a trigger that ended long ago."""
 
     trigger_id: str
 
@@ -122,7 +122,7 @@ class SaveRecording:
 
 @dataclass(frozen=True, slots=True)
 class DropRecording:
-    """A standing recording that was removed."""
+    """Delete a standing recording."""
 
     key: str
 
@@ -139,7 +139,7 @@ class AddEvent:
 
 @dataclass(frozen=True, slots=True)
 class AcknowledgeEvents:
-    """A session has handled these events."""
+    """Record that a client has acknowledged these user events."""
 
     user_id: str
     event_ids: tuple[str, ...]
@@ -174,7 +174,7 @@ Change = (
 
 @dataclass(frozen=True, slots=True)
 class SendReply:
-    """Reply on the request socket, behind the frames that came with the request."""
+    """Send a reply on the request socket, with the routing frames of its request."""
 
     routing: Route
     message: Message
@@ -182,7 +182,10 @@ class SendReply:
 
 @dataclass(frozen=True, slots=True)
 class SendWork:
-    """Message to an ingestor; ``attempt`` is set for a DataRequest, whose failure frees the job."""
+    """Send a message to an ingestor.
+
+    A DataRequest sets ``attempt``, so that its job is queued again if the send fails.
+    """
 
     route: Route
     message: Message

@@ -1,4 +1,4 @@
-"""Which Spark driver runs each job."""
+"""Leases that let only one Spark driver run each job."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the tables say about a job, and what follows: end it, try again, or wait."""
+"""Decides from the tables' contents whether a fetch job ends, is tried again or keeps waiting."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ __all__ = [
     "JobDecision",
     "JobEvidence",
     "beginning",
-    "can_pass",
     "conclude",
     "covered_by",
     "is_miscounted",
-    "is_worth_counting",
+    "is_transient",
     "judge",
     "last_row",
     "missing_of",
+    "needs_bar_count",
 ]
 
-_PASSING = frozenset(
+_TRANSIENT_CODES = frozenset(
     {
         ErrorCode.UNAVAILABLE,
         ErrorCode.TIMEOUT,
@@ -45,7 +45,7 @@ _PASSING = frozenset(
         ErrorCode.DEADLINE,
     }
 )
-_NOTHING_THERE = frozenset(
+_NOT_FOUND_CODES = frozenset(
     {ErrorCode.UNKNOWN_SYMBOL, ErrorCode.NO_DATA, ErrorCode.BEFORE_LISTING, ErrorCode.NOT_CLOSED_YET}
 )
 _STATUS = request_pb2.HistoryReadyNotification
@@ -67,7 +67,8 @@ class LogEnds:
 
     Attributes:
         oldest, ends: by partition: the oldest offset that is kept, and the one after the last record.
-        asked_ns: every record that was acknowledged before this time lies before the ends, or is gone.
+        asked_ns: when the offsets were requested. Every record that was acknowledged earlier lies before ``ends``, or
+            was lost.
     """
 
     cluster_id: str
@@ -77,7 +78,7 @@ class LogEnds:
     asked_ns: int
 
     def is_read(self, reached: Mapping[int, int]) -> bool:
-        """Return whether offsets that were reached in this log cover all its records."""
+        """Return whether a consumer at the offsets ``reached`` has read every record."""
         return all(
             end <= max(oldest, reached.get(partition, 0))
             for partition, (oldest, end) in enumerate(zip(self.oldest, self.ends, strict=True))
@@ -89,19 +90,19 @@ class JobEvidence:
     """The result of one read of the tables for one job. Coverage was read before the bars and the snapshot.
 
     Attributes:
-        attempt: the job's attempt when it was looked at.
-        covered: union over all attempts and of what was stored before, inside the job's range.
+        attempt: the job's attempt at the time of the read.
+        covered: the parts of the job's range that any attempt has covered, or that were stored before.
         last: the ``is_last`` row of the job's latest attempt, when it is visible.
         nth_bar_ns: with a limit, the start of the last wanted bar when all before it is covered.
         bars: bars in the table in the job's range, at most the limit.
-        bars_before: with a limit that is not reached, bars in the covered beginning, after which the next attempt
-            continues.
+        bars_before: for a limit that is not reached, the number of bars in the covered start of the range. The next
+            attempt continues after them.
         snapshot_id: of ``market.ohlc``.
-        is_miscounted: the visible rows of the attempt are not as many as its last batch says.
-        is_closing: the job was closing when it was looked at, so that bars were counted whatever was covered.
-        log_read_ns: whatever the log had acknowledged before this time is in the tables, or is gone; 0 for unknown.
-        provisional: the part of ``covered`` that answers this job only, because it had not settled.
-        settles_ns: when all of that will have settled.
+        is_miscounted: the attempt's stored batches do not add up to the row count that its last batch states.
+        is_closing: the job was to make no more attempts, so its bars were counted even if the range is incomplete.
+        log_read_ns: every record that the log acknowledged before this time is stored or lost; 0 if unknown.
+        provisional: the part of ``covered`` that the exchange may still change. It counts only for this job.
+        settles_ns: when the exchange can no longer change the provisional part.
         bar: what the ingestor answered to a request for the running bar.
     """
 
@@ -121,9 +122,9 @@ class JobEvidence:
     bar: market_pb2.OHLC | None = None
 
 
-def can_pass(error_code: str) -> bool:
-    """Return whether a later attempt may succeed where this code was the cause."""
-    return error_code in _PASSING
+def is_transient(error_code: str) -> bool:
+    """Return whether an error is transient, so that another attempt may succeed."""
+    return error_code in _TRANSIENT_CODES
 
 
 def covered_by(job: Job, rows: Iterable[CoverageRow]) -> tuple[Range, ...]:
@@ -134,12 +135,12 @@ def covered_by(job: Job, rows: Iterable[CoverageRow]) -> tuple[Range, ...]:
 
 
 def last_row(job: Job, rows: Iterable[CoverageRow]) -> CoverageRow | None:
-    """Return the closing row of the latest attempt: with it, all rows of all attempts are visible."""
+    """Return the last coverage row of the latest attempt. Once it is stored, all of the job's rows are."""
     return next((row for row in rows if row.is_last and row.attempt == job.attempt), None)
 
 
 def is_miscounted(job: Job, rows: Iterable[CoverageRow]) -> bool:
-    """Return whether the latest attempt's closing row is visible and says another total than its rows add up to."""
+    """Return whether the latest attempt's batches do not add up to the total that its last coverage row states."""
     own = [row for row in rows if row.attempt == job.attempt]
     return any(row.is_last and row.total_rows != sum(r.rows for r in own) for row in own)
 
@@ -156,7 +157,7 @@ def is_whole(job: Job, covered: Iterable[Range]) -> bool:
     return not subtract(job.fetch, covered)
 
 
-def is_worth_counting(job: Job, covered: tuple[Range, ...], last: CoverageRow | None) -> bool:
+def needs_bar_count(job: Job, covered: tuple[Range, ...], last: CoverageRow | None) -> bool:
     """Return whether this read may end the job, in which case its bars must be counted."""
     return job.closing or last is not None or is_whole(job, covered)
 
@@ -180,26 +181,26 @@ def judge(job: Job, evidence: JobEvidence, *, attempts_max: int) -> JobDecision:
 
 
 def _judge_closed(job: Job, evidence: JobEvidence, last: CoverageRow, *, is_last_attempt: bool) -> JobDecision:
-    """Decide by the closing row of an attempt that left something open."""
-    if job.state is JobState.QUEUED and (job.error_code or can_pass(last.error_code)):
+    """Decide on an attempt that has finished without covering the whole range, by its last coverage row."""
+    if job.state is JobState.QUEUED and (job.error_code or is_transient(last.error_code)):
         return JobDecision.WAIT
     if is_last_attempt:
         return JobDecision.END
-    if can_pass(last.error_code):
+    if is_transient(last.error_code):
         return JobDecision.FETCH
     return JobDecision.LOST if is_progress_lost(job, evidence) else JobDecision.END
 
 
 def is_delivery_lost(job: Job, evidence: JobEvidence) -> bool:
-    """Return whether the history job has read all that the log held after the delivery, and met no closing batch."""
+    """Return whether the log has lost an attempt's last batch: the history job has read past it without storing it."""
     is_waiting = job.state is JobState.DELIVERED and not job.error_code and evidence.attempt == job.attempt
     return is_waiting and 0 < job.delivered_ns < evidence.log_read_ns
 
 
 def is_progress_lost(job: Job, evidence: JobEvidence) -> bool:
-    """Return whether acknowledged batches are missing, although the closing row, which follows them, has arrived."""
+    """Return whether batches that the log acknowledged are missing, although the attempt's last batch is stored."""
     if job.kind is JobKind.PAST:
-        # Stored rows can refute what a fetch has claimed, and another attempt would only claim it again.
+        # A fetch is refused if it conflicts with stored rows. Another attempt would be refused in the same way.
         is_refused = evidence.last is not None and evidence.last.error_code == ErrorCode.REQUEST_CONFLICT
         return evidence.is_miscounted and not is_refused
     return any(subtract(piece, evidence.covered) for piece in job.logged)
@@ -215,7 +216,7 @@ def missing_of(job: Job, evidence: JobEvidence, wanted: Range) -> list[Range]:
 def conclude(job: Job, evidence: JobEvidence) -> tuple[_STATUS.Status, str, str]:
     """Return status, error code and error text of a job that ends."""
     last = evidence.last
-    if job.is_of_exchange and not job.error_code:
+    if job.ends_on_completion and not job.error_code:
         return _STATUS.OK if evidence.bars else _STATUS.NOT_FOUND, "", job.error_message
     if is_complete(job, evidence):
         if evidence.bars:
@@ -228,6 +229,6 @@ def conclude(job: Job, evidence: JobEvidence) -> tuple[_STATUS.Status, str, str]
         text = "the exchange returned only part of the range; the rest is in missing"
     if evidence.covered:
         return _STATUS.PARTIAL, code, text
-    if code in _NOTHING_THERE or (last is not None and last.status == "NOT_FOUND"):
+    if code in _NOT_FOUND_CODES or (last is not None and last.status == "NOT_FOUND"):
         return _STATUS.NOT_FOUND, code, text
     return (_STATUS.TIMEOUT if code == ErrorCode.DEADLINE else _STATUS.ERROR), code, text

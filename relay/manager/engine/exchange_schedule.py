@@ -1,4 +1,4 @@
-"""When each exchange is to be asked again, and which exchanges can be asked at all."""
+"""Schedules the periodic fetches from each exchange, and finds the exchanges that ingestors serve."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class ExchangeSchedule:
     """Due times of one kind of job, one for each exchange.
 
     Args:
-        every_ns: from one start to the next; 0 to start none.
+        every_ns: the interval between fetches; 0 disables them.
         now_ns: when the manager started.
     """
 
@@ -34,7 +34,7 @@ class ExchangeSchedule:
 
     @property
     def is_off(self) -> bool:
-        """Whether nothing is ever due."""
+        """Whether periodic fetches are disabled."""
         return self._every_ns == 0
 
     @property

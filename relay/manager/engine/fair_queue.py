@@ -12,7 +12,7 @@ _BACKGROUND_TAG = 2**63
 
 @dataclass(frozen=True, slots=True, order=True)
 class QueueEntry:
-    """A job that waits: served by lowest tag, then age."""
+    """A queued job. The lowest ``tag`` (its virtual start time) is served first, then the oldest job."""
 
     tag: int
     created_ns: int
@@ -22,7 +22,7 @@ class QueueEntry:
 
 
 class FairQueue:
-    """Each job gets the next tag of its client, and an idle client starts at the tag served last.
+    """Tags each job with its client's next virtual start time. An idle client starts at the tag that was served last.
 
     So a client with a thousand jobs and one with a single job alternate, a newcomer waits for one round at most,
     and nobody starves behind a stream of newcomers. A job that comes back keeps its tag and is served first.

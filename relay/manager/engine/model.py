@@ -46,7 +46,7 @@ class JobKind(StrEnum):
 
 
 class JobState(StrEnum):
-    """Where a job is in its life.
+    """The state of a fetch job.
 
     ::
 
@@ -69,8 +69,8 @@ class HistoryRequest:
     Attributes:
         start_ns, end_ns: as submitted, neither rounded nor clipped.
         trade_number, trade_ns: the request's ``trade``; -1 and 0 without one.
-        data_kind: of PAST and PAST_COST.
-        released_type: the type of 0.3.0 with which it was submitted, else 0.
+        data_kind: the data kind to fetch, for PAST and PAST_COST.
+        released_type: the request type, if the client used one of release 0.3.0; otherwise 0.
     """
 
     request_id: str
@@ -110,19 +110,19 @@ class Job:
         ticker: the ticker, or the bare exchange for SYMBOLS and STATISTICS.
         fetch: bar-aligned range after clipping to closed bars; empty for SYMBOLS and STATISTICS.
         attempt: number of the latest attempt, 0 before the first; with ``job_id`` it names a lease.
-        attempts_counted: attempts that count against the bound (bans and undelivered ones do not).
-        deadline_ns: when it ends without more evidence; None while the deadline stands still.
+        attempts_counted: the attempts that count against the limit; banned and undelivered ones do not.
+        deadline_ns: when the job times out unless it makes progress; None while the deadline is suspended.
         delivered_ns: when WorkComplete came, 0 before.
         stored: ranges that the table held before the job.
-        logged: ranges that workers say the event log has acknowledged; skipped by the next attempt.
+        logged: the ranges that ingestors have reported as acknowledged by the event log. The next attempt skips them.
         resume_ns, bars_before: with a limit, where the next attempt starts and how many bars lie before.
         refusals: how often an ingestor gave it back without a ban; the first few do not count as attempts.
-        closing: no more attempts; ends by whatever the next look at the table shows.
+        closing: no more attempts are made, and the next read of the tables decides the outcome.
         refresh: covered ranges are fetched too.
         refetch_round: 0 for a client's job; from 1 for one that the manager started to fetch settled data.
-        partial_code: of a SYMBOLS job that has ended well: why a segment is missing from its list. Never stored.
-        data_kind: of PAST and PAST_COST.
-        expected_ns: of PAST: when a source should have more of what is missing. Never stored.
+        partial_code: why a successful SYMBOLS job lacks a market segment. Never stored.
+        data_kind: the data kind to fetch, for PAST and PAST_COST.
+        expected_ns: for PAST, when a source is expected to publish more of the missing time. Never stored.
     """
 
     job_id: str
@@ -160,12 +160,15 @@ class Job:
 
     @property
     def bars(self) -> int:
-        """How many bars its range spans. Other rows, which are not counted yet, weigh as their kind says."""
+        """The number of bars in the job's range.
+
+        For other data kinds, a row count estimated from the range's length.
+        """
         seconds = self.period_seconds or KINDS.get(self.data_kind, TICK).row_seconds
         return (self.fetch.end_ns - self.fetch.start_ns) // (seconds * SECOND_NS)
 
     @property
-    def is_of_exchange(self) -> bool:
+    def ends_on_completion(self) -> bool:
         """Whether the job ends with its WorkComplete, because no table records its result."""
         return self.kind not in (JobKind.HISTORICAL, JobKind.PAST)
 
@@ -183,7 +186,7 @@ class Job:
 
 @dataclass(frozen=True, slots=True)
 class StoredOutcome:
-    """The end of one request, kept until published and for duplicates afterwards.
+    """The outcome of one request. It is kept after publication, to answer a repeat of the request.
 
     Attributes:
         notification: serialised HistoryReadyNotification.
@@ -218,7 +221,7 @@ class StoredState:
 
 
 class RealtimeState(StrEnum):
-    """Where a live ticker's job is; it has no end, only times without demand.
+    """The state of a feed's job. The job never ends; without demand it is idle.
 
     ::
 
@@ -237,11 +240,11 @@ class RealtimeJob:
     """The one live job of a feed, which is a ticker and a data kind.
 
     Attributes:
-        attempt: of the newest dispatch; grows for ever, so that an older one's heartbeats are known as such.
+        attempt: the newest attempt's number. It only grows, so that heartbeats of older attempts are recognized.
         resume_after: highest trade id up to which everything is in the log or given up; empty before the first.
         resume_after_ns: exchange time of that trade, or of one before it; 0 where it is not known.
         resume_until_ns: no trade up to that id is later; 0 where it is not known.
-        shadow_attempt: of the newest shadow, while that is above ``attempt``; else 0.
+        shadow_attempt: the newest shadow's attempt number if it is above ``attempt``; otherwise 0.
         failures: attempts in a row that ended without having worked.
         not_before_ns: the next attempt starts no earlier.
     """
@@ -266,7 +269,7 @@ class RealtimeJob:
 
     @property
     def next_attempt(self) -> int:
-        """A number that no attempt has had."""
+        """The next unused attempt number."""
         return max(self.attempt, self.shadow_attempt) + 1
 
     @property
@@ -286,7 +289,7 @@ class TriggerState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class StoredTrigger:
-    """A trigger as it is kept.
+    """A trigger's row in the job table.
 
     Attributes:
         definition: serialised REGISTER.

@@ -1,6 +1,6 @@
 """Which ingestor gets a feed: the one that has its market, or else the one with the least load. No I/O.
 
-A market's feeds are each other's witnesses only inside one process (decision 0085).
+A market's feeds can be checked against each other only inside one process (decision 0085).
 """
 
 from __future__ import annotations
@@ -15,17 +15,17 @@ from relay.model.periods import SECOND_NS
 __all__ = ["LiveFeed", "Placement"]
 
 _WEIGHTS = {BOOK.name: 4, QUOTE.name: 2}
-"""The presumed load of a kind, where that of any other is 1."""
+"""The assumed relative load of a feed, by data kind. Other kinds count as 1."""
 _NEXT_OFFER_NS = 2 * SECOND_NS
 """An ingestor offers a few slots at a time. After one was taken, a feed waits so long for the next."""
 
 
 @dataclass(frozen=True, slots=True)
 class LiveFeed:
-    """What a live slot is wanted for.
+    """A feed or shadow that needs a slot.
 
     Attributes:
-        has_failed: its last attempt did, perhaps because of its ingestor, so it takes any slot.
+        has_failed: the feed's last attempt failed. Its ingestor may be the cause, so any slot will do.
     """
 
     ticker: str
@@ -35,7 +35,7 @@ class LiveFeed:
 
     @property
     def weight(self) -> int:
-        """Its share of an ingestor's load."""
+        """The load that this feed adds to an ingestor."""
         return _WEIGHTS.get(self.kind, 1)
 
 
@@ -55,7 +55,7 @@ class Placement:
         self.absent: set[str] = set()
 
     def add(self, name: str, feed: LiveFeed, slot: Assignment) -> None:
-        """A feed has got a slot."""
+        """Record that a feed runs on a slot, under the lease ``name``."""
         self.remove(name)
         self._placed[name] = feed, slot
         self._markets.setdefault(feed.ticker, set()).add(name)
@@ -63,7 +63,7 @@ class Placement:
         self._counts[slot.ingestor_id, slot.exchange] += 1
 
     def remove(self, name: str) -> None:
-        """A lease has ended."""
+        """Remove the feed of a lease that has ended."""
         if name not in self._placed:
             return
         feed, slot = self._placed.pop(name)
@@ -74,13 +74,16 @@ class Placement:
         self._counts -= Counter([(slot.ingestor_id, slot.exchange)])
 
     def promote(self, name: str, job_id: str) -> None:
-        """A shadow has become its job's attempt."""
+        """Record that a shadow has taken over its feed."""
         feed, slot = self._placed[name]
         self.remove(name)
         self.add(job_id, replace(feed, is_shadow=False), slot)
 
     def on_taken(self, slot: Assignment, *, slot_count: int, now_ns: int) -> None:
-        """An offer was consumed, of an ingestor that has ``slot_count`` live slots for the exchange."""
+        """Record that an offer was used.
+
+        Its ingestor is expected to make another unless all ``slot_count`` slots are busy.
+        """
         taken = self._taken_ns.setdefault(slot.exchange, {})
         taken[slot.ingestor_id] = now_ns
         if self._counts[slot.ingestor_id, slot.exchange] >= slot_count:

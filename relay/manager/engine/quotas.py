@@ -1,4 +1,7 @@
-"""Limits of each user. The gateway has checked that an id carries its sender's mark, so the id names the user."""
+"""Enforces each user's limits.
+
+A request or trigger id contains a tag of its user (``mark``), which the gateway has checked.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +39,7 @@ class Quotas:
         self._trades: dict[str, TokenBucket] = {}
 
     def admit_request(self, request: HistoryRequest, running_ids: Iterable[str], *, now_ns: int) -> None:
-        """Charge a new history request."""
+        """Count a new history request against its user's limits, or raise if it exceeds them."""
         if (owner := self._owner(request.request_id)) is None:
             return
         mark = owner.user.mark
@@ -61,9 +64,11 @@ class Quotas:
         return self._rows[mark].take(now_ns, rows)
 
     def charge_trades(self, job: Job, request_ids: Sequence[str], trades: int, *, now_ns: int) -> AccessError | None:
-        """Charge trades that a job has fetched; return the refusal if nobody who waits for it may have more.
+        """Count fetched trades against a requester's daily limit.
 
-        How many trades a range has is known only afterwards, so a user can run into debt.
+        Return an error if all requesters have reached theirs.
+
+        The number of trades in a range is known only after the fetch, so a user can exceed the limit.
         """
         if not _fetches_trades(job):
             return None
@@ -88,14 +93,17 @@ class Quotas:
         return self._trades[owner.user.mark]
 
     def user_with(self, mark: str) -> Caller | None:
-        """Return the user who has a mark."""
+        """Return the user whose ids carry the tag ``mark``."""
         return next((Caller(name, user) for name, user in self._table().users.items() if user.mark == mark), None)
 
     def admit_trigger(
         self, trigger_id: str, tickers: Sequence[str], tickers_of: Callable[[str], list[tuple[str, ...]]]
     ) -> None:
-        """Check a new trigger; ``tickers_of`` returns the tickers of each active trigger with a mark."""
-        # A gateway may still have a table that lists the user.
+        """Check a new trigger against its user's limits.
+
+        ``tickers_of`` lists the tickers of a user's active triggers.
+        """
+        # A gateway with an outdated access table may still accept a removed user.
         if mark_of(trigger_id) in self.former_marks:
             raise AccessError("the owner of this trigger was removed; ask an operator for a new key")
         if (owner := self._owner(trigger_id)) is None:
@@ -113,7 +121,7 @@ class Quotas:
 
     @property
     def former_marks(self) -> frozenset[str]:
-        """Marks of removed users."""
+        """The id tags of removed users."""
         return self._table().former_marks
 
     def _owner(self, private_id: str) -> Caller | None:

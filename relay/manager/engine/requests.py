@@ -1,4 +1,4 @@
-"""What a history request means: field checks, the aligned and clipped range, the job that answers it."""
+"""Validates a history request, aligns and clips its range, and creates its job."""
 
 from __future__ import annotations
 
@@ -44,20 +44,20 @@ _KINDS = {
     _Submit.RUNNING_BAR: JobKind.RUNNING_BAR,
 }
 _ANSWER_NS = 60 * SECOND_NS
-"""Nobody waits longer for a running bar."""
+"""The deadline of a request for the running bar; no client waits longer."""
 _WITHOUT_PERIOD = (JobKind.PAST, JobKind.PAST_COST)
 
 
 @dataclass(frozen=True, slots=True)
 class RequestRules:
-    """Bounds that are settings."""
+    """The configurable limits of a request."""
 
     rows_max: int = REQUEST_ROWS_MAX
     deadline_ns: int = 900 * SECOND_NS
 
 
 def read_request(message: request_pb2.SubmitHistoricalRequest, *, job_id: str, now_ns: int) -> HistoryRequest:
-    """Return the request that a message asks for, with the ticker in its new form.
+    """Validate a message and return its request, with the ticker normalized.
 
     Args:
         message: as the client sent it.
@@ -144,7 +144,7 @@ def check_admission(request: HistoryRequest, *, exchanges: Collection[str], rule
 
 
 def charged_rows(request: HistoryRequest, *, now_ns: int) -> int:
-    """Return the rows that a request counts as. Those of a data kind are not known yet, so they go by time."""
+    """Return the rows that a request counts against the limits. Except for bars, they are estimated from its range."""
     if request.kind in (JobKind.PAST_COST, JobKind.RUNNING_BAR):
         return 1
     fetch = fetch_range(request, now_ns=now_ns)

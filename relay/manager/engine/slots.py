@@ -1,4 +1,4 @@
-"""Slot accounting: who offered what, which offer was consumed by which attempt, what is parked.
+"""Tracks the offered slots, the attempts that use them, and the slots that are paused ("parked").
 
 ========  =====================================  ==============================
 state     event                                  next
@@ -15,8 +15,8 @@ LAPSED    offer with a higher sequence           FREE
 FREE      no repeat for ``offer_ttl``            (none)
 ========  =====================================  ==============================
 
-LAPSED takes the same sequence too: an ingestor whose DataRequest was lost keeps repeating that offer. SPENT does
-not: the worker itself has said that this offer is used up, so a late repeat of it is an echo.
+A LAPSED slot accepts the same sequence again, because an ingestor whose DataRequest was lost keeps repeating that
+offer. A SPENT slot does not: its ingestor has finished the attempt, so a repeat is a delayed duplicate.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ SlotKey = tuple[str, int]
 
 
 class SlotState(Enum):
-    """See the table above."""
+    """The state of a slot; the module's docstring has the transitions."""
 
     FREE = "free"
     BUSY = "busy"
@@ -61,7 +61,7 @@ class Slot:
     """One slot as last offered.
 
     Attributes:
-        route: frames through which it was last heard; empty after a restart until it speaks.
+        route: the routing frames of its ingestor; empty from the manager's restart until the ingestor's next message.
         since_ns: when the present state began.
         dispatched_ns: when the offer was consumed, or its DataRequest sent again.
         job_id, attempt: who consumed the offer, while BUSY.
@@ -102,9 +102,9 @@ class SlotBoard:
 
     def __init__(self) -> None:
         self._slots: dict[SlotKey, Slot] = {}
-        # Ingestors offer hundreds of live slots, which a turn of the loop must not go through.
+        # Free slots have their own index, so that the loop need not scan hundreds of busy ones.
         self._free: dict[tuple[str, int], dict[SlotKey, Slot]] = {}
-        """By kind, the longest free first."""
+        """The free slots by exchange and slot type, the longest free first."""
         self._counts: dict[tuple[str, str, int], int] = {}
         self._quiet_since_ns = 0
         self._parked: dict[tuple[str, str], int] = {}
@@ -130,15 +130,15 @@ class SlotBoard:
         return counts
 
     def set_count(self, offer: Assignment, count: int) -> None:
-        """Take how many slots like this one its ingestor has, including those that it has not offered yet."""
+        """Record how many slots of this exchange and type the ingestor has, including those not offered yet."""
         self._counts[offer.ingestor_id, offer.exchange, offer.slot_type] = count
 
-    def count_like(self, offer: Assignment) -> int:
-        """Return what :meth:`set_count` was told; 0 if the ingestor does not say."""
+    def reported_count(self, offer: Assignment) -> int:
+        """Return how many slots of this exchange and type the ingestor has; 0 if it has not reported that."""
         return self._counts.get((offer.ingestor_id, offer.exchange, offer.slot_type), 0)
 
     def put(self, slot: Slot) -> None:
-        """Set a slot."""
+        """Add or replace a slot."""
         listed = self._free.get(slot.kind, {}).get(slot.key)
         if listed is None or slot.state is not SlotState.FREE or slot.since_ns != listed.since_ns:
             self._unlist(slot.key)
@@ -196,7 +196,7 @@ class SlotBoard:
         return max(slot.parked_until_ns, self._parked.get(key, 0)) > now_ns
 
     def prune(self, *, now_ns: int, free_ttl_ns: int, spent_ttl_ns: int) -> list[Slot]:
-        """Drop slots that were not offered for long and parkings that are over; return the dropped slots."""
+        """Drop and return the slots that have not been offered for too long, and end the pauses that have expired."""
         self._parked = {key: until for key, until in self._parked.items() if until > now_ns}
         shortest_ns = min(free_ttl_ns, spent_ttl_ns)
         if now_ns - self._quiet_since_ns <= shortest_ns:

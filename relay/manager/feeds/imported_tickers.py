@@ -19,14 +19,14 @@ IMPORTED_REASON = "this ticker has imported rows, so the simulation does not ser
 
 
 class ImportedTickers:
-    """Polls the tables for the marks that ``relay import`` sets.
+    """Polls the tables for the tickers that ``relay import`` has marked as imported.
 
     Attributes:
-        tickers: those that are marked; always empty unless ``is_simulated``.
+        tickers: the imported tickers; always empty unless ``is_simulated``.
     """
 
     def __init__(self, pool: WorkerPool, open_tables: Callable[[], TableReader], *, is_simulated: bool) -> None:
-        self._lane = pool.lane("table_read_failed") if is_simulated else None
+        self._task_queue = pool.new_queue("table_read_failed") if is_simulated else None
         self._open_tables = open_tables
         self._tables: TableReader | None = None
         self._due_ns: int | None = 0
@@ -47,9 +47,9 @@ class ImportedTickers:
 
     def poll(self, now_ns: int) -> bool:
         """Start a read if it is due; return whether :meth:`allowed` has changed since the last call."""
-        if self._lane is not None and self._due_ns is not None and now_ns >= self._due_ns:
+        if self._task_queue is not None and self._due_ns is not None and now_ns >= self._due_ns:
             self._due_ns = None
-            self._lane.submit(self._read, self._on_read)
+            self._task_queue.submit(self._read, self._on_read)
         has_changed = self._has_changed
         self._has_changed = False
         return has_changed

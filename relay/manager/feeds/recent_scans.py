@@ -1,4 +1,4 @@
-"""Keeps for some seconds the tick batches that a repair's scan has passed."""
+"""Caches for some seconds the tick batches that a repair has scanned, for the repairs that follow."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterable
 
 from relay.eventlog.port import LogRecord
-from relay.manager.feeds.engine.repair import RepairCollector, RepairWanted
+from relay.manager.feeds.engine.repair import RepairCollector, RepairQuery
 from relay.protocol.tick_batch import BATCH_PREFIX
 from relay.protocol.v1 import request_pb2
 
@@ -44,8 +44,8 @@ class RecentScans:
             if self._bytes and self._timer is None:
                 self._wait()
 
-    def answer(self, wanted: RepairWanted) -> request_pb2.ReplayResponse | None:
-        """Return the answer if every tick of its page is here. What is absent here may still be in the log."""
+    def answer(self, wanted: RepairQuery) -> request_pb2.ReplayResponse | None:
+        """Return the reply if the cache has its whole page. Otherwise the log must be scanned."""
         with self._lock:
             batches = sorted(self._batches.get(wanted.key, {}).items())
         if not batches or wanted.by != "sequence" or wanted.topic.kind != "tick":

@@ -12,7 +12,7 @@ from relay.eventlog import HISTORY_TOPIC, TRIGGER_TOPIC, EventLog
 from relay.eventlog.port import partition_of
 from relay.manager.engine.commands import SendReply
 from relay.manager.engine.model import Route
-from relay.manager.feeds.engine.repair import RepairCollector, RepairWanted
+from relay.manager.feeds.engine.repair import RepairCollector, RepairQuery
 from relay.manager.feeds.imported_tickers import IMPORTED_REASON, ImportedTickers
 from relay.manager.feeds.recent_scans import RecentScans
 from relay.manager.workers import WorkerPool
@@ -27,38 +27,43 @@ __all__ = ["RepairService", "replay", "unavailable"]
 
 _WAITING_MAX = 4_096
 _SHARING_MAX = 128
-"""Replays in one scan, each of which collects up to a page."""
+"""The most repair requests that share one scan. Each collects up to a page of records."""
 _TOPIC_OF = {**{name: kind.log_topic for name, kind in KINDS.items()}, "ohlc": HISTORY_TOPIC, "trigger": TRIGGER_TOPIC}
 _WINDOWS_NS = (*(seconds * SECOND_NS for seconds in (5, 20, 60, 200, 600, 2_000, 6_000, 21_600)), None)
-"""The successively longer windows in which numbers are searched; None is the whole log.
+"""The successively longer times that a search for sequence numbers or ids looks back; None is the whole log.
 
 Nearly every loss is seconds old, and a scan that starts much too early would hit its limit before the wanted records.
 """
 _RECENT_WINDOWS_NS = _WINDOWS_NS[:4]
 _CLOCK_SLACK_NS = 60 * SECOND_NS
-"""An exchange's clock may run ahead of ours by less than this, so a record may be older than its trade."""
+"""The most by which an exchange's clock may be ahead of ours.
+
+A record's log time can precede its trade's time by that much.
+"""
 _OPEN_END = 2**62
-"""The last sequence of a probe, whose ``published_after`` is far too early."""
+"""A request that ends at this sequence number only probes for losses, and its ``published_after`` is too early to start
+a scan at.
+"""
 _BATCHES = BATCH_PREFIX, RECORD_BATCH_PREFIX
 _STEP_RECORDS = 20_000
-"""Each step connects to the log again, which takes as long as reading thousands of records."""
+"""The records of one read. Each read reconnects to the log, which takes as long as reading thousands of records."""
 _BATCH_STEP_RECORDS = 5_000
 _SCAN_RECORDS_MAX = 500_000
 """The most records of one key that a scan reads. A tick batch counts as ten."""
-_Answers = dict[RepairWanted, request_pb2.ReplayResponse | None]
-"""None for a replay that has to look further back than its queue does."""
+_Answers = dict[RepairQuery, request_pb2.ReplayResponse | None]
+"""The reply to each request, or None if the request must be searched further back by the other queue."""
 
 
 class RepairService:
-    """Serves replays. Recent repairs have their own queue, because any other search may read hours of the log."""
+    """Serves repair requests. Recent losses have their own queue, because other searches may read hours of the log."""
 
     def __init__(self, pool: WorkerPool, *, topic_prefix: str, imported: ImportedTickers | None = None) -> None:
         self._imported = imported
         self._others = _RepairQueue(pool, topic_prefix=topic_prefix)
         self._repairs = _RepairQueue(pool, topic_prefix=topic_prefix, further=self._others)
 
-    def ask(self, wanted: RepairWanted, routing: Route) -> SendReply | None:
-        """Queue a replay; return an answer at once if it is refused.
+    def ask(self, wanted: RepairQuery, routing: Route) -> SendReply | None:
+        """Queue a repair request. Return a reply only if the request is refused.
 
         Raises:
             PeerError: the log holds only simulated records of the ticker, from before its import.
@@ -72,20 +77,20 @@ class RepairService:
 class _RepairQueue:
     """Scans the log on the worker pool, oldest request first.
 
-    A stall makes a client lose ticks of all its tickers at once, so the waiting replays of a partition share one scan.
-    With a ``further`` queue, this one searches the last minutes only and hands the rest over.
+    A stalled client loses ticks of all its tickers at once, so the waiting requests of a partition share one scan. If
+    ``further`` is given, this queue searches only the last minutes, and passes unanswered requests on to that.
     """
 
     def __init__(self, pool: WorkerPool, *, topic_prefix: str, further: _RepairQueue | None = None) -> None:
         self._further = further
         self._windows_ns = _WINDOWS_NS if further is None else _RECENT_WINDOWS_NS
         self._pool = pool
-        self._lane = pool.lane("replay_failed")
+        self._task_queue = pool.new_queue("replay_failed")
         self._topic_prefix = topic_prefix
-        self._waiting: dict[RepairWanted, dict[Route, None]] = {}
+        self._waiting: dict[RepairQuery, dict[Route, None]] = {}
         self._recent = RecentScans() if further else None
 
-    def ask(self, wanted: RepairWanted, routing: Route) -> SendReply | None:
+    def ask(self, wanted: RepairQuery, routing: Route) -> SendReply | None:
         """Start a scan, or join the same one; return an answer at once if the request is refused."""
         if not self._pool.has_log:
             return SendReply(routing, unavailable("this manager has no event log; set log_bootstrap_servers"))
@@ -95,7 +100,7 @@ class _RepairQueue:
             return SendReply(routing, unavailable("too many replays are waiting; retry later", ErrorCode.OVERLOADED))
         self._waiting[wanted] = routes
         routes[routing] = None
-        if not self._lane.tasks:
+        if not self._task_queue.tasks:
             self._start()
         return None
 
@@ -104,7 +109,7 @@ class _RepairQueue:
         similar = [one for one in self._waiting if _scan_start(one) == _scan_start(oldest)]
         self._step(self._serve(similar), similar)
 
-    def _serve(self, similar: Sequence[RepairWanted]) -> Iterator[_Answers]:
+    def _serve(self, similar: Sequence[RepairQuery]) -> Iterator[_Answers]:
         recent = self._recent if similar[0].takes_batches else None
         if recent and (known := {one: found for one in similar if (found := recent.answer(one))}):
             yield dict(known)
@@ -119,11 +124,11 @@ class _RepairQueue:
         sharing = [one for one in similar if partition_of(one.key, partitions) == partition]
         yield from _replay_together(log, topic, partition, sharing[:_SHARING_MAX], self._windows_ns, recent)
 
-    def _step(self, scan: Iterator[_Answers], similar: Sequence[RepairWanted]) -> None:
-        self._lane.submit(lambda: next(scan, None), partial(self._on_step, scan, similar))
+    def _step(self, scan: Iterator[_Answers], similar: Sequence[RepairQuery]) -> None:
+        self._task_queue.submit(lambda: next(scan, None), partial(self._on_step, scan, similar))
 
     def _on_step(
-        self, scan: Iterator[_Answers], similar: Sequence[RepairWanted], result: _Answers | RelayError | None, _: int
+        self, scan: Iterator[_Answers], similar: Sequence[RepairQuery], result: _Answers | RelayError | None, _: int
     ) -> list[SendReply]:
         if isinstance(result, RelayError):
             failed = similar if isinstance(result, RetryableError) else similar[:1]
@@ -144,14 +149,14 @@ class _RepairQueue:
 
 
 def unavailable(text: str, code: str = ErrorCode.UNAVAILABLE) -> request_pb2.ReplayResponse:
-    """Return an answer that says why there is none."""
+    """Return an UNAVAILABLE reply with its reason."""
     return request_pb2.ReplayResponse(
         status=request_pb2.ReplayResponse.UNAVAILABLE, error_code=code, error_message=text[:500]
     )
 
 
-def replay(log: EventLog, topic: str, wanted: RepairWanted) -> request_pb2.ReplayResponse:
-    """Return the records that a replay asks for.
+def replay(log: EventLog, topic: str, wanted: RepairQuery) -> request_pb2.ReplayResponse:
+    """Return the reply to one repair request.
 
     Raises:
         RetryableError: the log is unavailable.
@@ -160,8 +165,8 @@ def replay(log: EventLog, topic: str, wanted: RepairWanted) -> request_pb2.Repla
     return next(answer for answers in steps if (answer := answers.get(wanted)) is not None)
 
 
-def _scan_start(wanted: RepairWanted) -> tuple[object, ...]:
-    """Return a value that is equal for replays whose scans start at about the same place."""
+def _scan_start(wanted: RepairQuery) -> tuple[object, ...]:
+    """Return a key that is equal for requests whose scans start at about the same offset."""
     start = (wanted.cursor, wanted.first // _CLOCK_SLACK_NS) if wanted.by == "time" else None
     return _TOPIC_OF[wanted.topic.kind], start
 
@@ -170,11 +175,14 @@ def _replay_together(
     log: EventLog,
     topic: str,
     partition: int | None,
-    replays: Sequence[RepairWanted],
+    replays: Sequence[RepairQuery],
     windows_ns: Sequence[int | None],
     recent: RecentScans | None = None,
 ) -> Iterator[_Answers]:
-    """Yield the finished answers after each scan, so that none waits for a replay that has to look further back."""
+    """Scan for several requests at once.
+
+    Yield the finished replies after each scan, so that they need not wait for longer searches.
+    """
     # One collector for all windows: a long scan that is cut off must not lose what a short one has found.
     pending = {wanted: RepairCollector(wanted) for wanted in replays}
     scan = partial(_scan, log, topic, partition, pending, recent=recent)
@@ -196,7 +204,7 @@ def _replay_together(
     yield dict.fromkeys(pending)
 
 
-def _starts_ns(replays: Sequence[RepairWanted], windows_ns: Sequence[int | None]) -> Iterator[int | None]:
+def _starts_ns(replays: Sequence[RepairQuery], windows_ns: Sequence[int | None]) -> Iterator[int | None]:
     """Yield each scan's start time. A loss with a known time needs no search, which takes seconds on a busy log."""
     now_ns = time.time_ns()
     longest_ns = _RECENT_WINDOWS_NS[-1] or 0
@@ -215,7 +223,7 @@ def _scan(
     log: EventLog,
     topic: str,
     partition: int | None,
-    collectors: Mapping[RepairWanted, RepairCollector],
+    collectors: Mapping[RepairQuery, RepairCollector],
     *,
     from_offset: int | None,
     from_time_ns: int | None,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from relay.manager.engine.commands import Command
 from relay.manager.fetches.engine.jobs import JobTable
 from relay.manager.fetches.log_watch import LogWatch
-from relay.manager.fetches.lookups import Answered, JobsQuestion, TableLookups
+from relay.manager.fetches.lookups import JobsFound, JobsLookup, TableLookups
 from relay.model.periods import SECOND_NS
 from relay.observability import Counters
 
@@ -16,7 +16,9 @@ _SLOW_COVERAGE_NS = 5 * SECOND_NS
 
 
 class JobChecks:
-    """Reads for the marked jobs at once, and for all jobs every ``reconcile_ns`` in case a notification was lost."""
+    """Reads the tables for a job when it changes, and for all jobs every ``reconcile_ns`` in case a notification was
+    lost.
+    """
 
     def __init__(self, lookups: TableLookups, log_watch: LogWatch, counters: Counters, *, reconcile_ns: int) -> None:
         self._lookups = lookups
@@ -35,14 +37,14 @@ class JobChecks:
                 self._log_watch.ask()
         if not self._is_reading and (jobs := table.take_marked(now_ns=now_ns)):
             self._is_reading = True
-            self._lookups.ask(JobsQuestion(tuple(jobs), self._log_watch.latest))
+            self._lookups.ask(JobsLookup(tuple(jobs), self._log_watch.latest))
 
-    def hurry(self) -> None:
+    def check_all_now(self) -> None:
         """Make the next reconciliation due now."""
         self._reconcile_due_ns = 0
 
-    def answered(self, table: JobTable, result: Answered, now_ns: int) -> list[Command]:
-        """Decide the jobs by what the read has found."""
+    def answered(self, table: JobTable, result: JobsFound, now_ns: int) -> list[Command]:
+        """End, retry or keep each job according to a finished table read."""
         self._is_reading = False
         self._counters.add("manager.jobs.miscounted", sum(one.is_miscounted for one in result.evidence))
         return [command for one in result.evidence for command in table.evaluate(one, now_ns=now_ns)]

@@ -16,8 +16,8 @@ from relay.model.times import format_ns
 __all__ = ["LogWatch"]
 
 _log = structlog.get_logger(__name__)
-_PATIENCE_NS = 60 * SECOND_NS
-"""Longer than a restart of the log, or the renewal of its client."""
+_REPORT_AFTER_NS = 60 * SECOND_NS
+"""Failures are reported after this time, which exceeds a restart of the log or of its client."""
 
 
 class LogWatch:
@@ -29,7 +29,7 @@ class LogWatch:
 
     def __init__(self, pool: WorkerPool, *, topic_prefix: str) -> None:
         self._pool = pool
-        self._lane = pool.lane("log_watch_failed")
+        self._task_queue = pool.new_queue("log_watch_failed")
         self._topic = topic_prefix + HISTORY_TOPIC
         self.latest: LogEnds | None = None
         self._failing_since_ns: int | None = None
@@ -37,13 +37,13 @@ class LogWatch:
 
     @property
     def has_failed(self) -> bool:
-        """Whether the last read did."""
+        """Whether the last read of the offsets has failed."""
         return self._failing_since_ns is not None
 
     def ask(self) -> None:
         """Read the offsets again, unless a read is under way."""
-        if self._pool.has_log and not self._lane.tasks:
-            self._lane.submit(lambda: _ends(self._pool.log(), self._topic), self._on_read)
+        if self._pool.has_log and not self._task_queue.tasks:
+            self._task_queue.submit(lambda: _ends(self._pool.log(), self._topic), self._on_read)
 
     def _on_read(self, ends: LogEnds | RelayError, now_ns: int) -> None:
         if isinstance(ends, RelayError):
@@ -57,7 +57,7 @@ class LogWatch:
     def _on_failed(self, error: RelayError, now_ns: int) -> None:
         if self._failing_since_ns is None:
             self._failing_since_ns = now_ns
-        if now_ns - self._failing_since_ns >= _PATIENCE_NS:
+        if now_ns - self._failing_since_ns >= _REPORT_AFTER_NS:
             self.failure = f"cannot read the event log since {format_ns(self._failing_since_ns)}: {error}"
 
 

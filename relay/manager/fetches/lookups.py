@@ -16,8 +16,8 @@ from relay.manager.engine.evidence import (
     beginning,
     covered_by,
     is_miscounted,
-    is_worth_counting,
     last_row,
+    needs_bar_count,
 )
 from relay.manager.engine.model import Job, JobKind, JobState, Route
 from relay.manager.fetches.engine.refetch import provisional_of
@@ -30,17 +30,17 @@ from relay.protocol.v1 import market_pb2, request_pb2
 from relay.protocol.v1.market_pb2 import Market
 from relay.tables.port import CoverageRow, FeedRange, SeriesRange, TableReader
 
-__all__ = ["Answered", "Failed", "JobsQuestion", "SymbolsFound", "SymbolsQuestion", "TableLookups", "gather_evidence"]
+__all__ = ["Failed", "JobsFound", "JobsLookup", "SymbolsFound", "SymbolsLookup", "TableLookups", "gather_evidence"]
 
 _WAITING_MAX = 10_000
-_REST_S_PER_JOB = 0.01
-_REST_S_MAX = 0.1
+_PAUSE_S_PER_JOB = 0.01
+_PAUSE_S_MAX = 0.1
 """The longest pause between reads. A read holds the GIL and slows acknowledgements, so jobs share one under load."""
 _MARKETS_MAX = 1_000_000
 
 
 @dataclass(frozen=True, slots=True)
-class JobsQuestion:
+class JobsLookup:
     """A table read for these jobs, with the event log's recent end offsets if they are known."""
 
     jobs: tuple[Job, ...]
@@ -48,8 +48,8 @@ class JobsQuestion:
 
 
 @dataclass(frozen=True, slots=True)
-class SymbolsQuestion:
-    """Look for markets.
+class SymbolsLookup:
+    """A table read for a client's symbol query.
 
     Attributes:
         counts_all: count the stored markets even if some match.
@@ -62,8 +62,8 @@ class SymbolsQuestion:
 
 
 @dataclass(frozen=True, slots=True)
-class Answered:
-    """What was seen for the jobs of a question."""
+class JobsFound:
+    """The result of a table read for jobs."""
 
     evidence: tuple[JobEvidence, ...]
 
@@ -77,7 +77,7 @@ class SymbolsFound:
         lacks_contracts: contracts are asked for, and the table has none of those exchanges.
     """
 
-    question: SymbolsQuestion
+    question: SymbolsLookup
     markets: tuple[market_pb2.Market, ...]
     snapshot_id: int
     stored: Mapping[str, int]
@@ -92,15 +92,15 @@ class SymbolsFound:
 
 @dataclass(frozen=True, slots=True)
 class Failed:
-    """The tables could not be read; jobs are looked at again by the next reconciliation."""
+    """A failed table read. Its jobs are read again at the next periodic check."""
 
-    question: JobsQuestion | SymbolsQuestion
+    question: JobsLookup | SymbolsLookup
     code: str
     text: str
 
 
-Question = JobsQuestion | SymbolsQuestion
-Result = Answered | SymbolsFound | Failed
+Question = JobsLookup | SymbolsLookup
+Result = JobsFound | SymbolsFound | Failed
 
 
 class TableLookups:
@@ -108,7 +108,7 @@ class TableLookups:
 
     Args:
         open_tables: opens the tables on first use, and again after a failure to open them.
-        found: receives each result and the time, in the order of the questions of each type.
+        found: the callback for each result and the time. Results of one type come in the order of their reads.
     """
 
     def __init__(
@@ -117,20 +117,20 @@ class TableLookups:
         open_tables: Callable[[], TableReader],
         found: Callable[[Result, int], Iterable[Command]],
     ) -> None:
-        self._jobs_lane = pool.lane("table_read_failed", is_reserved=True)
-        self._symbols_lane = pool.lane("table_read_failed", is_reserved=True)
+        self._jobs_queue = pool.new_queue("table_read_failed", is_reserved=True)
+        self._symbols_queue = pool.new_queue("table_read_failed", is_reserved=True)
         self._open_tables = open_tables
         self._found = found
         self._tables: dict[type[Question], TableReader] = {}
-        self._rested_at = 0.0
+        self._pause_ends_at = 0.0
         self._unread: LogEnds | None = None
-        self._asking: dict[bytes, dict[Route, SymbolsQuestion]] = {}
+        self._asking: dict[bytes, dict[Route, SymbolsLookup]] = {}
         self._asking_count = 0
 
     def ask(self, question: Question) -> None:
         """Start a read. Past the bound, a symbol query is dropped and its client retries."""
-        if isinstance(question, JobsQuestion):
-            self._jobs_lane.submit(partial(self._answer, question), partial(self._deliver, question))
+        if isinstance(question, JobsLookup):
+            self._jobs_queue.submit(partial(self._answer, question), partial(self._deliver, question))
             return
         # Clients ask again within seconds. If each repeat were a scan, a slow table would never catch up.
         key = question.query.SerializeToString(deterministic=True)
@@ -138,14 +138,14 @@ class TableLookups:
             return
         if key not in self._asking:
             self._asking[key] = {}
-            self._symbols_lane.submit(partial(self._answer, question), partial(self._deliver_to_all, key))
+            self._symbols_queue.submit(partial(self._answer, question), partial(self._deliver_to_all, key))
         self._asking[key][question.routing] = question
         self._asking_count += 1
 
     def _deliver(self, question: Question, result: Result | RelayError, now_ns: int) -> Iterable[Command]:
         if isinstance(result, RelayError):
             result = Failed(question, result.code, str(result))
-        elif isinstance(result, SymbolsFound) and isinstance(question, SymbolsQuestion):
+        elif isinstance(result, SymbolsFound) and isinstance(question, SymbolsLookup):
             result = replace(result, question=replace(result.question, routing=question.routing))
         return self._found(result, now_ns)
 
@@ -163,26 +163,30 @@ class TableLookups:
         if type(question) not in self._tables:
             self._tables[type(question)] = self._open_tables()
         tables = self._tables[type(question)]
-        if isinstance(question, JobsQuestion):
+        if isinstance(question, JobsLookup):
             return self._evaluate(tables, question)
         return _find_symbols(tables, question)
 
-    def _evaluate(self, tables: TableReader, question: JobsQuestion) -> Answered:
-        """Gather the evidence. Also keep older unread log ends: under steady load the tables never reach the newest."""
+    def _evaluate(self, tables: TableReader, question: JobsLookup) -> JobsFound:
+        """Read the evidence for some jobs.
+
+        Older end offsets of the log are kept until the tables reach them, because under steady load the tables never
+        reach the newest.
+        """
         newest = question.log_ends
         oldest = self._unread
         ends = tuple(one for one in (newest, oldest) if one is not None)
-        time.sleep(max(0.0, self._rested_at - time.monotonic()))
+        time.sleep(max(0.0, self._pause_ends_at - time.monotonic()))
         evidence = tuple(gather_evidence(tables, question.jobs, log_ends=ends))
-        self._rested_at = time.monotonic() + min(_REST_S_PER_JOB * len(question.jobs), _REST_S_MAX)
+        self._pause_ends_at = time.monotonic() + min(_PAUSE_S_PER_JOB * len(question.jobs), _PAUSE_S_MAX)
         read_ns = max((one.log_read_ns for one in evidence), default=0)
         is_same_log = oldest is not None and newest is not None and oldest.topic_id == newest.topic_id
         if not is_same_log or (oldest is not None and oldest.asked_ns <= read_ns):
             self._unread = newest if newest is not None and newest.asked_ns > read_ns else None
-        return Answered(evidence)
+        return JobsFound(evidence)
 
 
-def _find_symbols(tables: TableReader, question: SymbolsQuestion) -> SymbolsFound:
+def _find_symbols(tables: TableReader, question: SymbolsLookup) -> SymbolsFound:
     query = question.query
     limit = min(query.limit or 100, 10_000)
     wanted = {"ticker": query.ticker, "exchange": question.exchange, "text": query.text}
@@ -204,15 +208,15 @@ def _find_symbols(tables: TableReader, question: SymbolsQuestion) -> SymbolsFoun
         stored = Counter(market.exchange_id for market in everything)
         lacks_contracts = lacks_contracts and not any(is_contract(one.market_id) for one in everything)
         advice = suggestion(query.ticker or query.text, (market.market_id for market in everything))
-        # Counted before the last read, so that a record that arrived since is never reported as unknown.
+        # Search again after counting, so that a market that was stored meanwhile is not reported as unknown.
         markets, snapshot_id = matching()
-    # Not for a query by ticker: that one asks whether an exchange serves the market.
+    # Imported markets are added only to searches. A query by ticker asks whether an exchange serves the market.
     if not query.ticker and len(markets) < limit:
         markets = [*markets, *_imported(tables, question, markets)][:limit]
     return SymbolsFound(question, tuple(markets), snapshot_id, stored, advice, lacks_contracts)
 
 
-def _imported(tables: TableReader, question: SymbolsQuestion, listed: Sequence[Market]) -> Iterable[Market]:
+def _imported(tables: TableReader, question: SymbolsLookup, listed: Sequence[Market]) -> Iterable[Market]:
     for name in sorted(tables.imported_markets() - {market.market_id for market in listed}):
         ticker = parse_ticker(name)
         if (
@@ -260,7 +264,7 @@ def gather_evidence(tables: TableReader, jobs: Sequence[Job], *, log_ends: Seque
         for j in jobs
         if j.period_seconds
         and j.limit is None
-        and is_worth_counting(j, covered_by(j, rows[j.job_id]), last_row(j, rows[j.job_id]))
+        and needs_bar_count(j, covered_by(j, rows[j.job_id]), last_row(j, rows[j.job_id]))
     ]
     bars = _BarCounts(tables, [SeriesRange(job.ticker, job.period_seconds, job.fetch) for job in ending if job.fetch])
     return [replace(_evaluate(bars, job, rows[job.job_id]), log_read_ns=log_read_ns) for job in jobs]
@@ -282,9 +286,10 @@ def _stored_coverage(tables: TableReader, jobs: Iterable[Job]) -> dict[str, Sequ
 def _proved(
     tables: TableReader, jobs: Iterable[Job], receipts: Mapping[str, Sequence[CoverageRow]]
 ) -> dict[str, Sequence[Range]]:
-    """Return what the evidence rule proves of the jobs for a data kind: before they start, and after an attempt.
+    """Return the ranges that are proved to be stored, for PAST jobs that are about to start or have ended an attempt.
 
-    A receipt is committed after the rows and spans of its records, so it was read before them.
+    An attempt's receipt is committed after its rows and spans. Since ``receipts`` were read first, those rows are
+    visible here.
     """
     wanted = {}
     for job in jobs:
@@ -327,7 +332,7 @@ def _evaluate(bars: _BarCounts, job: Job, rows: list[CoverageRow]) -> JobEvidenc
         nth_ns = bars.nth_start_ns(job, piece, job.limit)
         before = bars.count(job, piece) if nth_ns is None else job.limit
         evidence = replace(evidence, nth_bar_ns=nth_ns, bars_before=before)
-    if evidence.nth_bar_ns is None and not is_worth_counting(job, covered, last):
+    if evidence.nth_bar_ns is None and not needs_bar_count(job, covered, last):
         return evidence
     count = bars.count(job, job.fetch) if evidence.nth_bar_ns is None else evidence.bars_before
     if job.limit is not None:

@@ -34,7 +34,7 @@ _NO_LOG = "this manager knows no event log; set log_bootstrap_servers"
 
 @dataclass(frozen=True, slots=True)
 class StatisticsRules:
-    """Times, nanoseconds.
+    """The intervals and timeouts of 24 h statistics.
 
     Attributes:
         every_ns: between two fetches of an exchange; 0 fetches only what is asked for.
@@ -64,9 +64,9 @@ class StatisticsService:
     """Answers statistics queries; one fetch of an exchange at a time, whoever asks.
 
     Args:
-        exchanges: known ones; grows.
-        read: asks for an exchange's newest statistics in the log, and says whether a fetch has just written some; None
-            for a manager without a log.
+        exchanges: the known exchanges, to which ingestors' offers add.
+        read: starts a read of an exchange's newest statistics from the log. Its second argument says whether a fetch
+            has just written some. None if the manager has no log.
         imported: returns the tickers that the simulation no longer serves. Their invented statistics are left out.
     """
 
@@ -94,7 +94,7 @@ class StatisticsService:
         self._next_poll_ns = 0
 
     def begin(self, table: JobTable, broker: Broker) -> None:
-        """Take over the engines of a new broker epoch."""
+        """Use the job table and broker that were rebuilt for a new epoch."""
         self._table = table
         self._broker = broker
 
@@ -111,7 +111,7 @@ class StatisticsService:
         if query.part_index:
             text = f"expected part_index 0 first, got {query.part_index}; no statistics of {exchange} are known yet"
             return [_refusal(routing, _Response.INVALID, ErrorCode.INVALID_REQUEST, text)]
-        away = self._away(exchange, now_ns=now_ns)
+        away = self._why_unavailable(exchange, now_ns=now_ns)
         if away is not None:
             return [_refusal(routing, _Response.UNAVAILABLE, *away)]
         self._waiting.append(_Waiting(exchange, routing, now_ns + self._rules.wait_ns))
@@ -130,7 +130,7 @@ class StatisticsService:
         return self._refuse(job.exchange, _Response.ERROR, job.error_code, text)
 
     def found(self, found: StatisticsFound, *, now_ns: int) -> list[Command]:
-        """The log was read: publish what is new, and answer."""
+        """Handle statistics read from the log: publish them if they are new, and answer the waiting queries."""
         exchange = found.exchange
         if found.error_code:
             self._unread[exchange] = now_ns + _POLL_NS
@@ -185,7 +185,7 @@ class StatisticsService:
         if exchange in self._fetched:
             return []
         self._schedule.asked(exchange, at_ns=now_ns)
-        return self._table.start_of_exchange(JobKind.STATISTICS, exchange, job_id=self._new_id(), now_ns=now_ns)
+        return self._table.start_exchange_fetch(JobKind.STATISTICS, exchange, job_id=self._new_id(), now_ns=now_ns)
 
     def _look_up(self, exchange: str) -> None:
         self._asked_log.add(exchange)
@@ -193,7 +193,7 @@ class StatisticsService:
         if self._read is not None:
             self._read(exchange, exchange in self._fetched)
 
-    def _away(self, exchange: str, *, now_ns: int) -> tuple[str, str] | None:
+    def _why_unavailable(self, exchange: str, *, now_ns: int) -> tuple[str, str] | None:
         """Return why nothing can be fetched now, as code and text."""
         if self._read is None:
             return ErrorCode.UNAVAILABLE, _NO_LOG

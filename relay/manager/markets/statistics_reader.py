@@ -20,7 +20,10 @@ __all__ = ["StatisticsFound", "StatisticsReader"]
 
 _LOG = structlog.get_logger(__name__)
 _WINDOWS_NS = (2 * 3_600 * SECOND_NS, 26 * 3_600 * SECOND_NS, None)
-"""How far back to look at first, step by step; None for as far as the log goes. Later reads go on where they ended."""
+"""The successively longer times that the first read looks back; None is the whole log.
+
+Later reads continue from its end.
+"""
 _STEP_RECORDS = 50
 _GROUPS_MAX = 4
 _JUMP_NS = 3_600 * SECOND_NS
@@ -48,10 +51,10 @@ class StatisticsReader:
         self, pool: WorkerPool, *, topic_prefix: str, found: Callable[[StatisticsFound, int], Iterable[Command]]
     ) -> None:
         self._pool = pool
-        self._lane = pool.lane("statistics_read_failed")
+        self._task_queue = pool.new_queue("statistics_read_failed")
         self._found = found
         self._topic = topic_prefix + TICKER_STATS_TOPIC
-        self._folds: dict[str, _Fold] = {}
+        self._folds: dict[str, _Assembler] = {}
         self._is_failing = False
 
     def ask(self, exchange: str, is_after_fetch: bool) -> None:
@@ -66,20 +69,20 @@ class StatisticsReader:
                 _LOG.warning("statistics_not_read", exchange=exchange, error_code=result.code, error=str(result))
             return self._found(StatisticsFound(exchange, is_after_fetch, error_code=result.code), now_ns)
 
-        self._lane.submit(lambda: self._newest(self._pool.log(), exchange), done)
+        self._task_queue.submit(lambda: self._newest(self._pool.log(), exchange), done)
 
     def _newest(self, log: EventLog, exchange: str) -> tuple[market_pb2.Ticker24h, ...]:
         fold = self._folds.get(exchange)
         if fold is None:
-            fold = _first_fold(log, self._topic, exchange)
+            fold = _first_read(log, self._topic, exchange)
         else:
             _read_on(log, self._topic, exchange, fold)
         self._folds[exchange] = fold
         return fold.newest
 
 
-class _Fold:
-    """The newest complete statistics of the records so far, and those that are still in parts."""
+class _Assembler:
+    """Assembles statistics from their log records, and keeps the newest complete set."""
 
     def __init__(self) -> None:
         self.newest: tuple[market_pb2.Ticker24h, ...] = ()
@@ -103,10 +106,10 @@ class _Fold:
         return at_ns > newest_ns or newest_ns - at_ns > _JUMP_NS
 
 
-def _first_fold(log: EventLog, topic: str, exchange: str) -> _Fold:
+def _first_read(log: EventLog, topic: str, exchange: str) -> _Assembler:
     now_ns = time.time_ns()
     for window_ns in _WINDOWS_NS:
-        fold = _Fold()
+        fold = _Assembler()
         from_ns = None if window_ns is None else now_ns - window_ns
         _read_on(log, topic, exchange, fold, from_time_ns=from_ns)
         if fold.newest:
@@ -114,7 +117,7 @@ def _first_fold(log: EventLog, topic: str, exchange: str) -> _Fold:
     return fold
 
 
-def _read_on(log: EventLog, topic: str, exchange: str, fold: _Fold, *, from_time_ns: int | None = None) -> None:
+def _read_on(log: EventLog, topic: str, exchange: str, fold: _Assembler, *, from_time_ns: int | None = None) -> None:
     while True:
         records = log.read(
             topic,
@@ -129,7 +132,7 @@ def _read_on(log: EventLog, topic: str, exchange: str, fold: _Fold, *, from_time
             return
 
 
-def _take(fold: _Fold, record: LogRecord, exchange: str) -> None:
+def _take(fold: _Assembler, record: LogRecord, exchange: str) -> None:
     fold.next_offset = record.position.offset + 1
     try:
         _, message = decode_record(record.value)

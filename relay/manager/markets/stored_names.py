@@ -18,7 +18,7 @@ __all__ = ["StoredNames"]
 _log = structlog.get_logger(__name__)
 _POLL_NS = 30 * SECOND_NS
 _RETRY_NS = 2 * SECOND_NS
-_PATIENCE_NS = 5 * SECOND_NS
+_FIRST_READ_WAIT_NS = 5 * SECOND_NS
 _MARKETS_MAX = 1_000_000
 _Names = dict[str, dict[str, StoredName]]
 """By exchange and ticker."""
@@ -28,7 +28,7 @@ class StoredNames:
     """Polls ``market.symbol_metadata``."""
 
     def __init__(self, pool: WorkerPool, open_tables: Callable[[], TableReader], *, now_ns: int) -> None:
-        self._lane = pool.lane("table_read_failed")
+        self._task_queue = pool.new_queue("table_read_failed")
         self._open_tables = open_tables
         self._tables: TableReader | None = None
         self._names: _Names = {}
@@ -39,15 +39,15 @@ class StoredNames:
         self._has_answer = False
         self._has_failed = False
 
-    def is_awaited(self, now_ns: int) -> bool:
+    def blocks_dispatch(self, now_ns: int) -> bool:
         """Return whether jobs must wait for the first read. The wait is short: live data do not need the tables."""
-        return not self._has_answer and 0 <= now_ns - self._started_ns < _PATIENCE_NS
+        return not self._has_answer and 0 <= now_ns - self._started_ns < _FIRST_READ_WAIT_NS
 
     def poll(self, now_ns: int) -> None:
         """Start a read if it is due."""
         if not self._is_reading and not 0 < self._due_ns - now_ns <= _POLL_NS:
             self._is_reading = True
-            self._lane.submit(self._read, self._on_read)
+            self._task_queue.submit(self._read, self._on_read)
 
     def add_to(self, commands: Iterable[Command]) -> None:
         """Put the names into the jobs that are about to be sent."""
@@ -61,7 +61,7 @@ class StoredNames:
                     request.names.append(names[request.ticker])
 
     def _read(self) -> _Names | None:
-        """Return None if the table is unchanged."""
+        """Read the stored names, or return None if the table is unchanged."""
         self._tables = self._tables or self._open_tables()
         if self._snapshot_id and self._tables.markets(limit=1)[1] == self._snapshot_id:
             return None

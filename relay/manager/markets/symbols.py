@@ -10,7 +10,7 @@ from relay.manager.engine.exchange_schedule import ExchangeSchedule
 from relay.manager.engine.model import Job, JobKind, Route
 from relay.manager.engine.requests import ADD_EXCHANGE
 from relay.manager.fetches.engine.jobs import JobTable
-from relay.manager.fetches.lookups import Failed, SymbolsFound, SymbolsQuestion
+from relay.manager.fetches.lookups import Failed, SymbolsFound, SymbolsLookup
 from relay.model.contracts import is_contract
 from relay.model.periods import SECOND_NS
 from relay.model.tickers import parse_ticker
@@ -23,7 +23,7 @@ _Reply = request_pb2.SymbolReply
 _REFETCH_NS = 30 * SECOND_NS
 _ARRIVAL_NS = 600 * SECOND_NS
 """The longest wait for fetched markets to reach the table. It is bounded because some may never arrive."""
-_REST_NS = 30 * SECOND_NS
+_FULL_LIST_WAIT_NS = 30 * SECOND_NS
 """The longest wait for the rest of a list, once a search has results."""
 
 
@@ -46,13 +46,13 @@ class SymbolService:
         self._last_jobs: dict[str, Job] = {}
         self._fetched: dict[str, int] = {}
         self._known_ns: dict[str, int] = {}
-        """Start of the last fetch that was seen whole in the table."""
-        self._awaited: set[str] = set()
+        """By exchange, the start of the last fetch whose markets were all found in the table."""
+        self._requested: set[str] = set()
         """The exchanges whose fetch a client is waiting for, because it may bring the requested market."""
         self._rest_due_ns: dict[str, int] = {}
         """Until when searches wait for the rest of each exchange's first list."""
         self._searchable: set[str] = set()
-        """The exchanges for which that wait is over."""
+        """The exchanges for which searches no longer wait for the first list."""
 
     def fetched(self, exchange: str, count: int) -> None:
         """Record how many markets a fetch has logged. The table shows them a little later, perhaps in parts."""
@@ -74,7 +74,7 @@ class SymbolService:
         return self._fetch(exchange, now_ns=now_ns)
 
     def ended(self, job: Job, *, now_ns: int) -> None:
-        """A fetch has ended."""
+        """Record the end of a symbols fetch, and schedule the next."""
         if job.kind is not JobKind.SYMBOLS:
             return
         self._last_jobs[job.exchange] = job
@@ -82,12 +82,13 @@ class SymbolService:
             self._schedule.failed(job.exchange, now_ns=now_ns)
         else:
             self.fetched(job.exchange, job.progress_rows)
-            # A block lasts, and each fetch writes the other segments' markets to the log again.
+            # A blocked segment is not retried early: it stays blocked, and each fetch logs the other segments' markets
+            # again.
             is_partial = job.partial_code not in ("", ErrorCode.BLOCKED)
             self._schedule.answered(job.exchange, is_partial=is_partial, now_ns=now_ns)
 
-    def ask(self, query: request_pb2.SymbolQuery, routing: Route) -> SymbolsQuestion | SendReply:
-        """Return the question for the tables, or the answer when the query makes no sense."""
+    def ask(self, query: request_pb2.SymbolQuery, routing: Route) -> SymbolsLookup | SendReply:
+        """Return the table read for a query, or an error reply if the query is invalid."""
         asked = request_pb2.SymbolQuery()
         asked.CopyFrom(query)
         exchange = query.exchange
@@ -105,19 +106,20 @@ class SymbolService:
             text = f"unknown exchange {exchange[:80]}; known are {', '.join(sorted(self._exchanges)) or 'none yet'}"
             return _reply(routing, _Reply.NOT_FOUND, ErrorCode.UNKNOWN_EXCHANGE, f"{text}; {ADD_EXCHANGE}")
         may_be_in_parts = bool(self._first_lists([exchange] if exchange else self._exchanges))
-        return SymbolsQuestion(asked, exchange, routing, counts_all=may_be_in_parts and not query.ticker)
+        return SymbolsLookup(asked, exchange, routing, counts_all=may_be_in_parts and not query.ticker)
 
     def answer(self, found: SymbolsFound, *, now_ns: int) -> list[Command]:
         """Answer from the table. Start a fetch if the table lacks the markets or the query asks for a refresh."""
         question = found.question
         exchanges = [question.exchange] if question.exchange else sorted(self._exchanges)
         due = question.query.refresh and any(self._is_due(e, now_ns=now_ns) for e in exchanges)
-        # The stored list may be that of a version without contracts, or of a time when their host refused.
+        # The stored list may lack contracts because an older release fetched it, or because their host refused the
+        # request.
         due = due or (found.lacks_contracts and any(e not in self._started_ns for e in exchanges))
         if not found.markets and self._partial_fetch(question, exchanges) is not None:
             due = due or any(self._is_due(e, now_ns=now_ns) for e in exchanges)
         if question.query.refresh:
-            self._awaited.update(exchanges)
+            self._requested.update(exchanges)
         is_arriving = self._is_arriving(found, exchanges, now_ns=now_ns)
         if found.stored_count and not due and not is_arriving:
             return [self._found(found, exchanges)]
@@ -129,14 +131,14 @@ class SymbolService:
         # Do not refetch markets that are on their way: each fetch would start another wait.
         if not (found.stored_count and is_arriving and not due):
             for exchange in exchanges:
-                self._awaited.add(exchange)
+                self._requested.add(exchange)
                 commands += self._fetch(exchange, now_ns=now_ns)
         text = f"symbols of {', '.join(exchanges) or 'no exchange'} are being fetched; ask again in a few seconds"
         return [*commands, _reply(question.routing, _Reply.PENDING, "", text)]
 
     def fail(self, failed: Failed) -> list[Command]:
         """Answer when the table could not be read."""
-        if not isinstance(failed.question, SymbolsQuestion):
+        if not isinstance(failed.question, SymbolsLookup):
             return []
         return [_reply(failed.question.routing, _Reply.ERROR, failed.code, failed.text)]
 
@@ -163,10 +165,10 @@ class SymbolService:
             )
         return SendReply(found.question.routing, reply)
 
-    def _partial_fetch(self, question: SymbolsQuestion, exchanges: list[str]) -> Job | None:
+    def _partial_fetch(self, question: SymbolsLookup, exchanges: list[str]) -> Job | None:
         """Return a last fetch that missed a segment which the query may concern.
 
-        Only contracts are in such segments.
+        Only segments of contracts can be missing from a successful fetch.
         """
         query = question.query
         wants_contracts = is_contract(query.ticker) if query.ticker else query.with_contracts or is_contract(query.text)
@@ -182,14 +184,14 @@ class SymbolService:
         return any(waits)
 
     def _first_lists(self, exchanges: Collection[str]) -> list[str]:
-        """Return the exchanges whose first fetch has started and has not been seen whole by a search."""
+        """Return the exchanges whose first market list is being fetched, or was incomplete at the last search."""
         return [one for one in exchanges if one in self._started_ns and one not in self._searchable]
 
     def _is_in_parts(self, found: SymbolsFound, exchanges: list[str], *, now_ns: int) -> bool:
         """Return whether the table has fewer markets than a first fetch has logged, so a search may miss some."""
         fetched = [one for one in self._first_lists(exchanges) if one in self._fetched]
         for exchange in fetched:
-            due_ns = self._rest_due_ns.setdefault(exchange, now_ns + _REST_NS)
+            due_ns = self._rest_due_ns.setdefault(exchange, now_ns + _FULL_LIST_WAIT_NS)
             if found.stored.get(exchange, 0) >= self._fetched[exchange] or now_ns >= due_ns:
                 self._searchable.add(exchange)
         return not self._searchable.issuperset(fetched)
@@ -199,7 +201,7 @@ class SymbolService:
 
         Once an earlier fetch is fully stored, a scheduled fetch makes nobody wait, but a client's own fetch does.
         """
-        if exchange not in self._awaited and self._is_known(exchange, now_ns=now_ns):
+        if exchange not in self._requested and self._is_known(exchange, now_ns=now_ns):
             return False
         started_ns = self._started_ns.get(exchange)
         if started_ns is not None and now_ns - started_ns < _ARRIVAL_NS:
@@ -207,11 +209,11 @@ class SymbolService:
                 return True
             if exchange in self._fetched:
                 self._known_ns[exchange] = started_ns
-        self._awaited.discard(exchange)
+        self._requested.discard(exchange)
         return False
 
     def _is_known(self, exchange: str, *, now_ns: int) -> bool:
-        """Return whether a fetch of this turn of the schedule, or of the one before, was seen whole in the table."""
+        """Return whether the current or the previous scheduled fetch was found completely stored."""
         known_ns = self._known_ns.get(exchange)
         return known_ns is not None and now_ns - known_ns < self._schedule.every_ns + _ARRIVAL_NS
 
@@ -223,12 +225,12 @@ class SymbolService:
             return []
         self._started_ns[exchange] = now_ns
         self._schedule.asked(exchange, at_ns=now_ns)
-        return self._table.start_of_exchange(JobKind.SYMBOLS, exchange, job_id=self._new_id(), now_ns=now_ns)
+        return self._table.start_exchange_fetch(JobKind.SYMBOLS, exchange, job_id=self._new_id(), now_ns=now_ns)
 
     def _is_due(self, exchange: str, *, now_ns: int) -> bool:
         """Return whether an exchange may be fetched again.
 
-        A fetch that has just ended is not visible yet, so it waits.
+        Fetches are spaced out, because the markets of one that has just ended are not in the table yet.
         """
         if self._is_running(exchange):
             return False

@@ -15,7 +15,7 @@ from relay.manager.recordings.engine.lost_time import LostTime
 from relay.manager.recordings.engine.reconciler import Reconciler
 from relay.manager.recordings.engine.recording_events import restart_events
 from relay.manager.recordings.engine.recording_health import FeedStates, RecordingHealth
-from relay.manager.recordings.engine.recordings import ActiveMarkets, EndedMarkets, Entry, RecordingList
+from relay.manager.recordings.engine.recordings import ActiveMarkets, EndedMarkets, RecordingEntry, RecordingList
 from relay.manager.recordings.engine.required_ranges import RecordedSeries, RequiredRange, required_ranges_of
 from relay.manager.recordings.engine.sink_watch import SinkWatch
 from relay.manager.recordings.engine.stall_alarms import StallAlarms
@@ -44,14 +44,17 @@ _LOGGED_AS = {
 }
 _MARKETS_MAX = 1_000_000
 _REPLY_BYTES_MAX = 200_000
-"""A page ends with the entry that passes this. One entry stays below 840 kB, and a frame holds a megabyte."""
+"""A reply ends with the recording that exceeds this size.
+
+One recording takes less than 840 kB, and a frame holds a megabyte.
+"""
 
 
 class RecorderReads:
-    """The recorder's connection to the tables; used on its lane alone."""
+    """The recorder's table reads. They run only on its worker queue."""
 
-    def __init__(self, lane: SerialQueue, open_tables: Callable[[], TableReader]) -> None:
-        self.lane = lane
+    def __init__(self, task_queue: SerialQueue, open_tables: Callable[[], TableReader]) -> None:
+        self.task_queue = task_queue
         self._open_tables = open_tables
         self._tables: TableReader | None = None
 
@@ -93,7 +96,7 @@ class RecorderReads:
 
 
 class Recorder:
-    """Reads nothing while there is no recording.
+    """Drives the engines of standing recordings. It reads no table while there is no recording.
 
     Args:
         lag_max_ns: how long a feed's rows may take to reach the tables.
@@ -143,7 +146,7 @@ class Recorder:
         """Return the commands for one request, with one reply."""
         asked = request.recording
         commands = list[Command]()
-        entries = list[Entry]()
+        entries = list[RecordingEntry]()
         try:
             if request.action == RecordingRequest.LIST:
                 entries = self.recordings.find(asked.name, asked.owner_mark)[request.offset :]
@@ -170,9 +173,9 @@ class Recorder:
         """Start the reads and the jobs that are due."""
         if not self.recordings.entries:
             return []
-        if not self._reads.lane.tasks and not now_ns < self._read_due_ns <= now_ns + _READ_EVERY_NS:
+        if not self._reads.task_queue.tasks and not now_ns < self._read_due_ns <= now_ns + _READ_EVERY_NS:
             self._read_due_ns = now_ns + _READ_EVERY_NS
-            self._reads.lane.submit(self._reads.markets, self._on_markets)
+            self._reads.task_queue.submit(self._reads.markets, self._on_markets)
         if now_ns >= self._compare_due_ns:
             self._compare_due_ns = now_ns + _COMPARE_EVERY_NS
             self._compare(now_ns)
@@ -187,7 +190,7 @@ class Recorder:
             return []
         self._check_due_ns = now_ns + _CHECK_EVERY_NS
         entries = self.recordings.entries
-        before = {key: _told(entry) for key, entry in entries.items()}
+        before = {key: _notified(entry) for key, entry in entries.items()}
         self.health.check(entries.values(), now_ns)
         problems = [one for own in self.health.problems.values() for one in own]
         self._maybe_delisted = {one.place.ticker for one in problems if one.suggests_delisting}
@@ -197,7 +200,7 @@ class Recorder:
         if not now_ns < self._losses_due_ns <= now_ns + _COMPARE_EVERY_NS:
             self._losses_due_ns = now_ns + _COMPARE_EVERY_NS
             events += self._lost_time.check(entries, now_ns, compared_ns=self._reconciler.compared_ns)
-        self._unsaved |= {key for key, entry in entries.items() if _told(entry) != before[key]}
+        self._unsaved |= {key for key, entry in entries.items() if _notified(entry) != before[key]}
         for event in events:
             details = event.payload.decode()
             name = next(name for key, name in _LOGGED_AS.items() if key in json.loads(details))
@@ -205,7 +208,7 @@ class Recorder:
         return events
 
     def take_unsaved(self) -> list[SaveRecording]:
-        """Return the commands that store what the owners have been told since the last call."""
+        """Return the commands that store the recordings whose notification state has changed."""
         entries = self.recordings.entries
         unsaved = [entries[key].saved() for key in sorted(self._unsaved) if key in entries]
         self._unsaved.clear()
@@ -235,7 +238,7 @@ class Recorder:
             names |= {one.recording.name for one in entries if "*" in one.recording.name or one.ended}
         return {exchange for name in names for exchange in self.recordings.exchanges_of(name)}
 
-    def _page(self, request: RecordingRequest, entries: Iterable[Entry], now_ns: int) -> RecordingReply:
+    def _page(self, request: RecordingRequest, entries: Iterable[RecordingEntry], now_ns: int) -> RecordingReply:
         reply = RecordingReply(action=request.action)
         size = 0
         for index, entry in enumerate(entries):
@@ -248,12 +251,12 @@ class Recorder:
         return reply
 
     def _compare(self, now_ns: int) -> None:
-        """Check the earlier marks against the tables, and set new marks, which age even while a read hangs."""
+        """Look for the sampled messages in the tables, and take new samples, which age even while a read hangs."""
         wanted = self._sink.wanted()
         self._sink.note({feed: self._feeds.newest_of(feed) for feed in self.recordings.feeds}, now_ns)
         if wanted and not self._is_comparing:
             self._is_comparing = True
-            self._reads.lane.submit(partial(self._reads.having_rows, wanted), self._on_rows)
+            self._reads.task_queue.submit(partial(self._reads.having_rows, wanted), self._on_rows)
 
     def _on_rows(self, result: Sequence[FeedRange] | RelayError, _now_ns: int) -> None:
         self._is_comparing = False
@@ -276,17 +279,17 @@ class Recorder:
         names = (one.recording.name for one in self.recordings.entries.values() if "*" in one.recording.name)
         if any(stored.isdisjoint(self.recordings.exchanges_of(name)) for name in names):
             self._read_due_ns = min(self._read_due_ns, now_ns + _READ_SOON_NS)
-        promises = required_ranges_of(self.recordings.entries.values(), now_ns=now_ns)
-        if questions := self._reconciler.questions(promises, now_ns=now_ns):
-            done = partial(self._on_stored, self._version, promises, questions)
-            self._reads.lane.submit(partial(self._reads.stored, questions), done)
+        requirements = required_ranges_of(self.recordings.entries.values(), now_ns=now_ns)
+        if questions := self._reconciler.questions(requirements, now_ns=now_ns):
+            done = partial(self._on_stored, self._version, requirements, questions)
+            self._reads.task_queue.submit(partial(self._reads.stored, questions), done)
         elif not isinstance(result, RelayError):
-            self._on_stored(self._version, promises, questions, [], now_ns)
+            self._on_stored(self._version, requirements, questions, [], now_ns)
 
     def _on_stored(
         self,
         version: int,
-        promises: Mapping[RecordedSeries, RequiredRange],
+        requirements: Mapping[RecordedSeries, RequiredRange],
         questions: Mapping[RecordedSeries, Range],
         result: Sequence[Sequence[Range]] | RelayError,
         now_ns: int,
@@ -295,8 +298,8 @@ class Recorder:
         if isinstance(result, RelayError):
             _log.warning("tables_not_read", error_code=result.code, error=str(result))
         elif version == self._version:
-            self._reconciler.compare(promises, questions, result, now_ns=now_ns)
+            self._reconciler.compare(requirements, questions, result, now_ns=now_ns)
 
 
-def _told(entry: Entry) -> tuple[int, int]:
+def _notified(entry: RecordingEntry) -> tuple[int, int]:
     return entry.recording.stalled_since, entry.recording.losses_told_until

@@ -40,7 +40,7 @@ class ControlPublisher:
     def __init__(self, pool: WorkerPool, *, topic_prefix: str, term: int = 0) -> None:
         self._term_field = trigger_pb2.CEPTriggerRequest(manager_term=term).SerializeToString()
         self._pool = pool
-        self._lane = pool.lane("control_teller_failed")
+        self._task_queue = pool.new_queue("control_teller_failed")
         self._topic = topic_prefix + CONTROL_TOPIC
         self._demand: Mapping[str, frozenset[int]] = {}
         self._leased: set[str] = set()
@@ -72,20 +72,20 @@ class ControlPublisher:
 
     def tick(self, now_ns: int) -> None:
         """Start the appends that are due."""
-        if not self._pool.has_log or self._lane.tasks:
+        if not self._pool.has_log or self._task_queue.tasks:
             return
         if (self._demand or self._leased) and _is_due(self._periods_due_ns, now_ns):
             self._periods_due_ns = now_ns + _RENEW_NS
             self._leased |= set(self._demand)
             periods = {ticker: [_periods_record(ticker, self._demand)] for ticker in sorted(self._leased)}
-            self._lane.submit(partial(self._append, periods), partial(self._on_periods, set(self._demand)))
+            self._task_queue.submit(partial(self._append, periods), partial(self._on_periods, set(self._demand)))
         if self._pending and _is_due(self._triggers_due_ns, now_ns):
             self._in_flight = {key: self._pending.pop(key) for key in list(islice(self._pending, _BATCH))}
             records = {
                 key: [_trigger_record(key, one) + self._term_field for one in changes]
                 for key, changes in self._in_flight.items()
             }
-            self._lane.submit(partial(self._append, records), self._on_triggers)
+            self._task_queue.submit(partial(self._append, records), self._on_triggers)
 
     def _append(self, records: Mapping[str, Sequence[bytes]]) -> dict[str, StorageError | None]:
         """Runs on a worker. Return the keys that are not acknowledged, with the error if the log refused one."""

@@ -1,4 +1,4 @@
-"""Registered triggers: what is kept, listed, wanted live and published to the triggers job; pure.
+"""The registry of triggers: it stores and lists them, requests their feeds, and publishes them to the job. No I/O.
 
 ::
 
@@ -6,8 +6,8 @@
                               ├──one-shot has fired────► FIRED ──CANCEL──► CANCELLED
                               └──expired, and a grace──► EXPIRED
 
-Ended ones are remembered for a while: a REGISTER whose answer was lost is not a second trigger, and a CANCEL that the
-job may have missed is republished. The job itself ends triggers that fire or expire; they are then dropped here.
+Ended triggers are remembered for a while, so that a repeated REGISTER creates no second trigger and a CANCEL can be
+republished. The triggers job itself ends the triggers that fire or expire.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ __all__ = ["LIST_MAX", "TRIGGERS_MAX", "Notified", "TriggerRegistry", "TriggerRu
 TRIGGERS_MAX = 20_000
 LIST_MAX = 1_000
 _LIST_BYTES_MAX = 800_000
-"""Of the definitions in one answer: a frame of the request path holds a megabyte."""
+"""The size limit of the definitions in one reply, which must fit a frame of one megabyte."""
 _EXPIRIES_SPARE = 1_000
 _Request = trigger_pb2.CEPTriggerRequest
 _Ack = trigger_pb2.CEPTriggerAck
@@ -55,8 +55,8 @@ class TriggerRules:
 
     Attributes:
         triggers_max: active at once; as many ended ones are remembered.
-        republish_ns: how often everything is republished; the log forgets.
-        grace_ns: so long after its expiry a trigger is still wanted and published: what happened before may come late.
+        republish_ns: how often all triggers are republished, because the log's retention removes old records.
+        grace_ns: how long an expired trigger keeps its feeds, because events from before its expiry may arrive late.
         keep_ns: how long an ended one is remembered.
     """
 
@@ -115,13 +115,13 @@ class TriggerRegistry:
 
     @property
     def tickers(self) -> frozenset[str]:
-        """Tickers that active triggers need live, sorted out of all their patterns."""
+        """The feeds that the active triggers' patterns need."""
         if self._tickers is None:
             self._tickers = frozenset(self._users)
         return self._tickers
 
-    def holdings(self) -> Iterator[tuple[str, str]]:
-        """Yield each feed of each active trigger, with the mark of the trigger's owner."""
+    def feeds_with_owners(self) -> Iterator[tuple[str, str]]:
+        """Yield each feed of each active trigger, with the id tag of the trigger's owner."""
         for trigger_id, trigger in self._active.items():
             for feed in trigger.tickers:
                 yield feed, mark_of(trigger_id)
@@ -133,7 +133,7 @@ class TriggerRegistry:
         return changed
 
     def restore(self, triggers: Iterable[StoredTrigger]) -> None:
-        """Take over what was stored; everything is published at the next tick."""
+        """Restore the stored triggers. All are republished at the next tick."""
         for trigger in sorted(triggers, key=lambda t: (t.ended_ns, t.trigger_id)):
             if trigger.state is _State.ACTIVE:
                 self._activate(trigger, _Request.FromString(trigger.definition))
@@ -142,7 +142,7 @@ class TriggerRegistry:
                 self._note_user(trigger, _Request.FromString(trigger.definition))
 
     def handle(self, message: trigger_pb2.CEPTriggerRequest, routing: Route, *, now_ns: int) -> list[Command]:
-        """Return the commands for one request; whatever it was, there is one CEPTriggerAck."""
+        """Return the commands for one request, which always include one CEPTriggerAck."""
         try:
             match message.action:
                 case _Request.REGISTER:
@@ -237,7 +237,10 @@ class TriggerRegistry:
             )
 
     def _tickers_of(self, mark: str) -> list[tuple[str, ...]]:
-        """Return the tickers of each of a user's triggers. An id starts with the mark, so a user's ids are adjacent."""
+        """Return the tickers of each of a user's triggers.
+
+        Their ids start with the user's tag, so they sort together.
+        """
         later = islice(self._ids, bisect_right(self._ids, user_id(mark).rsplit("-", 2)[0]), None)
         own = takewhile(lambda one: mark_of(one) == mark, later)
         return [tuple(dict.fromkeys(split_feed(feed)[0] for feed in self._active[one].tickers)) for one in own]
@@ -279,8 +282,7 @@ class TriggerRegistry:
         try:
             tickers = check_registration(message).feeds
         except PatternError:
-            # Stored by a version with other bounds: it is still listed and published, but needs no ticks that we
-            # know of.
+            # A release with other limits stored this pattern. It is still listed and published, but starts no feed.
             tickers = ()
         self._active[trigger_id] = _Active(trigger, message.client_id, message.one_shot, message.expires_at, tickers)
         insort(self._ids, trigger_id)
@@ -314,7 +316,8 @@ class TriggerRegistry:
         kept = stored.definition if state is _State.FIRED else _Request(trigger_id=trigger_id).SerializeToString()
         ended = replace(stored, definition=kept, state=state, ended_ns=now_ns)
         self._ended[trigger_id] = ended
-        # The job ends the others by itself, by event time: a CANCEL would cut off what is still on its way.
+        # Only a cancellation is published. The job ends fired and expired triggers by event time, and a CANCEL would
+        # drop their late events.
         commands: list[Command] = [SaveTrigger(ended)]
         if state is _State.CANCELLED:
             commands.append(PublishTrigger(trigger_id, None))

@@ -1,4 +1,4 @@
-"""Which feeds are wanted: read off the exact market topics that relays subscribe."""
+"""Derives the wanted feeds from the market topics that gateways subscribe to."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ __all__ = ["DemandTracker", "PeriodGrace"]
 
 
 class DemandTracker:
-    """Topics held by at least one relay, by feed; prefixes and private topics make no demand.
+    """The subscribed topics of each feed. Subscriptions to prefixes and to private topics start no feed.
 
-    Each period costs work at every trade of its ticker, so their number is limited and the others wait.
+    Each bar period costs work at every trade, so a ticker's periods are limited. Further ones wait.
 
     Args:
-        periods_max: wanted periods of one ticker; the earliest asked for stay.
+        periods_max: the most bar periods of one ticker. Those that were requested first are served.
     """
 
     def __init__(self, *, periods_max: int = WANTED_PERIODS_MAX) -> None:
@@ -44,11 +44,11 @@ class DemandTracker:
         }
 
     def holders_of(self, feed: str) -> set[str]:
-        """Return the marks of the users who subscribe to a feed, as far as gateways with keys name them."""
+        """Return the id tags of the users who subscribe to a feed. Only gateways with keys report them."""
         return self._holders.get(feed, set())
 
     def changed(self, topic: bytes, *, on: bool) -> bool:
-        """Take a subscription or its end; return whether the wanted feeds, or their holders, have changed."""
+        """Record a subscription or its end. Return whether the wanted feeds or their users have changed."""
         if holder := parse_holder_topic(topic):
             return self._holder_changed(*holder, on=on)
         parsed = parse_demand(topic)
@@ -86,7 +86,7 @@ class DemandTracker:
 class PeriodGrace:
     """Keeps periods wanted for a while after their subscribers have gone.
 
-    A gateway that restarts takes all subscriptions with it, and a bar that was not made meanwhile cannot be replayed.
+    A gateway's restart drops all subscriptions, and bars that were not built meanwhile could not be repaired.
     """
 
     def __init__(self, grace_ns: int, *, periods_max: int = WANTED_PERIODS_MAX) -> None:

@@ -17,16 +17,16 @@ from relay.protocol.topics import split_feed
 __all__ = ["ANONYMOUS", "FeedShares", "has_share", "is_within_share"]
 
 ANONYMOUS = "-"
-"""The mark for subscribers that no gateway names. The web page's subscribers share one quota under it."""
+"""The user tag of subscribers that no gateway identifies. The web page's subscribers share one quota under it."""
 _HELD_PER_FREE = 3
 _FIRST_USER = "root"
 _PART_ROLES = (Role.INGEST, Role.GATEWAY, Role.JOB, Role.PROXY)
 
 
 def has_share(table: AccessTable, mark: str) -> bool:
-    """Return whether a mark is limited to a share of the slots: an ordinary user's is, if there are several users."""
+    """Return whether a user may take only a share of the slots. That holds for ordinary users if there are several."""
     callers = [Caller(name, user) for name, user in table.users.items()]
-    if sum(map(_is_colleague, callers)) < 2:
+    if sum(map(_competes_for_slots, callers)) < 2:
         return False
     ordinary = {caller.user.mark for caller in callers if not caller.has_any((Role.ADMIN, *_PART_ROLES))}
     return mark == ANONYMOUS or mark in ordinary
@@ -38,7 +38,7 @@ def is_within_share(held: int, *, free: int) -> bool:
 
 
 class FeedShares:
-    """Remembers the order in which feeds were admitted, and the mark that each is charged to.
+    """Remembers the order in which feeds were admitted, and against which user's share each counts.
 
     Attributes:
         reasons: why each feed that was left out is waiting.
@@ -59,10 +59,10 @@ class FeedShares:
         """Return the feeds that may run.
 
         Args:
-            holders: by wanted feed, the marks of those who want it. A mark of no user has no limit.
+            holders: for each wanted feed, the id tags of the users who want it. An unknown tag has no limit.
             slots: the live slots of each exchange, busy or free.
-            is_running: an admitted feed that has a slot keeps it, also if the shares have shrunk. After a restart of
-                the manager, those that have one come first.
+            is_running: tells whether a feed has a slot. An admitted feed keeps its slot even if the shares shrink, and
+                running feeds are admitted first after the manager's restart.
         """
         earlier = sorted((feed for feed in self._admitted if feed in holders), key=lambda feed: not is_running(feed))
         new = sorted(holders.keys() - self._admitted.keys(), key=lambda feed: (not is_running(feed), feed))
@@ -87,7 +87,7 @@ class _Tally:
         self.payers: dict[str, str] = {}
 
     def take(self, feed: str, marks: Collection[str], payer: str | None, *, has_slot: bool) -> str:
-        """Charge a feed to its payer so far, or else to a holder who has room; if none has, return why not."""
+        """Count a feed against its previous user, or another with room. If none has room, return the reason."""
         exchange = split_feed(feed)[0].rpartition(".")[2]
         # A feed that the operator wants anyway costs no user anything.
         ordered = sorted(marks, key=lambda mark: (self._has_share(mark), mark != payer, mark))
@@ -121,7 +121,7 @@ class _Tally:
         )
 
 
-def _is_colleague(caller: Caller) -> bool:
-    """Return whether a user competes for feeds. Root and the parts are in every table, so they do not count."""
+def _competes_for_slots(caller: Caller) -> bool:
+    """Return whether a user competes for slots. Root and the platform's own processes do not."""
     wants_feeds = caller.has_any((Role.SUBSCRIBE, Role.TRIGGERS))
     return wants_feeds and caller.name != _FIRST_USER and not caller.has_any(_PART_ROLES)

@@ -16,7 +16,7 @@ STOP_NS = 30 * SECOND_NS
 
 
 @dataclass(slots=True)
-class _Trouble:
+class _RestartDeadline:
     due_ns: int
     restarts: int = 0
 
@@ -25,29 +25,29 @@ class FeedWatchdog:
     """Times each job from its first failing attempt until an attempt works. The wait doubles with each restart."""
 
     def __init__(self) -> None:
-        self._troubled: dict[str, _Trouble] = {}
+        self._troubled: dict[str, _RestartDeadline] = {}
         self._checked_ns = 0
 
     def started(self, job_id: str, now_ns: int) -> None:
         """Set the deadline for a new attempt, which counts as failing until it reports that it works."""
-        trouble = self._troubled.setdefault(job_id, _Trouble(0))
+        trouble = self._troubled.setdefault(job_id, _RestartDeadline(0))
         trouble.due_ns = now_ns + backoff_ns(RESTART_NS, trouble.restarts, max_ns=RESTART_MAX_NS)
 
     def not_working(self, job_id: str, now_ns: int) -> None:
-        """An attempt reports that it receives nothing."""
+        """Start the deadline of a feed that reports receiving nothing, unless it is already running."""
         if job_id not in self._troubled:
             self.started(job_id, now_ns)
 
     def stopping(self, job_id: str, now_ns: int) -> None:
-        """An attempt was told to end."""
-        self._troubled.setdefault(job_id, _Trouble(0)).due_ns = now_ns + STOP_NS
+        """Set the deadline by which an attempt that was told to stop must have ended."""
+        self._troubled.setdefault(job_id, _RestartDeadline(0)).due_ns = now_ns + STOP_NS
 
     def restarted(self, job_id: str) -> None:
-        """An attempt is ended because it did not work."""
+        """Count a restart of a failing feed, which doubles the time allowed for its next attempt."""
         self._troubled[job_id].restarts += 1
 
     def forget(self, job_id: str) -> None:
-        """The feed works, or nobody wants it."""
+        """Remove the deadline of a feed that works or is no longer wanted."""
         self._troubled.pop(job_id, None)
 
     def overdue(self, now_ns: int) -> list[str]:

@@ -5,8 +5,9 @@
     leaving ──slot──► shadow ──it holds messages──► released ──the old attempt's cut──► the shadow takes over
        ▲                 └───── the shadow ends ───────┘
 
-A standby is a shadow that waits for the old attempt's cut, or for its silence, without a release. Quotes that run apart
-from their book get a standby on its ingestor, which takes over at the first mark.
+A standby is a shadow that waits until the old attempt ends or stops sending heartbeats. The old attempt regularly
+reports its last logged position (``mark``), from which the standby continues after a crash. Quotes that run on another
+ingestor than their book are moved there with a standby, which takes over at the first such report.
 
 Only the shadow's attempt number is stored. Whatever goes wrong, the feed falls back to an ordinary new attempt.
 """
@@ -20,7 +21,7 @@ from relay.manager.engine.commands import Command, SendWork
 from relay.manager.engine.model import Assignment, RealtimeJob, RealtimeState, Route
 from relay.manager.engine.placement import LiveFeed
 from relay.manager.feeds.engine.realtime import RealtimeTable
-from relay.manager.feeds.engine.silences import Silences
+from relay.manager.feeds.engine.silences import HeartbeatTimers
 from relay.model.kinds.registry import BOOK, KINDS, QUOTE
 from relay.model.periods import SECOND_NS
 from relay.protocol.backoff import backoff_ns
@@ -44,11 +45,11 @@ class _Shadow:
     slot: Assignment
     holds_from: int | None = None
     is_working: bool = False
-    """It is ready, or has a book that has no exchange time yet. That is enough for a standby."""
+    """The shadow is ready, or has a book without an exchange time yet. A standby needs no more than that."""
     is_relied_on: bool = False
     mark: work_pb2.FeedCut | None = None
     is_broken: bool = False
-    """It was interrupted after it was ready. It still takes a feed whose attempt has ended before it could know."""
+    """The shadow was interrupted after it became ready. It still takes over if the old attempt has already ended."""
 
     @property
     def is_ready(self) -> bool:
@@ -80,10 +81,10 @@ class Handovers:
         """The handovers without a shadow, by exchange and job."""
         self._taken_ns: dict[str, int] = {}
         self._promotions: dict[str, work_pb2.IngestorControl] = {}
-        self._young: set[str] = set()
-        """The books whose shadow works but has no mark."""
+        self._without_position: set[str] = set()
+        """The book jobs whose shadow works, but whose attempt has reported no logged position to continue from."""
         self._swept_ns = 0
-        self._silences = Silences()
+        self._silences = HeartbeatTimers()
 
     def lease_name(self, job_id: str, attempt: int) -> str:
         """Return the name under which the broker knows an attempt."""
@@ -110,11 +111,11 @@ class Handovers:
         elif (shadow := self._shadow_of(job_id, message.attempt)) is not None:
             self._broker.on_heartbeat(job_id + _SHADOW, message.attempt, route, now_ns=now_ns)
             self._silences.heard(shadow.slot.ingestor_id)
-            return self._on_holding(self._realtime.jobs[job_id], shadow, message)
+            return self._on_shadow_report(self._realtime.jobs[job_id], shadow, message)
         return [SendWork(route, work_pb2.WorkStop(job_id=job_id, attempt=message.attempt, reason="no handover"))]
 
     def on_heartbeat(self, message: work_pb2.WorkHeartbeat, *, now_ns: int) -> list[Command]:
-        """Take the heartbeat of an attempt that publishes, and so needs its predecessor's cut no more."""
+        """Handle a publishing attempt's heartbeat: confirm its takeover, and start or end the search for its shadow."""
         promotion = self._promotions.get(message.job_id)
         if promotion is not None and promotion.attempt <= message.attempt:
             del self._promotions[message.job_id]
@@ -143,17 +144,18 @@ class Handovers:
         mark = shadow.mark
         kind = KINDS.get(self._realtime.jobs[job_id].kind)
         if mark is None and shadow.is_working and kind is not None and kind.has_state:
-            # It stores all that it holds as a new run. Of events, subscribers would get some twice.
+            # Without a known position, the standby stores all its buffered messages as a new run. That suits only
+            # states such as books, because subscribers would get some events twice.
             mark = work_pb2.FeedCut(successor=shadow.attempt, is_mark=True)
         return None if mark is None else self.on_cut(job_id, handover.attempt, mark, now_ns=now_ns)
 
     def on_cut(self, job_id: str, attempt: int, cut: work_pb2.FeedCut, *, now_ns: int) -> list[Command] | None:
-        """An attempt has ended at a cut, and its lease with it. Return None if its successor is gone."""
+        """Promote the shadow of an attempt that has ended at a cut. Return None if that shadow is gone."""
         job = self._running(job_id, attempt)
         shadow = self._shadow_of(job_id, cut.successor)
         if job is not None and not cut.is_mark:
             self._realtime.cuts[job_id] = cut
-        # Both leases may end in one turn.
+        # The shadow's lease may have expired together with the old attempt's.
         if job is None or shadow is None or self._broker.lease_of(job_id + _SHADOW, shadow.attempt) is None:
             return None
         del self._handovers[job_id]
@@ -165,7 +167,7 @@ class Handovers:
         return [saved, SendWork(lease.route, promotion)]
 
     def shadow_ended(self, lease_name: str, *, now_ns: int) -> list[Command]:
-        """A shadow's lease has ended: the old attempt goes on, and another shadow is tried."""
+        """Handle the end of a shadow's lease: the old attempt continues, and another shadow is started later."""
         job_id = lease_name.removesuffix(_SHADOW)
         handover = self._handovers.get(job_id)
         if handover is None or (shadow := handover.shadow) is None:
@@ -178,7 +180,7 @@ class Handovers:
         return self._keep(job_id) if shadow.is_working else []
 
     def sent_again(self, lease: Lease) -> list[Command]:
-        """The DataRequest of a shadow never arrived."""
+        """Resend a shadow's DataRequest, which its ingestor has not received."""
         job_id = lease.job_id.removesuffix(_SHADOW)
         shadow = self._shadow_of(job_id, lease.attempt)
         return [] if shadow is None else [self._request(self._realtime.jobs[job_id], shadow, lease)]
@@ -206,8 +208,8 @@ class Handovers:
                     commands += self._give_up(job, "no other ingestor has a free slot", now_ns=now_ns)
         return commands
 
-    def _on_holding(self, job: RealtimeJob, shadow: _Shadow, message: work_pb2.WorkHeartbeat) -> list[Command]:
-        """Take what a shadow says about its messages."""
+    def _on_shadow_report(self, job: RealtimeJob, shadow: _Shadow, message: work_pb2.WorkHeartbeat) -> list[Command]:
+        """Update a shadow's state from its heartbeat, which says from what time it has buffered messages."""
         is_book = job.kind == BOOK.name
         has_standby = job.feed in self._realtime.standby_feeds
         if message.HasField("holds_from"):
@@ -216,7 +218,7 @@ class Handovers:
             shadow.is_broken = shadow.is_working
             return self._keep(job.job_id) if shadow.is_broken else []
         if is_book and has_standby and not shadow.is_working and job.assignment is not None:
-            self._young.add(job.job_id)
+            self._without_position.add(job.job_id)
             self._silences.expect(job.assignment.ingestor_id)
         shadow.is_working = True
         return self._offer(job.job_id, shadow)
@@ -224,7 +226,7 @@ class Handovers:
     def _on_waiting(
         self, job: RealtimeJob, slot: Assignment, message: work_pb2.WorkHeartbeat, target: str, *, now_ns: int
     ) -> list[Command]:
-        """Take the heartbeat of an attempt that needs a shadow."""
+        """Handle the heartbeat of an attempt that needs a shadow."""
         self._silences.heard(slot.ingestor_id)
         if (handover := self._handovers.get(job.job_id)) is None:
             handover = self._handovers[job.job_id] = _Handover(job.attempt, target)
@@ -248,11 +250,12 @@ class Handovers:
             handover.failures = 0
         if target and shadow.mark is not None and not shadow.is_broken:
             return self._promote(job.job_id, slot, now_ns=now_ns)
-        # Without a mark, as before a feed's first message, the standby could not take over after a crash.
+        # The standby can take over after a crash only from a logged position, and there is none before the feed's first
+        # message.
         if shadow.mark is None:
             self._realtime.with_standby.discard(job.job_id)
             if job.kind == BOOK.name and not handover.is_leaving:
-                self._young.add(job.job_id)
+                self._without_position.add(job.job_id)
         else:
             self._realtime.with_standby.add(job.job_id)
         return self._offer(job.job_id, shadow) if has_begun_to_leave else []
@@ -269,7 +272,8 @@ class Handovers:
             request_id=job_id,
             attempt=handover.attempt,
             successor=shadow.attempt,
-            # A quiet book reaches that time only many seconds later, and an earlier mark is better than none.
+            # A standby passes no start time. A quiet book would reach it only after many seconds, and would report no
+            # logged position until then.
             holds_from=shadow.holds_from if handover.is_leaving else 0,
         )
         return self._to_attempt(control)
@@ -294,17 +298,17 @@ class Handovers:
         return "" if handover is not None and handover.is_leaving else book.assignment.ingestor_id
 
     def _would_delay(self, job: RealtimeJob, handover: _Handover) -> bool:
-        """Return whether a standby's snapshot would take the requests that other books need for their first."""
+        """Return whether a standby's snapshot would use up rate limit that other books need to start."""
         return job.kind == BOOK.name and not handover.is_leaving and self._realtime.awaits_snapshots(job.exchange)
 
     def _replace_silent(self, now_ns: int) -> list[Command]:
         """Promote the standbys of silent ingestors. If such an ingestor still runs, both store the same rows."""
         gone = self._silences.advance(now_ns)
-        commands = self._watch_young()
+        commands = self._poll_new_standbys()
         if not gone:
             return commands
         dead: set[str] = set()
-        for job_id in sorted(self._realtime.with_standby | self._young):
+        for job_id in sorted(self._realtime.with_standby | self._without_position):
             handover = self._handovers[job_id]
             shadow = handover.shadow
             job = self._running(job_id, handover.attempt)
@@ -323,21 +327,21 @@ class Handovers:
             self._broker.drop_free(ingestor_id)
         return commands
 
-    def _watch_young(self) -> list[Command]:
-        """An ingestor sends pulses only once it relies on a standby, so until then it is asked."""
+    def _poll_new_standbys(self) -> list[Command]:
+        """Request heartbeats from attempts that have not yet accepted their standby, since they send few until then."""
         commands: list[Command] = []
-        for job_id in sorted(self._young):
+        for job_id in sorted(self._without_position):
             handover = self._handovers.get(job_id)
             shadow = None if handover is None else handover.shadow
             if handover is None or shadow is None or not shadow.is_working or shadow.mark is not None:
-                self._young.remove(job_id)
+                self._without_position.remove(job_id)
             elif not shadow.is_relied_on:
                 commands += self._ask(job_id, handover.attempt)
         return commands
 
     def _ask(self, lease_name: str, attempt: int) -> list[Command]:
         lease = self._broker.lease_of(lease_name, attempt)
-        if lease is None or not lease.route or not self._silences.asks(lease.slot_key[0]):
+        if lease is None or not lease.route or not self._silences.should_poll(lease.slot_key[0]):
             return []
         return [SendWork(lease.route, _Control(action=_Control.HEARTBEAT))]
 
@@ -350,7 +354,7 @@ class Handovers:
     def _start(
         self, job: RealtimeJob, handover: _Handover, leaving_id: str, alone: set[str], *, now_ns: int
     ) -> list[Command]:
-        """Start a shadow. ``alone`` collects the ingestors beside which no slot is free, to search only once."""
+        """Start a shadow. ``alone`` caches the ingestors for whose feeds no other ingestor has a free slot."""
         if leaving_id in alone:
             return []
 
@@ -374,7 +378,7 @@ class Handovers:
         return self._realtime.data_request(job, shadow.slot, lease, lease_ms=self._lease_ms, is_shadow=True)
 
     def _sweep(self, now_ns: int) -> list[Command]:
-        """Drop what belongs to attempts that have ended in another way."""
+        """Drop the handovers and promotions of attempts that are no longer running."""
         if 0 <= now_ns - self._swept_ns < _SWEEP_NS:
             return []
         self._swept_ns = now_ns

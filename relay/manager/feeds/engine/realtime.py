@@ -28,7 +28,7 @@ _NO_DEMAND = "nobody has subscribed to it for a while"
 _NOT_WORKING = "it has not worked for too long, and is started afresh"
 _NO_SLOT = "waiting for a slot; start an ingestor for this exchange, or raise its realtime_slots"
 _BRIEF_NS = 5 * SECOND_NS
-"""An attempt that is lost sooner than this has failed, so that losses in a row are spaced out."""
+"""An attempt that loses its lease within this time counts as failed, so that repeated losses get a back-off."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,14 +54,14 @@ class RealtimeTable:
 
     Args:
         broker: slots and leases, shared with the other jobs.
-        exchanges: known ones; grows with offers. A feed of any other makes no job.
+        exchanges: the exchanges that ingestors have offered. A feed of another exchange gets no job.
 
     Attributes:
         restart_count: attempts that the watchdog has ended.
-        new_series: the tickers whose trade ids have started again, with a trade number; emptied by its reader.
-        standby_feeds: those that are to have a standby.
-        with_standby: the jobs whose attempt relies on one.
-        cuts: by job, where its last attempt has ended, until another is known to have gone on.
+        new_series: a trade number for each ticker whose trade ids have restarted. The caller empties it.
+        standby_feeds: the feeds that should have a standby.
+        with_standby: the jobs whose standby is ready to take over.
+        cuts: by job, the position at which its last attempt ended. It is kept until the next attempt reports.
     """
 
     def __init__(self, broker: Broker, rules: RealtimeRules, *, exchanges: set[str], new_id: Callable[[], str]) -> None:
@@ -76,14 +76,14 @@ class RealtimeTable:
         self._working: set[str] = set()
         """The running feeds whose attempt has reported that it receives, and that the log takes its records."""
         self._wanted: frozenset[str] = frozenset()
-        self._awaited: frozenset[str] = frozenset()
+        self._subscribed: frozenset[str] = frozenset()
         self._unwanted_ns: dict[str, int] = {}
         self._refused: set[str] = set()
         self._admitting: tuple[frozenset[str], int] | None = None
         self._reports: dict[str, work_pb2.WorkHeartbeat] = {}
         self._holders: dict[str, tuple[str, int]] = {}
-        """By job, the last ingestor that had it, and the first of its attempts that no other can have followed."""
-        self._awaiting: dict[str, set[str]] = {}
+        """By job, its last ingestor and that ingestor's first attempt number. Only those attempts may be adopted."""
+        self._snapshot_waiters: dict[str, set[str]] = {}
         """By exchange, the jobs whose book waits for its turn at a snapshot."""
         self._watchdog = FeedWatchdog()
         self._faults: dict[str, str] = {}
@@ -92,8 +92,8 @@ class RealtimeTable:
         self.standby_feeds: frozenset[str] = frozenset()
         self.with_standby: set[str] = set()
         self.cuts: dict[str, work_pb2.FeedCut] = {}
-        self.why_barred: Callable[[str], str] = lambda _: ""
-        """Why a feed is kept out of the demand; empty if it is not."""
+        self.why_excluded: Callable[[str], str] = lambda _: ""
+        """Returns why a feed is not allowed to run, or an empty string."""
 
     @property
     def refused_count(self) -> int:
@@ -111,7 +111,7 @@ class RealtimeTable:
         return self._active
 
     def owns(self, job_id: str) -> bool:
-        """Return whether a job is one of these."""
+        """Return whether an id belongs to a live job."""
         return job_id in self._jobs
 
     def is_running(self, feed: str) -> bool:
@@ -128,14 +128,14 @@ class RealtimeTable:
 
     def awaits_snapshots(self, exchange: str) -> bool:
         """Return whether a book of an exchange is missing because of the exchange's rate limit."""
-        return any(self._jobs[job_id].state is _State.RUNNING for job_id in self._awaiting.get(exchange, ()))
+        return any(self._jobs[job_id].state is _State.RUNNING for job_id in self._snapshot_waiters.get(exchange, ()))
 
     def unserved(self) -> list[str]:
         """Return the wanted feeds that no ingestor works on now."""
         return sorted(self._wanted - self._running)
 
     def troubled(self, feeds: frozenset[str]) -> frozenset[str]:
-        """Return those of some feeds that may have a problem or a log error. A barred feed is not wanted."""
+        """Return those of the given feeds that are not known to work, or are not allowed to run."""
         return (feeds - self._working) | (feeds - self._wanted)
 
     def failure_of(self, feed: str) -> str:
@@ -145,7 +145,7 @@ class RealtimeTable:
 
     def problem_of(self, feed: str) -> str:
         """Return why a wanted feed receives nothing; empty if it runs."""
-        if barred := self.why_barred(feed):
+        if barred := self.why_excluded(feed):
             return barred
         job = self._jobs.get(self._by_feed.get(feed, ""))
         if job is None:
@@ -194,7 +194,7 @@ class RealtimeTable:
                 self._enqueue(job, now_ns=now_ns)
 
     def demand(self, feeds: frozenset[str], *, now_ns: int) -> list[Command]:
-        """Take the set of wanted feeds."""
+        """Set the wanted feeds: queue the new ones, and start the grace period of those that are no longer wanted."""
         commands: list[Command] = []
         for feed in sorted(self._wanted - feeds):
             job_id = self._by_feed.get(feed)
@@ -206,42 +206,45 @@ class RealtimeTable:
         self._wanted = feeds
         return commands
 
-    def set_awaited(self, feeds: frozenset[str]) -> list[Command]:
-        """Take the feeds of subscribers and triggers. A new one is told at once, and not only by its next renewal."""
+    def set_subscribed(self, feeds: frozenset[str]) -> list[Command]:
+        """Set the feeds that have a subscriber or a trigger, and notify the ingestor of each new one at once."""
         commands: list[Command] = []
-        for feed in sorted((feeds - self._awaited) & self._running):
+        for feed in sorted((feeds - self._subscribed) & self._running):
             job = self._jobs[self._by_feed[feed]]
             lease = self._broker.lease_of(job.job_id, job.attempt)
             if lease is not None and lease.route:
                 control = work_pb2.IngestorControl(action="AWAIT", request_id=job.job_id, attempt=job.attempt)
                 commands.append(SendWork(lease.route, control))
-        self._awaited = feeds
+        self._subscribed = feeds
         return commands
 
-    def is_unawaited(self, job_id: str) -> bool:
+    def has_no_subscriber(self, job_id: str) -> bool:
         """Return whether a job is a feed that has no subscriber and no trigger."""
         job = self._jobs.get(job_id)
-        return job is not None and job.feed not in self._awaited
+        return job is not None and job.feed not in self._subscribed
 
     def stop_now(self, tickers: frozenset[str]) -> None:
-        """End the grace of tickers that are not wanted any more."""
+        """Stop the unwanted feeds of these tickers now, without the usual delay."""
         for job_id in self._unwanted_ns:
             if self._jobs[job_id].ticker in tickers:
                 self._unwanted_ns[job_id] = -self._rules.stop_ns
 
     def refetch(self, lost: market_pb2.Gap) -> list[Command]:
-        """Pass trades that the log has lost on to their ticker's feed. Without one, the job asks again later."""
+        """Ask a ticker's feed to refetch trades that the log has lost.
+
+        If no feed runs, the Spark job asks again later.
+        """
         job = self._jobs.get(self._by_feed.get(lost.ticker, ""))
         lease = None if job is None else self._broker.lease_of(job.job_id, job.attempt)
         control = work_pb2.IngestorControl(action=work_pb2.IngestorControl.REFETCH, lost=lost)
         return [SendWork(lease.route, control)] if lease is not None and lease.route else []
 
     def on_timer(self, now_ns: int) -> list[Command]:
-        """Stop feeds whose grace has ended, restart those that do not work, and admit refused ones that now fit."""
+        """Stop feeds whose grace period has ended, restart failing ones, and admit refused ones that now fit."""
         commands: list[Command] = []
         for job_id in self._watchdog.overdue(now_ns):
             commands += self._restart(self._jobs[job_id], now_ns=now_ns)
-        # This runs for every request, so one client's refused feeds must not be gone through each time.
+        # This method runs after every request, so refused feeds are checked only if the exchanges or jobs have changed.
         if self._refused and (admitting := (frozenset(self._exchanges), len(self._jobs))) != self._admitting:
             self._admitting = admitting
             for feed in [t for t in self._refused if self._is_admitted(t)]:
@@ -258,7 +261,7 @@ class RealtimeTable:
             job
             for job in self._jobs.values()
             if job.state is _State.IDLE and now_ns - job.changed_ns > self._rules.keep_ns
-            # A later feed must go on with the numbers of a restarted series.
+            # A job whose trade ids have restarted is kept, so that a later feed continues its trade numbers.
             if not series_base(int(job.resume_after or 0))
         ]
         for job in old:
@@ -266,12 +269,12 @@ class RealtimeTable:
         return [DropRealtime(job.job_id) for job in old]
 
     def assigned(self, lease: Lease, slot: Assignment, *, lease_ms: int, now_ns: int) -> list[Command]:
-        """A slot was found: the attempt is stored, then sent."""
+        """Store a new attempt on a slot, and send its DataRequest."""
         saved = self._run(lease.job_id, lease.attempt, slot, now_ns=now_ns)
         return [saved, self.data_request(saved.job, slot, lease, lease_ms=lease_ms)]
 
     def issued(self, job_id: str, attempt: int) -> SaveRealtime:
-        """A shadow gets this attempt number, which must not be used again after a restart."""
+        """Store an attempt number as used, so that it is not given out again after a restart."""
         return self._save(replace(self._jobs[job_id], shadow_attempt=attempt))
 
     def succeeded(self, job_id: str, attempt: int, slot: Assignment, *, now_ns: int) -> SaveRealtime:
@@ -313,16 +316,16 @@ class RealtimeTable:
         return SendWork(lease.route, message, job.job_id, lease.attempt)
 
     def on_heartbeat(self, message: work_pb2.WorkHeartbeat, route: Route, *, now_ns: int) -> list[Command]:
-        """A worker's heartbeat: its lease is renewed, and how far the log has come is stored."""
+        """Renew an attempt's lease, and store how far its trades are in the log."""
         job = self._jobs[message.job_id]
         if not self._broker.on_heartbeat(job.job_id, message.attempt, route, now_ns=now_ns):
             return self._on_unleased(job, message, route, now_ns=now_ns)
         self._reports[job.job_id] = message
         self._index(job)
         if planned_wait_seconds(message.notice):
-            self._awaiting.setdefault(job.exchange, set()).add(job.job_id)
-        elif job.exchange in self._awaiting:
-            self._awaiting[job.exchange].discard(job.job_id)
+            self._snapshot_waiters.setdefault(job.exchange, set()).add(job.job_id)
+        elif job.exchange in self._snapshot_waiters:
+            self._snapshot_waiters[job.exchange].discard(job.job_id)
         if job.assignment is not None and job.state is _State.RUNNING:
             self._holders[job.job_id] = job.assignment.ingestor_id, message.attempt
         self.cuts.pop(job.job_id, None)
@@ -334,7 +337,8 @@ class RealtimeTable:
             if not says_waiting(message.notice):
                 self._faults[job.feed] = message.notice
             if message.notice.endswith(LATE):
-                # It stores what it reads, and replaces its connection itself. A restart would lose its backlog.
+                # A late feed still stores its messages, and replaces its own connection. A restart would lose its
+                # backlog.
                 self._watchdog.forget(job.job_id)
             else:
                 self._watchdog.not_working(job.job_id, now_ns)
@@ -345,7 +349,7 @@ class RealtimeTable:
         return again if changed is job else [self._save(changed), *again]
 
     def is_steady(self, lease: Lease) -> bool:
-        """Return whether a lease is that of a feed that is wanted to go on, and whose last heartbeat may stand."""
+        """Return whether a feed's lease can be renewed in bulk, because its last heartbeat still describes it."""
         job = self._jobs.get(lease.job_id)
         report = self._reports.get(lease.job_id)
         if job is None or report is None or job.state is not _State.RUNNING or job.job_id in self.cuts:
@@ -353,16 +357,16 @@ class RealtimeTable:
         return report.attempt == lease.attempt and not report.standby
 
     def on_progress(self, job_id: str, progress: work_pb2.FeedProgress) -> list[Command]:
-        """A steady feed has advanced."""
+        """Record the progress that a bulk lease renewal reports for a feed."""
         job = self._jobs[job_id]
         self._reports[job_id].last_event_at = progress.last_event_at
         changed = self._advanced(job, progress)
         return [] if changed is job else [self._save(changed)]
 
     def _advanced(self, job: RealtimeJob, message: work_pb2.WorkHeartbeat | work_pb2.FeedProgress) -> RealtimeJob:
-        """Return the job with the place after which its next attempt resumes."""
+        """Return the job, updated with the trade after which its next attempt resumes."""
         resume_after = _later_id(job.resume_after, message.last_logged_trade_id)
-        # An attempt can learn of an id from its predecessor's acknowledgements, and of that trade's time only later.
+        # An attempt may report a trade id that it inherited from its predecessor first, and that trade's time later.
         has_time = (
             resume_after == message.last_logged_trade_id and message.last_logged_until and not job.resume_until_ns
         )
@@ -378,7 +382,7 @@ class RealtimeTable:
         )
 
     def completed(self, message: work_pb2.WorkComplete, *, now_ns: int) -> list[Command]:
-        """A worker reported an attempt's end: it was stopped, or the exchange refused the ticker."""
+        """Handle the end of an attempt that was stopped, or whose ticker the exchange has refused."""
         job = self._jobs[message.job_id]
         if self._broker.complete(job.job_id, message.attempt, now_ns=now_ns) is None:
             return []
@@ -389,7 +393,7 @@ class RealtimeTable:
         return self._failed(job, code=message.error_code, text=message.error_message, now_ns=now_ns)
 
     def rejected(self, job_id: str, *, code: str, is_failure: bool, now_ns: int) -> list[Command]:
-        """A worker gave an attempt back; its lease has ended already."""
+        """Handle an attempt that its ingestor has rejected. The lease is already released."""
         job = self._jobs[job_id]
         if job.state is _State.STOPPING or not is_failure:
             return self._ended(job, now_ns=now_ns)
@@ -500,7 +504,7 @@ class RealtimeTable:
         return [stopping, self._stop_message(job, lease.route)] if lease.route else [stopping]
 
     def _ended(self, job: RealtimeJob, *, now_ns: int) -> list[Command]:
-        """No attempt runs now: wait for a slot again while the feed is wanted or in its grace."""
+        """After an attempt's end, queue the job again if its feed is wanted or in its grace period."""
         if job.feed in self._wanted or job.job_id in self._unwanted_ns:
             return self._queue(job, now_ns=now_ns)
         return self._idle(job, now_ns=now_ns)
@@ -509,7 +513,7 @@ class RealtimeTable:
         self._watchdog.forget(job.job_id)
         self._reports.pop(job.job_id, None)
         self._holders.pop(job.job_id, None)
-        self._awaiting.get(job.exchange, set()).discard(job.job_id)
+        self._snapshot_waiters.get(job.exchange, set()).discard(job.job_id)
         self.cuts.pop(job.job_id, None)
         return [self._save(replace(job, state=_State.IDLE, assignment=None, changed_ns=now_ns))]
 
@@ -544,7 +548,7 @@ class RealtimeTable:
         return SaveRealtime(job)
 
     def _index(self, job: RealtimeJob) -> None:
-        """Keep the sets of feeds up to date, so that no turn has to visit every job."""
+        """Update the sets of active, running and working feeds, so that the loop need not visit every job."""
         feed = job.feed
         is_running = job.state is _State.RUNNING
         report = self._report_of(job)

@@ -1,4 +1,4 @@
-"""What a ReplayRequest means, and which log records answer it; pure."""
+"""Validates a client's repair request (ReplayRequest), and selects the log records that answer it. No I/O."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ from relay.protocol.tick_batch import (
 from relay.protocol.topics import MarketTopic, TriggerTopic, is_uuid_text, parse_market_topic
 from relay.protocol.v1 import market_pb2, request_pb2, trigger_pb2
 
-__all__ = ["REPLAY_BYTES_MAX", "RepairCollector", "RepairWanted", "read_replay"]
+__all__ = ["REPLAY_BYTES_MAX", "RepairCollector", "RepairQuery", "read_replay"]
 
 REPLAY_BYTES_MAX = 800_000
-"""Of the records in one answer: a frame of the request path holds a megabyte."""
+"""The size limit of the records in one reply, which must fit a frame of one megabyte."""
 _LIMIT_DEFAULT = 1_000
 _LIMIT_MAX = 5_000
 _ID_OF = {
@@ -50,13 +50,14 @@ _TRIGGER_PREFIX = "CEP:"
 
 
 @dataclass(frozen=True, slots=True)
-class RepairWanted:
-    """One replay, by exactly one of: sequences of an epoch, trade ids, exchange times.
+class RepairQuery:
+    """A repair request, which selects by one of: a publisher's sequence numbers, trade ids, or time.
 
     Attributes:
-        first, last: sequences or trade ids, inclusive; times in nanoseconds, the end exclusive: of ticks and gaps the
-            exchange's, of firings ``fired_at``, of bars when they were made (a revision is long after its bucket).
-        cursor: of a replay by time, where the last answer ended (log offset x ROWS_MAX + row); 0 for the beginning.
+        first, last: inclusive sequence numbers or trade ids, or a half-open range of nanoseconds. The time is the
+            exchange's for ticks and gaps, ``fired_at`` for firings, and the time of publication for bars, because a bar
+            can be revised long after its period.
+        cursor: for a repair by time, where the last reply ended (log offset x ROWS_MAX + row); 0 for the beginning.
     """
 
     topic: MarketTopic | TriggerTopic
@@ -76,7 +77,7 @@ class RepairWanted:
         return (topic.trigger_id if isinstance(topic, TriggerTopic) else str(topic.ticker)).encode()
 
 
-def read_replay(message: request_pb2.ReplayRequest) -> RepairWanted:
+def read_replay(message: request_pb2.ReplayRequest) -> RepairQuery:
     """Read a request.
 
     Raises:
@@ -86,7 +87,7 @@ def read_replay(message: request_pb2.ReplayRequest) -> RepairWanted:
     limit = min(message.limit or _LIMIT_DEFAULT, _LIMIT_MAX)
     if message.publisher_epoch:
         return _checked(
-            RepairWanted(
+            RepairQuery(
                 topic,
                 "sequence",
                 message.from_sequence,
@@ -101,10 +102,10 @@ def read_replay(message: request_pb2.ReplayRequest) -> RepairWanted:
     if message.from_trade_id or message.to_trade_id:
         first = _trade_id(message.from_trade_id)
         last = _trade_id(message.to_trade_id)
-        return _checked(RepairWanted(topic, "trade_id", first, last, limit=limit))
+        return _checked(RepairQuery(topic, "trade_id", first, last, limit=limit))
     if message.start:
         last = message.end or 2**63 - 1
-        return _checked(RepairWanted(topic, "time", message.start, last, 0, message.from_sequence, limit))
+        return _checked(RepairQuery(topic, "time", message.start, last, 0, message.from_sequence, limit))
     raise PeerError(
         "expected publisher_epoch with sequences, or trade ids, or start, got none of them; say what to replay",
         code=ErrorCode.INVALID_RANGE,
@@ -125,7 +126,7 @@ def _topic(text: str) -> MarketTopic | TriggerTopic:
     return topic
 
 
-def _checked(wanted: RepairWanted) -> RepairWanted:
+def _checked(wanted: RepairQuery) -> RepairQuery:
     if wanted.topic.kind in ("trigger", "ohlc") and wanted.by != "time":
         what = "bars" if wanted.topic.kind == "ohlc" else "firings"
         raise PeerError(f"expected a start: {what} are replayed by time", code=ErrorCode.INVALID_RANGE)
@@ -144,9 +145,9 @@ def _trade_id(text: str) -> int:
 
 
 class RepairCollector:
-    """Picks the records that answer a replay out of the ticker's log, in any number of steps."""
+    """Collects the log records that answer a repair request, over any number of calls."""
 
-    def __init__(self, wanted: RepairWanted) -> None:
+    def __init__(self, wanted: RepairQuery) -> None:
         self._wanted = wanted
         self._type_id = _ID_OF[wanted.topic.kind]
         self._read: Callable[[bytes], Any] = channel_types(Channel.EVENT_LOG)[self._type_id].FromString
@@ -158,25 +159,25 @@ class RepairCollector:
 
     @property
     def is_complete(self) -> bool:
-        """Whether every number of the range was found; a replay by time never knows, nor one of gaps by trade ids."""
+        """Whether every requested number was found. Always False for repairs by time, and for gaps by trade id."""
         wanted = self._wanted
         is_numbered = wanted.by == "sequence" or (wanted.by == "trade_id" and wanted.topic.kind == "tick")
         return is_numbered and len(self._found) == wanted.last - wanted.first + 1
 
     @property
     def has_whole_page(self) -> bool:
-        """Whether nothing is missing of the first page of a replay by sequences, nor the start of the next."""
+        """Whether a repair by sequence has found its whole first page, and the first record of the next."""
         wanted = self._wanted
         page = range(wanted.first, min(wanted.last, wanted.first + wanted.limit) + 1)
         return wanted.by == "sequence" and all(map(self._found.__contains__, page))
 
     @property
     def has_reached_start(self) -> bool:
-        """Whether looking further back for numbers is needless."""
+        """Whether the scan has gone back far enough in the log."""
         return self.is_complete or self.has_whole_page or (self.lowest is not None and self.lowest < self._wanted.first)
 
     def take(self, records: Iterable[tuple[int, bytes]]) -> None:
-        """Take (offset, value) of the ticker's records in log order; stop when :attr:`is_full`."""
+        """Collect from a ticker's (offset, value) records, given in log order, until :attr:`is_full`."""
         for offset, row, number, value in self._messages(records):
             if number is None or number in self._found or not self._fits_page(number):
                 continue
@@ -288,7 +289,7 @@ class RepairCollector:
     def _fits_page(self, number: int) -> bool:
         """Return whether a number fits the page.
 
-        One extra is kept, so that the answer can name the next page's start.
+        One extra record is kept, so that the reply can name the next page's start.
         """
         return len(self._found) <= self._wanted.limit or number < self._highest
 
@@ -336,7 +337,7 @@ class RepairCollector:
         return number if self._wanted.first <= number <= self._wanted.last else None
 
 
-def _touches(gap: market_pb2.Gap, wanted: RepairWanted) -> bool:
+def _touches(gap: market_pb2.Gap, wanted: RepairQuery) -> bool:
     """Return whether a gap is in the range in part; an open end reaches to the present."""
     low, high = (
         (gap.from_time, gap.to_time)

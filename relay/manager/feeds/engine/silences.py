@@ -1,18 +1,18 @@
-"""How long each ingestor with a standby's feed has been silent. No I/O."""
+"""Measures the time since each ingestor's last heartbeat, to decide when a standby takes over. No I/O."""
 
 from __future__ import annotations
 
 from relay.model.periods import SECOND_NS
 from relay.protocol.deadlines import GONE_NS, PRESENT_NS, PULSE_NS
 
-__all__ = ["Silences"]
+__all__ = ["HeartbeatTimers"]
 
 _STEP_MAX_NS = SECOND_NS // 2
 _FORGOTTEN_NS = 60 * SECOND_NS
 
 
-class Silences:
-    """Counts only time in which the manager runs, so that its own pause makes nobody silent."""
+class HeartbeatTimers:
+    """Counts only time in which the manager runs, so that its own pause makes no ingestor look dead."""
 
     def __init__(self) -> None:
         self._silent_ns: dict[str, int] = {}
@@ -25,12 +25,12 @@ class Silences:
         self._asked.discard(ingestor_id)
 
     def expect(self, ingestor_id: str) -> None:
-        """Count an ingestor's silence from now, because it has had no reason to be heard."""
+        """Restart the timer of an ingestor that did not have to send frequent heartbeats until now."""
         if ingestor_id not in self._asked:
             self._silent_ns[ingestor_id] = 0
 
-    def asks(self, ingestor_id: str) -> bool:
-        """Return, once in a silence, whether an ingestor that may send no pulses is to be asked for a heartbeat."""
+    def should_poll(self, ingestor_id: str) -> bool:
+        """Return whether to request a heartbeat from a silent ingestor. True only once until it is heard again."""
         if ingestor_id in self._asked or self._silent_ns.get(ingestor_id, 0) < 2 * PULSE_NS:
             return False
         self._asked.add(ingestor_id)

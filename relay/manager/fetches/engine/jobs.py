@@ -28,11 +28,11 @@ _LOST = "the event log no longer holds records that it acknowledged; check wheth
 
 @dataclass(frozen=True, slots=True)
 class JobRules:
-    """Bounds of a job's life; times in nanoseconds.
+    """The retry limits and timeouts of fetch jobs.
 
     Attributes:
-        refusals_max: so many refusals of ingestors do not count as attempts.
-        closing_grace_ns: a job whose last attempt has failed waits so long for that attempt's closing batch.
+        refusals_max: this many rejections by ingestors do not count as attempts.
+        closing_grace_ns: how long a job whose last attempt has failed waits for that attempt's last batch to be stored.
     """
 
     attempts_max: int = 3
@@ -46,7 +46,7 @@ class JobRules:
 
 _STORE_NS_PER_TRADE = 10_000
 _CHECK_NS_PER_JOB = 10_000
-"""A check visits every job, so checks are spaced by their number."""
+"""The interval between deadline checks grows by this much for each job, because a check visits all jobs."""
 
 
 class JobTable:
@@ -89,7 +89,7 @@ class JobTable:
         return self._requests.get(job_id, [])
 
     def restore(self, jobs: Iterable[Job], requests: Iterable[HistoryRequest], *, now_ns: int) -> None:
-        """Take over what was stored: running attempts are trusted for one lease, the rest waits again."""
+        """Restore the stored jobs. Running attempts get a new lease, and waiting jobs are queued again."""
         for request in requests:
             self._requests.setdefault(request.job_id, []).append(request)
             self._by_request[request.request_id] = request
@@ -131,7 +131,7 @@ class JobTable:
         self.mark(job.job_id, is_urgent=True)
         return [AddJob(job), AddRequest(request)]
 
-    def start_of_exchange(self, kind: JobKind, exchange: str, *, job_id: str, now_ns: int) -> list[Command]:
+    def start_exchange_fetch(self, kind: JobKind, exchange: str, *, job_id: str, now_ns: int) -> list[Command]:
         """Fetch the symbols or the statistics of an exchange, unless that runs already."""
         job = Job(
             job_id=job_id,
@@ -159,11 +159,11 @@ class JobTable:
     def mark(self, job_id: str, *, is_urgent: bool = False) -> None:
         """Schedule a table read for a job. An urgent one, after a change of the job's state, runs at once."""
         job = self._jobs.get(job_id)
-        if job is not None and not job.is_of_exchange:
+        if job is not None and not job.ends_on_completion:
             self._lookups.mark(job_id, is_urgent=is_urgent)
 
     def mark_all(self) -> None:
-        """Look at the tables for every unfinished job."""
+        """Schedule a table read for every unfinished job."""
         for job_id in self._jobs:
             self.mark(job_id)
 
@@ -172,7 +172,7 @@ class JobTable:
         return any(0 < job.delivered_ns < delivered_before_ns for job in self._jobs.values())
 
     def take_marked(self, *, now_ns: int) -> list[Job]:
-        """Return the jobs to look at now, and forget their marks."""
+        """Return the jobs whose scheduled table read is due, and unschedule them."""
         return self._lookups.take(self._jobs, now_ns=now_ns)
 
     def save(self, job: Job) -> SaveJob:
@@ -181,7 +181,7 @@ class JobTable:
         return SaveJob(job)
 
     def progressed(self, job: Job, *, rows: int, covered: Iterable[Range], now_ns: int) -> list[Command]:
-        """A worker reported progress: what is in the log need not be fetched again, and the deadline moves."""
+        """Record an attempt's progress, so that logged ranges are not fetched again, and extend the deadline."""
         logged = tuple(intersect(job.fetch, union((*job.logged, *covered))))
         if rows <= job.progress_rows and logged == job.logged:
             return []
@@ -194,20 +194,21 @@ class JobTable:
         self, job: Job, *, rows: int = 0, notice: str = "", bar: market_pb2.OHLC | None = None, now_ns: int
     ) -> list[Command]:
         """Record that an attempt has logged everything. The deadline is suspended while the history job stores it."""
-        if job.is_of_exchange:
+        if job.ends_on_completion:
             job = replace(job, progress_rows=rows, error_message=notice[:500])
             return self._end(job, JobEvidence(job.job_id, job.attempt, (), bars=rows, bar=bar), now_ns=now_ns)
         self.mark(job.job_id, is_urgent=True)
         if job.kind is JobKind.PAST:
-            # Another job stores these rows, so the history job's progress says nothing about them.
+            # The Spark job ``past`` stores these rows. The history job's progress cannot show their loss, so they keep
+            # a deadline.
             due_ns = now_ns + self._rules.deadline_ns + rows * _STORE_NS_PER_TRADE
             return [self.save(replace(job, state=JobState.DELIVERED, deadline_ns=due_ns, assignment=None))]
         delivered = replace(job, state=JobState.DELIVERED, delivered_ns=now_ns, deadline_ns=None, assignment=None)
         return [self.save(delivered)]
 
     def failed_for_good(self, job: Job, *, code: str, text: str, now_ns: int) -> list[Command]:
-        """An attempt failed and there will be no other: its closing batch, once visible, ends the job."""
-        if job.is_of_exchange:
+        """Record the failure of a job's final attempt. The job ends once that attempt's last batch is stored."""
+        if job.ends_on_completion:
             job = replace(job, error_code=code, error_message=text)
             return self._end(job, JobEvidence(job.job_id, job.attempt, ()), now_ns=now_ns)
         self.mark(job.job_id, is_urgent=True)
@@ -234,14 +235,14 @@ class JobTable:
         is_reported: bool = False,
         keeps_reason: bool = False,
     ) -> list[Command]:
-        """Let a job wait for its next attempt, or let it close when the bound is reached.
+        """Queue a job for another attempt, or end it if it has had too many.
 
         Args:
-            job: whose attempt is over.
             is_counted: False when the attempt shall not count.
-            is_reported: True when the worker reported its failure: the next attempt waits, longer each time, and
-                the job does not end before the closing batch of the last one is visible.
-            keeps_reason: True when that batch is visible and must not end the job that waits for its next attempt.
+            is_reported: the ingestor reported the failure. The next attempt then has a back-off, and the job does not
+                end before the attempt's last batch is stored.
+            keeps_reason: keep the error on the queued job, so that the failed attempt's stored last batch does not end
+                it.
         """
         counted = job.attempts_counted - (0 if is_counted else 1)
         if counted >= self._rules.attempts_max:
@@ -287,7 +288,7 @@ class JobTable:
             return []
         verdict = judge(job, evidence, attempts_max=self._rules.attempts_max)
         if verdict is JobDecision.END:
-            return [*self._end(job, evidence, now_ns=now_ns), *self._overtake(job, now_ns=now_ns)]
+            return [*self._end(job, evidence, now_ns=now_ns), *self._start_older_deadlines(job, now_ns=now_ns)]
         return [] if verdict is JobDecision.WAIT else self._fetch_rest(job, evidence, verdict, now_ns=now_ns)
 
     def _fetch_rest(self, job: Job, evidence: JobEvidence, verdict: JobDecision, *, now_ns: int) -> list[Command]:
@@ -329,11 +330,11 @@ class JobTable:
     def close(self, job: Job, *, code: str, text: str, now_ns: int) -> list[Command]:
         """Stop further attempts. The next table read ends the job with whatever is stored."""
         cancel = self._withdraw(job, now_ns=now_ns)
-        self._leave_key(job)
+        self._stop_sharing(job)
         closing = replace(
             job, state=JobState.DELIVERED, closing=True, error_code=code, error_message=text, assignment=None
         )
-        if job.is_of_exchange:
+        if job.ends_on_completion:
             return [*cancel, *self._end(closing, JobEvidence(job.job_id, job.attempt, ()), now_ns=now_ns)]
         self.mark(job.job_id, is_urgent=True)
         return [self.save(closing), *cancel]
@@ -341,7 +342,7 @@ class JobTable:
     def _end(self, job: Job, evidence: JobEvidence, *, now_ns: int) -> list[Command]:
         cancel = self._withdraw(job, now_ns=now_ns)
         del self._jobs[job.job_id]
-        self._leave_key(job)
+        self._stop_sharing(job)
         self._lookups.forget(job.job_id)
         self.notices.pop(job.job_id, None)
         self._unknown.note(job, evidence, now_ns=now_ns)
@@ -349,14 +350,14 @@ class JobTable:
         for request in requests:
             del self._by_request[request.request_id]
         outcomes = tuple(outcome_of(job, request, evidence, now_ns=now_ns) for request in requests)
-        # Programs poll for running bars, and nobody asks for an old answer, so those go at the next pruning.
+        # Programs poll for running bars and never need an old answer, so those jobs are deleted at the next pruning.
         ended_ns = 0 if job.kind is JobKind.RUNNING_BAR else now_ns
         ended = EndJob(replace(job, state=JobState.ENDED, assignment=None), outcomes, ended_ns, evidence)
-        # Committed together with the end, so that a restart cannot lose it.
+        # The refetch is committed together with the job's end, so that a restart cannot lose it.
         refetch = next_refetch(job, evidence, now_ns=now_ns)
         return [ended, *(self.schedule(refetch) if refetch else ()), *cancel, *map(PublishOutcome, outcomes)]
 
-    def _overtake(self, ended: Job, *, now_ns: int) -> list[Command]:
+    def _start_older_deadlines(self, ended: Job, *, now_ns: int) -> list[Command]:
         """Start the deadlines of jobs delivered before one that has ended: the history job should have stored them."""
         if not ended.delivered_ns or ended.closing:
             return []
@@ -390,7 +391,7 @@ class JobTable:
         if not job.closing:
             self._by_key[job.join_key] = job.job_id
 
-    def _leave_key(self, job: Job) -> None:
+    def _stop_sharing(self, job: Job) -> None:
         """Stop later identical requests from joining this job."""
         if self._by_key.get(job.join_key) == job.job_id:
             del self._by_key[job.join_key]

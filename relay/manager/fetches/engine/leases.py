@@ -7,7 +7,7 @@ from dataclasses import replace
 from relay.errors import AccessError
 from relay.manager.engine.broker import Broker, Lease
 from relay.manager.engine.commands import Command, SendWork
-from relay.manager.engine.evidence import can_pass
+from relay.manager.engine.evidence import is_transient
 from relay.manager.engine.lease_owner import NAME_BYTES_MAX, LeaseOwner, rejection_code
 from relay.manager.engine.model import Assignment, Job, JobKind, JobState, Route
 from relay.manager.engine.quotas import Quotas
@@ -119,16 +119,16 @@ class FetchLeases(LeaseOwner):
 
     def _failed(self, job: Job, message: work_pb2.WorkComplete, *, now_ns: int) -> list[Command]:
         code = message.error_code or ErrorCode.INTERNAL
-        if can_pass(code):
+        if is_transient(code):
             return self._table.try_again(job, code=code, text=message.error_message, now_ns=now_ns, is_reported=True)
         if job.kind is JobKind.PAST and code == ErrorCode.NOT_IMPLEMENTED and not (message.rows or job.logged):
-            # No rows are on their way. After an outage each book and quote feed has such a job, and waiting for their
-            # closing batches would hold up the trades for hours.
+            # The attempt has logged no rows, so the job ends at once. After an outage each book and quote feed has such
+            # a job, and waiting for their last batches would delay the fetches of trades for hours.
             return self._table.close(job, code=code, text=message.error_message, now_ns=now_ns)
         return self._table.failed_for_good(job, code=code, text=message.error_message, now_ns=now_ns)
 
     def _charge(self, job: Job, rows: int, *, now_ns: int) -> AccessError | None:
-        """Charge what an attempt has fetched since its last report."""
+        """Count the trades that an attempt has fetched since its last report against its users' limits."""
         request_ids = [request.request_id for request in self._table.requests_of(job.job_id)]
         return self._quotas.charge_trades(job, request_ids, max(0, rows - job.progress_rows), now_ns=now_ns)
 

@@ -14,7 +14,7 @@ from relay.model.periods import SECOND_NS
 __all__ = ["LookupSchedule"]
 
 _LONG_BARS_MIN = 20_000
-"""Some twenty pages."""
+"""A job with this many bars, about twenty pages, counts as long."""
 _INTERVAL_NS_PER_BAR = SECOND_NS // 50_000
 _INTERVAL_NS_MIN = 2 * SECOND_NS
 _INTERVAL_NS_MAX = 30 * SECOND_NS
@@ -36,7 +36,7 @@ class LookupSchedule:
             self._not_before_ns.pop(job_id, None)
 
     def forget(self, job_id: str) -> None:
-        """The job has ended."""
+        """Remove an ended job from the schedule."""
         self._marked.pop(job_id, None)
         self._not_before_ns.pop(job_id, None)
 

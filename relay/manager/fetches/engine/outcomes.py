@@ -18,7 +18,7 @@ _Notification = request_pb2.HistoryReadyNotification
 
 
 def outcome_of(job: Job, request: HistoryRequest, evidence: JobEvidence, *, now_ns: int) -> StoredOutcome:
-    """Return a request's outcome; requests of one job may differ in what of the future they asked for."""
+    """Return a request's outcome. Requests that share a job can differ in how far they reach into the future."""
     status, code, text = conclude(job, evidence)
     notification = _about(request)
     notification.status = status
@@ -30,7 +30,7 @@ def outcome_of(job: Job, request: HistoryRequest, evidence: JobEvidence, *, now_
     notification.row_count = evidence.bars
     notification.snapshot_id = evidence.snapshot_id
     notification.completed_at = now_ns
-    if not job.is_of_exchange:
+    if not job.ends_on_completion:
         notification.missing.extend(to_wire(missing_of(job, evidence, wanted_range(request))))
     if evidence.bar is not None:
         notification.bar.CopyFrom(evidence.bar)

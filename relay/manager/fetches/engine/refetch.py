@@ -16,10 +16,10 @@ from relay.tables.port import CoverageRow, PrematureRange
 __all__ = ["ROUNDS_MAX", "next_refetch", "provisional_of", "repair_jobs"]
 
 ROUNDS_MAX = 30
-"""About a day. A provisional range that is given up stays uncovered, so the next request for it fetches it."""
+"""The most refetches of a range, which take about a day. The range then stays uncovered until a client asks for it."""
 _BACKOFF_MAX_NS = 3_600 * SECOND_NS
 _LATE_NS = 2 * 86_400 * SECOND_NS
-"""No bar comes later than this."""
+"""No exchange publishes a bar later than this after its end."""
 _CLOCK_SLACK_NS = SECOND_NS
 _REPAIR_INTERVAL_NS = 2 * SECOND_NS
 _REPAIR_BARS_MAX = 1_000
@@ -44,7 +44,7 @@ def next_refetch(ended: Job, evidence: JobEvidence, *, now_ns: int) -> Job | Non
         return None
     left = list(evidence.provisional)
     code = ended.error_code or (evidence.last.error_code if evidence.last else "")
-    # Otherwise each piece of the years after a delisting would be asked for in every round.
+    # Old time without data is not refetched, or the years after a delisting would be requested in every round.
     is_absent = code == ErrorCode.NO_DATA and not ended.refresh and ended.fetch.end_ns < now_ns - _LATE_NS
     if ended.is_refetch and code not in _PERMANENT and not is_absent:
         left = union([*left, *subtract(ended.fetch, evidence.covered)])

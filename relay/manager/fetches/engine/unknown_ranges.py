@@ -1,4 +1,4 @@
-"""Ranges that an exchange's answers left unknown, and when they may be asked for again."""
+"""A back-off for ranges for which an exchange returned neither bars nor proof that there are none."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ class UnknownRanges:
             del self._series[next(iter(self._series))]
 
     def refusal(self, job: Job, evidence: JobEvidence, *, now_ns: int) -> tuple[str, str] | None:
-        """Return error code and text if all that a client's new job lacks is still backing off."""
+        """Return an error code and text if every range that a client's new job would fetch is still in its back-off."""
         if job.attempt or job.refresh or job.is_refetch:
             return None
         missing = missing_of(job, evidence, job.fetch)

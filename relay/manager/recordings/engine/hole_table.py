@@ -1,4 +1,4 @@
-"""Holes with their states, in arrays. Only those that are listed or told become objects. No I/O."""
+"""Holes with their states, in arrays. Objects are made only for the holes that are listed or reported. No I/O."""
 
 from __future__ import annotations
 
@@ -8,20 +8,23 @@ from typing import Any, NamedTuple
 import numpy as np
 import numpy.typing as npt
 
-from relay.manager.recordings.engine.answers import Answer, Answers, HoleState
+from relay.manager.recordings.engine.unfilled import HoleState, UnfilledRange, UnfilledRanges
 from relay.model.range_array import RangeArray
 from relay.model.ranges import Range
 
 __all__ = ["LISTED_MAX", "Hole", "HoleSummary", "HoleTable"]
 
 LISTED_MAX = 20
-"""Holes of each state in one reply."""
+"""The most holes of each state that one reply lists."""
 _STATES = (HoleState.FETCHING, HoleState.WAITING, HoleState.LOST)
 _FETCHING, _WAITING, _LOST = range(len(_STATES))
 
 
 class Hole(NamedTuple):
-    """Promised time that the tables do not prove. ``expected_ns`` is when a waiting one is asked for again."""
+    """Time that a recording requires and that is not proved to be stored.
+
+    ``expected_ns`` is the time of its next retry.
+    """
 
     span: Range
     state: HoleState
@@ -47,16 +50,22 @@ class HoleTable(NamedTuple):
 
     @classmethod
     def of(
-        cls, missing: RangeArray, answers: Answers, *, running: RangeArray, planned: RangeArray, pause: Answer | None
+        cls,
+        missing: RangeArray,
+        unfilled: UnfilledRanges,
+        *,
+        running: RangeArray,
+        planned: RangeArray,
+        pause: UnfilledRange | None,
     ) -> HoleTable:
-        """Give missing time its states.
+        """Split missing time into holes that are being fetched, waiting or lost.
 
         Args:
             running: the united ranges of the jobs that are due.
             planned: those of the other jobs.
             pause: why no job is started now.
         """
-        spans = missing.cut_at(RangeArray.of(answers.spans, running, planned))
+        spans = missing.cut_at(RangeArray.of(unfilled.spans, running, planned))
         states = np.full(len(spans), _FETCHING)
         reasons = np.full(len(spans), "", object)
         expected_ns = np.zeros(len(spans), np.int64)
@@ -65,18 +74,19 @@ class HoleTable(NamedTuple):
             states[~is_running] = _WAITING
             reasons[~is_running] = pause.reason
             expected_ns[~is_running] = pause.retry_ns
-        is_answered = spans.overlap(answers.spans) & ~is_running
-        places = answers.spans.starts.searchsorted(spans.starts[is_answered], "right") - 1
-        is_lost = answers.rows["is_lost"][places]
+        is_answered = spans.overlap(unfilled.spans) & ~is_running
+        places = unfilled.spans.starts.searchsorted(spans.starts[is_answered], "right") - 1
+        is_lost = unfilled.rows["is_lost"][places]
         states[is_answered] = np.where(is_lost, _LOST, _WAITING)
-        reasons[is_answered] = answers.rows["reason"][places]
-        expected_ns[is_answered] = np.where(is_lost, 0, answers.rows["retry_ns"][places])
-        # A job that is not due and has no answer replaces provisional bars, which are stored.
+        reasons[is_answered] = unfilled.rows["reason"][places]
+        expected_ns[is_answered] = np.where(is_lost, 0, unfilled.rows["retry_ns"][places])
+        # A planned job for a range that no fetch has left missing only replaces provisional bars. Those are stored, so
+        # they are no hole.
         is_hole = is_running | is_answered | ~spans.overlap(planned)
         return cls(spans, states, reasons, expected_ns)._take(is_hole)._joined()
 
     def holes(self) -> list[Hole]:
-        """Return an object for each."""
+        """Return the rows as :class:`Hole` objects."""
         states = (_STATES[one] for one in self.states.tolist())
         return list(map(Hole, self.spans, states, self.reasons.tolist(), self.expected_ns.tolist()))
 

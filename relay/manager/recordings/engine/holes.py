@@ -1,4 +1,4 @@
-"""What one promised series lacks, what its sources have said about that, and when to ask them again. No I/O.
+"""The missing time of one recorded series, why fetches have not filled it, and when to fetch it again. No I/O.
 
 ::
 
@@ -18,10 +18,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from relay.manager.engine.evidence import can_pass
-from relay.manager.recordings.engine.answers import Answer, Answers, HoleState
+from relay.manager.engine.evidence import is_transient
 from relay.manager.recordings.engine.hole_table import LISTED_MAX, Hole, HoleSummary, HoleTable
 from relay.manager.recordings.engine.required_ranges import RecordedSeries, RequiredRange
+from relay.manager.recordings.engine.unfilled import HoleState, UnfilledRange, UnfilledRanges
 from relay.model.periods import DAY_NS, MINUTE_NS, SECOND_NS
 from relay.model.range_array import RangeArray
 from relay.model.ranges import Range, subtract
@@ -33,7 +33,9 @@ from relay.protocol.recordings import says_no_past
 __all__ = ["LISTED_MAX", "Fetch", "FetchEnd", "Hole", "HoleState", "HoleSummary", "SeriesHoles"]
 
 _TAIL_NS = 15 * MINUTE_NS
-"""The newest missing time is fetched once it is this long, which keeps a pattern within the exchange's rate limit."""
+"""Missing time at the end of a series is fetched once it is this long, which keeps a recording of many markets within
+the exchange's rate limit.
+"""
 _SETTLING_NS = 10 * MINUTE_NS
 _WAIT_MAX_NS = 360 * MINUTE_NS
 _PAUSE_MAX_NS = 15 * MINUTE_NS
@@ -41,8 +43,8 @@ _REFUSALS_MAX = 6
 _STRIDE_MAX = 32
 _REASON_MAX = 300
 _ALL_TIME = Range(0, TIME_NS_MAX)
-_LACKS = ("", ErrorCode.NO_DATA, ErrorCode.NOT_CLOSED_YET, ErrorCode.BEFORE_LISTING)
-_PASSING = (ErrorCode.ATTEMPTS_EXHAUSTED, ErrorCode.QUOTA)
+_NO_DATA_CODES = ("", ErrorCode.NO_DATA, ErrorCode.NOT_CLOSED_YET, ErrorCode.BEFORE_LISTING)
+_RETRIED_CODES = (ErrorCode.ATTEMPTS_EXHAUSTED, ErrorCode.QUOTA)
 
 
 class Fetch(NamedTuple):
@@ -73,22 +75,22 @@ class SeriesHoles:
 
     Attributes:
         compared_ns: the time before it has been compared with the tables.
-        read_ns: when that was done.
+        read_ns: when the tables were last read for this series.
         stride: how many times the usual range a job may take. It grows while jobs find nothing, as before a listing.
         is_served: its last job has worked, so several may run at once.
     """
 
-    def __init__(self, series: RecordedSeries, promise: RequiredRange) -> None:
+    def __init__(self, series: RecordedSeries, required: RequiredRange) -> None:
         self.series = series
-        self.promise = promise
+        self.required = required
         self.compared_ns = 0
         self.read_ns = 0
         self.stride = 1
         self.is_served = False
         self._missing = RangeArray()
-        self._answers = Answers()
+        self._unfilled = UnfilledRanges()
         self._fetches: dict[str, Fetch] = {}
-        self._pause: Answer | None = None
+        self._pause: UnfilledRange | None = None
         self._summaries: dict[int, Mapping[HoleState, HoleSummary]] = {}
         self._interruptions: dict[int, tuple[slice, Sequence[Hole]]] = {}
         self._idle_until_ns = 0
@@ -102,12 +104,12 @@ class SeriesHoles:
         """Why something that is missing could not be fetched; empty if the sources have answered."""
         if self._pause is not None and self._pause.retry_ns:
             return self._pause.reason
-        return self._answers.failure
+        return self._unfilled.failure
 
     def compare(
         self, read: Range, stored: Sequence[Range], fetches: Mapping[str, Fetch], *, received_ns: int, now_ns: int
     ) -> None:
-        """Update the missing time from a read of the promise's newest part. Earlier holes are kept.
+        """Update the missing time from a table read of the required range or its end. Earlier holes are kept.
 
         Args:
             fetches: the unfinished jobs of the series, by id.
@@ -118,11 +120,11 @@ class SeriesHoles:
             self._changed()
         found = RangeArray.of(stored).holes(read)
         self.compared_ns = read.end_ns
-        if found and found[-1].end_ns == read.end_ns and not self.promise.has_ended:
+        if found and found[-1].end_ns == read.end_ns and not self.required.has_ended:
             tail = found[-1]
             self.compared_ns = self._due_end(tail, received_ns=received_ns, now_ns=now_ns)
             found = found.inside(Range(read.start_ns, self.compared_ns))
-        if self._missing and read.start_ns != self.promise.within.start_ns:
+        if self._missing and read.start_ns != self.required.within.start_ns:
             found = RangeArray.of(self._missing.inside(Range(0, read.start_ns)), found).united()
         if found != self._missing:
             self._set_missing(found)
@@ -132,20 +134,21 @@ class SeriesHoles:
         if now_ns < self._idle_until_ns or (self._pause is not None and now_ns < self._pause.retry_ns):
             return RangeArray()
         fetched = [one.span for one in self._fetches.values()]
-        due = self._missing.without(RangeArray.of(self._answers.resting(now_ns), fetched))
+        due = self._missing.without(RangeArray.of(self._unfilled.backing_off(now_ns), fetched))
         if not due:
             self._end_pause()
-            self._idle_until_ns = self._answers.next_retry_ns(now_ns, default=TIME_NS_MAX)
+            self._idle_until_ns = self._unfilled.next_retry_ns(now_ns, default=TIME_NS_MAX)
         return due
 
     def summary(self, start_ns: int) -> Mapping[HoleState, HoleSummary]:
-        """Return the holes from a time on, by state. Another entry may promise the time before."""
+        """Return the holes from a time on, by state. Another recording may require the earlier time."""
         if start_ns not in self._summaries:
             self._summaries[start_ns] = self._table(self._missing).summary(start_ns) if self._missing else {}
         return self._summaries[start_ns]
 
     def interruptions(self, start_ns: int, *, after_ns: int) -> Sequence[Hole]:
-        """Return the holes that end after a time, and lie between proved time of a feed that was started at another.
+        """Return the holes that end after ``after_ns`` and lie between stored time of a feed that began at
+        ``start_ns``.
 
         The wait for a feed's first rows is no interruption, and missing time at the end may still be on its way.
         """
@@ -169,28 +172,28 @@ class SeriesHoles:
         self._changed()
 
     def hold(self, reason: str, *, now_ns: int) -> None:
-        """Start no job for a minute, because of a limit."""
-        self._pause = Answer(_ALL_TIME, HoleState.WAITING, reason, now_ns + MINUTE_NS, tries=0, is_failure=True)
+        """Start no fetch for a minute, because the user has reached a quota."""
+        self._pause = UnfilledRange(_ALL_TIME, HoleState.WAITING, reason, now_ns + MINUTE_NS, tries=0, is_failure=True)
         self._changed()
 
     def ended(self, job_id: str, outcome: FetchEnd, *, now_ns: int) -> None:
         """Record a job's outcome, and when to retry what it left missing."""
         self._fetches.pop(job_id, None)
         left = subtract(outcome.asked, outcome.covered)
-        tries = 1 + self._answers.tries(left, with_failures=not outcome.expected_ns)
-        answers = [self._answer(span, outcome, tries, now_ns) for span in left]
-        # An answer about all of a series stands for each range that was left.
-        answers = list({one.span: one for one in answers}.values())
-        self._answers.replace(_ALL_TIME if self._has_no_source else outcome.asked, answers)
-        self._note_health(next((one for one in answers if one.is_failure), None), now_ns)
-        self.is_served = self.is_served and all(one.span != _ALL_TIME for one in answers)
-        is_barren = outcome.is_empty and self.is_served and not outcome.expected_ns
-        self.stride = min(2 * self.stride, _STRIDE_MAX) if is_barren else 1
+        tries = 1 + self._unfilled.tries(left, with_failures=not outcome.expected_ns)
+        unfilled = [self._classify(span, outcome, tries, now_ns) for span in left]
+        # If the series has no source, every range gives the same result for all time, and one of them is enough.
+        unfilled = list({one.span: one for one in unfilled}.values())
+        self._unfilled.replace(_ALL_TIME if self._has_no_source else outcome.asked, unfilled)
+        self._pause_after_failure(next((one for one in unfilled if one.is_failure), None), now_ns)
+        self.is_served = self.is_served and all(one.span != _ALL_TIME for one in unfilled)
+        has_found_nothing = outcome.is_empty and self.is_served and not outcome.expected_ns
+        self.stride = min(2 * self.stride, _STRIDE_MAX) if has_found_nothing else 1
         self._set_missing(self._missing.without(outcome.covered))
 
-    def forget_answers(self) -> None:
-        """Ask for everything again."""
-        self._answers = Answers()
+    def retry_all(self) -> None:
+        """Forget the earlier fetches' results, so that all missing time is fetched again."""
+        self._unfilled = UnfilledRanges()
         self._pause = None
         self._changed()
 
@@ -198,12 +201,12 @@ class SeriesHoles:
         """Return the time up to which the newest missing range counts as a hole."""
         ends_ns = [one.span.end_ns for one in self._fetches.values()]
         if not self._has_no_source:
-            ends_ns += self._answers.resting(now_ns).ends[-1:].tolist()
+            ends_ns += self._unfilled.backing_off(now_ns).ends[-1:].tolist()
         asked_ns = min(tail.end_ns, max([tail.start_ns, *ends_ns]))
         if not self.series.is_live:
-            is_first = asked_ns == self.promise.within.start_ns
+            is_first = asked_ns == self.required.within.start_ns
             return tail.end_ns if is_first or tail.end_ns - asked_ns >= self._tail_ns else asked_ns
-        asked_ns = max(asked_ns, min(tail.end_ns, self.promise.added_ns))
+        asked_ns = max(asked_ns, min(tail.end_ns, self.required.added_ns))
         # What a feed has received is on its way to the tables, and a fetch could double it.
         if received_ns > asked_ns or tail.end_ns - asked_ns < _TAIL_NS:
             return asked_ns
@@ -211,31 +214,31 @@ class SeriesHoles:
 
     @property
     def _has_no_source(self) -> bool:
-        """Whether one answer stands for all of the series."""
-        return len(self._answers.rows) == 1 and self._answers.spans[0] == _ALL_TIME
+        """Whether a fetch has found that the exchange offers no past data for this series."""
+        return len(self._unfilled.rows) == 1 and self._unfilled.spans[0] == _ALL_TIME
 
     @property
     def _tail_ns(self) -> int:
         return _TAIL_NS if self.series.period_seconds else max(_TAIL_NS, self.series.row_seconds * SECOND_NS)
 
-    def _answer(self, span: Range, outcome: FetchEnd, tries: int, now_ns: int) -> Answer:
+    def _classify(self, span: Range, outcome: FetchEnd, tries: int, now_ns: int) -> UnfilledRange:
         """Classify a range that a fetch left missing, by the table in the module docstring."""
         code = outcome.code
         age_ns = now_ns - span.end_ns
         wait_ns = backoff_ns(MINUTE_NS, tries - 1, max_ns=_WAIT_MAX_NS)
-        if code in _LACKS or says_no_past(outcome.text):
+        if code in _NO_DATA_CODES or says_no_past(outcome.text):
             reason = outcome.text[:_REASON_MAX] or "no source has it"
         else:
             reason = f"{code}: {outcome.text}"[:_REASON_MAX]
-        waiting = Answer(span, HoleState.WAITING, reason, now_ns + wait_ns, tries)
-        lost = Answer(span, HoleState.LOST, reason, now_ns + max(DAY_NS, age_ns), tries=0)
-        if can_pass(code) or code in _PASSING:
+        waiting = UnfilledRange(span, HoleState.WAITING, reason, now_ns + wait_ns, tries)
+        lost = UnfilledRange(span, HoleState.LOST, reason, now_ns + max(DAY_NS, age_ns), tries=0)
+        if is_transient(code) or code in _RETRIED_CODES:
             return replace(waiting, is_failure=True)
         if outcome.expected_ns:
             return replace(waiting, retry_ns=outcome.expected_ns, tries=0) if outcome.expected_ns > now_ns else waiting
         if self._lacks_source(code):
             return replace(lost, span=_ALL_TIME, retry_ns=now_ns + DAY_NS, is_failure=self._needs_source)
-        if code not in _LACKS:
+        if code not in _NO_DATA_CODES:
             return replace(lost if tries >= _REFUSALS_MAX else waiting, tries=tries, is_failure=True)
         if code == ErrorCode.BEFORE_LISTING and self.series.period_seconds and span.start_ns == outcome.asked.start_ns:
             return replace(lost, span=Range(0, span.end_ns))
@@ -250,7 +253,7 @@ class SeriesHoles:
 
     def _lacks_source(self, code: str) -> bool:
         if code == ErrorCode.UNKNOWN_SYMBOL:
-            return self.promise.has_ended
+            return self.required.has_ended
         if code == ErrorCode.UNSUPPORTED_PERIOD:
             return self.series.period_seconds > 0
         return code == ErrorCode.NOT_IMPLEMENTED
@@ -258,10 +261,13 @@ class SeriesHoles:
     @property
     def _needs_source(self) -> bool:
         """Whether the series is still growing and gets rows only from fetches."""
-        return not self.series.is_live and not self.promise.has_ended
+        return not self.series.is_live and not self.required.has_ended
 
-    def _note_health(self, failure: Answer | None, now_ns: int) -> None:
-        """Pause the series after a failure. The pause ends before the failed range is due, so others get a turn."""
+    def _pause_after_failure(self, failure: UnfilledRange | None, now_ns: int) -> None:
+        """Pause the series after a failed fetch.
+
+        The pause ends before that range's retry, so that other ranges are tried first.
+        """
         self.is_served = failure is None
         if failure is None or failure.state is HoleState.LOST:
             self._pause = None
@@ -279,7 +285,7 @@ class SeriesHoles:
     def _set_missing(self, missing: RangeArray) -> None:
         self._missing = missing
         if not self._has_no_source:
-            self._answers.keep(missing)
+            self._unfilled.keep(missing)
         self._changed()
 
     def _changed(self) -> None:
@@ -291,4 +297,4 @@ class SeriesHoles:
         running = RangeArray.of([one.span for one in self._fetches.values() if one.is_due]).united()
         planned = RangeArray.of([one.span for one in self._fetches.values() if not one.is_due]).united()
         pause = self._pause if self._pause is not None and self._pause.retry_ns else None
-        return HoleTable.of(missing, self._answers, running=running, planned=planned, pause=pause)
+        return HoleTable.of(missing, self._unfilled, running=running, planned=planned, pause=pause)

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from relay.manager.recordings.engine.recording_health import Cause, HealthProblem
+from relay.manager.recordings.engine.recording_health import HealthProblem, ProblemCause
 from relay.manager.recordings.engine.required_ranges import RecordedSeries
 from relay.model.periods import SECOND_NS
 from relay.model.ranges import Range
@@ -19,13 +19,16 @@ __all__ = ["LossCause", "LossCauses"]
 _EPISODES_MAX = 8
 _REASON_MAX = 500
 _REPORT_DELAY_NS = 10 * SECOND_NS
-"""A feed's problem is seen with its next heartbeat, at the next check."""
+"""A problem may have begun this long before it is seen, because it waits for a heartbeat and then for a check."""
 _PAUSE_NS = 20 * SECOND_NS
 _NOT_RUNNING = "the platform or its manager was stopped or paused"
 
 
 class LossCause(NamedTuple):
-    """Both are empty if it is unknown. Causes with the same ``key`` are the same."""
+    """Why data were lost.
+
+    ``key`` identifies equal causes across feeds. Both fields are empty if the cause is unknown.
+    """
 
     key: str = ""
     text: str = ""
@@ -33,7 +36,10 @@ class LossCause(NamedTuple):
 
 @dataclass(slots=True)
 class _Episode:
-    """A time with one problem. With ``is_indirect``, that is the usual result of another, or seldom loses rows."""
+    """A period in which a feed had one problem.
+
+    ``is_indirect`` marks problems that usually follow from another, or seldom lose rows.
+    """
 
     cause: LossCause
     start_ns: int
@@ -45,7 +51,7 @@ class _Episode:
 
 
 class LossCauses:
-    """The last few problems of each feed, and the times in which the manager saw nothing."""
+    """The last few problems of each feed, and the times in which the manager was not running."""
 
     def __init__(self) -> None:
         self._feeds: defaultdict[RecordedSeries, deque[_Episode]] = defaultdict(lambda: deque(maxlen=_EPISODES_MAX))
@@ -53,14 +59,14 @@ class LossCauses:
         self._noted_ns = 0
 
     def note(self, problems: Iterable[HealthProblem], faults: Mapping[str, str], now_ns: int) -> None:
-        """Take the present problems, and by feed the faults since the last call, every few seconds."""
+        """Record the current problems, and each feed's faults since the last call. Call it every few seconds."""
         if now_ns - self._noted_ns > _PAUSE_NS:
             self._absences.append(_Episode(LossCause(_NOT_RUNNING, _NOT_RUNNING), self._noted_ns, now_ns))
         for feed, reason in faults.items():
             self._extend(RecordedSeries(*split_feed(feed)), reason, now_ns, is_indirect=False)
         for problem in problems:
-            if problem.cause is not Cause.UNFETCHED:
-                is_indirect = problem.cause is Cause.BEHIND or says_waiting(problem.reason)
+            if problem.cause is not ProblemCause.UNFETCHED:
+                is_indirect = problem.cause is ProblemCause.BEHIND or says_waiting(problem.reason)
                 self._extend(RecordedSeries(*problem.place), problem.reason, now_ns, is_indirect=is_indirect)
         self._noted_ns = now_ns
 
@@ -87,6 +93,6 @@ class LossCauses:
         episodes.append(_Episode(LossCause(key, reason[:_REASON_MAX]), now_ns - _REPORT_DELAY_NS, now_ns, is_indirect))
 
     def _episodes(self, series: RecordedSeries, span: Range) -> list[_Episode]:
-        # A feed that came back before the manager did had a fault of its own.
+        # The manager's downtime does not explain a hole that ended well before the manager came back.
         absences = [one for one in self._absences if one.end_ns <= span.end_ns + _PAUSE_NS]
         return [one for one in (*self._feeds.get(series, ()), *absences) if one.overlap_ns(span) > 0]

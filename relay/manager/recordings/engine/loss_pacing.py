@@ -1,7 +1,8 @@
-"""Groups one user's lost time into incidents, and decides when each is told. No I/O.
+"""Groups one user's lost time into incidents, and decides when to send a notice of each. No I/O.
 
-An incident is the holes that overlap in time, in whichever feeds. It is told once it has stopped growing. Only one that
-repeats an earlier incident, with the same cause and about the same size, waits to be joined with the next ones.
+An incident is a set of holes that overlap in time, in any feeds. It is reported once it has stopped growing. An
+incident that repeats an earlier one, with the same cause and a similar size, is delayed and reported with the next
+ones.
 """
 
 from __future__ import annotations
@@ -22,7 +23,10 @@ __all__ = ["LossNotice", "LossPacer", "Spans", "joined", "length_ns", "total_ns"
 
 _APART_NS = 5 * SECOND_NS
 _STEADY_NS = 80 * SECOND_NS
-"""One fault hits many feeds, whose holes are found over several comparisons, a minute apart."""
+"""How long an incident must stay unchanged before its notice.
+
+One fault hits many feeds, whose holes are found over several table reads, a minute apart.
+"""
 _GATHER_MAX_NS = 10 * MINUTE_NS
 _PAUSE_NS = 5 * MINUTE_NS
 _PAUSE_MAX_NS = 60 * MINUTE_NS
@@ -32,7 +36,7 @@ Spans = dict[RecordedSeries, list[Range]]
 
 
 class LossNotice(NamedTuple):
-    """What one notice tells."""
+    """The lost time and the cause that one notice reports."""
 
     spans: Spans
     cause: str
@@ -53,7 +57,7 @@ class _Incident:
 class _Repeats(NamedTuple):
     """The notices of one cause that have followed each other closely."""
 
-    told_ns: int
+    reported_ns: int
     in_a_row: int
     largest_ns: int
 
@@ -62,7 +66,7 @@ class LossPacer:
     """One user's incidents.
 
     Attributes:
-        waiting: the lost time that will be told later.
+        waiting: the lost time that will be reported later.
     """
 
     def __init__(self, cause_of: Callable[[Spans], LossCause]) -> None:
@@ -71,10 +75,10 @@ class LossPacer:
         self._repeats: dict[str, _Repeats] = {}
         self.waiting: Spans = {}
 
-    def take_due(self, untold: Spans, now_ns: int, compared_ns: int) -> list[LossNotice]:
-        """Take all lost time that is not told yet, and return what is to be told now."""
-        self._incidents = {start: self._renewed(start, spans, now_ns) for start, spans in _split(untold).items()}
-        self._repeats = {key: one for key, one in self._repeats.items() if now_ns - one.told_ns < 2 * _PAUSE_MAX_NS}
+    def take_due(self, unreported: Spans, now_ns: int, compared_ns: int) -> list[LossNotice]:
+        """Given all unreported lost time, return the notices that are due now."""
+        self._incidents = {start: self._renewed(start, spans, now_ns) for start, spans in _split(unreported).items()}
+        self._repeats = {key: one for key, one in self._repeats.items() if now_ns - one.reported_ns < 2 * _PAUSE_MAX_NS}
         waiting = []
         by_cause: defaultdict[str, list[_Incident]] = defaultdict(list)
         for incident in self._incidents.values():
@@ -83,12 +87,13 @@ class LossPacer:
             else:
                 waiting.append(incident)
         groups = [own for own in by_cause.values() if sum(total_ns(one.spans) for one in own) >= _LENGTH_MIN_NS]
-        # All go together, because the one time that an entry stores cannot leave an earlier loss out.
+        # All finished incidents are reported together. A recording stores only the time up to which losses were
+        # reported, so it cannot skip an earlier one.
         if not any(self._is_due(own, now_ns) for own in groups):
             waiting += [one for own in groups for one in own]
             groups = []
         self.waiting = joined(one.spans for one in waiting)
-        return [self._tell(own, now_ns) for own in groups]
+        return [self._make_notice(own, now_ns) for own in groups]
 
     def _renewed(self, start_ns: int, spans: Spans, now_ns: int) -> _Incident:
         known = self._incidents.get(start_ns)
@@ -100,20 +105,20 @@ class LossPacer:
         before = self._repeats.get(incidents[0].cause.key)
         if before is None or any(total_ns(one.spans) > 2 * before.largest_ns for one in incidents):
             return True
-        return abs(now_ns - before.told_ns) >= backoff_ns(_PAUSE_NS, before.in_a_row, max_ns=_PAUSE_MAX_NS)
+        return abs(now_ns - before.reported_ns) >= backoff_ns(_PAUSE_NS, before.in_a_row, max_ns=_PAUSE_MAX_NS)
 
-    def _tell(self, incidents: list[_Incident], now_ns: int) -> LossNotice:
+    def _make_notice(self, incidents: list[_Incident], now_ns: int) -> LossNotice:
         first = incidents[0]
         before = self._repeats.get(first.cause.key)
         in_a_row = 0
-        if before is not None and first.found_ns - before.told_ns < _PAUSE_MAX_NS:
+        if before is not None and first.found_ns - before.reported_ns < _PAUSE_MAX_NS:
             in_a_row = before.in_a_row + 1
         self._repeats[first.cause.key] = _Repeats(now_ns, in_a_row, max(total_ns(one.spans) for one in incidents))
         return LossNotice(joined(one.spans for one in incidents), first.cause.text)
 
 
 def joined(parts: Iterable[Spans]) -> Spans:
-    """Return the time that lies in any of some parts."""
+    """Return the union of several sets of ranges, by series."""
     found: defaultdict[RecordedSeries, list[Range]] = defaultdict(list)
     for part in parts:
         for series, own in part.items():

@@ -1,4 +1,4 @@
-"""Closes the difference between what recordings promise and what the tables prove, by jobs of low priority. No I/O."""
+"""Fetches, at low priority, the time that recordings require and the tables lack. No I/O."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from relay.manager.engine.model import Job, JobKind
 from relay.manager.engine.quotas import Quotas
 from relay.manager.fetches.engine.jobs import JobTable
 from relay.manager.recordings.engine.holes import LISTED_MAX, Fetch, FetchEnd, Hole, HoleState, SeriesHoles
-from relay.manager.recordings.engine.recordings import Entry
+from relay.manager.recordings.engine.recordings import RecordingEntry
 from relay.manager.recordings.engine.required_ranges import (
     RecordedSeries,
     RequiredRange,
@@ -36,25 +36,36 @@ __all__ = ["Reconciler"]
 _JOBS_MAX = 8
 """The most jobs that run at once for each exchange."""
 _JOB_ROWS_MAX = 5_000
-"""Of bars and the kinds without a feed. That is a few pages, so a client's request soon gets the slot."""
+"""The rows of one fetch of bars or of a kind without a feed.
+
+That is a few pages, so a client's request soon gets the slot.
+"""
 _RECENT_NS = 3_600 * SECOND_NS
-"""How far back each comparison reads. Whole promises are reread at this interval, to notice imports and deletions."""
+"""How far back each comparison reads.
+
+Whole required ranges are reread at this interval, to notice imports and deletions.
+"""
 _TAILS_MIN = 1_500
 _TURNS_MAX = 5
-"""With more series, each comparison takes those that have waited longest, and every series waits at most so many."""
+"""Above ``_TAILS_MIN`` series, each comparison reads only those that have waited longest.
+
+A series is read at least once in this many comparisons.
+"""
 
 
 class Reconciler:
-    """Call :meth:`questions`, read those ranges, and pass the result to :meth:`compare`.
+    """Finds holes and schedules their fetches.
 
-    It stores nothing: the tables say what is missing, and the sources say why.
+    Read the ranges of :meth:`questions`, and pass the result to :meth:`compare`.
+
+    It stores nothing, because the tables show what is missing and a new fetch shows why.
 
     Args:
         received_ns: returns the time of a feed's newest message.
 
     Attributes:
         compared_ns: the time up to which all series are compared.
-        failures: why a series that rests on fetches cannot be fetched.
+        failures: for each series that depends on fetches, why they fail.
     """
 
     def __init__(
@@ -73,23 +84,25 @@ class Reconciler:
         self.failures: dict[RecordedSeries, str] = {}
 
     def questions(
-        self, promises: Mapping[RecordedSeries, RequiredRange], *, now_ns: int
+        self, requirements: Mapping[RecordedSeries, RequiredRange], *, now_ns: int
     ) -> dict[RecordedSeries, Range]:
-        """Return the ranges to read: the ends of promises, and all of one if it is new or once an hour."""
+        """Return the range to read for each series: its recent end, or the whole required range at first and once an
+        hour.
+        """
         is_whole = abs(now_ns - self._all_compared_ns) >= _RECENT_NS
         questions = {}
         tails = []
-        for series, promise in promises.items():
+        for series, required in requirements.items():
             known = self._series.get(series)
-            within = promise.within
-            if not is_whole and known is not None and _is_continued(known.promise, promise):
+            within = required.within
+            if not is_whole and known is not None and _is_continued(known.required, required):
                 start_ns = min(known.compared_ns, now_ns - _RECENT_NS)
-                if promise.has_ended and known.compared_ns >= within.end_ns:
+                if required.has_ended and known.compared_ns >= within.end_ns:
                     continue
                 within = Range(max(within.start_ns, start_ns), within.end_ns)
                 tails.append(known)
             questions[series] = within
-        # The distance, because the clock may have been set back.
+        # Sort by the absolute time since the last read, because the clock may have been set back.
         tails.sort(key=lambda holes: -abs(now_ns - holes.read_ns))
         for waiting in tails[max(_TAILS_MIN, -(-len(tails) // _TURNS_MAX)) :]:
             del questions[waiting.series]
@@ -97,7 +110,7 @@ class Reconciler:
 
     def compare(
         self,
-        promises: Mapping[RecordedSeries, RequiredRange],
+        requirements: Mapping[RecordedSeries, RequiredRange],
         questions: Mapping[RecordedSeries, Range],
         stored: Sequence[Sequence[Range]],
         *,
@@ -106,17 +119,17 @@ class Reconciler:
         """Update the holes from the stored ranges of each question, which include deleted time."""
         fetches: defaultdict[RecordedSeries, dict[str, Fetch]] = defaultdict(dict)
         for job in self._table.jobs.values():
-            if not job.is_of_exchange:
+            if not job.ends_on_completion:
                 is_due = job.attempt > 0 or job.not_before_ns <= now_ns
                 fetches[_series_of(job)][job.job_id] = Fetch(job.fetch, is_due)
-        self._series = {series: self._renewed(series, promise) for series, promise in promises.items()}
+        self._series = {series: self._renewed(series, required) for series, required in requirements.items()}
         for (series, read), found in zip(questions.items(), stored, strict=True):
             received_ns = self._received_ns(feed_name(series.ticker, series.kind)) if series.is_live else 0
             self._series[series].compare(read, found, fetches[series], received_ns=received_ns, now_ns=now_ns)
             self._series[series].read_ns = now_ns
-        if all(questions.get(series) == promise.within for series, promise in promises.items()):
+        if all(questions.get(series) == required.within for series, required in requirements.items()):
             self._all_compared_ns = now_ns
-        growing = (holes for holes in self._series.values() if not holes.promise.has_ended)
+        growing = (holes for holes in self._series.values() if not holes.required.has_ended)
         self.compared_ns = min((holes.read_ns for holes in growing), default=now_ns)
         self._turns.clear()
         self.failures.clear()
@@ -125,7 +138,7 @@ class Reconciler:
                 self._turns[series.exchange].append(holes)
             self._note_failure(holes)
 
-    def changed(self, added: Iterable[Entry], *, has_entries: bool) -> None:
+    def changed(self, added: Iterable[RecordingEntry], *, has_entries: bool) -> None:
         """Handle changed entries: start no job until the next comparison, and retry the lost holes of added entries."""
         self._turns.clear()
         if not has_entries:
@@ -133,7 +146,7 @@ class Reconciler:
         self._all_compared_ns = 0
         for series in (series for entry in added for series in series_of(entry)):
             if series in self._series:
-                self._series[series].forget_answers()
+                self._series[series].retry_all()
 
     def start(self, now_ns: int) -> list[Command]:
         """Schedule jobs as far as there is room. The series take turns, so each gets its newest rows first."""
@@ -171,12 +184,12 @@ class Reconciler:
         holes.ended(job.job_id, outcome, now_ns=now_ns)
         self._note_failure(holes)
         if outcome.code == ErrorCode.NOT_IMPLEMENTED and says_no_past(outcome.text):
-            self._share(holes.series, outcome, now_ns)
+            self._share_missing_source(holes.series, outcome, now_ns)
         turns = self._turns[job.exchange]
         if self._all_compared_ns and holes not in turns:
             turns.append(holes)
 
-    def holes_of(self, entry: Entry) -> RecordingHoles:
+    def holes_of(self, entry: RecordingEntry) -> RecordingHoles:
         """Return an entry's holes as clients see them: the totals, and the newest of each state."""
         report = RecordingHoles(compared_at=self.compared_ns if self._all_compared_ns else 0)
         known = (self._series[series] for series in series_of(entry) if series in self._series)
@@ -195,41 +208,41 @@ class Reconciler:
                 listed.expected_at = hole.expected_ns
         return report
 
-    def interruptions(self, entry: Entry, after_ns: int) -> dict[RecordedSeries, Sequence[Hole]]:
+    def interruptions(self, entry: RecordingEntry, after_ns: int) -> dict[RecordedSeries, Sequence[Hole]]:
         """Return the holes of an entry's feeds; see :meth:`SeriesHoles.interruptions`."""
         known = (self._series[series] for series in series_of(entry) if series.is_live and series in self._series)
         return {holes.series: holes.interruptions(feed_start_of(entry), after_ns=after_ns) for holes in known}
 
-    def _share(self, series: RecordedSeries, outcome: FetchEnd, now_ns: int) -> None:
-        """Give the markets of the same type that wait for a job the answer that their exchange has no source."""
+    def _share_missing_source(self, series: RecordedSeries, outcome: FetchEnd, now_ns: int) -> None:
+        """Apply the result "no source" to the waiting markets of the same type, which saves a fetch for each."""
         group = _group_of(series)
         for holes in self._turns[series.exchange]:
             if _group_of(holes.series) == group and not holes.is_fetching and (due := holes.due(now_ns)):
                 holes.ended("", outcome._replace(asked=due[-1], covered=()), now_ns=now_ns)
                 self._note_failure(holes)
 
-    def _renewed(self, series: RecordedSeries, promise: RequiredRange) -> SeriesHoles:
-        holes = self._series.get(series) or SeriesHoles(series, promise)
-        if holes.promise.has_ended != promise.has_ended:
-            holes.forget_answers()
-        holes.promise = promise
+    def _renewed(self, series: RecordedSeries, required: RequiredRange) -> SeriesHoles:
+        holes = self._series.get(series) or SeriesHoles(series, required)
+        if holes.required.has_ended != required.has_ended:
+            holes.retry_all()
+        holes.required = required
         return holes
 
     def _note_failure(self, holes: SeriesHoles) -> None:
         """Update ``failures``. A live feed's hole that cannot be fetched now is no failure: its recording continues."""
-        is_needed = (holes.promise.has_past or not holes.series.is_live) and not holes.promise.has_ended
+        is_needed = (holes.required.has_past or not holes.series.is_live) and not holes.required.has_ended
         if is_needed and (failure := holes.failure):
             self.failures[holes.series] = failure
         else:
             self.failures.pop(holes.series, None)
 
     def _next_job(self, holes: SeriesHoles, now_ns: int) -> Job | None:
-        # One job finds out whether there is a source, or whether it works again.
+        # Until a fetch of the series has worked, only one runs at a time.
         if (holes.is_fetching and not holes.is_served) or not (due := holes.due(now_ns)):
             return None
         series = holes.series
-        owner = holes.promise.owner
-        # The queue orders jobs of the same age by their random ids.
+        owner = holes.required.owner
+        # Each job gets a distinct creation time, because the queue would order equal ones by their random ids.
         self._created_ns = max(now_ns, self._created_ns + 1)
         job = Job(
             self._new_id(),
@@ -262,7 +275,7 @@ def _series_of(job: Job) -> RecordedSeries:
 
 
 def _group_of(series: RecordedSeries) -> tuple[str, str]:
-    """Markets that differ only in their base asset have the same sources."""
+    """Return a key for the series that have the same sources: those that differ only in their base asset."""
     return series.kind, series.ticker.partition("/")[2]
 
 
@@ -273,7 +286,7 @@ def _is_continued(before: RequiredRange, after: RequiredRange) -> bool:
 def _newest_piece(holes: SeriesHoles, due: RangeArray) -> Range:
     """Return the range of the next job. All holes of a day share one, because a day is what an archive's file holds."""
     series = holes.series
-    owner = holes.promise.owner
+    owner = holes.required.owner
     row_ns = series.row_seconds * SECOND_NS
     end_ns = due[-1].end_ns
     if series.period_seconds:

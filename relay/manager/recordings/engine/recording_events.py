@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from relay.manager.recordings.engine.recordings import Entry
+from relay.manager.recordings.engine.recordings import RecordingEntry
 from relay.protocol.user_events import LOCAL_USER
 from relay.protocol.v1.user_event_pb2 import EVENT_ERROR, DeliverySpec, EventType, UserEvent
 
@@ -18,16 +18,16 @@ _NAMES_MAX = 20
 
 
 class RecordingNotice(NamedTuple):
-    """What has happened to one recording. The inbox stores only the first with the same entry and ``name``."""
+    """An event of one recording. ``name`` makes its id, so the inbox drops a repeat with the same entry and name."""
 
-    entry: Entry
+    entry: RecordingEntry
     name: str
     payload: Mapping[str, object]
 
 
-def by_user(entries: Iterable[Entry]) -> dict[str, list[Entry]]:
+def by_user(entries: Iterable[RecordingEntry]) -> dict[str, list[RecordingEntry]]:
     """Return entries by the user who gets their events."""
-    found: defaultdict[str, list[Entry]] = defaultdict(list)
+    found: defaultdict[str, list[RecordingEntry]] = defaultdict(list)
     for entry in entries:
         found[entry.recording.notify_user or LOCAL_USER].append(entry)
     return found
@@ -38,11 +38,11 @@ def joint_events(
 ) -> list[UserEvent]:
     """Return the events of one incident for one user.
 
-    Each recording gets one, because a program may watch only that name. The first names the other recordings, and the
-    rest are marked, so that a person gets one notice.
+    Each recording gets an event, because a program may watch only its name. The first event lists the other recordings,
+    and the rest have ``is_repeat``, so that a person gets one notice.
 
     Args:
-        is_known: an earlier event has told of the incident, so all are marked.
+        is_known: an earlier event has reported the incident, so all get ``is_repeat``.
     """
     events = []
     for index, one in enumerate(news):
@@ -55,7 +55,7 @@ def joint_events(
     return events
 
 
-def restart_events(entries: Iterable[Entry], ticker: str, number: str, now_ns: int) -> list[UserEvent]:
+def restart_events(entries: Iterable[RecordingEntry], ticker: str, number: str, now_ns: int) -> list[UserEvent]:
     """Return the events that say that a market's trade ids have started again."""
     events = []
     for own in by_user(entry for entry in entries if ticker in entry.feeds).values():
@@ -63,7 +63,7 @@ def restart_events(entries: Iterable[Entry], ticker: str, number: str, now_ns: i
     return events
 
 
-def _event(entry: Entry, name: str, payload: Mapping[str, object], now_ns: int, kind: EventType) -> UserEvent:
+def _event(entry: RecordingEntry, name: str, payload: Mapping[str, object], now_ns: int, kind: EventType) -> UserEvent:
     return UserEvent(
         user_id=entry.recording.notify_user or LOCAL_USER,
         event_id=str(uuid.uuid5(uuid.NAMESPACE_OID, f"{entry.key} {name}")),
@@ -74,7 +74,7 @@ def _event(entry: Entry, name: str, payload: Mapping[str, object], now_ns: int, 
     )
 
 
-def _restart(entry: Entry, ticker: str, number: str) -> RecordingNotice:
+def _restart(entry: RecordingEntry, ticker: str, number: str) -> RecordingNotice:
     payload = {
         "recording": entry.recording.name,
         "ticker": ticker,

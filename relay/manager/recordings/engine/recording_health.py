@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from enum import StrEnum
 from typing import NamedTuple, Protocol
 
-from relay.manager.recordings.engine.recordings import Entry
+from relay.manager.recordings.engine.recordings import RecordingEntry
 from relay.manager.recordings.engine.required_ranges import RecordedSeries
 from relay.manager.recordings.engine.sink_watch import SinkWatch
 from relay.model.periods import SECOND_NS
@@ -15,33 +15,33 @@ from relay.protocol.recordings import BARS, has_fetched_series, live_kinds, plan
 from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1.recording_pb2 import RecordingProblem, RecordingState
 
-__all__ = ["STALL_NS", "Cause", "FeedStates", "HealthProblem", "Place", "RecordingHealth"]
+__all__ = ["STALL_NS", "FeedStates", "HealthProblem", "ProblemCause", "ProblemScope", "RecordingHealth"]
 
 STALL_NS = 120 * SECOND_NS
-"""Longer than a restart of the platform or a reconnect takes."""
+"""A problem becomes a stall after this time, which exceeds a restart of the platform or a reconnect."""
 _PLAN_FACTOR = 2
-"""A planned wait may take so many times its estimate: other requests share the budget."""
+"""A planned wait may take this many times its estimate, because other requests share the rate limit."""
 _PROBLEMS_MAX = 100
 _REASON_MAX = 500
 
 
-class Cause(StrEnum):
+class ProblemCause(StrEnum):
     """Where a recording's data are held up."""
 
     STUCK = "stuck"
     """The feed receives nothing."""
     REFUSED = "refused"
-    """The event log does not take its records."""
+    """The event log rejects the feed's records."""
     BEHIND = "behind"
-    """What it has received is not in the tables."""
+    """The feed's messages do not reach the tables."""
     UNFETCHED = "unfetched"
     """Markets, bars or past rows cannot be fetched."""
     ENDED = "ended"
     """The market is no longer traded. That is listed, but it is no failure."""
 
 
-class Place(NamedTuple):
-    """Where a problem is. All fields are empty for a problem of the whole entry."""
+class ProblemScope(NamedTuple):
+    """The series that has a problem. All fields are empty for a problem of the whole recording."""
 
     ticker: str = ""
     kind: str = ""
@@ -49,10 +49,10 @@ class Place(NamedTuple):
 
 
 class HealthProblem(NamedTuple):
-    """One thing that is wrong with a recording. From ``overdue_ns`` on, it is not a wait that was planned."""
+    """One problem of a recording. Until ``overdue_ns`` it counts as a planned wait."""
 
-    place: Place
-    cause: Cause
+    place: ProblemScope
+    cause: ProblemCause
     reason: str
     since_ns: int
     overdue_ns: int = 0
@@ -61,16 +61,16 @@ class HealthProblem(NamedTuple):
 
     @property
     def suggests_delisting(self) -> bool:
-        """Whether the exchange's list of markets may explain it."""
-        return self.cause is Cause.ENDED or self.reason.startswith(ErrorCode.UNKNOWN_SYMBOL)
+        """Whether the problem may be due to a delisting, so that the market list should be fetched."""
+        return self.cause is ProblemCause.ENDED or self.reason.startswith(ErrorCode.UNKNOWN_SYMBOL)
 
     def is_stall(self, now_ns: int) -> bool:
-        """Return whether it has lasted too long."""
-        return self.cause is not Cause.ENDED and now_ns - self.overdue_ns >= STALL_NS
+        """Return whether the problem has been overdue for ``STALL_NS``."""
+        return self.cause is not ProblemCause.ENDED and now_ns - self.overdue_ns >= STALL_NS
 
     def is_failure(self, now_ns: int) -> bool:
-        """Return whether it is more than the wait that a start or a reconnect brings."""
-        return self.cause in (Cause.REFUSED, Cause.BEHIND) or self.is_stall(now_ns)
+        """Return whether the problem is more than the usual wait after a start or a reconnect."""
+        return self.cause in (ProblemCause.REFUSED, ProblemCause.BEHIND) or self.is_stall(now_ns)
 
 
 class FeedStates(Protocol):
@@ -96,7 +96,7 @@ class FeedStates(Protocol):
 
 
 class RecordingHealth:
-    """Times each problem. Every view of a recording's health comes from here.
+    """Tracks each recording's problems and their duration. Status, lists and notices all use it.
 
     Args:
         fetch_failures: why a series cannot be fetched.
@@ -115,12 +115,12 @@ class RecordingHealth:
         self.stalled: set[str] = set()
         self.read_error = ""
 
-    def check(self, entries: Iterable[Entry], now_ns: int) -> None:
+    def check(self, entries: Iterable[RecordingEntry], now_ns: int) -> None:
         """Find the present problems."""
         self.problems = {entry.key: self._problems(entry, now_ns) for entry in entries}
         self.stalled = {key for key, found in self.problems.items() if any(one.is_stall(now_ns) for one in found)}
 
-    def state(self, entry: Entry, now_ns: int) -> RecordingState:
+    def state(self, entry: RecordingEntry, now_ns: int) -> RecordingState:
         """Return an entry as clients see it."""
         problems = self._problems(entry, now_ns)
         wanted = entry.feeds if entry.recording.standby else []
@@ -137,58 +137,62 @@ class RecordingHealth:
             feeds_without_standby=sum(not self._feeds.has_standby(feed) for feed in wanted),
         )
 
-    def _problems(self, entry: Entry, now_ns: int) -> list[HealthProblem]:
+    def _problems(self, entry: RecordingEntry, now_ns: int) -> list[HealthProblem]:
         """Return an entry's problems, oldest first."""
         known = {one.place: one for one in self.problems.get(entry.key, ())}
-        problems = [_continued(one, known.get(one.place), now_ns) for one in self._present(entry, now_ns)]
+        problems = [_merged_with_previous(one, known.get(one.place), now_ns) for one in self._present(entry, now_ns)]
         return sorted(problems, key=lambda problem: problem.since_ns)
 
-    def _present(self, entry: Entry, now_ns: int) -> Iterator[HealthProblem]:
+    def _present(self, entry: RecordingEntry, now_ns: int) -> Iterator[HealthProblem]:
         recording = entry.recording
         if entry.problem:
-            yield HealthProblem(Place(), Cause.UNFETCHED, entry.problem, now_ns)
+            yield HealthProblem(ProblemScope(), ProblemCause.UNFETCHED, entry.problem, now_ns)
         elif self.read_error and (has_fetched_series(recording) or recording.since or "*" in recording.name):
-            yield HealthProblem(Place(), Cause.UNFETCHED, f"the tables cannot be read: {self.read_error}", now_ns)
+            yield HealthProblem(
+                ProblemScope(), ProblemCause.UNFETCHED, f"the tables cannot be read: {self.read_error}", now_ns
+            )
         live = live_kinds(recording)
-        for ticker in self._suspects(entry, now_ns):
+        for ticker in self._tickers_to_check(entry, now_ns):
             for kind in entry.kinds_of(ticker):
-                place = Place(ticker, kind)
+                place = ProblemScope(ticker, kind)
                 problem = self._of_feed(entry, place, now_ns) if kind in live else None
                 reason = self._fetch_failures.get(RecordedSeries(ticker, kind))
                 if problem is not None:
                     yield problem
                 elif reason and (recording.since or kind not in live):
-                    yield HealthProblem(place, Cause.UNFETCHED, reason, now_ns)
+                    yield HealthProblem(place, ProblemCause.UNFETCHED, reason, now_ns)
             for period in entry.periods_of(ticker):
                 if reason := self._fetch_failures.get(RecordedSeries(ticker, BARS, period)):
-                    yield HealthProblem(Place(ticker, BARS, period), Cause.UNFETCHED, reason, now_ns)
+                    yield HealthProblem(ProblemScope(ticker, BARS, period), ProblemCause.UNFETCHED, reason, now_ns)
 
-    def _suspects(self, entry: Entry, now_ns: int) -> list[str]:
-        """Return the tickers of an entry that may have a problem, so that thousands of sound ones cost nothing."""
+    def _tickers_to_check(self, entry: RecordingEntry, now_ns: int) -> list[str]:
+        """Return the tickers of a recording that may have a problem, so that the healthy ones need no check."""
         feeds = self._feeds.troubled(entry.feeds) | (entry.feeds & self._sink.overdue(now_ns))
         tickers = {split_feed(feed)[0] for feed in feeds}
         tickers.update(series.ticker for series in self._fetch_failures)
         return [ticker for ticker in entry.tickers if ticker in tickers]
 
-    def _of_feed(self, entry: Entry, place: Place, now_ns: int) -> HealthProblem | None:
+    def _of_feed(self, entry: RecordingEntry, place: ProblemScope, now_ns: int) -> HealthProblem | None:
         feed = feed_name(place.ticker, place.kind)
         unstored = self._sink.unstored(feed, now_ns)
         since_ns = now_ns if unstored is None else unstored.since_ns
         if error := self._feeds.log_error_of(feed):
-            return HealthProblem(place, Cause.REFUSED, f"the event log does not take its records: {error}", since_ns)
+            return HealthProblem(
+                place, ProblemCause.REFUSED, f"the event log does not take its records: {error}", since_ns
+            )
         if reason := self._feeds.problem_of(feed):
             has_ended = says_ended(reason)
             if not has_ended and place.ticker in entry.ended:
-                return HealthProblem(place, Cause.ENDED, f"the market is halted or delisted; {reason}", since_ns)
-            return HealthProblem(place, Cause.ENDED if has_ended else Cause.STUCK, reason, since_ns)
-        return None if unstored is None else HealthProblem(place, Cause.BEHIND, unstored.reason, since_ns)
+                return HealthProblem(place, ProblemCause.ENDED, f"the market is halted or delisted; {reason}", since_ns)
+            return HealthProblem(place, ProblemCause.ENDED if has_ended else ProblemCause.STUCK, reason, since_ns)
+        return None if unstored is None else HealthProblem(place, ProblemCause.BEHIND, unstored.reason, since_ns)
 
 
-def _continued(new: HealthProblem, old: HealthProblem | None, now_ns: int) -> HealthProblem:
-    """Return a problem with what is known of its past. It keeps its start time when only its cause changes."""
-    if old is not None and old.cause is Cause.ENDED and new.cause is not Cause.ENDED:
-        # A later attempt finds only that the exchange does not list the market.
-        return old if new.suggests_delisting else _continued(new, None, now_ns)
+def _merged_with_previous(new: HealthProblem, old: HealthProblem | None, now_ns: int) -> HealthProblem:
+    """Merge a problem with its state at the last check. It keeps its start time when only its cause changes."""
+    if old is not None and old.cause is ProblemCause.ENDED and new.cause is not ProblemCause.ENDED:
+        # After a market's end, new attempts fail with UNKNOWN_SYMBOL. The first reason is more useful, so it is kept.
+        return old if new.suggests_delisting else _merged_with_previous(new, None, now_ns)
     if old is not None:
         new = new._replace(changed_ns=old.changed_ns if new.cause is old.cause else now_ns)
     since_ns = min(new.since_ns, now_ns if old is None else old.since_ns)

@@ -21,7 +21,7 @@ from relay.protocol.recordings import BARS, FROM_SETTINGS, checked_recording, ha
 from relay.protocol.topics import feed_name, split_feed
 from relay.protocol.v1.recording_pb2 import Recording
 
-__all__ = ["ActiveMarkets", "EndedMarkets", "Entry", "RecordingList"]
+__all__ = ["ActiveMarkets", "EndedMarkets", "RecordingEntry", "RecordingList"]
 
 ActiveMarkets = Mapping[str, Mapping[str, str]]
 """By ticker, the kinds that the exchange does not serve for a market, each with the reason."""
@@ -30,20 +30,20 @@ EndedMarkets = Mapping[str, int]
 
 ENTRIES_MAX = 10_000
 _PATTERNS_MAX = 200
-"""Each pattern is matched against every listed market."""
+"""The most pattern recordings. Each is matched against every listed market."""
 _TICKERS_MAX = 5_000
-"""Of one entry, so that its state fits into one reply."""
+"""The most tickers of one recording, so that its state fits into one reply."""
 
 
 @dataclass(slots=True)
-class Entry:
+class RecordingEntry:
     """A recording with the tickers that it stands for now.
 
     Attributes:
         owner: None without keys, and for an entry of the settings.
         problem: why it has no tickers, or not all that match.
         unserved: the tickers and kinds that a pattern skips.
-        feeds: the names of its live ones.
+        feeds: the names of its live feeds.
         ended: its markets that are no longer traded, each with the time at which that was noticed.
     """
 
@@ -76,9 +76,9 @@ class RecordingList:
     """Entries by owner and name. Call :meth:`resolve` after a change.
 
     Args:
-        exchanges: known ones; grows with offers.
-        running: the feeds that ran before a restart. A pattern keeps its own until the markets are known, so that
-            tables which cannot be read stop no feed.
+        exchanges: the known exchanges, to which ingestors' offers add.
+        running: the feeds that ran before a restart. A pattern keeps those that it matches until the market list is
+            read, so that unreadable tables stop no feed.
     """
 
     def __init__(
@@ -87,7 +87,7 @@ class RecordingList:
         self._running = frozenset(map(split_feed, running))
         self._exchanges = exchanges
         self._quotas = quotas
-        self.entries = {_key(recording): Entry(recording) for recording in stored}
+        self.entries = {_key(recording): RecordingEntry(recording) for recording in stored}
         self.feeds: frozenset[str] = frozenset()
         self.standby_feeds: frozenset[str] = frozenset()
 
@@ -97,16 +97,16 @@ class RecordingList:
         for recording in wanted:
             entry = self._merged(checked_recording(recording, now_ns=now_ns))
             if entry.key in before:
-                _continue(entry.recording, before[entry.key].recording)
+                _carry_over_state(entry.recording, before[entry.key].recording)
             self.entries[entry.key] = entry
         changed = [
             entry
             for key, entry in self.entries.items()
             if _is_configured(entry) and (key not in before or before[key].recording != entry.recording)
         ]
-        return [*map(DropRecording, sorted(before.keys() - self.entries.keys())), *map(Entry.saved, changed)]
+        return [*map(DropRecording, sorted(before.keys() - self.entries.keys())), *map(RecordingEntry.saved, changed)]
 
-    def add(self, recording: Recording, *, now_ns: int) -> tuple[Entry, Command]:
+    def add(self, recording: Recording, *, now_ns: int) -> tuple[RecordingEntry, Command]:
         """Add an entry, or extend the owner's entry of that name.
 
         Raises:
@@ -125,7 +125,7 @@ class RecordingList:
         entry = self.entries[_key(new)] = self._merged(new)
         return entry, entry.saved()
 
-    def remove(self, name: str, owner_mark: str) -> tuple[list[Entry], list[Command]]:
+    def remove(self, name: str, owner_mark: str) -> tuple[list[RecordingEntry], list[Command]]:
         """Remove the entries of a name; of every owner if ``owner_mark`` is empty.
 
         Raises:
@@ -137,13 +137,13 @@ class RecordingList:
             raise PeerError(f"{name} is in the setting recordings; remove it there, and restart")
         return removed, [DropRecording(entry.key) for entry in removed]
 
-    def find(self, name: str, owner_mark: str) -> list[Entry]:
+    def find(self, name: str, owner_mark: str) -> list[RecordingEntry]:
         """Return entries ascending by name; an empty argument matches all."""
         entries = (self.entries[key] for key in sorted(self.entries))
         return [e for e in entries if name in ("", e.recording.name) and owner_mark in ("", e.recording.owner_mark)]
 
-    def holdings(self) -> Iterator[tuple[str, str]]:
-        """Yield each feed of each entry, with the mark of the entry's owner."""
+    def feeds_with_owners(self) -> Iterator[tuple[str, str]]:
+        """Yield each recorded feed, with the id tag of the recording's owner."""
         for entry in self.entries.values():
             for feed in entry.feeds:
                 yield feed, entry.recording.owner_mark
@@ -154,7 +154,7 @@ class RecordingList:
         return [known for known in self._exchanges if fnmatchcase(known, exchange if dot else "*")]
 
     def resolve(self, markets: ActiveMarkets | None, ended: EndedMarkets) -> None:
-        """Find each entry's tickers among the active markets, which are None while unknown, and the ended ones."""
+        """Match each recording against the active and the ended markets. ``markets`` is None until the list is read."""
         live: defaultdict[str, set[str]] = defaultdict(set)
         former = self._quotas.former_marks
         owners = {
@@ -181,7 +181,7 @@ class RecordingList:
         with_standby = [entry for entry in self.entries.values() if entry.recording.standby]
         self.standby_feeds = frozenset(feed for entry in with_standby for feed in entry.feeds)
 
-    def _matching(self, entry: Entry, markets: ActiveMarkets | None) -> tuple[list[str], str]:
+    def _matching(self, entry: RecordingEntry, markets: ActiveMarkets | None) -> tuple[list[str], str]:
         """Set ``entry.unserved``; return the tickers that its name stands for, and why any may be left out."""
         name = entry.recording.name
         if "*" not in name:
@@ -193,7 +193,7 @@ class RecordingList:
         entry.unserved = frozenset(product(tickers, [*kinds, BARS])) - self._running
         return tickers, "waiting for the list of markets"
 
-    def _merged(self, new: Recording) -> Entry:
+    def _merged(self, new: Recording) -> RecordingEntry:
         if (known := self.entries.get(_key(new))) is not None:
             old = known.recording
             new.kinds[:] = sorted({*old.kinds, *new.kinds})
@@ -201,8 +201,8 @@ class RecordingList:
             new.since = min(filter(None, (old.since, new.since)), default=0)
             new.standby |= old.standby
             new = checked_recording(new, now_ns=new.added_at)
-            _continue(new, old)
-        return Entry(new)
+            _carry_over_state(new, old)
+        return RecordingEntry(new)
 
     def _check_room(self, new: Recording) -> None:
         recordings = [entry.recording for entry in self.entries.values()]
@@ -224,12 +224,12 @@ class RecordingList:
                 )
 
 
-def _feeds_of(entry: Entry) -> frozenset[str]:
+def _feeds_of(entry: RecordingEntry) -> frozenset[str]:
     places = product(entry.tickers, live_kinds(entry.recording))
     return frozenset(feed_name(*place) for place in places if place not in entry.unserved)
 
 
-def _skip_unserved(entry: Entry, matching: list[str], markets: ActiveMarkets) -> tuple[list[str], str]:
+def _skip_unserved(entry: RecordingEntry, matching: list[str], markets: ActiveMarkets) -> tuple[list[str], str]:
     """Set ``entry.unserved``.
 
     Return the markets that serve any wanted kind, and a reason if no market serves a kind.
@@ -254,7 +254,7 @@ def _lacking_roles(owner: Caller, recording: Recording) -> list[Role]:
     return [role for role in needed if role not in owner.user.roles]
 
 
-def _ended_of(entry: Entry, ended: EndedMarkets) -> dict[str, int]:
+def _ended_of(entry: RecordingEntry, ended: EndedMarkets) -> dict[str, int]:
     """Return the ended markets of an entry that may have traded in its time."""
     recording = entry.recording
     owner = entry.owner
@@ -269,7 +269,7 @@ def _ended_of(entry: Entry, ended: EndedMarkets) -> dict[str, int]:
     return {ticker: ended[ticker] for ticker in allowed[:_TICKERS_MAX]}
 
 
-def _admitted(entry: Entry, matching: list[str], live: Collection[str]) -> tuple[list[str], str]:
+def _admitted(entry: RecordingEntry, matching: list[str], live: Collection[str]) -> tuple[list[str], str]:
     """Return the tickers that an entry's owner may record beside those in ``live``, and why any are left out."""
     owner = entry.owner
     recording = entry.recording
@@ -291,12 +291,12 @@ def _key(recording: Recording) -> str:
     return f"{recording.name} {recording.owner_mark}"
 
 
-def _continue(new: Recording, old: Recording) -> None:
-    """Give a changed recording what the manager keeps of it."""
+def _carry_over_state(new: Recording, old: Recording) -> None:
+    """Copy the start time and the notification state from a recording's old version to its new one."""
     new.added_at = old.added_at
     new.stalled_since = old.stalled_since
     new.losses_told_until = old.losses_told_until
 
 
-def _is_configured(entry: Entry) -> bool:
+def _is_configured(entry: RecordingEntry) -> bool:
     return entry.recording.owner_mark == FROM_SETTINGS

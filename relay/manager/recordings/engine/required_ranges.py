@@ -1,4 +1,4 @@
-"""What standing recordings promise to store: one range for each ticker and data kind, or period of bars. No I/O."""
+"""The time that standing recordings require: one range for each ticker and data kind, or period of bars. No I/O."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from relay.access.table import Caller
-from relay.manager.recordings.engine.recordings import Entry
+from relay.manager.recordings.engine.recordings import RecordingEntry
 from relay.model.kinds.registry import KINDS
 from relay.model.periods import align_down_ns, align_up_ns
 from relay.model.ranges import Range
@@ -16,7 +16,7 @@ __all__ = ["RecordedSeries", "RequiredRange", "feed_start_of", "required_ranges_
 
 
 class RecordedSeries(NamedTuple):
-    """Bars have the kind "ohlc" and a period."""
+    """A ticker and data kind that is recorded. Bars have the kind "ohlc" and a period."""
 
     ticker: str
     kind: str
@@ -33,7 +33,7 @@ class RecordedSeries(NamedTuple):
 
     @property
     def row_seconds(self) -> int:
-        """The seconds of time that count as one row."""
+        """The time that counts as one row when the size of a fetch is estimated."""
         return self.period_seconds or KINDS[self.kind].row_seconds
 
 
@@ -53,27 +53,27 @@ class RequiredRange(NamedTuple):
 
     @property
     def has_past(self) -> bool:
-        """Whether it begins before its recording."""
+        """Whether the range begins before the recording was added."""
         return self.within.start_ns < self.added_ns
 
 
-def required_ranges_of(entries: Iterable[Entry], *, now_ns: int) -> dict[RecordedSeries, RequiredRange]:
-    """Return what the entries promise until now."""
-    promises: dict[RecordedSeries, RequiredRange] = {}
+def required_ranges_of(entries: Iterable[RecordingEntry], *, now_ns: int) -> dict[RecordedSeries, RequiredRange]:
+    """Return the range that the recordings require of each series, up to now."""
+    requirements: dict[RecordedSeries, RequiredRange] = {}
     for entry in sorted(entries, key=lambda one: one.recording.since or one.recording.added_at):
         for series in series_of(entry):
             end_ns = min(now_ns, entry.ended.get(series.ticker, now_ns))
             if series.period_seconds:
                 end_ns = align_down_ns(end_ns, series.period_seconds)
             within = Range(start_of(entry, series), end_ns)
-            if within and series not in promises:
-                promises[series] = RequiredRange(
+            if within and series not in requirements:
+                requirements[series] = RequiredRange(
                     within, entry.recording.added_at, series.ticker in entry.ended, entry.owner
                 )
-    return promises
+    return requirements
 
 
-def series_of(entry: Entry) -> Iterator[RecordedSeries]:
+def series_of(entry: RecordingEntry) -> Iterator[RecordedSeries]:
     """Yield the series of an entry, with those of its markets that have ended."""
     for ticker in dict.fromkeys((*entry.tickers, *entry.ended)):
         for kind in entry.kinds_of(ticker):
@@ -82,13 +82,13 @@ def series_of(entry: Entry) -> Iterator[RecordedSeries]:
             yield RecordedSeries(ticker, BARS, period)
 
 
-def feed_start_of(entry: Entry) -> int:
+def feed_start_of(entry: RecordingEntry) -> int:
     """Return from when an entry's feeds should have brought rows."""
     return entry.recording.added_at + STARTING_NS
 
 
-def start_of(entry: Entry, series: RecordedSeries) -> int:
-    """Return from when an entry promises one of its series."""
+def start_of(entry: RecordingEntry, series: RecordedSeries) -> int:
+    """Return the time from which a recording requires one of its series."""
     recording = entry.recording
     if series.is_live:
         return recording.since or feed_start_of(entry)

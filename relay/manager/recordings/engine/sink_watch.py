@@ -1,7 +1,7 @@
 """Compares what each recorded feed has received with what the tables hold. No I/O.
 
-The time of a feed's newest message is noted now and then, as a mark. A mark is cleared when the table has a row of that
-time or a little later. One that stays too long shows that the rows do not arrive, wherever they are held up or lost.
+The time of each feed's newest message is sampled periodically. A sample is cleared when the table has a row of that
+time or a little later. A sample that stays too long shows that the feed's rows are delayed or lost somewhere.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ from relay.tables.port import FeedRange
 
 __all__ = ["SinkWatch", "Unstored"]
 
-_MARKS_MAX = 8
+_SAMPLES_MAX = 8
 _WINDOW_NS = 60 * SECOND_NS
-"""Bounds the read for a mark whose row will never come."""
+"""How far after a sampled time the table is searched. It bounds the read if the row never arrives."""
 
 
-class _Mark(NamedTuple):
+class _Sample(NamedTuple):
     time_ns: int
     noted_ns: int
 
@@ -38,14 +38,14 @@ class Unstored(NamedTuple):
 @dataclass(slots=True)
 class _Feed:
     newest_ns: int = 0
-    marks: list[_Mark] = field(default_factory=list)
+    samples: list[_Sample] = field(default_factory=list)
 
 
 class SinkWatch:
-    """The marks of all recorded feeds.
+    """Checks that sampled messages of all recorded feeds reach the tables.
 
     Args:
-        lag_max_ns: a mark that is older is a problem.
+        lag_max_ns: how long a sampled message may take to reach the tables.
 
     Attributes:
         read_error: why the tables could not be read the last time; empty if they could.
@@ -54,48 +54,48 @@ class SinkWatch:
     def __init__(self, lag_max_ns: int) -> None:
         self._lag_max_ns = lag_max_ns
         self._feeds: dict[str, _Feed] = {}
-        self._marked: frozenset[str] = frozenset()
+        self._sampled: frozenset[str] = frozenset()
         self._oldest_ns = 0
         self.read_error = ""
 
     def overdue(self, now_ns: int) -> frozenset[str]:
-        """Return the feeds that may have too old a mark."""
-        return self._marked if now_ns - self._oldest_ns > self._lag_max_ns else frozenset()
+        """Return the feeds that may have a sampled message that is overdue in the tables."""
+        return self._sampled if now_ns - self._oldest_ns > self._lag_max_ns else frozenset()
 
     def note(self, newest_ns: Mapping[str, int], now_ns: int) -> None:
-        """Add a mark for each recorded feed, given the time of its newest message (0 if it has reported none)."""
+        """Sample the time of each recorded feed's newest message, which is 0 if the feed has reported none."""
         self._feeds = {name: self._feeds.get(name) or _Feed() for name in newest_ns}
         for name, feed in self._feeds.items():
             if newest_ns[name] in (0, feed.newest_ns):
                 continue
             feed.newest_ns = newest_ns[name]
-            feed.marks.append(_Mark(feed.newest_ns, now_ns))
-            if len(feed.marks) > _MARKS_MAX:
-                # The oldest dates the problem, and the newest ones show when it has ended.
-                del feed.marks[1]
-        self._marked = frozenset(name for name, feed in self._feeds.items() if feed.marks)
-        self._oldest_ns = min((self._feeds[name].marks[0].noted_ns for name in self._marked), default=now_ns)
+            feed.samples.append(_Sample(feed.newest_ns, now_ns))
+            if len(feed.samples) > _SAMPLES_MAX:
+                # Keep the oldest sample, which dates the problem, and the newest ones, which show when it has ended.
+                del feed.samples[1]
+        self._sampled = frozenset(name for name, feed in self._feeds.items() if feed.samples)
+        self._oldest_ns = min((self._feeds[name].samples[0].noted_ns for name in self._sampled), default=now_ns)
 
     def wanted(self) -> list[FeedRange]:
-        """Return where to look for a row of each mark."""
-        return [_range_of(name, mark) for name, feed in self._feeds.items() for mark in feed.marks]
+        """Return the range in which to look for the row of each sample."""
+        return [_range_of(name, sample) for name, feed in self._feeds.items() for sample in feed.samples]
 
     def found(self, stored: Iterable[FeedRange]) -> None:
-        """Clear the marks whose ranges hold a row, and all earlier marks, since skipped rows are reported as holes."""
+        """Clear the samples whose ranges hold a row, and all earlier ones, since skipped rows are reported as holes."""
         self.read_error = ""
         having = set(stored)
-        for name in self._marked:
+        for name in self._sampled:
             feed = self._feeds[name]
-            cleared = [index for index, mark in enumerate(feed.marks) if _range_of(name, mark) in having]
+            cleared = [index for index, sample in enumerate(feed.samples) if _range_of(name, sample) in having]
             if cleared:
-                del feed.marks[: cleared[-1] + 1]
+                del feed.samples[: cleared[-1] + 1]
 
     def unstored(self, name: str, now_ns: int) -> Unstored | None:
         """Return what is wrong with a feed's rows; None if they arrive."""
         feed = self._feeds.get(name)
-        if feed is None or not feed.marks or now_ns - feed.marks[0].noted_ns <= self._lag_max_ns:
+        if feed is None or not feed.samples or now_ns - feed.samples[0].noted_ns <= self._lag_max_ns:
             return None
-        oldest = feed.marks[0]
+        oldest = feed.samples[0]
         if self.read_error:
             return Unstored(f"whether it is stored is unknown: {self.read_error}", oldest.noted_ns)
         reason = (
@@ -105,6 +105,6 @@ class SinkWatch:
         return Unstored(reason, oldest.noted_ns)
 
 
-def _range_of(name: str, mark: _Mark) -> FeedRange:
+def _range_of(name: str, sample: _Sample) -> FeedRange:
     ticker, kind = split_feed(name)
-    return FeedRange(ticker, kind, Range(mark.time_ns, mark.time_ns + _WINDOW_NS))
+    return FeedRange(ticker, kind, Range(sample.time_ns, sample.time_ns + _WINDOW_NS))

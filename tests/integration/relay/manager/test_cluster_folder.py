@@ -32,7 +32,7 @@ def founder(path, **changes):
 @contextmanager
 def running(settings):
     with (
-        folder.explained(settings),
+        folder.translated_errors(settings),
         folder.open_replica(settings) as replica,
         folder.start_node(settings, replica, lambda: False) as node,
     ):
@@ -82,6 +82,6 @@ def test_a_refused_removal_and_a_removed_member_say_what_to_do(tmp_path):
             assert f"machine of the leader, {first.cluster_address}" in refusal(second, follower, first.cluster_address)
             assert "cannot remove itself" in refusal(first, leader, first.cluster_address)
             wait_until(lambda: not refusal(first, leader, second.cluster_address), what="the removal")
-            with pytest.raises(StorageError, match="leave it stopped"), folder.explained(second):
+            with pytest.raises(StorageError, match="leave it stopped"), folder.translated_errors(second):
                 wait_until(follower.tick, what="the removed member to stop")
             assert "no manager leads" in refusal(second, follower, first.cluster_address)

@@ -79,12 +79,12 @@ def test_a_feed_learns_at_once_that_it_is_awaited_or_else_by_its_next_lease(drop
     assert link.unawaited == keys
     link.drops = drops
     link.engine.on_notice(link.keys[FEEDS[3]], "no connection" if has_news else "")
-    link.run(link.realtime.set_awaited(frozenset([FEEDS[3]])))
+    link.run(link.realtime.set_subscribed(frozenset([FEEDS[3]])))
     link.carry([])
     for seconds in (within_s, 20):
         link.seconds(seconds)
         assert keys - link.unawaited == {link.keys[FEEDS[3]]}
-    link.run(link.realtime.set_awaited(frozenset()))
+    link.run(link.realtime.set_subscribed(frozenset()))
     link.seconds(5)
     assert link.unawaited == keys
 

@@ -9,17 +9,17 @@ from relay.manager.workers import WorkerPool
 
 class DrivenPool(WorkerPool):
     def __init__(self, log):
-        self._woken, self._lanes = threading.Semaphore(0), []
+        self._woken, self._queues = threading.Semaphore(0), []
         super().__init__(None if log is None else lambda: log, self._woken.release)
 
-    def lane(self, *args, **kwargs):
-        self._lanes.append(super().lane(*args, **kwargs))
-        return self._lanes[-1]
+    def new_queue(self, *args, **kwargs):
+        self._queues.append(super().new_queue(*args, **kwargs))
+        return self._queues[-1]
 
-    def finish(self, *lanes, now_ns=0):
-        """Wait for all tasks of the lanes (default: all) and return their commands."""
+    def finish(self, *queues, now_ns=0):
+        """Wait for all tasks of the queues (default: all) and return their commands."""
         commands = []
-        while any(lane.tasks for lane in lanes or self._lanes):
+        while any(task_queue.tasks for task_queue in queues or self._queues):
             self._woken.acquire()
             commands += self.collect(now_ns=now_ns)
         return commands

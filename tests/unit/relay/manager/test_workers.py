@@ -10,20 +10,20 @@ def keep(result, _now_ns):
     return [result]
 
 
-def test_a_lane_keeps_its_order_and_survives_a_crash(new_pool):
+def test_a_queue_keeps_its_order_and_survives_a_crash(new_pool):
     pool = new_pool()
-    lane = pool.lane("crashed")
+    task_queue = pool.new_queue("crashed")
     for divisor in (1, 0, 2):
-        lane.submit(lambda divisor=divisor: 4 // divisor, keep)
+        task_queue.submit(lambda divisor=divisor: 4 // divisor, keep)
     first, crash, last = pool.finish()
     assert (first, type(crash), last) == (4, RelayError, 2)
 
 
-def test_the_reserved_lane_runs_while_every_other_lane_hangs(new_pool):
+def test_the_reserved_queue_runs_while_every_other_queue_hangs(new_pool):
     pool, released = new_pool(), threading.Event()
     for _ in range(8):
-        pool.lane("crashed").submit(released.wait, keep)
-    tables = pool.lane("crashed", is_reserved=True)
+        pool.new_queue("crashed").submit(released.wait, keep)
+    tables = pool.new_queue("crashed", is_reserved=True)
     tables.submit(lambda: "read", keep)
     assert pool.finish(tables) == ["read"]
     released.set()
@@ -39,6 +39,6 @@ def test_a_startup_read_is_retried_until_it_succeeds_and_never_after(new_pool):
             raise RetryableError("away")
         return "found"
 
-    read = StartupRead(pool.lane("crashed"), work, lambda *result: found.append(result), "failed")
+    read = StartupRead(pool.new_queue("crashed"), work, lambda *result: found.append(result), "failed")
     pool.run(read, 0, 1, 5, 100)
     assert (len(calls), found) == (2, [("found", 5 * 10**9)])

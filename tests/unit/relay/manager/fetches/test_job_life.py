@@ -479,8 +479,8 @@ def test_a_lost_work_complete_with_a_permanent_marker_visible_ends_without_anoth
 
 
 def test_a_symbols_job_ends_at_work_complete_and_is_joined_while_it_runs(world: World) -> None:
-    world.run(world.table.start_of_exchange(JobKind.SYMBOLS, "BINANCE", job_id="s", now_ns=world.now_ns))
-    world.run(world.table.start_of_exchange(JobKind.SYMBOLS, "BINANCE", job_id="t", now_ns=world.now_ns))
+    world.run(world.table.start_exchange_fetch(JobKind.SYMBOLS, "BINANCE", job_id="s", now_ns=world.now_ns))
+    world.run(world.table.start_exchange_fetch(JobKind.SYMBOLS, "BINANCE", job_id="t", now_ns=world.now_ns))
     data = world.dispatch()
     assert (data.type, data.ticker, data.job_id) == (work_pb2.DataRequest.SYMBOLS, "BINANCE", "s")
     world.complete(data)

@@ -12,14 +12,14 @@ SECOND = 10**9
 
 
 def test_a_failure_is_shown_after_a_minute_and_ends_although_no_job_waits_any_more():
-    lane = Mock(tasks=[])
-    watch = LogWatch(Mock(lane=lambda _: lane), topic_prefix="")
+    task_queue = Mock(tasks=[])
+    watch = LogWatch(Mock(new_queue=lambda _: task_queue), topic_prefix="")
     checks = JobChecks(Mock(), watch, Counters(), reconcile_ns=SECOND)
     no_jobs = Mock(waits_for_coverage=lambda **_: False, take_marked=lambda **_: [])
 
     def status_after(result, second):
-        _, done = lane.submit.call_args.args
-        lane.submit.reset_mock()
+        _, done = task_queue.submit.call_args.args
+        task_queue.submit.reset_mock()
         done(result, second * SECOND)
         checks.tick(no_jobs, second * SECOND)
         return verdict([{"name": "manager", "health": "ready", "log_failure": watch.failure}])
@@ -29,4 +29,4 @@ def test_a_failure_is_shown_after_a_minute_and_ends_although_no_job_waits_any_mo
     assert status_after(error, 1).startswith("ok")
     assert status_after(error, 61).startswith("not ok: manager (cannot read the event log since")
     assert status_after(Mock(), 62).startswith("ok")
-    lane.submit.assert_not_called()
+    task_queue.submit.assert_not_called()

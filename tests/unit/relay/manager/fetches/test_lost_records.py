@@ -9,7 +9,7 @@ from relay.eventlog.memory import MemoryEventLog
 from relay.manager.engine.evidence import LogEnds
 from relay.manager.engine.model import Job, JobKind
 from relay.manager.fetches.log_watch import LogWatch
-from relay.manager.fetches.lookups import JobsQuestion, TableLookups
+from relay.manager.fetches.lookups import JobsLookup, TableLookups
 from relay.model.ranges import from_wire, to_wire
 from relay.protocol.codes import ErrorCode
 from relay.protocol.v1 import work_pb2
@@ -132,7 +132,7 @@ def test_where_records_never_cease_ends_that_were_seen_earlier_count_once_the_ta
 
     def read_ns(log, *, reached, end, asked_ns):
         tables.reached[log] = {0: reached}
-        lookups.ask(JobsQuestion((job,), ends(log, end, asked_ns=asked_ns)))
+        lookups.ask(JobsLookup((job,), ends(log, end, asked_ns=asked_ns)))
         [evidence] = pool.finish()
         return evidence.log_read_ns
 

@@ -6,7 +6,7 @@ import threading
 from contextlib import closing
 
 from relay.manager.fetches import lookups
-from relay.manager.fetches.lookups import JobsQuestion, SymbolsQuestion
+from relay.manager.fetches.lookups import JobsLookup, SymbolsLookup
 from relay.manager.workers import WorkerPool
 from relay.protocol.v1 import market_pb2, request_pb2
 from tests.support.processes import wait_until
@@ -27,7 +27,7 @@ class GrowingTables:
 
 def find(*states: list[market_pb2.Market]) -> lookups.SymbolsFound:
     query = request_pb2.SymbolQuery(ticker="PEPE/USDT.BINANCE")
-    return lookups._find_symbols(GrowingTables(*states), SymbolsQuestion(query, "BINANCE", ()))
+    return lookups._find_symbols(GrowingTables(*states), SymbolsLookup(query, "BINANCE", ()))
 
 
 def test_a_market_stored_between_two_looks_is_found_and_never_missing_from_a_whole_count():
@@ -54,7 +54,7 @@ def test_queries_that_repeat_while_a_read_waits_share_it_and_each_client_is_answ
         return []
 
     def ask(client, market):
-        tables.ask(SymbolsQuestion(request_pb2.SymbolQuery(ticker=market.market_id), "BINANCE", (client,)))
+        tables.ask(SymbolsLookup(request_pb2.SymbolQuery(ticker=market.market_id), "BINANCE", (client,)))
 
     def collect(count):
         wait_until(lambda: pool.collect(now_ns=0) or len(answered) == count, what="the answers")
@@ -78,9 +78,9 @@ def test_a_lookup_is_answered_while_a_check_of_jobs_and_every_shared_thread_hang
     with closing(WorkerPool(None, lambda: None)) as pool:
         tables = lookups.TableLookups(pool, lambda: GrowingTables([BTC]), lambda found, _: answered.append(found) or [])
         for _ in range(10):
-            pool.lane("background").submit(is_over.wait, lambda *_: None)
-        tables.ask(JobsQuestion(()))
-        tables.ask(SymbolsQuestion(request_pb2.SymbolQuery(ticker=BTC.market_id), "BINANCE", ()))
+            pool.new_queue("background").submit(is_over.wait, lambda *_: None)
+        tables.ask(JobsLookup(()))
+        tables.ask(SymbolsLookup(request_pb2.SymbolQuery(ticker=BTC.market_id), "BINANCE", ()))
         wait_until(lambda: pool.collect(now_ns=0) or answered, what="the answer")
         is_over.set()
     assert [result.markets for result in answered] == [(BTC,)]

@@ -29,10 +29,15 @@ DAY = 1_440 * MINUTE
 
 
 class Desk(LiveWorld):
-    """The recorder as the service drives it. It stands for its own lane, whose tasks run when the test says so."""
+    """The recorder as the service drives it. It stands for its own queue, whose tasks run when the test says so."""
 
     def __init__(self, *, users=None, configured=()):
-        self.listed, self.tasks, self.lane, self.configured = [BTC, "ETH/BTC.BINANCE", ETH], deque(), self, configured
+        self.listed, self.tasks, self.task_queue, self.configured = (
+            [BTC, "ETH/BTC.BINANCE", ETH],
+            deque(),
+            self,
+            configured,
+        )
         self.access, self.refreshed, self.events = AccessTable(users=users or {}), [], []
         self.stored_ns = 0
         self.unserved = {}

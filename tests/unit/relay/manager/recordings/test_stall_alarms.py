@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from relay.manager.recordings.engine.recording_health import Cause, HealthProblem, Place
-from relay.manager.recordings.engine.recordings import Entry, Recording
+from relay.manager.recordings.engine.recording_health import HealthProblem, ProblemCause, ProblemScope
+from relay.manager.recordings.engine.recordings import Recording, RecordingEntry
 from relay.manager.recordings.engine.stall_alarms import StallAlarms
 
 S = 10**9
@@ -14,15 +14,17 @@ START_NS = 1_800_000_000 * S
 
 def notified(*faults):
     """Each fault is a recording, its number of feeds, their reason, and the second from which it lasts."""
-    entries = [Entry(Recording(name=fault[0])) for fault in faults]
+    entries = [RecordingEntry(Recording(name=fault[0])) for fault in faults]
     alarms = StallAlarms()
     payloads = []
     for second in range(0, 900, 10):
         found = {}
         for entry, (name, count, reason, since_s) in zip(entries, faults, strict=True):
             since_ns = START_NS + since_s * S
-            places = [Place(name.replace("*", f"M{at}/USD"), "tick") for at in range(count) if second >= since_s]
-            found[entry.key] = [HealthProblem(place, Cause.STUCK, reason, since_ns, since_ns) for place in places]
+            places = [ProblemScope(name.replace("*", f"M{at}/USD"), "tick") for at in range(count) if second >= since_s]
+            found[entry.key] = [
+                HealthProblem(place, ProblemCause.STUCK, reason, since_ns, since_ns) for place in places
+            ]
         payloads += (json.loads(one.payload) for one in alarms.check(entries, found, START_NS + second * S))
     return [one["stalled_recording"] for one in payloads if not one.get("is_repeat")]
 

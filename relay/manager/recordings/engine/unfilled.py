@@ -15,7 +15,7 @@ from relay.model.range_array import RangeArray
 from relay.model.ranges import Range
 from relay.model.scaled import INT64_MAX
 
-__all__ = ["Answer", "Answers", "HoleState"]
+__all__ = ["HoleState", "UnfilledRange", "UnfilledRanges"]
 
 _ROW = np.dtype(
     [
@@ -28,7 +28,7 @@ _ROW = np.dtype(
 
 
 class HoleState(StrEnum):
-    """The names are those of ``RecordingHole.State``."""
+    """Whether a hole is being fetched, waits for a retry, or has no source. The names match ``RecordingHole.State``."""
 
     FETCHING = "FETCHING"
     WAITING = "WAITING"
@@ -36,7 +36,7 @@ class HoleState(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class UnfilledRange:
     """Why a fetch has left a range missing."""
 
     span: Range
@@ -47,12 +47,12 @@ class Answer:
     is_failure: bool = False
 
 
-class Answers:
-    """Answers that do not overlap.
+class UnfilledRanges:
+    """The ranges that fetches have left missing, each with its reason and retry time. They do not overlap.
 
     Attributes:
-        rows: ascending by time. ``turn`` counts the jobs, and so tells which answer came last.
-        failure: the reason of the last answer that is a failure; empty if there is none.
+        rows: ascending by time. The column ``turn`` numbers the fetches, and so identifies the newest row.
+        failure: the reason of the newest failed fetch; empty if there is none.
     """
 
     __slots__ = ("_turn", "failure", "rows")
@@ -66,35 +66,35 @@ class Answers:
     def spans(self) -> RangeArray:
         return RangeArray(self.rows["start_ns"], self.rows["end_ns"])
 
-    def resting(self, now_ns: int) -> RangeArray:
-        """Return the ranges that are not to be asked for yet."""
+    def backing_off(self, now_ns: int) -> RangeArray:
+        """Return the ranges whose retry is not due yet."""
         return self.spans[now_ns < self.rows["retry_ns"]]
 
     def next_retry_ns(self, now_ns: int, *, default: int) -> int:
-        """Return when the first of those is to be asked for."""
+        """Return the time of the next retry that lies in the future."""
         times = self.rows["retry_ns"]
         return int(times[now_ns < times].min(initial=default))
 
     def tries(self, ranges: Sequence[Range], *, with_failures: bool) -> int:
-        """Return the most tries that any part of some united ranges has had."""
+        """Return the most tries that any part of the given sorted, disjoint ranges has had."""
         rows = self.rows[self.spans.overlap(RangeArray.of(ranges))]
         if not with_failures:
             rows = rows[~rows["is_failure"]]
         return int(rows["tries"].max(initial=0))
 
-    def replace(self, asked: Range, answers: Sequence[Answer]) -> None:
-        """Put a job's answers in the place of what was known about its range and theirs."""
+    def replace(self, asked: Range, unfilled: Sequence[UnfilledRange]) -> None:
+        """Replace the rows that overlap a finished fetch with the ranges that it left missing."""
         self._turn += 1
-        replaced = RangeArray.of([asked, *(one.span for one in answers)]).united()
+        replaced = RangeArray.of([asked, *(one.span for one in unfilled)]).united()
         pieces = self.spans.without(replaced).cut_at(self.spans)
         kept = self.rows[self.spans.starts.searchsorted(pieces.starts, "right") - 1]
         kept["start_ns"] = pieces.starts
         kept["end_ns"] = pieces.ends
-        rows = np.concatenate([kept, np.array([self._row(one) for one in answers], _ROW)])
+        rows = np.concatenate([kept, np.array([self._row(one) for one in unfilled], _ROW)])
         self._set_rows(rows[rows["start_ns"].argsort(kind="stable")])
 
     def keep(self, missing: RangeArray) -> None:
-        """Forget the answers about time that is stored now."""
+        """Remove the rows whose time is no longer missing."""
         is_needed = self.spans.overlap(missing)
         if not is_needed.all():
             self._set_rows(self.rows[is_needed])
@@ -104,7 +104,7 @@ class Answers:
         failures = rows[rows["is_failure"]][::-1]
         self.failure = failures["reason"][failures["turn"].argmax()] if len(failures) else ""
 
-    def _row(self, answer: Answer) -> tuple[object, ...]:
+    def _row(self, answer: UnfilledRange) -> tuple[object, ...]:
         times = answer.span.start_ns, answer.span.end_ns, min(answer.retry_ns, INT64_MAX)
         is_lost = answer.state is HoleState.LOST
         return *times, answer.tries, self._turn, is_lost, answer.is_failure, sys.intern(answer.reason)
